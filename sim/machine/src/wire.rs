@@ -1,32 +1,40 @@
-//! The wire: it carries bytes, connections and their ends from host to host, at simulated times.
+//! The *wire*: the simulated network that carries TCP and UDP traffic between the machines of a cluster.
 //!
-//! The harness holds the other end of each socket. A program that writes fills the buffer of its
-//! socket. At the time of arrival, the wire reads these bytes and writes them to the other end of the
-//! connection. So the programs see buffers, readiness and half-closed connections as on the real
-//! kernel.
+//! A program's socket is one end of a real Unix socket pair, and the wire holds the other end, its *endpoint*. When a
+//! program writes, the bytes stay in that real socket's buffer, and the shim leaves a note for the wire in shared
+//! memory. At the simulated time of arrival, the wire reads the bytes and writes them to the receiver's endpoint.
+//! Buffering, readiness and half-closed connections therefore behave as on the real kernel, while the wire controls
+//! delays and losses.
+//!
+//! The wire runs in the harness, and only while no program runs. It identifies a socket by its *slot*, which is its
+//! index in the socket table of the kernel model. A `host` is the number of a simulated machine.
 //!
 //! | module | contents |
 //! |---|---|
-//! | `link` | the links between hosts, their faults, and the log |
-//! | `sockets` | calls on the real sockets that std does not offer |
-//! | `streams` | TCP: how bytes travel, and when they are sent again |
-//! | `buffers` | TCP: how many bytes a connection holds |
-//! | `pieces` | TCP: writes that arrive in pieces |
-//! | `connections` | TCP: how connections begin and end |
-//! | `timeouts` | TCP: when a host gives up a connection that gets no answers |
+//! | `link` | the delays and faults of the links between machines, and the traffic log |
+//! | `sockets` | system calls on the real Unix sockets that std does not offer |
+//! | `endpoint` | the wire's state for one socket, including its packets in flight |
+//! | `streams` | TCP: sending and delivering packets |
+//! | `retransmission` | TCP: lost packets and lost acknowledgements |
+//! | `buffers` | TCP: the sizes of send and receive buffers |
+//! | `pieces` | TCP: splitting a long write into several arrivals |
+//! | `connections` | TCP: opening, closing and aborting connections |
+//! | `timeouts` | TCP: timeouts and keepalive probes |
 //! | `datagrams` | UDP |
-//! | `name_server` | DNS |
+//! | `name_server` | DNS records and messages |
 //! | `name_sessions` | DNS over TCP |
-//! | `interfaces` | answers programs that ask for the interfaces of their host |
+//! | `interfaces` | Netlink requests for a machine's interfaces, addresses and routes |
 
 mod buffers;
 mod connections;
 mod datagrams;
+mod endpoint;
 mod interfaces;
 mod link;
 pub(crate) mod name_server;
 mod name_sessions;
 mod pieces;
+mod retransmission;
 mod sockets;
 mod streams;
 mod timeouts;
@@ -41,180 +49,216 @@ use std::{
 
 use events::MessageEnd;
 
+pub use self::link::{Carried, Link};
 use self::{
-    datagrams::Letter,
-    link::{Links, printable},
+    datagrams::Datagram,
+    endpoint::{Endpoint, Packet, Timing},
+    link::{Links, text_preview},
     name_server::NameServer,
-    streams::{End, Parcel},
-};
-pub use link::{Carried, Link};
-
-use self::sockets::Epoll;
-use crate::kernel::{
-    net::{FILL_BYTES, Kind, Protocol, Socket},
-    random::Random,
+    name_sessions::DnsSession,
+    sockets::{HangupWatcher, TouchedSockets},
 };
 use crate::{
+    kernel::{
+        net::{FILL_BYTES, HOSTS, Kind, Protocol, Socket},
+        random::Random,
+    },
     memory::Memory,
     payloads::{Channel, Payloads},
 };
 
-/// Arrivals within this time happen together, as with a network card that collects them.
-const TOGETHER_NS: u64 = 90_000;
+/// The wire also handles everything that is due up to this far in the future, so that arrivals come in batches. A
+/// network card that coalesces interrupts does the same.
+const COALESCE_NS: u64 = 90_000;
 
-/// The network of a cluster.
+/// The time of the next arrival if no packet or datagram is scheduled.
+const NO_ARRIVAL_NS: u64 = u64::MAX - 1;
+
+/// Mixed into the run's seed to give the wire its own random stream. It spells "wire" in ASCII.
+const SEED_SALT: u64 = 0x7769_7265;
+
+/// The simulated network of a cluster. It moves data between the sockets of programs, and applies the delays and faults
+/// of each [`Link`].
 pub struct Wire {
-    streams: UnixListener,
-    packets: UnixListener,
-    epoll: Epoll,
-    /// The wire's ends of the sockets, by slot.
-    ends: Vec<Option<Box<End>>>,
-    /// The sockets from which something arrives, and when.
-    due: BTreeSet<(u64, u32)>,
-    /// Datagrams on their way, by the time of arrival and a number.
-    letters: BTreeMap<(u64, u64), Letter>,
-    posted: u64,
+    /// The shim connects each new TCP socket to this listener. The accepted side becomes the socket's endpoint.
+    stream_listener: UnixListener,
+    /// The shim connects each new UDP or Netlink socket to this listener, whose connections keep message boundaries.
+    seqpacket_listener: UnixListener,
+    hangups: HangupWatcher,
+    /// The wire's side of each socket, indexed by slot.
+    endpoints: Vec<Option<Box<Endpoint>>>,
+    /// The times at which to deliver the queued TCP packets of a socket, each with that socket's slot. An entry may be
+    /// stale, so the wire also checks each packet's own arrival time.
+    deliveries: BTreeSet<(u64, u32)>,
+    /// The datagrams in flight, keyed by arrival time and sequence number.
+    datagrams: BTreeMap<(u64, u64), Datagram>,
+    /// The sequence number of the latest datagram. It orders datagrams that arrive at the same time.
+    datagram_sequence: u64,
     random: Random,
     links: Links,
-    /// A longer write arrives in pieces, unless this is zero.
+    /// The TCP segment size: a longer write between two machines arrives in several pieces. Zero turns this off.
     segment_bytes: u64,
-    /// The share of datagrams that arrive twice, in millionths.
+    /// The probability that a datagram between two machines is duplicated, in parts per million.
     duplicate_ppm: u32,
-    /// Whether the reset of a closed socket arrives after the bytes that it has sent.
+    /// Whether the reset that a write to a closed socket provokes waits for that socket's data in flight.
     orders_resets: bool,
+    /// The cluster's DNS server, if it has one.
     pub(crate) name_server: Option<NameServer>,
-    sessions: Vec<name_sessions::Session>,
-    /// Pairs of hosts whose connections break at the next turn.
-    resets: Vec<(u32, u32)>,
-    /// The next keepalive probes of silent connections: the time and the socket.
-    probes: BTreeSet<(u64, u32)>,
-    /// Whether connections may have become silent since the last turn.
-    has_changed: bool,
-    /// The hosts that have received something in this turn, as bits.
-    woken: u64,
-    /// The real inodes of the sockets that have changed in this turn.
-    woken_sockets: Vec<u64>,
-    used: sockets::Used,
-    /// Sockets without a wire. Programs close them without a message to the wire.
-    unseen: Vec<u32>,
-    unseen_max: usize,
-    buffer: Vec<u8>,
-    /// The number of hosts.
+    dns_sessions: Vec<DnsSession>,
+    /// The pairs of machines whose connections the next call of [`Wire::work`] resets.
+    pending_resets: Vec<(u32, u32)>,
+    /// The scheduled keepalive probes, as times and slots.
+    keepalive_probes: BTreeSet<(u64, u32)>,
+    /// Set when a fault changes the network, so that the next call of [`Wire::work`] looks for *silent* connections:
+    /// those whose peer would not answer a keepalive probe.
+    needs_silence_check: bool,
+    /// A bit for each machine whose sockets changed. [`Wire::work`] wakes its polling threads before it returns.
+    hosts_to_wake: u64,
+    /// The real inodes of the sockets that changed. [`Wire::work`] wakes the threads that block on them before it
+    /// returns.
+    sockets_to_wake: Vec<u64>,
+    touched_sockets: TouchedSockets,
+    /// The slots of *detached* sockets: their connection was aborted and their endpoint dropped, so the wire doesn't
+    /// notice when the program closes them.
+    detached: Vec<u32>,
+    /// The length of `detached` at which the wire next checks which of those sockets are closed.
+    detached_limit: usize,
+    /// A reusable buffer for bytes that pass through the wire.
+    scratch: Vec<u8>,
+    /// The number of machines.
     pub hosts: u32,
-    /// Hosts without power.
+    /// The machines that have no power. They receive nothing.
     pub down: BTreeSet<u32>,
-    /// Everything that the links carried, if the caller asks for it.
+    /// The log of delivered and dropped data, and of resets. Set it to `Some` to turn logging on.
     pub log: Option<Vec<Carried>>,
-    /// The bytes of all messages and writes, if the caller asks for them.
+    /// The contents of all TCP messages between machines and of all file writes, if a report needs to search them.
     pub(crate) payloads: Option<Payloads>,
-    /// Bytes that arrived.
+    /// The total number of bytes delivered to sockets, including traffic within a machine.
     pub bytes: u64,
-    /// The number of messages between hosts, also of those that were lost, and their bytes.
+    /// The number of messages sent between machines, and their total size in bytes. Lost messages count too.
     pub sent: [u64; 2],
-    /// For each host, the hosts to which it has sent bytes, as bits.
-    contacts: [u64; 64],
-    /// The bytes that have arrived, by sender and receiver.
-    delivered: Vec<[u64; 64]>,
+    /// For each machine, a bit for each machine that it sent data to since the last [`Wire::forget_contacts`].
+    contacts: [u64; HOSTS],
+    /// The number of bytes delivered between machines, indexed by sender and then by receiver.
+    delivered: Vec<[u64; HOSTS]>,
 }
 
 impl Wire {
-    /// A network without sockets.
+    /// Creates an empty network, and starts to listen for the sockets that programs create.
     pub fn new(seed: u64) -> io::Result<Self> {
-        let streams = UnixListener::bind("/machine/wire")?;
-        let packets = sockets::listen_for_packets(Path::new("/machine/post"))?;
-        streams.set_nonblocking(true)?;
-        packets.set_nonblocking(true)?;
+        let stream_listener = UnixListener::bind("/machine/wire")?;
+        let seqpacket_listener = sockets::listen_seqpacket(Path::new("/machine/post"))?;
+        stream_listener.set_nonblocking(true)?;
+        seqpacket_listener.set_nonblocking(true)?;
         Ok(Self {
-            streams,
-            packets,
-            epoll: Epoll::new()?,
-            ends: Vec::new(),
-            due: BTreeSet::new(),
-            letters: BTreeMap::new(),
-            posted: 0,
-            random: Random::new(seed ^ 0x7769_7265),
+            stream_listener,
+            seqpacket_listener,
+            hangups: HangupWatcher::new()?,
+            endpoints: Vec::new(),
+            deliveries: BTreeSet::new(),
+            datagrams: BTreeMap::new(),
+            datagram_sequence: 0,
+            random: Random::new(seed ^ SEED_SALT),
             links: Links::new(),
             segment_bytes: 0,
             orders_resets: false,
             duplicate_ppm: 0,
             name_server: None,
-            sessions: Vec::new(),
-            resets: Vec::new(),
-            probes: BTreeSet::new(),
-            has_changed: false,
-            woken: 0,
-            woken_sockets: Vec::new(),
-            used: sockets::Used::default(),
-            unseen: Vec::new(),
-            unseen_max: connections::UNSEEN_MAX,
-            buffer: vec![0; FILL_BYTES + 1],
+            dns_sessions: Vec::new(),
+            pending_resets: Vec::new(),
+            keepalive_probes: BTreeSet::new(),
+            needs_silence_check: false,
+            hosts_to_wake: 0,
+            sockets_to_wake: Vec::new(),
+            touched_sockets: TouchedSockets::default(),
+            detached: Vec::new(),
+            detached_limit: connections::DETACHED_BATCH,
+            scratch: vec![0; FILL_BYTES + 1],
             hosts: 0,
             down: BTreeSet::new(),
             log: None,
             payloads: None,
             bytes: 0,
             sent: [0; 2],
-            contacts: [0; 64],
-            delivered: vec![[0; 64]; 64],
+            contacts: [0; HOSTS],
+            delivered: vec![[0; HOSTS]; HOSTS],
         })
     }
 
-    /// The link from one host to another, to change it.
+    /// Returns the link from one machine to another, so that the caller can cut it, slow it down or make it lossy.
     pub fn link(&mut self, from: u32, to: u32) -> &mut Link {
-        self.has_changed = true;
-        self.links.own(from, to)
+        self.needs_silence_check = true;
+        self.links.customize(from, to)
     }
 
-    /// All links work again as at the beginning.
+    /// Restores the default settings of all links.
     pub fn heal_all(&mut self) {
-        self.has_changed = true;
+        self.needs_silence_check = true;
         self.links.heal_all();
     }
 
-    /// Breaks all connections between two hosts.
+    /// Resets all TCP connections between two machines. This takes effect in the next call of [`Wire::work`].
     pub fn reset(&mut self, one: u32, other: u32) {
-        self.resets.push((one, other));
+        self.pending_resets.push((one, other));
     }
 
-    /// Does everything that is due. Returns the time at which the wire wants the next turn.
+    /// Picks up what programs did with their sockets, delivers everything that is due, and wakes the affected threads.
+    /// Returns the simulated time at which it must be called again.
     pub fn work(&mut self, memory: &mut Memory) -> io::Result<u64> {
-        self.read_notes(memory)?;
-        self.reset_due(memory);
+        self.handle_shim_notes(memory)?;
+        self.apply_pending_resets(memory);
         if std::mem::take(&mut memory.net().has_closed) {
-            self.find_ends(memory);
+            self.handle_hangups(memory);
         }
-        self.find_silent(memory);
-        let probe_ns = self.send_probes(memory);
-        let next_ns = loop {
-            let now_ns = memory.kernel().schedule.now_ns;
-            let letter_ns = self.letters.first_key_value().map_or(u64::MAX - 1, |((at_ns, _), _)| *at_ns);
-            if letter_ns <= now_ns + TOGETHER_NS {
-                self.deliver_letter(memory);
+        self.find_silent_connections(memory);
+        let next_probe_ns = self.send_due_probes(memory);
+        let next_arrival_ns = self.deliver_due_traffic(memory)?;
+
+        if self.hosts_to_wake != 0 {
+            memory.kernel().schedule.arrived(std::mem::take(&mut self.hosts_to_wake));
+        }
+        for inode in self.sockets_to_wake.drain(..) {
+            memory.kernel().schedule.socket_changed(inode);
+        }
+        self.remove_closed_detached_sockets(memory);
+        memory.kernel().schedule.wire_used(self.touched_sockets.swap(0, Ordering::Relaxed));
+        Ok(next_arrival_ns.min(next_probe_ns))
+    }
+
+    /// Delivers all datagrams and TCP packets that are due, including those sent in response. Returns the time of the
+    /// next arrival.
+    fn deliver_due_traffic(&mut self, memory: &mut Memory) -> io::Result<u64> {
+        loop {
+            let horizon_ns = memory.kernel().schedule.now_ns + COALESCE_NS;
+            let next_datagram_ns = self.datagrams.first_key_value().map_or(NO_ARRIVAL_NS, |((at_ns, _), _)| *at_ns);
+            if next_datagram_ns <= horizon_ns {
+                self.deliver_next_datagram(memory);
                 continue;
             }
-            match self.due.first().copied() {
-                Some((at_ns, slot)) if at_ns <= now_ns + TOGETHER_NS => {
-                    self.due.pop_first();
-                    self.advance(slot, memory)?;
-                    self.take_early(slot, memory);
-                    self.drop_padding(slot, memory);
-                }
-                _ if self.serve_sessions(memory) => {}
-                Some((at_ns, _)) => break at_ns.min(letter_ns),
-                None => break letter_ns,
+
+            let next_delivery = self.deliveries.first().copied();
+            if let Some((at_ns, slot)) = next_delivery
+                && at_ns <= horizon_ns
+            {
+                self.deliveries.pop_first();
+                self.deliver_due_packets(slot, memory)?;
+                self.spill_send_buffer(slot, memory);
+                self.drop_padding(slot, memory);
+                continue;
             }
-        };
-        if self.woken != 0 {
-            memory.kernel().schedule.arrived(std::mem::take(&mut self.woken));
+
+            let has_new_traffic = self.serve_dns_sessions(memory);
+            if !has_new_traffic {
+                return Ok(next_delivery.map_or(next_datagram_ns, |(at_ns, _)| at_ns.min(next_datagram_ns)));
+            }
         }
-        self.woken_sockets.drain(..).for_each(|inode| memory.kernel().schedule.socket_changed(inode));
-        self.forget_unseen(memory);
-        memory.kernel().schedule.wire_used(self.used.swap(0, Ordering::Relaxed));
-        Ok(next_ns.min(probe_ns))
     }
 
-    fn read_notes(&mut self, memory: &mut Memory) -> io::Result<()> {
-        let mut letters = 0;
+    /// Processes and clears the notes in which the shim reports what programs did with their sockets: creating them,
+    /// connecting, sending, reading and setting options.
+    fn handle_shim_notes(&mut self, memory: &mut Memory) -> io::Result<()> {
+        // The data of small writes is in one shared array, in the order of their notes.
+        let mut inline_offset = 0;
         for index in 0..std::mem::take(&mut memory.net().noted) as usize {
             let note = memory.net().notes[index];
             let slot = note.socket;
@@ -222,34 +266,42 @@ impl Wire {
             let protocol = memory.net().sockets[slot as usize].protocol;
             match (note.kind, protocol) {
                 (Kind::Made, Protocol::Stream) => {
-                    let (stream, _) = self.streams.accept()?;
-                    self.add(slot, stream, None, memory)?;
+                    let (stream, _) = self.stream_listener.accept()?;
+                    self.add_endpoint(slot, stream, None, memory)?;
                 }
                 (Kind::Made, _) => {
-                    let (stream, _) = self.packets.accept()?;
-                    self.add(slot, stream, None, memory)?;
+                    let (stream, _) = self.seqpacket_listener.accept()?;
+                    self.add_endpoint(slot, stream, None, memory)?;
                 }
-                (Kind::Connects, _) => self.post(slot, at_ns, Parcel::Connect, memory),
+                (Kind::Connects, _) => self.send_packet(slot, at_ns, Packet::Syn, memory),
                 (Kind::Sent, Protocol::Stream) => {
-                    self.end(slot).into_iter().for_each(|end| end.unread += note.bytes as usize);
-                    self.post(slot, at_ns, Parcel::Bytes([note.bytes, note.writes]), memory);
-                    self.take_early(slot, memory);
+                    if let Some(endpoint) = self.endpoint(slot) {
+                        endpoint.unpeeked_bytes += note.bytes as usize;
+                    }
+                    self.send_packet(slot, at_ns, Packet::Buffered { bytes: note.bytes, writes: note.writes }, memory);
+                    self.spill_send_buffer(slot, memory);
                 }
                 (Kind::Mailed, _) => {
-                    let from = letters;
-                    letters += note.bytes as usize;
-                    let bytes = memory.net().letters[from..letters].to_vec();
-                    self.post(slot, at_ns, Parcel::Letter(bytes), memory);
+                    let start = inline_offset;
+                    inline_offset += note.bytes as usize;
+                    let bytes = memory.net().letters[start..inline_offset].to_vec();
+                    self.send_packet(slot, at_ns, Packet::Inline(bytes), memory);
                 }
-                (Kind::Sent, _) => (0..note.bytes).for_each(|_| self.post_letter(slot, at_ns, memory)),
+                (Kind::Sent, _) => {
+                    // For a datagram socket, the note counts datagrams instead of bytes.
+                    for _ in 0..note.bytes {
+                        self.send_datagram(slot, at_ns, memory);
+                    }
+                }
                 (Kind::HasSpace, _) => {
-                    if let Some(other) = self.end(slot).and_then(|end| end.other) {
-                        self.due.insert((at_ns, other));
+                    // The program read from a full socket, so its peer can deliver more.
+                    if let Some(peer) = self.endpoint(slot).and_then(|endpoint| endpoint.peer) {
+                        self.deliveries.insert((at_ns, peer));
                     }
                 }
                 (Kind::HasOptions, _) => {
-                    self.size_buffer(slot, memory)?;
-                    self.judge_silence(slot, memory);
+                    self.apply_receive_buffer_size(slot, memory)?;
+                    self.check_silence(slot, memory);
                 }
             }
         }
@@ -257,54 +309,63 @@ impl Wire {
         Ok(())
     }
 
-    fn end(&mut self, slot: u32) -> Option<&mut End> {
-        self.ends.get_mut(slot as usize)?.as_deref_mut()
+    /// Returns the wire's side of the socket in `slot`, or `None` if the socket was removed or its connection aborted.
+    fn endpoint(&mut self, slot: u32) -> Option<&mut Endpoint> {
+        self.endpoints.get_mut(slot as usize)?.as_deref_mut()
     }
 
-    /// Threads of the host that wait for a change try again at the end of this turn.
+    /// Marks a socket as changed, so that threads that wait for it retry their calls once [`Wire::work`] is done.
     fn wake(&mut self, socket: &Socket) {
-        self.woken |= 1 << socket.host;
-        self.woken_sockets.push(socket.inode);
+        self.hosts_to_wake |= 1 << socket.host;
+        self.sockets_to_wake.push(socket.inode);
     }
 
-    /// Writes down what happened to something that a link carried.
-    fn write_down(&mut self, socket: &Socket, times: [u64; 2], fate: MessageEnd, count: u64, bytes: &[u8]) {
-        let [sent_ns, ended_ns] = times;
-        let from = socket.host;
-        let to = socket.other_host().unwrap_or(socket.host);
-        self.count(from, to, count, fate == MessageEnd::Delivered);
-        if let Some(payloads) = self.payloads.as_mut().filter(|_| from != to) {
-            // The bytes may arrive early, and must come before whatever the receiver does with them.
-            payloads.add(ended_ns.saturating_sub(TOGETHER_NS).max(sent_ns), to, Channel::From(from), bytes);
+    /// Adds a delivered or dropped TCP packet, or a reset, to the traffic counters, and to the log and the kept
+    /// payloads if those are on. `size` is the packet's size, and `data` is empty unless the packet was delivered.
+    fn record_packet(&mut self, sender: &Socket, timing: Timing, fate: MessageEnd, size: u64, data: &[u8]) {
+        let Timing { sent_ns, arrival_ns } = timing;
+        let from = sender.host;
+        let to = sender.other_host().unwrap_or(sender.host);
+        self.count_message(from, to, size, fate == MessageEnd::Delivered);
+        if from != to
+            && let Some(payloads) = &mut self.payloads
+        {
+            // Coalescing may deliver the data early. Its timestamp must precede whatever the receiver does with it.
+            let earliest_ns = arrival_ns.saturating_sub(COALESCE_NS).max(sent_ns);
+            payloads.add(earliest_ns, to, Channel::From(from), data);
         }
         if let Some(log) = &mut self.log {
-            log.push(Carried { from, to, sent_ns, ended_ns, fate, bytes: count, text: printable(bytes) });
+            log.push(Carried { from, to, sent_ns, ended_ns: arrival_ns, fate, bytes: size, text: text_preview(data) });
         }
     }
 
-    /// Counts a message. Beginnings and ends of connections have no bytes, and do not count.
-    fn count(&mut self, from: u32, to: u32, bytes: u64, has_arrived: bool) {
-        if from != to && bytes > 0 {
-            self.sent = [self.sent[0] + 1, self.sent[1] + bytes];
-            self.contacts[from as usize] |= 1u64.checked_shl(to).unwrap_or(0);
-            if let Some(delivered) = self.delivered[from as usize].get_mut(to as usize).filter(|_| has_arrived) {
-                *delivered += bytes;
-            }
+    /// Updates the traffic counters for a TCP packet or a datagram. Traffic within a machine doesn't count, and neither
+    /// do packets without data, such as handshakes and resets.
+    fn count_message(&mut self, from: u32, to: u32, bytes: u64, was_delivered: bool) {
+        if from == to || bytes == 0 {
+            return;
+        }
+        let [sent_messages, sent_bytes] = &mut self.sent;
+        *sent_messages += 1;
+        *sent_bytes += bytes;
+        self.contacts[from as usize] |= 1u64.checked_shl(to).unwrap_or(0);
+        if was_delivered && let Some(delivered) = self.delivered[from as usize].get_mut(to as usize) {
+            *delivered += bytes;
         }
     }
 
-    /// The bytes of one host that have arrived at another.
+    /// Returns the number of bytes delivered from one machine to another so far.
     pub fn delivered(&self, from: u32, to: u32) -> u64 {
         self.delivered[from as usize][to as usize]
     }
 
-    /// Whether one of two hosts has sent bytes to the other since the last [`Wire::forget_contacts`].
+    /// Whether either machine sent data to the other since the last [`Wire::forget_contacts`], even if it was lost.
     pub fn have_talked(&self, one: u32, other: u32) -> bool {
         (self.contacts[one as usize] >> other | self.contacts[other as usize] >> one) & 1 != 0
     }
 
-    /// Forgets which hosts have talked.
+    /// Clears the record of which machines sent data to each other, which [`Wire::have_talked`] reads.
     pub fn forget_contacts(&mut self) {
-        self.contacts = [0; 64];
+        self.contacts = [0; HOSTS];
     }
 }

@@ -1,67 +1,92 @@
-//! TCP: how many bytes a connection holds while the receiver does not read.
+//! TCP: simulates the sizes of send and receive buffers, which decide when a writer blocks.
 //!
-//! Linux lets the buffer of a sender grow to 4 MiB. A real Unix socket holds a twentieth of that, and only root may
-//! change it. So the wire takes the rest out early, and keeps it. For a sender that asks for a small buffer, the shim
-//! fills the real one with *padding*, which the wire throws away.
+//! Linux lets a TCP send buffer grow to 4 MiB. A real Unix socket holds a twentieth of that, and only root may raise
+//! the limit. So when the receiver is full, the wire *spills* the excess from the sender's socket into its own memory.
+//!
+//! If a program asks for a smaller send buffer than the real one, the shim fills the real buffer with *padding* once
+//! the small one is full, so that `poll` reports it as not writable. The wire discards that padding later.
 
 use std::{io, os::fd::AsFd};
 
 use rustix::net::sockopt;
 
-use super::{Wire, sockets, streams::Parcel};
+use super::{Wire, sockets};
 use crate::{
     kernel::net::{Protocol, REAL_BUFFER_BYTES, RECEIVE_BUFFER, SEND_BUFFER},
     memory::Memory,
 };
 
-/// The last number of `tcp_wmem`.
-const SEND_BYTES_MAX: usize = 4 << 20;
+/// The size to which a TCP send buffer can grow if the program doesn't set `SO_SNDBUF`. It is Linux's default maximum
+/// in `tcp_wmem`.
+const SEND_BUFFER_BYTES_MAX: usize = 4 << 20;
 
-/// Sets the bytes that a real socket holds for its peer. The default depends on the computer.
-pub fn set_size(socket: impl AsFd, bytes: usize) -> io::Result<()> {
-    // Linux doubles the number.
+/// Sets how many unread bytes a real Unix socket can hold for its peer, up to the limit for unprivileged users. The
+/// default size depends on the host, so the wire never relies on it.
+pub fn set_real_send_buffer(socket: impl AsFd, bytes: usize) -> io::Result<()> {
+    // Linux doubles the value.
     Ok(sockopt::set_socket_send_buffer_size(socket, bytes.min(REAL_BUFFER_BYTES) / 2)?)
 }
 
 impl Wire {
-    /// Gives a socket the buffer for receiving that its program has asked for.
-    pub(super) fn size_buffer(&mut self, slot: u32, memory: &mut Memory) -> io::Result<()> {
+    /// Applies the `SO_RCVBUF` option of the TCP socket in `slot`, or else the default size. Data that a program has
+    /// not read yet counts against its endpoint's send buffer, so that is the buffer to resize.
+    pub(super) fn apply_receive_buffer_size(&mut self, slot: u32, memory: &mut Memory) -> io::Result<()> {
         let socket = &memory.net().sockets[slot as usize];
-        let wanted = socket.option(RECEIVE_BUFFER).filter(|_| socket.protocol == Protocol::Stream);
-        let bytes = wanted.map_or(REAL_BUFFER_BYTES, |bytes| bytes as usize);
-        self.end(slot).map_or(Ok(()), |end| set_size(end.stream.real(), bytes))
+        let bytes = match socket.option(RECEIVE_BUFFER) {
+            Some(requested) if socket.protocol == Protocol::Stream => requested as usize,
+            _ => REAL_BUFFER_BYTES,
+        };
+        let Some(endpoint) = self.endpoint(slot) else { return Ok(()) };
+        set_real_send_buffer(endpoint.socket.real(), bytes)
     }
 
-    /// Makes room in the real buffer of a sender whose receiver is full.
-    pub(super) fn take_early(&mut self, slot: u32, memory: &mut Memory) {
-        let Some(end) = self.ends.get_mut(slot as usize).and_then(Option::as_deref_mut) else { return };
-        if !matches!(end.parcels.front(), Some((_, Parcel::Rest(_)))) {
+    /// If the receiver is full, moves pending data from the real socket in `slot` into the wire's memory. The program
+    /// can then keep writing until the simulated send buffer is full, which is larger than the real one.
+    pub(super) fn spill_send_buffer(&mut self, slot: u32, memory: &mut Memory) {
+        let Some(Some(endpoint)) = self.endpoints.get_mut(slot as usize) else { return };
+        if !endpoint.is_blocked() {
             return;
         }
         let socket = &memory.net().sockets[slot as usize];
-        let wanted = socket.option(SEND_BUFFER).map_or(SEND_BYTES_MAX - REAL_BUFFER_BYTES, |bytes| bytes as usize);
-        let (room, before) = (wanted.saturating_sub(REAL_BUFFER_BYTES), end.early.len());
-        while let count @ 1.. = end.unread.min(room.saturating_sub(end.early.len())).min(self.buffer.len())
-            && let read @ 1.. = sockets::peek(end.stream.real(), &mut self.buffer[..count])
-        {
-            end.early.extend(&self.buffer[..read]);
-            (end.kept, end.unread) = (end.kept + read, end.unread - read);
+        let buffer_bytes =
+            socket.option(SEND_BUFFER).map_or(SEND_BUFFER_BYTES_MAX - REAL_BUFFER_BYTES, |bytes| bytes as usize);
+        let spill_capacity = buffer_bytes.saturating_sub(REAL_BUFFER_BYTES);
+
+        let spilled_before = endpoint.spilled.len();
+        loop {
+            let room = spill_capacity.saturating_sub(endpoint.spilled.len());
+            let wanted = endpoint.unpeeked_bytes.min(room).min(self.scratch.len());
+            if wanted == 0 {
+                break;
+            }
+            let count = sockets::peek(endpoint.socket.real(), &mut self.scratch[..wanted]);
+            if count == 0 {
+                break;
+            }
+            endpoint.spilled.extend(&self.scratch[..count]);
+            endpoint.peeked_bytes += count;
+            endpoint.unpeeked_bytes -= count;
         }
-        if end.early.len() > before {
-            end.take_kept(&mut self.buffer);
+
+        if endpoint.spilled.len() > spilled_before {
+            endpoint.discard_peeked(&mut self.scratch);
             self.wake(socket);
         }
     }
 
-    /// Lets a sender go on whose small buffer was full, if all its bytes have arrived.
+    /// Makes the socket in `slot` writable again once all of its data is delivered, by discarding the filler bytes with
+    /// which the shim simulated a small, full send buffer.
     pub(super) fn drop_padding(&mut self, slot: u32, memory: &mut Memory) {
         let socket = &mut memory.net().sockets[slot as usize];
-        if socket.unsent == 0
-            && let padding @ 1.. = std::mem::take(&mut socket.padding) as usize
-            && let Some(end) = self.ends[slot as usize].as_deref_mut()
+        if socket.unsent != 0 {
+            return;
+        }
+        let padding = std::mem::take(&mut socket.padding) as usize;
+        if padding > 0
+            && let Some(endpoint) = &mut self.endpoints[slot as usize]
         {
-            end.kept += sockets::peek(end.stream.real(), &mut self.buffer[..padding]);
-            end.take_kept(&mut self.buffer);
+            endpoint.peeked_bytes += sockets::peek(endpoint.socket.real(), &mut self.scratch[..padding]);
+            endpoint.discard_peeked(&mut self.scratch);
             self.wake(socket);
         }
     }

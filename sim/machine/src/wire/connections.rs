@@ -1,4 +1,8 @@
-//! TCP: how connections begin and end.
+//! TCP: opens, closes and aborts connections.
+//!
+//! When a SYN reaches a listener, the wire creates the server's socket and passes its descriptor through the listening
+//! socket, where the shim's `accept` picks it up. The wire learns that a program shut down or closed a socket from the
+//! real kernel, through epoll. To abort a connection, it drops the endpoint.
 
 use std::{
     collections::BTreeSet,
@@ -11,220 +15,282 @@ use events::MessageEnd;
 use rustix::event::epoll::EventFlags;
 
 use super::{
-    Wire, buffers, sockets,
-    streams::{End, Parcel},
+    Wire, buffers,
+    endpoint::{Packet, Timing},
+    sockets,
 };
 use crate::{
     cluster,
     kernel::{
         full::Table,
-        net::{Protocol, Socket, State},
+        net::{FILL_BYTES, Protocol, Socket, State},
     },
     memory::Memory,
 };
 
-/// The most sockets without a wire that programs may have left over when they closed them.
-pub const UNSEEN_MAX: usize = 512;
+/// The wire can't tell when a program closes a socket whose connection was aborted. Each time this many more of those
+/// have piled up, it checks which ones are closed, and frees their slots.
+pub const DETACHED_BATCH: usize = 512;
 
-/// The real sockets for the server's side of a new connection.
-pub(super) struct Pair {
-    pub program: UnixStream,
-    pub wire: UnixStream,
-    /// The inode of the program's end.
+/// The real Unix socket pair behind the server's socket of a new TCP connection.
+pub(super) struct ServerSocketPair {
+    /// The side that the server gets from `accept`.
+    pub program_side: UnixStream,
+    /// The side that becomes the wire's endpoint.
+    pub wire_side: UnixStream,
+    /// The inode of `program_side`, by which the shim finds the socket's slot.
     pub inode: u64,
 }
 
-impl Pair {
+impl ServerSocketPair {
     pub fn new() -> io::Result<Self> {
-        let (mut program, wire) = UnixStream::pair()?;
-        buffers::set_size(&program, usize::MAX)?;
-        // The byte that the wire keeps.
-        program.write_all(&[0])?;
-        sockets::peek_behind_first(&wire)?;
-        Ok(Self { inode: rustix::fs::fstat(&program)?.st_ino, program, wire })
+        let (mut program_side, wire_side) = UnixStream::pair()?;
+        buffers::set_real_send_buffer(&program_side, usize::MAX)?;
+        // An endpoint always has one unread byte, so that dropping it gives the program an error.
+        program_side.write_all(&[0])?;
+        sockets::start_peeking_at_second_byte(&wire_side)?;
+        let inode = rustix::fs::fstat(&program_side)?.st_ino;
+        Ok(Self { program_side, wire_side, inode })
     }
 }
 
 impl Wire {
-    /// A request for a connection has arrived at a host.
-    pub(super) fn connect(&mut self, slot: u32, sent_ns: u64, memory: &mut Memory) -> io::Result<()> {
+    /// Handles a connection request from the socket in slot `client` that reached its destination machine. Queues a new
+    /// socket at the listener, or refuses the request if nothing listens. If the listener's queue is full, the client
+    /// retransmits the request later.
+    pub(super) fn handle_syn(&mut self, client: u32, sent_ns: u64, memory: &mut Memory) -> io::Result<()> {
         let now_ns = memory.kernel().schedule.now_ns;
-        let Socket { local: from, peer: wanted, .. } = memory.net().sockets[slot as usize];
-        if self.is_name_server(wanted, memory) {
-            return self.begin_session(slot, memory);
+        let Socket { local: from, peer: to, .. } = memory.net().sockets[client as usize];
+        if self.is_dns_over_tcp(to, memory) {
+            return self.accept_dns_session(client, memory);
         }
+
         let net = memory.net();
-        let host = net.sockets[slot as usize].other_host().unwrap_or(0);
-        let choose = |count| self.random.below(count);
-        let Some(listener) = net.receiver(host, Protocol::Stream, from, wanted, choose) else {
-            self.post(slot, now_ns, Parcel::Refuse, memory);
+        let host = net.sockets[client as usize].other_host().unwrap_or(0);
+        let pick_listener = |count| self.random.below(count);
+        let Some(listener) = net.receiver(host, Protocol::Stream, from, to, pick_listener) else {
+            self.send_packet(client, now_ns, Packet::Refusal, memory);
             return Ok(());
         };
-        let socket = net.sockets[listener as usize];
-        if socket.queued > socket.backlog {
-            self.send_again(slot, sent_ns, Parcel::Connect, false, memory);
+        let listener_socket = net.sockets[listener as usize];
+        if listener_socket.queued > listener_socket.backlog {
+            self.retransmit_later(client, sent_ns, Packet::Syn, false, memory);
             return Ok(());
         }
-        let Pair { program, wire, inode } = Pair::new()?;
-        let new = net.add_connected(listener, inode, wanted, from);
-        let new = new.ok_or_else(|| cluster::reached(Table::Sockets as u64))?;
-        let Some(end) = self.end(listener) else { return Ok(()) };
-        if sockets::send_descriptor(end.stream.real(), new, &program).is_err() {
-            // The queue is longer than a real buffer.
-            net.remove(new);
-            self.send_again(slot, sent_ns, Parcel::Connect, false, memory);
+
+        let ServerSocketPair { program_side, wire_side, inode } = ServerSocketPair::new()?;
+        let Some(server) = net.add_connected(listener, inode, to, from) else {
+            return Err(cluster::reached(Table::Sockets as u64));
+        };
+        let Some(listener_endpoint) = self.endpoint(listener) else { return Ok(()) };
+        if sockets::send_descriptor(listener_endpoint.socket.real(), server, &program_side).is_err() {
+            // The backlog allows more connections than fit into the real socket's buffer.
+            net.remove(server);
+            self.retransmit_later(client, sent_ns, Packet::Syn, false, memory);
             return Ok(());
         }
         net.sockets[listener as usize].queued += 1;
-        self.wake(&socket);
-        self.join(slot, new, wire, memory)
+        self.wake(&listener_socket);
+        self.pair_sockets(client, server, wire_side, memory)
     }
 
-    /// Connects a client's socket with the new one of its server, whose wire's end is `wire`.
-    pub(super) fn join(&mut self, client: u32, server: u32, wire: UnixStream, memory: &mut Memory) -> io::Result<()> {
-        self.add(server, wire, Some(client), memory)?;
-        if let Some(end) = self.end(client) {
-            (end.other, end.again_ns) = (Some(server), 0);
+    /// Makes a client's socket and a new server socket each other's peer, and sends the SYN-ACK. `server_stream`
+    /// becomes the server socket's endpoint.
+    pub(super) fn pair_sockets(
+        &mut self,
+        client: u32,
+        server: u32,
+        server_stream: UnixStream,
+        memory: &mut Memory,
+    ) -> io::Result<()> {
+        self.add_endpoint(server, server_stream, Some(client), memory)?;
+        if let Some(endpoint) = self.endpoint(client) {
+            endpoint.peer = Some(server);
+            endpoint.retransmit_timeout_ns = 0;
         }
         let now_ns = memory.kernel().schedule.now_ns;
-        self.post(server, now_ns, Parcel::Welcome, memory);
+        self.send_packet(server, now_ns, Packet::SynAck, memory);
         Ok(())
     }
 
-    /// The answer of the server's end `slot` has arrived. Ends the connection if the client has closed its socket.
-    pub(super) fn end_if_abandoned(&mut self, slot: u32, memory: &mut Memory) {
-        let client = self.end(slot).and_then(|end| end.other);
-        let Some(client) = client.filter(|client| self.end(*client).is_some_and(|end| end.is_closed)) else { return };
+    /// Marks the socket in slot `client` as connected, and makes it writable, because its SYN-ACK arrived.
+    pub(super) fn complete_connect(&mut self, client: u32, memory: &mut Memory) -> io::Result<()> {
+        let Some(endpoint) = &mut self.endpoints[client as usize] else { return Ok(()) };
+        // The shim filled the real buffer, so that the socket was not writable while it was connecting.
+        endpoint.peeked_bytes = FILL_BYTES;
+        endpoint.discard_peeked(&mut self.scratch);
+        sockets::start_peeking_at_second_byte(endpoint.socket.real())?;
+        let socket = &mut memory.net().sockets[client as usize];
+        socket.state = State::Connected;
+        self.wake(socket);
+        Ok(())
+    }
+
+    /// Ends the new connection of the socket in slot `server` if the client closed its socket before the SYN-ACK
+    /// arrived.
+    pub(super) fn close_if_client_left(&mut self, server: u32, memory: &mut Memory) {
+        let Some(client) = self.endpoint(server).and_then(|endpoint| endpoint.peer) else { return };
+        if !self.endpoint(client).is_some_and(|endpoint| endpoint.is_closed) {
+            return;
+        }
         let now_ns = memory.kernel().schedule.now_ns;
         let socket = memory.net().sockets[client as usize];
         if socket.other_host() == Some(socket.host) && !socket.resets_at_end() {
-            // Within one host, Linux has made the connection before `connect` returns.
-            self.post(client, now_ns, Parcel::End, memory);
+            // Within one machine, Linux completes the handshake before `connect` returns, so this is an orderly close.
+            self.send_packet(client, now_ns, Packet::Fin, memory);
         } else {
-            self.write_down(&socket, [now_ns; 2], MessageEnd::Reset, 0, &[]);
-            self.break_off(slot, libc::ECONNRESET, memory);
+            self.record_packet(&socket, Timing::immediate(now_ns), MessageEnd::Reset, 0, &[]);
+            self.abort(server, libc::ECONNRESET, memory);
         }
     }
 
-    /// Finds the sockets that programs closed.
-    pub(super) fn find_ends(&mut self, memory: &mut Memory) {
+    /// Finds the sockets that programs shut down or closed since the last call, and sends a FIN or a reset for each one
+    /// that is connected.
+    pub(super) fn handle_hangups(&mut self, memory: &mut Memory) {
+        for (slot, events) in self.hangups.take() {
+            self.handle_hangup(slot as u32, events, memory);
+        }
+    }
+
+    /// Handles the epoll events of a socket that its program shut down or closed. `HUP` means that it is closed, and
+    /// `ERR` that it still had unread data, in which case TCP sends a reset instead of a FIN.
+    fn handle_hangup(&mut self, slot: u32, events: EventFlags, memory: &mut Memory) {
         let now_ns = memory.kernel().schedule.now_ns;
-        for (slot, events) in self.epoll.ended() {
-            let slot = slot as u32;
-            let socket = memory.net().sockets[slot as usize];
-            let Some(end) = self.end(slot) else { continue };
-            end.is_closed |= events.contains(EventFlags::HUP);
-            let is_closed = end.is_closed;
-            let other = end.other;
-            // A socket that still connects sends nothing: see `end_if_abandoned`.
-            if !std::mem::replace(&mut end.has_ended, true) && other.is_some() && socket.state != State::Connecting {
-                let is_first = other.and_then(|other| self.end(other)).is_some_and(|other| !other.has_ended);
-                let is_reset = events.contains(EventFlags::ERR) || is_closed && socket.resets_at_end();
-                if is_first && !is_reset {
-                    memory.net().keep_port(slot, now_ns);
-                }
-                self.post(slot, now_ns, if is_reset { Parcel::Reset } else { Parcel::End }, memory);
+        let socket = memory.net().sockets[slot as usize];
+        let Some(endpoint) = self.endpoint(slot) else { return };
+        endpoint.is_closed |= events.contains(EventFlags::HUP);
+        let was_shut_down = std::mem::replace(&mut endpoint.is_shut_down, true);
+        let is_closed = endpoint.is_closed;
+        let peer = endpoint.peer;
+
+        // A socket that is still connecting sends nothing yet. `close_if_client_left` deals with it.
+        if !was_shut_down
+            && socket.state != State::Connecting
+            && let Some(peer) = peer
+        {
+            let closes_first = self.endpoint(peer).is_some_and(|peer| !peer.is_shut_down);
+            let is_reset = events.contains(EventFlags::ERR) || (is_closed && socket.resets_at_end());
+            if closes_first && !is_reset {
+                // The side that closes first enters TIME_WAIT.
+                memory.net().keep_port(slot, now_ns);
             }
-            if is_closed {
-                // A thread may wait for a descriptor that another one has closed.
-                self.woken_sockets.push(socket.inode);
-                // Bytes may have waited for space.
-                other.into_iter().for_each(|other| _ = self.due.insert((now_ns, other)));
-                self.forget_if_done(slot, memory);
+            self.send_packet(slot, now_ns, if is_reset { Packet::Reset } else { Packet::Fin }, memory);
+        }
+
+        if is_closed {
+            // A thread may be blocked on a descriptor that another thread closed.
+            self.sockets_to_wake.push(socket.inode);
+            // The peer may have data that was waiting for room in this socket.
+            if let Some(peer) = peer {
+                self.deliveries.insert((now_ns, peer));
             }
+            self.remove_if_finished(slot, memory);
         }
     }
 
-    /// Breaks a connection, as one end of it sees it.
-    pub(super) fn break_off(&mut self, slot: u32, error: i32, memory: &mut Memory) {
-        let Some(end) = self.ends.get_mut(slot as usize).and_then(Option::take) else { return };
-        if let Some(other) = end.other.and_then(|other| self.end(other)) {
-            (other.other, other.is_orphan) = (None, true);
+    /// Aborts the TCP connection of the socket in `slot`, whose program gets the errno `error`. This affects only that
+    /// end: the peer finds out when it next sends something.
+    pub(super) fn abort(&mut self, slot: u32, error: i32, memory: &mut Memory) {
+        let Some(endpoint) = self.endpoints.get_mut(slot as usize).and_then(Option::take) else { return };
+        if let Some(peer) = endpoint.peer.and_then(|peer| self.endpoint(peer)) {
+            peer.orphan();
         }
+
         let net = memory.net();
-        if end.is_closed {
+        if endpoint.is_closed {
             net.remove(slot);
         } else {
             net.release_port(slot);
             let socket = &mut net.sockets[slot as usize];
-            let (state, error) = match socket.state {
-                State::Connecting => (State::Refused, error),
-                // The other end had said that it sends no more.
-                _ if socket.is_at_end && error == libc::ECONNRESET => (State::Broken, libc::EPIPE),
-                _ => (State::Broken, error),
-            };
-            (socket.state, socket.error) = (state, error);
-            let socket = *socket;
-            self.wake(&socket);
-            self.unseen.push(slot);
+            if socket.state == State::Connecting {
+                socket.state = State::Refused;
+                socket.error = error;
+            } else {
+                socket.state = State::Broken;
+                // A reset after the peer's FIN is reported as `EPIPE`.
+                socket.error = if socket.is_at_end && error == libc::ECONNRESET { libc::EPIPE } else { error };
+            }
+            self.wake(socket);
+            self.detached.push(slot);
         }
-        if let Some(other) = end.other {
-            self.forget_if_done(other, memory);
+
+        if let Some(peer) = endpoint.peer {
+            self.remove_if_finished(peer, memory);
         }
     }
 
-    /// Breaks the connections for which a reset was asked.
-    pub(super) fn reset_due(&mut self, memory: &mut Memory) {
-        for (one, other) in std::mem::take(&mut self.resets) {
-            for slot in 0..self.ends.len() as u32 {
+    /// Aborts both ends of all TCP connections between the pairs of machines that were passed to [`Wire::reset`].
+    pub(super) fn apply_pending_resets(&mut self, memory: &mut Memory) {
+        for (one, other) in std::mem::take(&mut self.pending_resets) {
+            for slot in 0..self.endpoints.len() as u32 {
                 let socket = memory.net().sockets[slot as usize];
                 if socket.is_between(one, other) {
                     let now_ns = memory.kernel().schedule.now_ns;
-                    self.write_down(&socket, [now_ns; 2], MessageEnd::Reset, 0, &[]);
-                    self.break_off(slot, libc::ECONNRESET, memory);
+                    self.record_packet(&socket, Timing::immediate(now_ns), MessageEnd::Reset, 0, &[]);
+                    self.abort(slot, libc::ECONNRESET, memory);
                 }
             }
         }
     }
 
-    /// Forgets a connection that both sides have closed.
-    pub(super) fn forget_if_done(&mut self, slot: u32, memory: &mut Memory) {
-        let is_done = |end: &End| end.is_closed && end.parcels.is_empty();
-        let Some(end) = self.end(slot).filter(|end| is_done(end)) else { return };
-        let other = end.other;
-        if other.and_then(|other| self.end(other)).is_some_and(|other| !is_done(other)) {
+    /// Frees the socket in `slot` and its peer, if any, once both are closed and have no packets left in flight.
+    pub(super) fn remove_if_finished(&mut self, slot: u32, memory: &mut Memory) {
+        let Some(endpoint) = self.endpoint(slot).filter(|endpoint| endpoint.is_finished()) else { return };
+        let peer = endpoint.peer;
+        if peer.and_then(|peer| self.endpoint(peer)).is_some_and(|peer| !peer.is_finished()) {
             return;
         }
-        for slot in [Some(slot), other].into_iter().flatten() {
-            if self.ends[slot as usize].take().is_some() {
+        for slot in [Some(slot), peer].into_iter().flatten() {
+            if self.endpoints[slot as usize].take().is_some() {
                 memory.net().remove(slot);
             }
         }
     }
 
-    /// Forgets the sockets without a wire that no program has any more.
-    pub(super) fn forget_unseen(&mut self, memory: &mut Memory) {
-        if self.unseen.len() < self.unseen_max {
+    /// Frees the slots of sockets whose connection was aborted and that their programs have since closed. They have no
+    /// endpoint to report the close, so this looks them up in `/proc`, but only once enough of them have piled up.
+    pub(super) fn remove_closed_detached_sockets(&mut self, memory: &mut Memory) {
+        if self.detached.len() < self.detached_limit {
             return;
         }
-        let list = fs::read_to_string("/proc/self/net/unix").unwrap_or_default();
-        let inodes: BTreeSet<u64> =
-            list.lines().filter_map(|line| line.split_whitespace().nth(6)?.parse().ok()).collect();
+        let open_inodes = open_unix_socket_inodes();
         let net = memory.net();
-        self.unseen.retain(|slot| {
+        self.detached.retain(|slot| {
             let socket = net.sockets[*slot as usize];
-            let is_unseen = matches!(socket.state, State::Broken | State::Refused);
-            if is_unseen && !inodes.contains(&socket.inode) {
+            // The slot may have been freed or reused, or the socket may have connected again.
+            if !matches!(socket.state, State::Broken | State::Refused) {
+                return false;
+            }
+            let is_open = open_inodes.contains(&socket.inode);
+            if !is_open {
                 net.remove(*slot);
             }
-            is_unseen && inodes.contains(&socket.inode)
+            is_open
         });
-        self.unseen_max = self.unseen.len() + UNSEEN_MAX;
+        self.detached_limit = self.detached.len() + DETACHED_BATCH;
     }
 
-    /// A host loses power: its connections vanish without a word.
+    /// Removes all sockets of a machine that lost power, along with their TCP packets in flight. Their peers get
+    /// neither a FIN nor a reset.
     pub fn lose(&mut self, host: u32, memory: &mut Memory) {
         memory.net().forget_kept(host);
-        self.has_changed = true;
-        for slot in 0..self.ends.len() as u32 {
-            if self.ends[slot as usize].is_none() || memory.net().sockets[slot as usize].host != host {
+        self.needs_silence_check = true;
+        for slot in 0..self.endpoints.len() as u32 {
+            if self.endpoints[slot as usize].is_none() || memory.net().sockets[slot as usize].host != host {
                 continue;
             }
-            let end = self.ends[slot as usize].take();
-            if let Some(other) = end.and_then(|end| end.other).and_then(|other| self.end(other)) {
-                (other.other, other.is_orphan) = (None, true);
+            let peer = self.endpoints[slot as usize].take().and_then(|endpoint| endpoint.peer);
+            if let Some(peer) = peer.and_then(|peer| self.endpoint(peer)) {
+                peer.orphan();
             }
             memory.net().remove(slot);
         }
     }
+}
+
+/// Returns the inodes of all real Unix sockets that are open in the run's network namespace.
+fn open_unix_socket_inodes() -> BTreeSet<u64> {
+    const INODE_COLUMN: usize = 6;
+    let table = fs::read_to_string("/proc/self/net/unix").unwrap_or_default();
+    table.lines().filter_map(|line| line.split_whitespace().nth(INODE_COLUMN)?.parse().ok()).collect()
 }

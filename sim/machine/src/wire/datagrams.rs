@@ -1,4 +1,8 @@
-//! UDP: datagrams. They may be lost, arrive twice, and overtake each other.
+//! UDP: carries datagrams, including broadcasts and multicasts. They can be lost, duplicated and reordered.
+//!
+//! The real socket is a Unix socket that keeps message boundaries, so the addresses travel in front of the data. The
+//! shim prefixes an outgoing datagram with its destination, and the wire prefixes an incoming one with its source and
+//! its destination.
 
 use std::io::{Read as _, Write as _};
 
@@ -6,13 +10,14 @@ use events::MessageEnd;
 
 use super::{
     Carried, Wire,
-    link::{happens, printable},
+    link::{chance_ppm, text_preview},
     name_server::{self, Transport},
+    sockets::option_key,
 };
 use crate::{
     kernel::{
         net::{
-            LOCAL_DELAY_NS, Protocol, State,
+            LOCAL_DELAY_NS, Protocol, Socket, State,
             address::{
                 ANY, ANY_V4, Address, HEAD, LOOPBACK, LOOPBACK_V4, host_of, is_broadcast, is_loopback, is_multicast,
                 is_v4, own_ip,
@@ -23,150 +28,193 @@ use crate::{
     memory::Memory,
 };
 
-/// The most time by which the copy of a datagram is late, so that later ones can arrive before it.
-const COPY_LATE_NS_MAX: u64 = 50_000_000;
+/// The duplicate of a datagram arrives up to this long after the original, so that later datagrams can overtake it.
+const DUPLICATE_DELAY_NS_MAX: u64 = 50_000_000;
 
-/// A datagram on its way.
+// The keys of the socket options that decide whether a multicast reaches the sender's own machine, and other machines.
+const IP_MULTICAST_LOOP: u32 = option_key(libc::IPPROTO_IP, libc::IP_MULTICAST_LOOP);
+const IP_MULTICAST_TTL: u32 = option_key(libc::IPPROTO_IP, libc::IP_MULTICAST_TTL);
+const IPV6_MULTICAST_LOOP: u32 = option_key(libc::IPPROTO_IPV6, libc::IPV6_MULTICAST_LOOP);
+const IPV6_MULTICAST_HOPS: u32 = option_key(libc::IPPROTO_IPV6, libc::IPV6_MULTICAST_HOPS);
+
+/// A UDP datagram in flight to one machine. A broadcast or multicast becomes one of these per receiving machine.
 #[derive(Clone)]
-pub struct Letter {
+pub struct Datagram {
     sent_ns: u64,
     from_host: u32,
     to_host: u32,
     from: Address,
     to: Address,
-    /// Whether it goes to a group through `lo`.
-    is_local: bool,
-    bytes: Vec<u8>,
-}
-
-/// The options of multicast for IPv4 and IPv6, by level and name.
-const MULTICAST_LOOP: [u32; 2] = [34, 41 << 16 | 19];
-const MULTICAST_HOPS: [u32; 2] = [33, 41 << 16 | 18];
-
-fn is_for_many(ip: u128) -> bool {
-    is_broadcast(ip) || is_multicast(ip)
+    /// Whether it is a multicast that was sent through the loopback interface.
+    is_loopback_multicast: bool,
+    data: Vec<u8>,
 }
 
 impl Wire {
-    /// From now on, this share of the datagrams between two hosts arrives twice. It is given in millionths.
+    /// Sets the probability that a datagram between two machines is duplicated, in parts per million.
     pub fn set_duplicate_ppm(&mut self, ppm: u32) {
         self.duplicate_ppm = ppm;
     }
 
-    /// Takes a datagram from a program.
-    pub(super) fn post_letter(&mut self, slot: u32, at_ns: u64, memory: &mut Memory) {
-        let socket = memory.net().sockets[slot as usize];
-        let Some(end) = self.ends.get_mut(slot as usize).and_then(Option::as_mut) else { return };
-        let Ok(length) = end.stream.real().read(&mut self.buffer) else { return };
-        if socket.wants_space {
-            self.wake(&socket);
+    /// Reads the next datagram that the socket in `slot` sent, and schedules its arrival at each machine that it is
+    /// addressed to. A Netlink request is answered at once instead.
+    pub(super) fn send_datagram(&mut self, slot: u32, sent_ns: u64, memory: &mut Memory) {
+        let sender = memory.net().sockets[slot as usize];
+        let Some(Some(endpoint)) = self.endpoints.get_mut(slot as usize) else { return };
+        let Ok(length) = endpoint.socket.real().read(&mut self.scratch) else { return };
+        if sender.wants_space {
+            self.wake(&sender);
         }
-        let Some((head, bytes)) = self.buffer[..length].split_first_chunk::<HEAD>() else { return };
-        let to = Address::from_bytes(head);
-        let bytes = bytes.to_vec();
-        if socket.protocol == Protocol::Interfaces {
-            self.describe_interfaces(slot, &bytes, memory);
+        let Some((destination, data)) = self.scratch[..length].split_first_chunk::<HEAD>() else { return };
+        let to = Address::from_bytes(destination);
+        let data = data.to_vec();
+        if sender.protocol == Protocol::Interfaces {
+            self.answer_netlink_request(slot, &data, memory);
             return;
         }
-        let is_local = is_multicast(to.ip) && socket.multicasts_locally;
-        let ip = match socket.local.ip {
-            ip if !matches!(ip, ANY | ANY_V4) && !is_for_many(ip) => ip,
-            _ if is_local && is_v4(to.ip) => LOOPBACK_V4,
-            _ if is_local => LOOPBACK,
-            _ => own_ip(socket.host, to.ip),
+
+        let is_loopback_multicast = is_multicast(to.ip) && sender.multicasts_locally;
+        let from = Address { ip: source_ip(&sender, to.ip, is_loopback_multicast), port: sender.local.port };
+        let to_hosts: Vec<u32> = if is_broadcast_or_multicast(to.ip) {
+            (0..self.hosts).filter(|host| reaches_machine(&sender, to.ip, is_loopback_multicast, *host)).collect()
+        } else {
+            host_of(to.ip, sender.host).into_iter().collect()
         };
-        let is_on = |options: [u32; 2]| socket.option(options[usize::from(!is_v4(to.ip))]) != Some(0);
-        let reaches = |host: &u32| match *host == socket.host {
-            _ if is_broadcast(to.ip) => *host == socket.host || !is_loopback(to.ip),
-            true => is_local || is_on(MULTICAST_LOOP),
-            false => !is_local && is_on(MULTICAST_HOPS),
-        };
-        let from = Address { ip, port: socket.local.port };
-        let receivers = match host_of(to.ip, socket.host) {
-            _ if is_for_many(to.ip) => (0..self.hosts).filter(reaches).collect(),
-            Some(host) => vec![host],
-            None => vec![],
-        };
-        for to_host in receivers {
-            let link = self.links.get(socket.host, to_host);
-            let due_ns = link.arrival_ns(at_ns, bytes.len() as u64, &mut self.random);
-            let letter =
-                Letter { sent_ns: at_ns, from_host: socket.host, to_host, from, to, is_local, bytes: bytes.clone() };
-            if to_host != socket.host && happens(self.duplicate_ppm, &mut self.random) {
-                let late_ns = self.random.below(COPY_LATE_NS_MAX);
-                self.send_letter(due_ns + late_ns, letter.clone());
+
+        let from_host = sender.host;
+        for to_host in to_hosts {
+            let link = self.links.get(from_host, to_host);
+            let arrival_ns = link.schedule_arrival(sent_ns, data.len() as u64, &mut self.random);
+            let datagram =
+                Datagram { sent_ns, from_host, to_host, from, to, is_loopback_multicast, data: data.clone() };
+            if to_host != from_host && chance_ppm(self.duplicate_ppm, &mut self.random) {
+                let delay_ns = self.random.below(DUPLICATE_DELAY_NS_MAX);
+                self.enqueue_datagram(arrival_ns + delay_ns, datagram.clone());
             }
-            self.send_letter(due_ns, letter);
+            self.enqueue_datagram(arrival_ns, datagram);
         }
     }
 
-    fn send_letter(&mut self, due_ns: u64, letter: Letter) {
-        self.posted += 1;
-        self.letters.insert((due_ns, self.posted), letter);
+    fn enqueue_datagram(&mut self, arrival_ns: u64, datagram: Datagram) {
+        self.datagram_sequence += 1;
+        self.datagrams.insert((arrival_ns, self.datagram_sequence), datagram);
     }
 
-    /// The next datagram arrives, or is lost.
-    pub(super) fn deliver_letter(&mut self, memory: &mut Memory) {
-        let Some(((due_ns, _), letter)) = self.letters.pop_first() else { return };
-        let Letter { sent_ns, from_host, to_host, from, to, is_local, bytes } = letter;
-        let is_lost = self.links.get(from_host, to_host).loses(&mut self.random)
+    /// Takes the earliest datagram in flight, and passes it to the receiving sockets or to the name server. Drops it if
+    /// its link loses it, or if the destination machine doesn't exist or has no power.
+    pub(super) fn deliver_next_datagram(&mut self, memory: &mut Memory) {
+        let Some(((arrival_ns, _), datagram)) = self.datagrams.pop_first() else { return };
+        let Datagram { sent_ns, from_host, to_host, from, to, is_loopback_multicast, data } = datagram;
+        let size = data.len() as u64;
+        let is_lost = self.links.get(from_host, to_host).drops_packet(&mut self.random)
             || self.down.contains(&to_host)
             || to_host >= self.hosts;
-        self.count(from_host, to_host, bytes.len() as u64, !is_lost);
+        self.count_message(from_host, to_host, size, !is_lost);
         if let Some(log) = &mut self.log {
             let fate = if is_lost { MessageEnd::Dropped } else { MessageEnd::Delivered };
-            let (bytes, text) = (bytes.len() as u64, printable(&bytes));
-            log.push(Carried { from: from_host, to: to_host, sent_ns, ended_ns: due_ns, fate, bytes, text });
+            let text = text_preview(&data);
+            log.push(Carried { from: from_host, to: to_host, sent_ns, ended_ns: arrival_ns, fate, bytes: size, text });
         }
         if is_lost {
             return;
         }
-        if let Some(server) = self.name_server.as_ref().filter(|_| to == name_server::ADDRESS) {
-            let is_limited = memory.kernel().schedule.has(Fix::LongDnsAnswers);
-            if let Some(bytes) =
-                server.answer(&bytes, if is_limited { Transport::Udp } else { Transport::UnlimitedUdp })
-            {
-                let answer = Letter { sent_ns: due_ns, from_host, to_host, from: to, to: from, is_local, bytes };
-                self.send_letter(due_ns + LOCAL_DELAY_NS, answer);
+
+        if to == name_server::ADDRESS
+            && let Some(server) = &self.name_server
+        {
+            let truncates = memory.kernel().schedule.has(Fix::LongDnsAnswers);
+            let transport = if truncates { Transport::Udp } else { Transport::LegacyUdp };
+            if let Some(data) = server.respond(&data, transport) {
+                // The name server has a loopback address, so `from_host` and `to_host` are the same machine.
+                let response = Datagram {
+                    sent_ns: arrival_ns,
+                    from_host,
+                    to_host,
+                    from: to,
+                    to: from,
+                    is_loopback_multicast,
+                    data,
+                };
+                self.enqueue_datagram(arrival_ns + LOCAL_DELAY_NS, response);
             }
             return;
         }
-        if is_for_many(to.ip) {
-            for slot in memory.net().all_receivers(to_host, from, to, is_local).collect::<Vec<_>>() {
-                self.bytes += bytes.len() as u64;
-                self.hand_over(slot, [from, to], &bytes, memory);
+
+        if is_broadcast_or_multicast(to.ip) {
+            let receivers: Vec<u32> = memory.net().all_receivers(to_host, from, to, is_loopback_multicast).collect();
+            for slot in receivers {
+                self.bytes += size;
+                self.write_datagram(slot, from, to, &data, memory);
             }
             return;
         }
-        // As on Linux, all datagrams of one sender reach the same one of the sockets that share a port.
-        let choose = |count| seeds::Seed::new(from.ip as u64).split(u64::from(from.port)).value() % count;
-        match memory.net().receiver(to_host, Protocol::Datagram, from, to, choose) {
+
+        // As on Linux, if several sockets share the port, all datagrams from one sender reach the same one.
+        let pick_receiver = |count| seeds::Seed::new(from.ip as u64).split(u64::from(from.port)).value() % count;
+        match memory.net().receiver(to_host, Protocol::Datagram, from, to, pick_receiver) {
             Some(slot) => {
-                self.bytes += bytes.len() as u64;
-                self.hand_over(slot, [from, to], &bytes, memory);
+                self.bytes += size;
+                self.write_datagram(slot, from, to, &data, memory);
             }
-            None => self.refuse(from_host, from, to, memory),
+            None => self.report_port_unreachable(from_host, from, to, memory),
         }
     }
 
-    /// Gives a datagram to a program. A full buffer loses it.
-    pub(super) fn hand_over(&mut self, slot: u32, [from, to]: [Address; 2], bytes: &[u8], memory: &mut Memory) {
-        if let Some(end) = self.end(slot) {
-            let _ = end.stream.real().write(&[&from.to_bytes(), &to.to_bytes(), bytes].concat());
+    /// Puts a datagram into the receive buffer of the socket in `slot`, and wakes its readers. If the buffer is full,
+    /// the datagram is lost.
+    pub(super) fn write_datagram(&mut self, slot: u32, from: Address, to: Address, data: &[u8], memory: &mut Memory) {
+        if let Some(endpoint) = self.endpoint(slot) {
+            let _ = endpoint.socket.real().write(&[&from.to_bytes(), &to.to_bytes(), data].concat());
         }
-        let socket = memory.net().sockets[slot as usize];
-        self.wake(&socket);
+        self.wake(&memory.net().sockets[slot as usize]);
     }
 
-    /// Answers a datagram to a port without a socket. A connected sender gets an error, and a datagram
-    /// without a port wakes it.
-    fn refuse(&mut self, host: u32, from: Address, to: Address, memory: &mut Memory) {
-        let sender = memory.net().receiver(host, Protocol::Datagram, to, from, |_| 0);
-        let Some(slot) = sender else { return };
-        let socket = &mut memory.net().sockets[slot as usize];
-        if socket.state == State::Connected {
-            socket.error = libc::ECONNREFUSED;
-            self.hand_over(slot, Default::default(), &[], memory);
+    /// Tells the sender of a datagram that no socket has the destination port, as ICMP would. Only a connected sender
+    /// finds out: it gets `ECONNREFUSED`, and an empty datagram without an address makes it readable.
+    fn report_port_unreachable(&mut self, from_host: u32, from: Address, to: Address, memory: &mut Memory) {
+        // The sender is the socket that would receive a reply.
+        let Some(slot) = memory.net().receiver(from_host, Protocol::Datagram, to, from, |_| 0) else { return };
+        let sender = &mut memory.net().sockets[slot as usize];
+        if sender.state == State::Connected {
+            sender.error = libc::ECONNREFUSED;
+            self.write_datagram(slot, Address::default(), Address::default(), &[], memory);
         }
     }
+}
+
+fn is_broadcast_or_multicast(ip: u128) -> bool {
+    is_broadcast(ip) || is_multicast(ip)
+}
+
+/// Returns the source address of a datagram to `to_ip`. This is the unicast address that the sender is bound to, or
+/// else the address of the outgoing interface.
+fn source_ip(sender: &Socket, to_ip: u128, is_loopback_multicast: bool) -> u128 {
+    let bound_ip = sender.local.ip;
+    if !matches!(bound_ip, ANY | ANY_V4) && !is_broadcast_or_multicast(bound_ip) {
+        bound_ip
+    } else if is_loopback_multicast {
+        if is_v4(to_ip) { LOOPBACK_V4 } else { LOOPBACK }
+    } else {
+        own_ip(sender.host, to_ip)
+    }
+}
+
+/// Whether a broadcast or multicast to `to_ip` reaches the machine `host`, given the sender's socket options.
+fn reaches_machine(sender: &Socket, to_ip: u128, is_loopback_multicast: bool, host: u32) -> bool {
+    let is_senders_machine = host == sender.host;
+    if is_broadcast(to_ip) {
+        return is_senders_machine || !is_loopback(to_ip);
+    }
+    if is_loopback_multicast {
+        return is_senders_machine;
+    }
+    let option = if is_senders_machine {
+        if is_v4(to_ip) { IP_MULTICAST_LOOP } else { IPV6_MULTICAST_LOOP }
+    } else if is_v4(to_ip) {
+        IP_MULTICAST_TTL
+    } else {
+        IPV6_MULTICAST_HOPS
+    };
+    // All of these options default to 1.
+    sender.option(option) != Some(0)
 }

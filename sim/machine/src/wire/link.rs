@@ -1,4 +1,4 @@
-//! The links between hosts, their faults, and the log of what they carried.
+//! The links between machines, with their delays and faults, and the entries of the traffic log.
 
 use std::collections::BTreeMap;
 
@@ -9,23 +9,24 @@ use crate::kernel::{
     random::Random,
 };
 
-/// One direction between two hosts. Change it at any time: what is on its way keeps its time of
-/// arrival, and a cut also stops that.
+/// The delay and the faults of the network from one machine to another. The opposite direction is a separate link.
+///
+/// The settings can change at any time. Packets in flight keep their arrival times, but a cut stops them too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Link {
-    /// Whether nothing arrives. TCP sends again, UDP loses.
+    /// Whether the link drops everything. TCP retransmits the dropped data, while UDP loses it.
     pub cut: bool,
-    /// The shortest time from host to host.
+    /// The minimum one-way delay.
     pub delay_ns: u64,
-    /// The most that chance adds to it. Datagrams may then overtake others.
+    /// The upper limit for a random extra delay, which lets datagrams overtake each other.
     pub jitter_ns: u64,
-    /// The share that is lost, in millionths. TCP sends again, UDP loses.
+    /// The probability that a packet is dropped, in parts per million. TCP retransmits it, while UDP loses it.
     pub loss_ppm: u32,
-    /// The speed of a slow link. The sender's buffer then fills, and the sender waits.
+    /// The bandwidth, if it is limited. A faster sender fills its buffer, and then blocks.
     pub bytes_per_second: Option<u64>,
-    /// The share of the gaps between the pieces of a write in which TCP breaks the connection, in millionths.
+    /// The probability that a TCP connection is reset between two pieces of a split write, in parts per million.
     pub break_ppm: u32,
-    /// A slow link is busy until then.
+    /// The time at which a link with limited bandwidth finishes sending the data that it has accepted so far.
     busy_until_ns: u64,
 }
 
@@ -44,88 +45,93 @@ impl Default for Link {
 }
 
 impl Link {
-    /// The time at which bytes arrive that leave now.
-    pub(super) fn arrival_ns(&mut self, now_ns: u64, bytes: u64, random: &mut Random) -> u64 {
-        let mut left_ns = now_ns;
-        if let Some(speed) = self.bytes_per_second {
-            let lasting_ns = u128::from(bytes) * 1_000_000_000 / u128::from(speed.max(1));
-            left_ns = left_ns.max(self.busy_until_ns) + lasting_ns as u64;
-            self.busy_until_ns = left_ns;
+    /// Returns the arrival time of `bytes` bytes that are sent at `sent_ns`, including random jitter. If the bandwidth
+    /// is limited, they queue behind earlier data, and delay later data.
+    pub(super) fn schedule_arrival(&mut self, sent_ns: u64, bytes: u64, random: &mut Random) -> u64 {
+        let mut departure_ns = sent_ns;
+        if let Some(bytes_per_second) = self.bytes_per_second {
+            let transmission_ns = u128::from(bytes) * 1_000_000_000 / u128::from(bytes_per_second.max(1));
+            departure_ns = sent_ns.max(self.busy_until_ns) + transmission_ns as u64;
+            self.busy_until_ns = departure_ns;
         }
-        left_ns + self.delay_ns + random.below(self.jitter_ns)
+        departure_ns + self.delay_ns + random.below(self.jitter_ns)
     }
 
-    /// Whether the link loses what it carries now.
-    pub(super) fn loses(&self, random: &mut Random) -> bool {
-        self.cut || happens(self.loss_ppm, random)
+    /// Decides whether the link drops the packet that is arriving now: always if it is cut, and otherwise at random.
+    pub(super) fn drops_packet(&self, random: &mut Random) -> bool {
+        self.cut || chance_ppm(self.loss_ppm, random)
     }
 
-    /// Whether a connection breaks before the next piece of a write.
-    pub(super) fn breaks(&self, random: &mut Random) -> bool {
-        happens(self.break_ppm, random)
+    /// Decides at random whether a TCP connection is reset before the next piece of a split write.
+    pub(super) fn breaks_connection(&self, random: &mut Random) -> bool {
+        chance_ppm(self.break_ppm, random)
     }
 }
 
-/// Draws whether something happens that has a share in millionths. A share of zero draws no number.
-pub(super) fn happens(ppm: u32, random: &mut Random) -> bool {
+/// Returns true with a probability of `ppm` parts per million. If `ppm` is zero, it consumes no random number.
+pub(super) fn chance_ppm(ppm: u32, random: &mut Random) -> bool {
     ppm != 0 && random.below(1_000_000) < u64::from(ppm)
 }
 
-/// All links.
+/// The links between all pairs of machines. Only those that may differ from the default are stored separately.
 pub(super) struct Links {
-    /// The links with other settings than the default.
-    changed: BTreeMap<(u32, u32), Link>,
-    within_host: Link,
-    usual: Link,
+    /// The links that were handed out for modification, by sending and receiving machine.
+    customized: BTreeMap<(u32, u32), Link>,
+    /// The link for traffic within a machine. It never has faults.
+    loopback: Link,
+    /// The link that stands for all pairs of machines that are not in `customized`.
+    default: Link,
 }
 
 impl Links {
     pub(super) fn new() -> Self {
-        let within_host = Link { delay_ns: LOCAL_DELAY_NS, jitter_ns: 0, ..Link::default() };
-        Self { changed: BTreeMap::new(), within_host, usual: Link::default() }
+        let loopback = Link { delay_ns: LOCAL_DELAY_NS, jitter_ns: 0, ..Link::default() };
+        Self { customized: BTreeMap::new(), loopback, default: Link::default() }
     }
 
-    /// The link from one host to another, or within a host, which has no faults.
+    /// Returns the link that carries traffic from one machine to another, or within a machine. Many pairs may share it,
+    /// so use [`Links::customize`] to change its settings.
     pub(super) fn get(&mut self, from: u32, to: u32) -> &mut Link {
         if from == to {
-            return &mut self.within_host;
+            return &mut self.loopback;
         }
-        self.changed.get_mut(&(from, to)).unwrap_or(&mut self.usual)
+        self.customized.get_mut(&(from, to)).unwrap_or(&mut self.default)
     }
 
-    /// The same, to change it.
-    pub(super) fn own(&mut self, from: u32, to: u32) -> &mut Link {
-        self.changed.entry((from, to)).or_default()
+    /// Returns a link whose settings affect only the traffic from `from` to `to`, and creates it if necessary.
+    pub(super) fn customize(&mut self, from: u32, to: u32) -> &mut Link {
+        self.customized.entry((from, to)).or_default()
     }
 
+    /// Restores the default settings of all links.
     pub(super) fn heal_all(&mut self) {
-        self.changed.clear();
+        self.customized.clear();
     }
 }
 
-/// Something that a link carried.
+/// An entry of the traffic log: a TCP packet or a datagram that was delivered or dropped, or a connection reset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Carried {
-    /// The host that sent it.
+    /// The sending machine.
     pub from: u32,
-    /// The host to which it went.
+    /// The destination machine.
     pub to: u32,
-    /// The time at which it left.
+    /// The simulated time at which it was sent.
     pub sent_ns: u64,
-    /// The time of its fate.
+    /// The simulated time at which it arrived or was dropped.
     pub ended_ns: u64,
-    /// Whether it arrived. TCP sends again what is dropped, which is another entry.
+    /// Whether it was delivered, dropped, or a reset. Each TCP retransmission gets its own entry.
     pub fate: MessageEnd,
-    /// The number of bytes.
+    /// The size of its data.
     pub bytes: u64,
-    /// The first bytes, at most 60, if they are printable.
+    /// Up to 60 bytes from the start of its data, if they are printable ASCII.
     pub text: Option<String>,
 }
 
-/// The beginning of some bytes, if it is printable.
-pub(super) fn printable(bytes: &[u8]) -> Option<String> {
-    const LENGTH: usize = 60;
-    let start = &bytes[..bytes.len().min(LENGTH)];
+/// Returns the start of a message's data for the traffic log, or `None` if that is empty or not printable ASCII.
+pub(super) fn text_preview(data: &[u8]) -> Option<String> {
+    const PREVIEW_BYTES: usize = 60;
+    let start = &data[..data.len().min(PREVIEW_BYTES)];
     let is_printable = |byte: &u8| matches!(byte, b' '..=b'~' | b'\t' | b'\r' | b'\n');
     let is_text = !start.is_empty() && start.iter().all(is_printable);
     is_text.then(|| String::from_utf8_lossy(start).into_owned())

@@ -1,7 +1,7 @@
-//! The connections of the name server. Resolvers make one if a response is too long for a datagram.
+//! DNS over TCP. A resolver connects to the name server if a response was too long for a datagram.
 //!
-//! The server's socket is like any accepted one, but the harness holds the program's end, too. So these connections
-//! begin and end by the ordinary rules.
+//! The server's socket is like any other accepted socket, except that the wire also holds the program's side of it.
+//! These connections therefore open and close by the ordinary TCP rules.
 
 use std::{
     io::{self, Read as _},
@@ -10,9 +10,9 @@ use std::{
 
 use super::{
     Wire,
-    connections::Pair,
+    connections::ServerSocketPair,
+    endpoint::Packet,
     name_server::{self, Transport},
-    streams::Parcel,
 };
 use crate::{
     cluster,
@@ -24,69 +24,73 @@ use crate::{
     memory::Memory,
 };
 
-/// A connection to the name server.
-pub struct Session {
-    /// The server's socket, and its slot.
+/// The name server's end of a TCP connection from a resolver.
+pub struct DnsSession {
+    /// The side of the server's socket that a program would hold. The queries arrive here.
     stream: UnixStream,
+    /// The slot of the server's socket.
     slot: u32,
-    /// The beginning of a query whose rest has not come yet.
+    /// The bytes that were read from `stream`, but don't form a complete query yet.
     received: Vec<u8>,
 }
 
 impl Wire {
-    /// Whether the name server takes the connections to this address.
-    pub(super) fn is_name_server(&self, address: Address, memory: &mut Memory) -> bool {
+    /// Whether a TCP connection to `address` goes to the name server. Old kernel versions serve DNS only over UDP.
+    pub(super) fn is_dns_over_tcp(&self, address: Address, memory: &mut Memory) -> bool {
         address == name_server::ADDRESS
             && self.name_server.is_some()
             && memory.kernel().schedule.has(Fix::LongDnsAnswers)
     }
 
-    /// The name server accepts the connection of the socket `client`.
-    pub(super) fn begin_session(&mut self, client: u32, memory: &mut Memory) -> io::Result<()> {
-        let Pair { program, wire, inode } = Pair::new()?;
-        program.set_nonblocking(true)?;
+    /// Accepts the TCP connection from the socket in slot `client` on behalf of the name server.
+    pub(super) fn accept_dns_session(&mut self, client: u32, memory: &mut Memory) -> io::Result<()> {
+        let ServerSocketPair { program_side, wire_side, inode } = ServerSocketPair::new()?;
+        program_side.set_nonblocking(true)?;
         let net = memory.net();
-        let of_client = net.sockets[client as usize];
-        let slot = net.add(of_client.host, inode, Protocol::Stream);
-        let slot = slot.ok_or_else(|| cluster::reached(Table::Sockets as u64))?;
-        let socket = &mut net.sockets[slot as usize];
-        socket.state = State::Connected;
-        (socket.local, socket.peer) = (of_client.peer, of_client.local);
-        self.sessions.push(Session { stream: program, slot, received: Vec::new() });
-        self.join(client, slot, wire, memory)
+        let client_socket = net.sockets[client as usize];
+        let Some(server) = net.add(client_socket.host, inode, Protocol::Stream) else {
+            return Err(cluster::reached(Table::Sockets as u64));
+        };
+        let server_socket = &mut net.sockets[server as usize];
+        server_socket.state = State::Connected;
+        server_socket.local = client_socket.peer;
+        server_socket.peer = client_socket.local;
+        self.dns_sessions.push(DnsSession { stream: program_side, slot: server, received: Vec::new() });
+        self.pair_sockets(client, server, wire_side, memory)
     }
 
-    /// Answers the queries that have arrived, and closes the connections that have ended. Returns whether the wire has
-    /// something new to carry.
-    pub(super) fn serve_sessions(&mut self, memory: &mut Memory) -> bool {
+    /// Responds to the DNS queries that arrived over TCP, and closes the sessions that their resolvers ended. Returns
+    /// whether it did either, in which case there may be new packets to deliver.
+    pub(super) fn serve_dns_sessions(&mut self, memory: &mut Memory) -> bool {
         let now_ns = memory.kernel().schedule.now_ns;
-        let mut has_answered = false;
-        let mut has_closed = false;
-        for mut session in std::mem::take(&mut self.sessions) {
-            let read = session.stream.read_to_end(&mut session.received);
-            while let Some(query) = session.next_query() {
-                let response = self.name_server.as_ref().and_then(|server| server.answer(&query, Transport::Tcp));
+        let mut sent_response = false;
+        let mut closed_session = false;
+        for mut session in std::mem::take(&mut self.dns_sessions) {
+            let result = session.stream.read_to_end(&mut session.received);
+            while let Some(query) = session.take_query() {
+                let response = self.name_server.as_ref().and_then(|server| server.respond(&query, Transport::Tcp));
                 if let Some(response) = response {
                     let message = [&(response.len() as u16).to_be_bytes()[..], &response].concat();
-                    self.post(session.slot, now_ns, Parcel::Letter(message), memory);
-                    has_answered = true;
+                    self.send_packet(session.slot, now_ns, Packet::Inline(message), memory);
+                    sent_response = true;
                 }
             }
-            match read {
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.sessions.push(session),
-                _ => has_closed = true,
+            match result {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.dns_sessions.push(session),
+                // The resolver closed or reset the connection. Dropping the session closes the server's socket.
+                _ => closed_session = true,
             }
         }
-        if has_closed {
-            self.find_ends(memory);
+        if closed_session {
+            self.handle_hangups(memory);
         }
-        has_answered || has_closed
+        sent_response || closed_session
     }
 }
 
-impl Session {
-    /// Takes a query that has arrived completely. Each follows its length.
-    fn next_query(&mut self) -> Option<Vec<u8>> {
+impl DnsSession {
+    /// Removes and returns the next query, if all of it has arrived. Over TCP, each one is prefixed with its length.
+    fn take_query(&mut self) -> Option<Vec<u8>> {
         let (length, rest) = self.received.split_first_chunk()?;
         let query = rest.get(..u16::from_be_bytes(*length).into())?.to_vec();
         self.received.drain(..size_of::<u16>() + query.len());

@@ -1,46 +1,64 @@
-//! TCP: a write that arrives in pieces, and a connection that breaks between two of them.
+//! TCP: splits a long write into pieces that arrive separately, and sometimes resets the connection between them.
 //!
-//! A real network carries a long write in segments, and a reader may get some of them before the others. One event for
-//! each segment would cost too much. So the wire cuts a write at the end of a random segment, and then cuts the rest
-//! again.
+//! A real network carries a long write in segments, so a reader may get only some of them at first. Simulating an event
+//! for every segment would be too slow. So the wire splits a write at a random segment boundary, and splits the rest
+//! again when that arrives.
 
-use super::{TOGETHER_NS, Wire, streams::Parcel};
+use super::{
+    COALESCE_NS, Wire,
+    endpoint::{Packet, Timing},
+};
 
-/// The shortest time between two pieces. With less, they could arrive together.
-const GAP_NS_MIN: u64 = 2 * TOGETHER_NS;
+/// The minimum time between two pieces of a write. With less, the wire could coalesce them into one arrival.
+const GAP_NS_MIN: u64 = 2 * COALESCE_NS;
 
-/// The most that chance adds to it.
+/// The upper limit for the random extra time between two pieces of a write.
 const GAP_JITTER_NS: u64 = 200_000;
 
 impl Wire {
-    /// From now on, a write between two hosts that has more than so many bytes arrives in pieces. With zero, none does.
+    /// Sets the TCP segment size. A longer write between two machines then arrives in several pieces, each of which
+    /// consists of whole segments. Zero turns this off.
     pub fn set_segment_bytes(&mut self, bytes: u64) {
         self.segment_bytes = bytes;
     }
 
-    /// Returns the first piece of a parcel that arrives now. The rest becomes the next parcel of the socket.
-    pub(super) fn first_piece(&mut self, slot: u32, [from, to]: [u32; 2], times: [u64; 2], parcel: Parcel) -> Parcel {
-        let cuts = parcel.bytes().saturating_sub(1).checked_div(self.segment_bytes).unwrap_or(0);
-        if cuts == 0 || from == to {
-            return parcel;
+    /// Splits a data packet from the socket in `slot` at a random segment boundary. Returns the first piece, to be
+    /// delivered now, and puts the rest back at the front of the socket's queue. A packet that fits into one segment,
+    /// or that stays within a machine, is returned whole.
+    pub(super) fn split_off_first_piece(
+        &mut self,
+        slot: u32,
+        from: u32,
+        to: u32,
+        timing: Timing,
+        packet: Packet,
+    ) -> Packet {
+        let boundaries = packet.data_bytes().saturating_sub(1).checked_div(self.segment_bytes).unwrap_or(0);
+        if boundaries == 0 || from == to {
+            return packet;
         }
-        let length = (1 + self.random.below(cuts)) * self.segment_bytes;
-        let (first, rest) = match parcel {
-            Parcel::Bytes([bytes, writes]) => (Parcel::Bytes([length, writes]), Parcel::Bytes([bytes - length, 0])),
-            Parcel::Letter(mut bytes) => {
-                let rest = bytes.split_off(length as usize);
-                (Parcel::Letter(bytes), Parcel::Letter(rest))
+        let first_bytes = (1 + self.random.below(boundaries)) * self.segment_bytes;
+        let (first, rest) = match packet {
+            Packet::Buffered { bytes, writes } => (
+                Packet::Buffered { bytes: first_bytes, writes },
+                Packet::Buffered { bytes: bytes - first_bytes, writes: 0 },
+            ),
+            Packet::Inline(mut data) => {
+                let rest = data.split_off(first_bytes as usize);
+                (Packet::Inline(data), Packet::Inline(rest))
             }
             other => return other,
         };
-        // The gap begins at the planned arrival, so that the gaps of many writes do not add up.
-        let later = [times[0], times[1] + GAP_NS_MIN + self.random.below(GAP_JITTER_NS)];
-        let breaks = self.links.get(from, to).breaks(&mut self.random);
-        if let Some(end) = self.end(slot) {
-            end.parcels.push_front((later, rest));
-            // The sender learns of it when the rest arrives at a host that does not know the connection.
-            if breaks {
-                end.parcels.push_front((later, Parcel::Reset));
+
+        // The gap counts from the scheduled arrival instead of from now, so that the gaps of many writes don't add up.
+        let arrival_ns = timing.arrival_ns + GAP_NS_MIN + self.random.below(GAP_JITTER_NS);
+        let later = Timing { arrival_ns, ..timing };
+        let breaks_connection = self.links.get(from, to).breaks_connection(&mut self.random);
+        if let Some(endpoint) = self.endpoint(slot) {
+            endpoint.in_flight.push_front((later, rest));
+            if breaks_connection {
+                // This resets the receiver. The sender finds out when the rest reaches a connection that is gone.
+                endpoint.in_flight.push_front((later, Packet::Reset));
             }
         }
         first

@@ -1,4 +1,5 @@
-//! Calls on the real sockets of the network that std does not offer, and the notes of which sockets were used.
+//! Operations on the real Unix sockets behind the simulated network that std does not offer, and a wrapper that tracks
+//! which of those sockets the wire touched.
 
 use std::{
     io::{self, IoSlice},
@@ -22,93 +23,108 @@ use rustix::{
     },
 };
 
-/// The sockets that the wire has used since it last told the schedule. Each sets the bit of its slot modulo 64.
-pub type Used = Arc<AtomicU64>;
+/// The sockets that the wire touched since it last told the scheduler, as one bit for each slot modulo 64. The
+/// scheduler uses this to skip polling threads whose sockets cannot have become ready.
+pub type TouchedSockets = Arc<AtomicU64>;
 
-/// The wire's end of a real socket. Each use may change what `poll` reports at the other end, so it notes them all.
-pub struct Stream {
+/// The wire's side of a real Unix socket. Any operation on it, including closing it, may change what `poll` reports to
+/// the program, so each access is recorded in [`TouchedSockets`].
+pub struct TrackedSocket {
     real: UnixStream,
     slot: u32,
-    used: Used,
+    touched: TouchedSockets,
 }
 
-impl Stream {
-    pub fn new(real: UnixStream, slot: u32, used: &Used) -> Self {
-        Self { real, slot, used: Arc::clone(used) }
+impl TrackedSocket {
+    pub fn new(real: UnixStream, slot: u32, touched: &TouchedSockets) -> Self {
+        Self { real, slot, touched: Arc::clone(touched) }
     }
 
-    /// Returns the real socket, and notes the use.
+    /// Returns the real Unix socket, and records that its readiness may change.
     pub fn real(&self) -> &UnixStream {
-        self.used.fetch_or(1 << (self.slot % u64::BITS), Ordering::Relaxed);
+        self.mark_touched();
         &self.real
     }
-}
 
-impl Drop for Stream {
-    fn drop(&mut self) {
-        self.real();
+    fn mark_touched(&self) {
+        self.touched.fetch_or(1 << (self.slot % u64::BITS), Ordering::Relaxed);
     }
 }
 
-/// Notices the ends of many sockets.
-pub struct Epoll(OwnedFd);
+impl Drop for TrackedSocket {
+    fn drop(&mut self) {
+        self.mark_touched();
+    }
+}
 
-impl Epoll {
-    /// Watches nothing yet.
+/// An epoll instance that tells the wire which sockets their programs shut down or closed.
+pub struct HangupWatcher(OwnedFd);
+
+impl HangupWatcher {
     pub fn new() -> io::Result<Self> {
         Ok(Self(epoll::create(epoll::CreateFlags::CLOEXEC)?))
     }
 
-    /// Watches for the end of a socket's other side. Dropping the socket ends this.
-    pub fn watch(&self, socket: impl AsFd, number: u64) -> io::Result<()> {
-        Ok(epoll::add(&self.0, socket, epoll::EventData::new_u64(number), EventFlags::RDHUP | EventFlags::ET)?)
+    /// Reports `slot` whenever the other side of `socket` shuts down or closes, until `socket` is dropped.
+    pub fn watch(&self, socket: impl AsFd, slot: u64) -> io::Result<()> {
+        Ok(epoll::add(&self.0, socket, epoll::EventData::new_u64(slot), EventFlags::RDHUP | EventFlags::ET)?)
     }
 
-    /// The sockets whose other side has ended since the last call, in order, and how.
-    pub fn ended(&self) -> Vec<(u64, EventFlags)> {
-        let (mut all, mut room) = (Vec::new(), [MaybeUninit::uninit(); 64]);
-        while let Ok((events, free)) = epoll::wait(&self.0, &mut room, Some(&Default::default())) {
-            all.extend(events.iter().map(|event| (event.data.u64(), event.flags)));
-            if !free.is_empty() {
+    /// Returns the slot and the epoll events of each socket that hung up since the last call. They are sorted by slot,
+    /// so their order doesn't depend on the real kernel.
+    pub fn take(&self) -> Vec<(u64, EventFlags)> {
+        let mut hangups = Vec::new();
+        let mut buffer = [MaybeUninit::uninit(); 64];
+        let no_wait = Default::default();
+        while let Ok((events, unused)) = epoll::wait(&self.0, &mut buffer, Some(&no_wait)) {
+            hangups.extend(events.iter().map(|event| (event.data.u64(), event.flags)));
+            if !unused.is_empty() {
                 break;
             }
         }
-        all.sort_unstable_by_key(|(number, events)| (*number, events.bits()));
-        all
+        hangups.sort_unstable_by_key(|(slot, events)| (*slot, events.bits()));
+        hangups
     }
 }
 
-/// Copies the first bytes of a socket, which stay there. Returns their number.
-pub fn peek(from: impl AsFd, bytes: &mut [u8]) -> usize {
-    net::recv(from, bytes, RecvFlags::PEEK | RecvFlags::DONTWAIT).map_or(0, |(count, _)| count)
+/// Returns the key under which the kernel model stores a socket option, given the level and the name that `setsockopt`
+/// takes.
+pub const fn option_key(level: libc::c_int, name: libc::c_int) -> u32 {
+    (level as u32) << 16 | name as u32
 }
 
-/// The next [`peek`] begins behind the first byte, and each one behind the bytes that it has returned.
+/// Copies data from a socket into `buffer` without removing it or blocking. Returns the number of bytes, which is zero
+/// after an error.
+pub fn peek(socket: impl AsFd, buffer: &mut [u8]) -> usize {
+    net::recv(socket, buffer, RecvFlags::PEEK | RecvFlags::DONTWAIT).map_or(0, |(count, _)| count)
+}
+
+/// Sets `SO_PEEK_OFF` to 1, so that the next [`peek`] skips the byte that always stays in the socket. Each later one
+/// continues where the previous one ended.
 #[allow(unsafe_code, reason = "rustix does not have this option")]
-pub fn peek_behind_first(from: &impl AsRawFd) -> io::Result<()> {
+pub fn start_peeking_at_second_byte(socket: &impl AsRawFd) -> io::Result<()> {
     let offset: libc::c_int = 1;
-    let (at, length) = ((&raw const offset).cast(), size_of_val(&offset) as u32);
-    // SAFETY: the number outlives the call.
+    let value = (&raw const offset).cast();
+    let length = size_of_val(&offset) as u32;
+    // SAFETY: the call only reads `length` bytes at `value`. Those are the bytes of `offset`, which outlives the call.
     crate::isolate::checked(unsafe {
-        libc::setsockopt(from.as_raw_fd(), libc::SOL_SOCKET, libc::SO_PEEK_OFF, at, length)
+        libc::setsockopt(socket.as_raw_fd(), libc::SOL_SOCKET, libc::SO_PEEK_OFF, value, length)
     })
 }
 
-/// Sends a descriptor with four bytes.
-pub fn send_descriptor(to: impl AsFd, bytes: u32, fd: impl AsFd) -> io::Result<usize> {
-    let (mut room, rights) = ([MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))], [fd.as_fd()]);
-    let mut control = SendAncillaryBuffer::new(&mut room);
-    control.push(SendAncillaryMessage::ScmRights(&rights));
-    Ok(net::sendmsg(
-        to,
-        &[IoSlice::new(&bytes.to_ne_bytes())],
-        &mut control,
-        SendFlags::DONTWAIT | SendFlags::NOSIGNAL,
-    )?)
+/// Passes the descriptor of a new server socket through a listening socket, for the shim's `accept`. The message's data
+/// is the new socket's slot. Fails instead of blocking if the buffer is full.
+pub fn send_descriptor(listener: impl AsFd, slot: u32, descriptor: impl AsFd) -> io::Result<usize> {
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+    let descriptors = [descriptor.as_fd()];
+    let mut control = SendAncillaryBuffer::new(&mut space);
+    control.push(SendAncillaryMessage::ScmRights(&descriptors));
+    let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
+    Ok(net::sendmsg(listener, &[IoSlice::new(&slot.to_ne_bytes())], &mut control, flags)?)
 }
 
-/// A listening socket that keeps the bounds of messages.
-pub fn listen_for_packets(path: &Path) -> io::Result<UnixListener> {
+/// Listens at `path` for Unix connections of type `SOCK_SEQPACKET`, which keep message boundaries as UDP does.
+pub fn listen_seqpacket(path: &Path) -> io::Result<UnixListener> {
     let socket = net::socket_with(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)?;
     net::bind(&socket, &SocketAddrUnix::new(path)?)?;
     net::listen(&socket, libc::SOMAXCONN)?;

@@ -1,8 +1,10 @@
-//! TCP: how bytes travel, and when they are sent again.
+//! TCP: sends packets, and delivers them in order when they are due.
+//!
+//! Each endpoint has a queue of packets in flight, and `Wire::deliveries` says when to look at it next. A packet that
+//! is lost, or that finds the receiver's buffer full, goes back to the front of the queue and holds up the rest.
 
 use std::{
-    collections::VecDeque,
-    io::{self, Read as _, Write as _},
+    io::{self, Write as _},
     net::Shutdown,
     os::unix::net::UnixStream,
 };
@@ -10,433 +12,277 @@ use std::{
 use events::MessageEnd;
 
 use super::{
-    TOGETHER_NS, Wire, sockets,
-    timeouts::{self, AGAIN_NS, CONNECT_AGAIN_NS},
+    COALESCE_NS, Wire,
+    endpoint::{Endpoint, Packet, Timing},
+    sockets::TrackedSocket,
 };
-use crate::{
-    kernel::net::{FILL_BYTES, State},
-    memory::Memory,
-};
+use crate::{kernel::net::FILL_BYTES, memory::Memory};
 
-/// The longest wait before TCP sends again.
-const AGAIN_NS_MAX: u64 = 120_000_000_000;
+/// The wire removes delivered data from the sender's real socket once it exceeds this size. Removing several writes at
+/// once is faster than removing each one.
+const PEEKED_BYTES_MAX: usize = 16_384;
 
-/// The bytes that TCP sends before an answer has come.
-const WINDOW_BYTES: u64 = 14_480;
+/// The wire removes delivered data from the sender's real socket once this many writes have piled up, however small
+/// they are.
+const PEEKED_WRITES_MAX: u64 = 16;
 
-/// The most bytes that the wire keeps in the buffer of a sender, and the most writes to which they belong.
-const KEPT_BYTES: usize = 16_384;
-const KEPT_WRITES: u64 = 16;
-
-/// Something on its way to the other end.
-#[derive(Debug)]
-pub enum Parcel {
-    /// A request for a connection.
-    Connect,
-    /// The answer to such a request.
-    Welcome,
-    /// The other answer.
-    Refuse,
-    /// Bytes that still lie in the buffer of the sender: their number, and that of the writes.
-    Bytes([u64; 2]),
-    /// Bytes that never were in the buffer of the sender.
-    Letter(Vec<u8>),
-    /// Bytes that the receiver had no space for.
-    Rest(Vec<u8>),
-    /// Bytes that have arrived, but whose answer has not.
-    Repeated,
-    /// No more bytes follow.
-    End,
-    /// The connection is broken.
-    Reset,
-}
-
-impl Parcel {
-    /// The number of bytes that a program sent.
-    pub fn bytes(&self) -> u64 {
-        match self {
-            Self::Bytes([bytes, _]) => *bytes,
-            Self::Letter(bytes) => bytes.len() as u64,
-            _ => 0,
-        }
-    }
-}
-
-/// The wire's end of a socket.
-///
-/// It always keeps a byte that it has already delivered. The real kernel then tells the program
-/// about an error when the wire closes its end, as after a reset. It keeps more at other times, because
-/// taking several messages out of the buffer at once is faster.
-pub struct End {
-    pub stream: sockets::Stream,
-    /// The slot at the other end of the connection.
-    pub other: Option<u32>,
-    /// Parcels that are on their way from here, each with the times when it left and when it arrives.
-    pub parcels: VecDeque<([u64; 2], Parcel)>,
-    last_ns: u64,
-    /// The next wait before the parcel is sent again, and the time of the first failure.
-    pub again_ns: u64,
-    failing_since_ns: u64,
-    /// The bytes that arrived while no answer could come back.
-    unanswered: u64,
-    /// The last time at which something came from the other host.
-    pub heard_ns: u64,
-    /// The keepalive probes since then, and the time of the next one, or zero.
-    pub probes: u32,
-    pub probe_ns: u64,
-    /// Whether the other host gave no answers at the last change of the network.
-    pub is_silent: bool,
-    /// Whether a firewall on the way has forgotten the connection.
-    pub is_forgotten: bool,
-    /// The bytes that were delivered, but are still in the buffer, and the writes to which they belong.
-    pub kept: usize,
-    kept_writes: u64,
-    /// The bytes of parcels that the wire has taken out of the buffer early, and the number of those behind them.
-    pub early: VecDeque<u8>,
-    pub unread: usize,
-    /// Whether the program has said that no more bytes follow.
-    pub has_ended: bool,
-    /// Whether no program has the socket any more.
-    pub is_closed: bool,
-    /// Whether the other host knows the connection no longer, as after a power loss.
-    pub is_orphan: bool,
-}
-
-impl End {
-    /// Something has come from the other host.
-    pub fn hear(&mut self, now_ns: u64) {
-        (self.heard_ns, self.probes) = (now_ns, 0);
-    }
-
-    /// Whether parcels are on their way from here, and nothing holds them up.
-    fn is_sending(&self) -> bool {
-        self.again_ns == 0 && self.parcels.front().is_some_and(|(_, parcel)| !matches!(parcel, Parcel::Rest(_)))
-    }
-
-    /// Copies the next bytes that the program has sent. Returns their number.
-    fn next_bytes(&mut self, bytes: &mut [u8]) -> usize {
-        if let Ok(read @ 1..) = self.early.read(bytes) {
-            return read;
-        }
-        let read = sockets::peek(self.stream.real(), bytes);
-        (self.kept, self.unread) = (self.kept + read, self.unread.saturating_sub(read));
-        read
-    }
-
-    /// Takes the bytes out of the buffer that were delivered, all but one.
-    pub fn take_kept(&mut self, scratch: &mut [u8]) {
-        while self.kept > 1 {
-            let most = (self.kept - 1).min(scratch.len());
-            match self.stream.real().read(&mut scratch[..most]) {
-                Ok(0) | Err(_) => break,
-                Ok(read) => self.kept -= read,
-            }
-        }
-        self.kept_writes = 0;
-    }
-}
-
-/// Whether the next parcel of a socket can travel.
+/// The result of delivering a TCP packet: whether the packets queued behind it can follow right away.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Next {
-    GoesOn,
-    Waits,
+enum Flow {
+    Continue,
+    /// The packet was lost, the receiver's buffer is full, or the connection is gone.
+    Stop,
 }
 
 impl Wire {
-    /// From now on, a write to a closed socket does not overtake the last bytes of that socket with its reset.
+    /// From now on, if a program writes to a closed peer, the resulting reset arrives after the data that the peer
+    /// still has in flight. By default the reset is immediate, and that data is lost.
     pub fn order_resets(&mut self) {
         self.orders_resets = true;
     }
 
-    pub(super) fn add(
+    /// Registers `stream` as the wire's side of the socket in `slot`. `peer` is the other end of its TCP connection, if
+    /// it is already connected.
+    pub(super) fn add_endpoint(
         &mut self,
         slot: u32,
         stream: UnixStream,
-        other: Option<u32>,
+        peer: Option<u32>,
         memory: &mut Memory,
     ) -> io::Result<()> {
         stream.set_nonblocking(true)?;
-        self.epoll.watch(&stream, u64::from(slot))?;
-        let end = End {
-            stream: sockets::Stream::new(stream, slot, &self.used),
-            other,
-            parcels: VecDeque::new(),
-            last_ns: 0,
-            again_ns: 0,
-            failing_since_ns: 0,
-            unanswered: 0,
-            heard_ns: 0,
-            probes: 0,
-            probe_ns: 0,
-            is_silent: false,
-            is_forgotten: false,
-            kept: 1,
-            kept_writes: 0,
-            early: VecDeque::new(),
-            unread: 0,
-            has_ended: false,
-            is_closed: false,
-            is_orphan: false,
-        };
-        if self.ends.len() <= slot as usize {
-            self.ends.resize_with(slot as usize + 1, || None);
+        self.hangups.watch(&stream, u64::from(slot))?;
+        let endpoint = Endpoint::new(TrackedSocket::new(stream, slot, &self.touched_sockets), peer);
+        if self.endpoints.len() <= slot as usize {
+            self.endpoints.resize_with(slot as usize + 1, || None);
         }
-        self.ends[slot as usize] = Some(Box::new(end));
-        self.size_buffer(slot, memory)
+        self.endpoints[slot as usize] = Some(Box::new(endpoint));
+        self.apply_receive_buffer_size(slot, memory)
     }
 
-    /// Sends something on its way.
-    pub(super) fn post(&mut self, slot: u32, at_ns: u64, parcel: Parcel, memory: &mut Memory) {
+    /// Queues a TCP packet that the socket in `slot` sent at `sent_ns`. The link to the peer determines when it
+    /// arrives.
+    pub(super) fn send_packet(&mut self, slot: u32, sent_ns: u64, packet: Packet, memory: &mut Memory) {
         let socket = &memory.net().sockets[slot as usize];
         let to = socket.other_host().unwrap_or(socket.host);
-        let due_ns = self.links.get(socket.host, to).arrival_ns(at_ns, parcel.bytes(), &mut self.random);
-        let Some(end) = self.ends.get_mut(slot as usize).and_then(Option::as_deref_mut) else { return };
-        let due_ns = due_ns.max(end.last_ns);
-        end.last_ns = due_ns;
-        // TCP sends more before it repeats something for the first time.
-        let repeats_later = |([_, again_ns], last): &([u64; 2], Parcel)| {
-            matches!(last, Parcel::Repeated) && end.again_ns == 0 && due_ns < *again_ns
+        let arrival_ns =
+            self.links.get(socket.host, to).schedule_arrival(sent_ns, packet.data_bytes(), &mut self.random);
+        let Some(Some(endpoint)) = self.endpoints.get_mut(slot as usize) else { return };
+        let arrival_ns = arrival_ns.max(endpoint.last_arrival_ns);
+        endpoint.last_arrival_ns = arrival_ns;
+
+        // TCP keeps sending new data until its first retransmission is due, so the packet may go ahead of that one.
+        let precedes_duplicate = match endpoint.in_flight.back() {
+            Some((duplicate, Packet::Duplicate)) => {
+                endpoint.retransmit_timeout_ns == 0 && arrival_ns < duplicate.arrival_ns
+            }
+            _ => false,
         };
-        let place = end.parcels.len() - usize::from(end.parcels.back().is_some_and(repeats_later));
-        if place == 0 {
-            self.due.insert((due_ns, slot));
+        let position = endpoint.in_flight.len() - usize::from(precedes_duplicate);
+        if position == 0 {
+            self.deliveries.insert((arrival_ns, slot));
         }
-        end.parcels.insert(place, ([at_ns, due_ns], parcel));
+        endpoint.in_flight.insert(position, (Timing { sent_ns, arrival_ns }, packet));
     }
 
-    /// Delivers what is due from this socket.
-    pub(super) fn advance(&mut self, slot: u32, memory: &mut Memory) -> io::Result<()> {
+    /// Delivers the queued TCP packets of the socket in `slot`, until one is not due yet or cannot be delivered.
+    pub(super) fn deliver_due_packets(&mut self, slot: u32, memory: &mut Memory) -> io::Result<()> {
         let now_ns = memory.kernel().schedule.now_ns;
         loop {
-            let Some(end) = self.end(slot) else { return Ok(()) };
-            let Some((times, _)) = end.parcels.front() else { break };
-            let due_ns = times[1];
-            if due_ns > now_ns + TOGETHER_NS {
-                self.due.insert((due_ns, slot));
+            let Some(endpoint) = self.endpoint(slot) else { return Ok(()) };
+            let Some(&(Timing { arrival_ns, .. }, _)) = endpoint.in_flight.front() else { break };
+            if arrival_ns > now_ns + COALESCE_NS {
+                self.deliveries.insert((arrival_ns, slot));
                 return Ok(());
             }
-            let Some((times, parcel)) = end.parcels.pop_front() else { break };
-            if self.carry(slot, times, parcel, memory)? == Next::Waits {
+            let Some((timing, packet)) = endpoint.in_flight.pop_front() else { break };
+            if self.transmit(slot, timing, packet, memory)? == Flow::Stop {
                 return Ok(());
             }
         }
-        self.forget_if_done(slot, memory);
+        self.remove_if_finished(slot, memory);
         Ok(())
     }
 
-    /// Carries a parcel to its end.
-    fn carry(&mut self, slot: u32, times: [u64; 2], parcel: Parcel, memory: &mut Memory) -> io::Result<Next> {
+    /// Carries a due TCP packet from the socket in `slot` across its link. If the packet is lost, schedules a
+    /// retransmission. Otherwise delivers it, or only its first piece if long writes are split.
+    fn transmit(&mut self, slot: u32, timing: Timing, packet: Packet, memory: &mut Memory) -> io::Result<Flow> {
         let now_ns = memory.kernel().schedule.now_ns;
         let socket = &memory.net().sockets[slot as usize];
+        let from = socket.host;
+        // This is `None` if no machine has the peer's address, or if that machine has no power.
         let to = socket.other_host().filter(|to| *to < self.hosts && !self.down.contains(to));
-        let connects = matches!(parcel, Parcel::Connect);
-        if connects && to != Some(socket.host) && self.end(slot).is_some_and(|end| end.is_closed) {
-            // The client does not complete the handshake, so the server never sees the request.
-            return Ok(Next::GoesOn);
+
+        let is_remote_syn = matches!(packet, Packet::Syn) && to != Some(from);
+        if is_remote_syn && self.endpoint(slot).is_some_and(|endpoint| endpoint.is_closed) {
+            // A closed client doesn't complete the handshake, so the server never sees the request.
+            return Ok(Flow::Continue);
         }
-        if !matches!(parcel, Parcel::Refuse) && self.is_lost(slot, to, &parcel, socket.host, now_ns) {
-            let socket = *socket;
-            self.write_down(&socket, times, MessageEnd::Dropped, parcel.bytes(), &[]);
-            if matches!(parcel, Parcel::Reset) {
-                return Ok(Next::GoesOn);
+
+        let gets_through = matches!(packet, Packet::Refusal) || self.cross_link(slot, from, to, &packet, now_ns);
+        if !gets_through {
+            self.record_packet(socket, timing, MessageEnd::Dropped, packet.data_bytes(), &[]);
+            // TCP never retransmits a reset.
+            if matches!(packet, Packet::Reset) {
+                return Ok(Flow::Continue);
             }
-            self.send_again(slot, times[0], parcel, to.is_none(), memory);
-            return Ok(Next::Waits);
+            self.retransmit_later(slot, timing.sent_ns, packet, to.is_none(), memory);
+            return Ok(Flow::Stop);
         }
-        let parcel = self.first_piece(slot, [socket.host, to.unwrap_or(socket.host)], times, parcel);
-        let Some(end) = self.end(slot) else { return Ok(Next::Waits) };
-        let (other, is_orphan) = (end.other, end.is_orphan);
-        match parcel {
-            Parcel::Connect => return self.connect(slot, times[0], memory).map(|()| Next::GoesOn),
-            Parcel::Refuse => {
-                self.break_off(slot, libc::ECONNREFUSED, memory);
-                return Ok(Next::Waits);
-            }
-            _ if is_orphan && !connects => {
-                // The other host knows nothing of this connection.
-                self.break_off(slot, libc::ECONNRESET, memory);
-                return Ok(Next::Waits);
-            }
-            Parcel::Welcome => {
-                self.welcome(other, memory)?;
-                self.end_if_abandoned(slot, memory);
-            }
-            Parcel::Bytes(count) => return self.carry_bytes(slot, times, count, memory),
-            Parcel::Letter(bytes) => {
-                let mailed = &mut memory.net().sockets[slot as usize].mailed;
-                *mailed = mailed.saturating_sub(bytes.len() as u32);
-                return Ok(self.deliver(slot, times, &bytes, memory));
-            }
-            Parcel::Rest(bytes) => return Ok(self.deliver(slot, times, &bytes, memory)),
-            Parcel::Repeated => {}
-            Parcel::End => {
-                let Some(target) = other.and_then(|other| self.end(other)) else { return Ok(Next::GoesOn) };
-                target.hear(now_ns);
-                let _ = target.stream.real().shutdown(Shutdown::Write);
-                let target = &mut memory.net().sockets[other.unwrap_or(0) as usize];
-                target.is_at_end = true;
-                self.wake(target);
-            }
-            Parcel::Reset => {
-                let socket = *socket;
-                self.write_down(&socket, times, MessageEnd::Reset, 0, &[]);
-                if let Some(other) = other {
-                    self.break_off(other, libc::ECONNRESET, memory);
-                }
-            }
-        }
-        Ok(Next::GoesOn)
+
+        let packet = self.split_off_first_piece(slot, from, to.unwrap_or(from), timing, packet);
+        self.deliver_packet(slot, timing, packet, memory)
     }
 
-    /// Whether something does not arrive now.
-    fn is_lost(&mut self, slot: u32, to: Option<u32>, parcel: &Parcel, from: u32, now_ns: u64) -> bool {
-        let Some(to) = to else { return true };
-        let Some(end) = self.ends.get_mut(slot as usize).and_then(Option::as_deref_mut) else { return false };
-        if end.is_forgotten || self.links.get(from, to).loses(&mut self.random) {
-            return true;
-        }
-        match parcel {
-            _ if !self.links.get(to, from).cut => {
-                end.unanswered = 0;
-                end.hear(now_ns);
-                if !matches!(parcel, Parcel::Connect) {
-                    end.again_ns = 0;
+    /// Applies a TCP packet from the socket in `slot` at the machine that it reached.
+    fn deliver_packet(&mut self, slot: u32, timing: Timing, packet: Packet, memory: &mut Memory) -> io::Result<Flow> {
+        let Some(&mut Endpoint { peer, is_orphan, .. }) = self.endpoint(slot) else { return Ok(Flow::Stop) };
+        match packet {
+            Packet::Syn => self.handle_syn(slot, timing.sent_ns, memory)?,
+            Packet::Refusal => {
+                self.abort(slot, libc::ECONNREFUSED, memory);
+                return Ok(Flow::Stop);
+            }
+            _ if is_orphan => {
+                // The other machine doesn't know this connection, so it responds with a reset.
+                self.abort(slot, libc::ECONNRESET, memory);
+                return Ok(Flow::Stop);
+            }
+            Packet::SynAck => {
+                if let Some(client) = peer {
+                    self.complete_connect(client, memory)?;
+                }
+                self.close_if_client_left(slot, memory);
+            }
+            Packet::Buffered { bytes, writes } => return Ok(self.deliver_buffered(slot, timing, bytes, writes, memory)),
+            Packet::Inline(data) => {
+                let inline_bytes_in_flight = &mut memory.net().sockets[slot as usize].mailed;
+                *inline_bytes_in_flight = inline_bytes_in_flight.saturating_sub(data.len() as u32);
+                return Ok(self.write_to_peer(slot, timing, &data, memory));
+            }
+            Packet::Blocked(data) => return Ok(self.write_to_peer(slot, timing, &data, memory)),
+            Packet::Duplicate => {}
+            Packet::Fin => {
+                if let Some(peer) = peer {
+                    self.deliver_fin(peer, memory);
                 }
             }
-            Parcel::Bytes(_) | Parcel::Letter(_) if end.unanswered < WINDOW_BYTES => {
-                if end.unanswered == 0 {
-                    let again_ns = now_ns + AGAIN_NS;
-                    self.due.insert((again_ns, slot));
-                    end.parcels.push_back(([now_ns, again_ns], Parcel::Repeated));
+            Packet::Reset => {
+                self.record_packet(&memory.net().sockets[slot as usize], timing, MessageEnd::Reset, 0, &[]);
+                if let Some(peer) = peer {
+                    self.abort(peer, libc::ECONNRESET, memory);
                 }
-                end.unanswered += parcel.bytes();
             }
-            Parcel::Reset => {}
-            _ => return true,
         }
-        false
+        Ok(Flow::Continue)
     }
 
-    /// Reads bytes that wait in the buffer of the sender, and delivers them.
-    fn carry_bytes(&mut self, slot: u32, times: [u64; 2], parcel: [u64; 2], memory: &mut Memory) -> io::Result<Next> {
-        let [count, mut writes] = parcel;
-        let mut left = count as usize;
-        let mut buffer = std::mem::take(&mut self.buffer);
-        let mut next = Next::GoesOn;
-        while let Some(end) = self.end(slot).filter(|_| left > 0 && next == Next::GoesOn) {
-            let read = end.next_bytes(&mut buffer[..left.min(FILL_BYTES)]);
-            if read == 0 {
+    /// Makes the socket in slot `receiver` report end of file once its program has read the remaining data.
+    fn deliver_fin(&mut self, receiver: u32, memory: &mut Memory) {
+        let Some(endpoint) = self.endpoint(receiver) else { return };
+        endpoint.heard_from_peer(memory.kernel().schedule.now_ns);
+        let _ = endpoint.socket.real().shutdown(Shutdown::Write);
+        let socket = &mut memory.net().sockets[receiver as usize];
+        socket.is_at_end = true;
+        self.wake(socket);
+    }
+
+    /// Delivers a [`Packet::Buffered`]: copies `bytes` bytes from the send buffer of the socket in `slot` to its peer.
+    /// If the peer's buffer fills up, the rest goes back into the queue.
+    fn deliver_buffered(&mut self, slot: u32, timing: Timing, bytes: u64, writes: u64, memory: &mut Memory) -> Flow {
+        let mut remaining = bytes as usize;
+        let mut uncounted_writes = writes;
+        let mut scratch = std::mem::take(&mut self.scratch);
+        let mut flow = Flow::Continue;
+        while remaining > 0
+            && flow == Flow::Continue
+            && let Some(endpoint) = self.endpoint(slot)
+        {
+            let count = endpoint.read_sent_data(&mut scratch[..remaining.min(FILL_BYTES)]);
+            if count == 0 {
                 break;
             }
-            end.kept_writes += std::mem::take(&mut writes);
-            left -= read;
-            next = self.deliver(slot, times, &buffer[..read], memory);
+            endpoint.peeked_writes += std::mem::take(&mut uncounted_writes);
+            remaining -= count;
+            flow = self.write_to_peer(slot, timing, &scratch[..count], memory);
+
             let sender = &memory.net().sockets[slot as usize];
-            let is_due = |end: &&mut End| end.kept > KEPT_BYTES || end.kept_writes >= KEPT_WRITES || sender.wants_space;
-            if let Some(end) = self.end(slot).filter(is_due) {
-                end.take_kept(&mut buffer);
-                // A program may wait for space in the buffer.
+            if let Some(endpoint) = self.endpoint(slot)
+                && (endpoint.peeked_bytes > PEEKED_BYTES_MAX
+                    || endpoint.peeked_writes >= PEEKED_WRITES_MAX
+                    || sender.wants_space)
+            {
+                endpoint.discard_peeked(&mut scratch);
+                // The program may be waiting for room in its send buffer.
                 self.wake(sender);
             }
         }
-        self.buffer = buffer;
-        if let Some(end) = self.end(slot).filter(|_| left > 0 && next == Next::Waits) {
-            end.parcels.insert(1, (times, Parcel::Bytes([left as u64, 0])));
+        self.scratch = scratch;
+
+        if remaining > 0
+            && flow == Flow::Stop
+            && let Some(endpoint) = self.endpoint(slot)
+        {
+            // `write_to_peer` put the data that didn't fit at the front of the queue, so the rest comes second.
+            endpoint.in_flight.insert(1, (timing, Packet::Buffered { bytes: remaining as u64, writes: 0 }));
         }
-        Ok(next)
+        flow
     }
 
-    /// Writes bytes to the other end.
-    fn deliver(&mut self, slot: u32, times: [u64; 2], bytes: &[u8], memory: &mut Memory) -> Next {
-        let (other, orders_resets) = (self.end(slot).and_then(|end| end.other), self.orders_resets);
-        let Some((other, target)) = other.and_then(|other| Some((other, self.end(other)?))) else {
-            self.break_off(slot, libc::ECONNRESET, memory);
-            return Next::Waits;
+    /// Writes TCP data from the socket in `slot` into its peer's receive buffer. Data that doesn't fit goes back to the
+    /// front of the queue. If the peer is closed or gone, the connection is reset.
+    fn write_to_peer(&mut self, slot: u32, timing: Timing, data: &[u8], memory: &mut Memory) -> Flow {
+        let orders_resets = self.orders_resets;
+        let peer = self.endpoint(slot).and_then(|endpoint| endpoint.peer);
+        let Some((peer, peer_endpoint)) = peer.and_then(|peer| Some((peer, self.endpoint(peer)?))) else {
+            self.abort(slot, libc::ECONNRESET, memory);
+            return Flow::Stop;
         };
-        let (mut at, mut resets) = (0, false);
-        while at < bytes.len() {
-            match target.stream.real().write(&bytes[at..]) {
-                Ok(written) => at += written,
+
+        let mut written = 0;
+        let mut queues_reset = false;
+        while written < data.len() {
+            match peer_endpoint.socket.real().write(&data[written..]) {
+                Ok(count) => written += count,
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
-                // The program wants to read no more, but has the socket.
-                Err(_) if !target.is_closed => at = bytes.len(),
-                Err(_) if orders_resets && target.is_sending() => {
-                    (at, resets) = (bytes.len(), !matches!(target.parcels.back(), Some((_, Parcel::Reset))));
+                // The peer shut down its receiving side but keeps the socket open, so the data is discarded.
+                Err(_) if !peer_endpoint.is_closed => written = data.len(),
+                // The peer is closed, but its last packets must arrive before the reset. One reset is enough.
+                Err(_) if orders_resets && peer_endpoint.is_sending() => {
+                    written = data.len();
+                    queues_reset = !matches!(peer_endpoint.in_flight.back(), Some((_, Packet::Reset)));
                 }
                 Err(_) => {
-                    self.break_off(slot, libc::ECONNRESET, memory);
-                    return Next::Waits;
+                    self.abort(slot, libc::ECONNRESET, memory);
+                    return Flow::Stop;
                 }
             }
         }
         let now_ns = memory.kernel().schedule.now_ns;
-        target.hear(now_ns);
-        if resets {
-            self.post(other, now_ns, Parcel::Reset, memory);
+        peer_endpoint.heard_from_peer(now_ns);
+        if queues_reset {
+            self.send_packet(peer, now_ns, Packet::Reset, memory);
         }
-        self.bytes += at as u64;
-        let receiver = &mut memory.net().sockets[other as usize];
+
+        let (delivered, blocked) = data.split_at(written);
+        self.bytes += written as u64;
+        let receiver = &mut memory.net().sockets[peer as usize];
         self.wake(receiver);
-        receiver.is_full = at < bytes.len();
-        let socket = &mut memory.net().sockets[slot as usize];
-        socket.unsent = socket.unsent.saturating_sub(at as u32);
-        // Bytes that have waited behind lost ones, or for room, arrive later than planned.
-        self.write_down(socket, [times[0], times[1].max(now_ns)], MessageEnd::Delivered, at as u64, &bytes[..at]);
-        if at < bytes.len() {
-            if let Some(end) = self.end(slot) {
-                end.parcels.push_front(([times[0], 0], Parcel::Rest(bytes[at..].to_vec())));
-            }
-            return Next::Waits;
-        }
-        Next::GoesOn
-    }
+        receiver.is_full = !blocked.is_empty();
+        let sender = &mut memory.net().sockets[slot as usize];
+        sender.unsent = sender.unsent.saturating_sub(written as u32);
+        // Data that waited behind a lost packet, or for room in the buffer, arrives later than scheduled.
+        let actual = Timing { arrival_ns: timing.arrival_ns.max(now_ns), ..timing };
+        self.record_packet(sender, actual, MessageEnd::Delivered, written as u64, delivered);
 
-    /// A parcel was lost. TCP sends it again, less and less often.
-    pub(super) fn send_again(
-        &mut self,
-        slot: u32,
-        sent_ns: u64,
-        parcel: Parcel,
-        is_missing: bool,
-        memory: &mut Memory,
-    ) {
-        let now_ns = memory.kernel().schedule.now_ns;
-        let connects = matches!(parcel, Parcel::Connect);
-        let socket = &memory.net().sockets[slot as usize];
-        let (first_ns, give_up_ns) = match connects {
-            true => (CONNECT_AGAIN_NS, timeouts::of_connect_ns(socket, is_missing)),
-            false => (AGAIN_NS, timeouts::of_data_ns(socket)),
-        };
-        let Some(end) = self.end(slot) else { return };
-        if end.again_ns == 0 {
-            let since_ns = if matches!(parcel, Parcel::Repeated) { sent_ns } else { now_ns };
-            (end.again_ns, end.failing_since_ns) = (first_ns, since_ns);
+        if blocked.is_empty() {
+            return Flow::Continue;
         }
-        // An end that is due within this time happens now.
-        if now_ns + TOGETHER_NS - end.failing_since_ns >= give_up_ns {
-            let error = if connects && is_missing { libc::EHOSTUNREACH } else { libc::ETIMEDOUT };
-            self.break_off(slot, error, memory);
-            return;
+        if let Some(endpoint) = self.endpoint(slot) {
+            // The data is due as soon as the receiver has room, and the shim reports when that is.
+            let overdue = Timing { arrival_ns: 0, ..timing };
+            endpoint.in_flight.push_front((overdue, Packet::Blocked(blocked.to_vec())));
         }
-        let due_ns = now_ns + end.again_ns.min(end.failing_since_ns + give_up_ns - now_ns);
-        end.again_ns = (end.again_ns * 2).min(AGAIN_NS_MAX);
-        end.parcels.push_front(([sent_ns, due_ns], parcel));
-        self.due.insert((due_ns, slot));
-    }
-
-    /// A connection is there: the program can send.
-    fn welcome(&mut self, other: Option<u32>, memory: &mut Memory) -> io::Result<()> {
-        let Some((other, end)) = other.and_then(|other| Some((other, self.ends[other as usize].as_mut()?))) else {
-            return Ok(());
-        };
-        // The bytes that filled the buffer.
-        end.kept = FILL_BYTES;
-        end.take_kept(&mut self.buffer);
-        sockets::peek_behind_first(end.stream.real())?;
-        let socket = &mut memory.net().sockets[other as usize];
-        socket.state = State::Connected;
-        self.wake(socket);
-        Ok(())
+        Flow::Stop
     }
 }

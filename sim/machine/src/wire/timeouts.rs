@@ -1,12 +1,10 @@
-//! TCP: when a host gives up a connection that gets no answers.
+//! TCP: the timeouts after which a machine gives up a connection, and keepalive probes.
 //!
-//! A keepalive probe changes nothing as long as it is answered. So the wire sends probes only on *silent*
-//! connections, to which the network or the other host gives no answer, and looks for them only after a change.
+//! A keepalive probe has no effect as long as it is acknowledged. So the wire simulates probes only on *silent*
+//! connections, where a probe would get a reset or no answer. It looks for those only after a fault changed the
+//! network.
 
-use super::{
-    TOGETHER_NS, Wire,
-    streams::{End, Parcel},
-};
+use super::{COALESCE_NS, Wire, sockets::option_key};
 use crate::{
     kernel::net::{Socket, State},
     memory::Memory,
@@ -14,201 +12,248 @@ use crate::{
 
 const SECOND_NS: u64 = 1_000_000_000;
 
-/// The first wait before TCP sends again, for data and for a new connection.
-pub const AGAIN_NS: u64 = 200_000_000;
-pub const CONNECT_AGAIN_NS: u64 = SECOND_NS;
+/// The wait before TCP first retransmits lost data. It doubles with each further loss.
+pub const FIRST_RETRANSMIT_NS: u64 = 200_000_000;
 
-/// The time for which TCP sends the same data again: 15 times, the default of `tcp_retries2`.
-const DATA_NS: u64 = 924_600_000_000;
+/// The wait before TCP first retransmits a lost connection request. It doubles with each further loss.
+pub const FIRST_SYN_RETRANSMIT_NS: u64 = SECOND_NS;
 
-/// The time after which a host knows that an address of its own network is free.
-const MISSING_NS: u64 = 3 * SECOND_NS;
+/// The default time after which TCP gives up on unacknowledged data. It allows for 15 retransmissions, which is Linux's
+/// default for `tcp_retries2`.
+const DEFAULT_DATA_TIMEOUT_NS: u64 = 924_600_000_000;
 
-/// Options of sockets, by level and name.
-const KEEPALIVE: u32 = 1 << 16 | 9;
-const KEEPALIVE_IDLE: u32 = 6 << 16 | 4;
-const KEEPALIVE_INTERVAL: u32 = 6 << 16 | 5;
-const KEEPALIVE_COUNT: u32 = 6 << 16 | 6;
-const CONNECT_COUNT: u32 = 6 << 16 | 7;
-const USER_TIMEOUT: u32 = 6 << 16 | 18;
+/// The time after which `connect` fails with `EHOSTUNREACH` if no running machine has the address.
+const UNREACHABLE_TIMEOUT_NS: u64 = 3 * SECOND_NS;
 
-/// The option `TCP_USER_TIMEOUT`, if the program has set it.
+// The keys of the socket options that control timeouts.
+const SO_KEEPALIVE: u32 = option_key(libc::SOL_SOCKET, libc::SO_KEEPALIVE);
+const TCP_KEEPIDLE: u32 = option_key(libc::IPPROTO_TCP, libc::TCP_KEEPIDLE);
+const TCP_KEEPINTVL: u32 = option_key(libc::IPPROTO_TCP, libc::TCP_KEEPINTVL);
+const TCP_KEEPCNT: u32 = option_key(libc::IPPROTO_TCP, libc::TCP_KEEPCNT);
+const TCP_SYNCNT: u32 = option_key(libc::IPPROTO_TCP, libc::TCP_SYNCNT);
+const TCP_USER_TIMEOUT: u32 = option_key(libc::IPPROTO_TCP, libc::TCP_USER_TIMEOUT);
+
+// Linux's defaults for the TCP options above.
+const DEFAULT_KEEPALIVE_IDLE_S: i32 = 7200;
+const DEFAULT_KEEPALIVE_INTERVAL_S: i32 = 75;
+const DEFAULT_KEEPALIVE_PROBES: i32 = 9;
+const DEFAULT_SYN_RETRIES: i32 = 6;
+
+/// Returns the socket's `TCP_USER_TIMEOUT`, if the program set one.
 fn user_timeout_ns(socket: &Socket) -> Option<u64> {
-    socket.option(USER_TIMEOUT).filter(|millis| *millis > 0).map(|millis| millis as u64 * 1_000_000)
+    socket.option(TCP_USER_TIMEOUT).filter(|millis| *millis > 0).map(|millis| millis as u64 * 1_000_000)
 }
 
-/// The time after which TCP gives up data that is not acknowledged.
-pub fn of_data_ns(socket: &Socket) -> u64 {
-    // The real kernel measures from the second time that it sends again.
-    user_timeout_ns(socket).map_or(DATA_NS, |timeout_ns| timeout_ns + 2 * AGAIN_NS)
+/// Returns how long a socket retransmits unacknowledged data before its connection fails with `ETIMEDOUT`.
+pub fn data_timeout_ns(socket: &Socket) -> u64 {
+    // Linux measures the user timeout from the second retransmission.
+    user_timeout_ns(socket).map_or(DEFAULT_DATA_TIMEOUT_NS, |timeout_ns| timeout_ns + 2 * FIRST_RETRANSMIT_NS)
 }
 
-/// The time after which TCP gives up a request for a connection.
-pub fn of_connect_ns(socket: &Socket, is_missing: bool) -> u64 {
-    let count = socket.option(CONNECT_COUNT).unwrap_or(6) as u32;
-    let most_ns = if is_missing { MISSING_NS } else { CONNECT_AGAIN_NS * ((2 << count.min(30)) - 1) };
-    user_timeout_ns(socket).map_or(most_ns, |timeout_ns| timeout_ns.clamp(CONNECT_AGAIN_NS, most_ns))
+/// Returns how long a socket retransmits its SYN before `connect` fails. `is_unreachable` means that the destination
+/// machine doesn't exist or has no power.
+pub fn connect_timeout_ns(socket: &Socket, is_unreachable: bool) -> u64 {
+    let limit_ns = if is_unreachable {
+        UNREACHABLE_TIMEOUT_NS
+    } else {
+        // This is the sum of the doubling waits after the first SYN and after each retry.
+        let retries = socket.option(TCP_SYNCNT).unwrap_or(DEFAULT_SYN_RETRIES) as u32;
+        FIRST_SYN_RETRANSMIT_NS * ((2 << retries.min(30)) - 1)
+    };
+    user_timeout_ns(socket).map_or(limit_ns, |timeout_ns| timeout_ns.clamp(FIRST_SYN_RETRANSMIT_NS, limit_ns))
 }
 
-/// The keepalive options of a socket.
+/// The TCP keepalive settings of a socket.
 struct Keepalive {
+    /// The time without traffic from the peer after which the first probe is sent.
     idle_ns: u64,
+    /// The time between two probes.
     interval_ns: u64,
-    count: u32,
+    /// The number of unanswered probes after which the connection times out.
+    probes_max: u32,
+    /// `TCP_USER_TIMEOUT`, which overrides `probes_max`.
     user_timeout_ns: Option<u64>,
 }
 
 impl Keepalive {
-    /// The options, if the program has switched them on.
-    fn of(socket: &Socket) -> Option<Self> {
-        socket.option(KEEPALIVE).filter(|is_on| *is_on != 0)?;
-        let seconds = |option, default| socket.option(option).unwrap_or(default) as u64 * SECOND_NS;
+    /// Reads the settings from a socket's options. Returns `None` unless the program turned on `SO_KEEPALIVE`.
+    fn from_socket(socket: &Socket) -> Option<Self> {
+        if socket.option(SO_KEEPALIVE)? == 0 {
+            return None;
+        }
+        let duration_ns = |option, default_s| socket.option(option).unwrap_or(default_s) as u64 * SECOND_NS;
         Some(Self {
-            idle_ns: seconds(KEEPALIVE_IDLE, 7200),
-            interval_ns: seconds(KEEPALIVE_INTERVAL, 75),
-            count: socket.option(KEEPALIVE_COUNT).unwrap_or(9) as u32,
+            idle_ns: duration_ns(TCP_KEEPIDLE, DEFAULT_KEEPALIVE_IDLE_S),
+            interval_ns: duration_ns(TCP_KEEPINTVL, DEFAULT_KEEPALIVE_INTERVAL_S),
+            probes_max: socket.option(TCP_KEEPCNT).unwrap_or(DEFAULT_KEEPALIVE_PROBES) as u32,
             user_timeout_ns: user_timeout_ns(socket),
         })
     }
 
-    /// Whether the host gives up after so many probes without an answer.
-    fn gives_up(&self, probes: u32, silence_ns: u64) -> bool {
+    /// Whether a connection times out after this many unanswered probes, and `silence_ns` without traffic from the
+    /// peer.
+    fn has_timed_out(&self, unanswered_probes: u32, silence_ns: u64) -> bool {
         match self.user_timeout_ns {
-            Some(timeout_ns) => probes > 0 && silence_ns >= timeout_ns,
-            None => probes >= self.count,
+            Some(timeout_ns) => unanswered_probes > 0 && silence_ns >= timeout_ns,
+            None => unanswered_probes >= self.probes_max,
         }
     }
 }
 
-/// The fate of a probe.
+/// The result of sending a TCP keepalive probe.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Answer {
-    /// The other host confirms it.
-    Alive,
-    /// The other host does not know the connection.
+enum ProbeOutcome {
+    /// The peer acknowledges the probe.
+    Acknowledged,
+    /// The peer's machine doesn't know the connection, and responds with a reset.
     Reset,
-    /// Nothing returns. The probe may have arrived.
-    Nothing { arrives: bool },
+    /// Nothing comes back. `reaches_peer` is true if only the link back to the sender is cut.
+    Unanswered { reaches_peer: bool },
 }
 
 impl Wire {
-    /// A firewall between two hosts forgets their connections: from now on, nothing passes on them. Returns the
-    /// number of their ends.
+    /// Simulates a firewall that forgets the established TCP connections between two machines, and silently drops all
+    /// of their packets from now on. Returns the number of open sockets that this newly affects.
     pub fn forget(&mut self, one: u32, other: u32, memory: &mut Memory) -> usize {
         let sockets = &memory.net().sockets;
-        let is_connected = |slot: u32| sockets[slot as usize].state == State::Connected;
-        let mut count = 0;
-        for (slot, end) in self.ends.iter_mut().enumerate() {
-            let Some(end) = end.as_mut().filter(|end| end.other.is_none_or(is_connected)) else { continue };
-            if sockets[slot].is_between(one, other) && !std::mem::replace(&mut end.is_forgotten, true) {
-                count += usize::from(!end.is_closed);
+        let mut affected = 0;
+        for (slot, endpoint) in self.endpoints.iter_mut().enumerate() {
+            let Some(endpoint) = endpoint else { continue };
+            // A server's socket counts as connected while its client is still waiting for the SYN-ACK.
+            let is_established = endpoint.peer.is_none_or(|peer| sockets[peer as usize].state == State::Connected);
+            if is_established && sockets[slot].is_between(one, other) && !endpoint.is_forgotten {
+                endpoint.is_forgotten = true;
+                affected += usize::from(!endpoint.is_closed);
             }
         }
-        self.has_changed = true;
-        count
+        self.needs_silence_check = true;
+        affected
     }
 
-    /// Looks for silent connections if something has changed, and plans their next probes.
-    pub(super) fn find_silent(&mut self, memory: &mut Memory) {
-        if !std::mem::take(&mut self.has_changed) {
+    /// If a fault changed the network since the last call, finds the TCP connections whose peer would not acknowledge a
+    /// keepalive probe, and schedules their probes.
+    pub(super) fn find_silent_connections(&mut self, memory: &mut Memory) {
+        if !std::mem::take(&mut self.needs_silence_check) {
             return;
         }
         memory.net().has_silence = false;
-        for slot in 0..self.ends.len() as u32 {
-            self.judge_silence(slot, memory);
+        for slot in 0..self.endpoints.len() as u32 {
+            self.check_silence(slot, memory);
         }
     }
 
-    /// Finds out whether a connection is silent, and plans its next probe.
-    pub(super) fn judge_silence(&mut self, slot: u32, memory: &mut Memory) {
+    /// Checks whether the peer of the socket in `slot` would acknowledge a keepalive probe. If not, marks the socket as
+    /// silent, and schedules its first probe if it uses keepalive.
+    pub(super) fn check_silence(&mut self, slot: u32, memory: &mut Memory) {
         let now_ns = memory.kernel().schedule.now_ns;
         let socket = memory.net().sockets[slot as usize];
-        let is_silent = socket.is_stream_with_peer() && self.answer(slot, &socket) != Answer::Alive;
-        let Some(end) = self.ends.get_mut(slot as usize).and_then(Option::as_deref_mut) else { return };
-        let was_silent = std::mem::replace(&mut end.is_silent, is_silent);
-        if !is_silent || end.is_closed {
+        let is_silent = socket.is_stream_with_peer() && self.probe_outcome(slot, &socket) != ProbeOutcome::Acknowledged;
+        let Some(Some(endpoint)) = self.endpoints.get_mut(slot as usize) else { return };
+        let was_silent = std::mem::replace(&mut endpoint.is_silent, is_silent);
+        if !is_silent || endpoint.is_closed {
             return;
         }
+
+        // From now on, the shim reports when a program changes its timeout options.
         memory.net().has_silence = true;
-        if matches!(end.parcels.front(), Some((_, Parcel::Rest(_)))) {
-            // The other host does not say any more that it has space.
-            self.due.insert((now_ns, slot));
+        if endpoint.is_blocked() {
+            // The peer can't announce that it has room any more, so retry the data now instead of waiting for that.
+            self.deliveries.insert((now_ns, slot));
         }
-        if let Some(Keepalive { idle_ns, .. }) = Keepalive::of(&socket).filter(|_| end.probes == 0) {
+        if endpoint.unanswered_probes == 0
+            && let Some(Keepalive { idle_ns, .. }) = Keepalive::from_socket(&socket)
+        {
             if !was_silent {
-                // All probes until now were answered.
-                end.heard_ns += now_ns.saturating_sub(end.heard_ns) / idle_ns * idle_ns;
+                // Account for the probes that were not simulated: one per idle period, all of them acknowledged.
+                let acknowledged_probes = now_ns.saturating_sub(endpoint.last_heard_ns) / idle_ns;
+                endpoint.last_heard_ns += acknowledged_probes * idle_ns;
             }
-            let next_ns = now_ns.max(end.heard_ns + idle_ns);
-            self.plan_probe(slot, next_ns);
+            let probe_ns = now_ns.max(endpoint.last_heard_ns + idle_ns);
+            self.schedule_probe(slot, probe_ns);
         }
     }
 
-    fn plan_probe(&mut self, slot: u32, at_ns: u64) {
-        let Some(end) = self.end(slot) else { return };
-        let before_ns = std::mem::replace(&mut end.probe_ns, at_ns);
-        self.probes.remove(&(before_ns, slot));
-        self.probes.insert((at_ns, slot));
+    /// Schedules the next keepalive probe of the socket in `slot`, replacing any that was already scheduled.
+    fn schedule_probe(&mut self, slot: u32, at_ns: u64) {
+        let Some(endpoint) = self.endpoint(slot) else { return };
+        let previous_ns = std::mem::replace(&mut endpoint.next_probe_ns, at_ns);
+        self.keepalive_probes.remove(&(previous_ns, slot));
+        self.keepalive_probes.insert((at_ns, slot));
     }
 
-    /// Sends the probes that are due. Returns the time of the next one.
-    pub(super) fn send_probes(&mut self, memory: &mut Memory) -> u64 {
+    /// Sends the keepalive probes that are due. Returns the time of the next one, or `u64::MAX` if there is none.
+    pub(super) fn send_due_probes(&mut self, memory: &mut Memory) -> u64 {
         let now_ns = memory.kernel().schedule.now_ns;
-        while let Some(&(at_ns, slot)) = self.probes.first() {
-            if at_ns > now_ns + TOGETHER_NS {
+        while let Some(&(at_ns, slot)) = self.keepalive_probes.first() {
+            if at_ns > now_ns + COALESCE_NS {
                 return at_ns;
             }
-            self.probes.pop_first();
-            if self.end(slot).is_some_and(|end| end.probe_ns == at_ns) {
+            self.keepalive_probes.pop_first();
+            // The socket may be gone by now, and another one may have its slot.
+            if self.endpoint(slot).is_some_and(|endpoint| endpoint.next_probe_ns == at_ns) {
                 self.send_probe(slot, at_ns, memory);
             }
         }
         u64::MAX
     }
 
+    /// Handles the keepalive timer of the socket in `slot`. If the probe goes unanswered, schedules the next one, or
+    /// aborts the connection once it has timed out.
     fn send_probe(&mut self, slot: u32, now_ns: u64, memory: &mut Memory) {
         let socket = memory.net().sockets[slot as usize];
-        let answer = self.answer(slot, &socket);
-        let Some(end) = self.end(slot) else { return };
-        end.probe_ns = 0;
-        let Some(keepalive) = Keepalive::of(&socket).filter(|_| !end.is_closed) else { return };
-        let arrives = match answer {
-            Answer::Alive => return end.hear(now_ns),
-            Answer::Reset => return self.break_off(slot, libc::ECONNRESET, memory),
-            Answer::Nothing { arrives } => arrives,
+        let outcome = self.probe_outcome(slot, &socket);
+        let Some(endpoint) = self.endpoint(slot) else { return };
+        endpoint.next_probe_ns = 0;
+        if endpoint.is_closed {
+            return;
+        }
+        let Some(keepalive) = Keepalive::from_socket(&socket) else { return };
+        let reaches_peer = match outcome {
+            ProbeOutcome::Acknowledged => return endpoint.heard_from_peer(now_ns),
+            ProbeOutcome::Reset => return self.abort(slot, libc::ECONNRESET, memory),
+            ProbeOutcome::Unanswered { reaches_peer } => reaches_peer,
         };
-        let silence_ns = now_ns.saturating_sub(end.heard_ns);
-        let wait_ns = if !end.parcels.is_empty() {
-            // Data on its way has a timeout of its own.
+
+        let silence_ns = now_ns.saturating_sub(endpoint.last_heard_ns);
+        let wait_ns = if !endpoint.in_flight.is_empty() {
+            // The retransmission timeout applies while data is in flight.
             keepalive.idle_ns
         } else if silence_ns < keepalive.idle_ns {
             keepalive.idle_ns - silence_ns
-        } else if keepalive.gives_up(end.probes, silence_ns) {
-            if let Some(other) = end.other.filter(|_| arrives) {
-                self.break_off(other, libc::ECONNRESET, memory);
+        } else if keepalive.has_timed_out(endpoint.unanswered_probes, silence_ns) {
+            // A machine that gives up sends a reset.
+            if reaches_peer && let Some(peer) = endpoint.peer {
+                self.abort(peer, libc::ECONNRESET, memory);
             }
-            return self.break_off(slot, libc::ETIMEDOUT, memory);
+            self.abort(slot, libc::ETIMEDOUT, memory);
+            return;
         } else {
-            end.probes += 1;
+            endpoint.unanswered_probes += 1;
             keepalive.interval_ns
         };
-        self.plan_probe(slot, now_ns + wait_ns);
+        self.schedule_probe(slot, now_ns + wait_ns);
     }
 
-    /// How the other host answers a probe now.
-    fn answer(&mut self, slot: u32, socket: &Socket) -> Answer {
-        let Some(end) = self.end(slot) else { return Answer::Reset };
-        let (other, is_forgotten) = (end.other, end.is_forgotten);
-        let to = socket.other_host().filter(|to| !is_forgotten && *to < self.hosts && !self.down.contains(to));
-        let Some(to) = to.filter(|to| !self.links.get(socket.host, *to).cut) else {
-            return Answer::Nothing { arrives: false };
+    /// Works out what would happen to a keepalive probe that the socket in `slot` sent now. It changes nothing, and
+    /// ignores random packet loss.
+    fn probe_outcome(&mut self, slot: u32, socket: &Socket) -> ProbeOutcome {
+        let Some(endpoint) = self.endpoint(slot) else { return ProbeOutcome::Reset };
+        let peer = endpoint.peer;
+        let is_forgotten = endpoint.is_forgotten;
+        let Some(to) = socket.other_host().filter(|to| *to < self.hosts && !self.down.contains(to)) else {
+            return ProbeOutcome::Unanswered { reaches_peer: false };
         };
-        if self.links.get(to, socket.host).cut {
-            return Answer::Nothing { arrives: true };
+        if is_forgotten || self.links.get(socket.host, to).cut {
+            return ProbeOutcome::Unanswered { reaches_peer: false };
         }
-        // A program that closes a socket without an end for the other side resets the connection.
-        let is_gone = |end: &mut End| end.is_closed && end.parcels.is_empty() && !socket.is_at_end;
-        let is_known = other.and_then(|other| self.end(other)).is_some_and(|end| !is_gone(end));
-        if is_known { Answer::Alive } else { Answer::Reset }
+        if self.links.get(to, socket.host).cut {
+            return ProbeOutcome::Unanswered { reaches_peer: true };
+        }
+        match peer.and_then(|peer| self.endpoint(peer)) {
+            None => ProbeOutcome::Reset,
+            // The peer is closed, but sent no FIN, so it must have aborted the connection.
+            Some(peer) if peer.is_finished() && !socket.is_at_end => ProbeOutcome::Reset,
+            Some(_) => ProbeOutcome::Acknowledged,
+        }
     }
 }
