@@ -1,53 +1,64 @@
-//! The delays of a busy host, and the list of those that have happened.
+//! Simulates a busy machine by delaying threads after system calls, and reports the delays that occurred.
+//!
+//! The kernel model picks the delays. For stalls between instructions, see `stalls`.
 
 use super::{Cluster, HostId};
-use crate::kernel::delays::{DELAYED, name};
+use crate::kernel::delays::{self, DELAYED};
 
-/// A thread has stayed in a call that had ended.
+/// A period during which a thread was kept from running after it finished a system call, while other threads ran.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Delay {
-    /// The host of the thread.
+    /// The machine that the thread runs on.
     pub host: HostId,
     /// The simulated time at which the delay began.
     pub at_ns: u64,
-    /// Its length.
+    /// The length of the delay.
     pub lasting_ns: u64,
-    /// The name of the call.
+    /// The name of the system call, or `pthread_mutex_unlock`.
     pub call: &'static str,
-    /// The name of the thread, which mostly is that of its program.
+    /// The name of the thread, which is usually that of its executable.
     pub thread: String,
 }
 
 impl Delay {
-    /// Reads the note of the shim, if it is about a delay.
-    pub(super) fn of_note(note: &str, host: HostId, at_ns: u64) -> Option<Self> {
-        let mut words = note.strip_prefix(DELAYED)?.splitn(3, ' ');
-        let (call, lasting_ns) = (name(words.next()?.parse().ok()?), words.next()?.parse().ok()?);
-        Some(Self { host, at_ns, lasting_ns, call, thread: words.next()?.to_owned() })
+    /// Parses the note with which the shim reports a delay. Returns `None` for any other note.
+    pub(super) fn from_note(note: &str, host: HostId, at_ns: u64) -> Option<Self> {
+        let mut fields = note.strip_prefix(DELAYED)?.splitn(3, ' ');
+        let call = delays::name(fields.next()?.parse().ok()?);
+        let lasting_ns = fields.next()?.parse().ok()?;
+        let thread = fields.next()?.to_owned();
+        Some(Self { host, at_ns, lasting_ns, call, thread })
     }
 }
 
 impl Cluster {
-    /// Delays threads from now on. The kernel model's [`Delays`](crate::kernel::delays::Delays) explains the numbers.
+    /// From now on, delays some threads after system calls, by up to `longest_ns`.
+    ///
+    /// `percent` is the chance of a delay at such a thread's first call of each kind. `part` selects a subset of the
+    /// delays, for bisection: 1 means all of them, and `2 * n` and `2 * n + 1` are the two halves of part `n`.
     pub fn set_delays(&mut self, longest_ns: u64, percent: u64, part: u64) {
         let delays = self.memory.delays();
-        (delays.longest_ns, delays.percent, delays.part) = (longest_ns, percent, part);
+        delays.longest_ns = longest_ns;
+        delays.percent = percent;
+        delays.part = part;
     }
 
-    /// Only the first so many hosts get delays. With `switches`, their threads may also switch at each wake-up and each
-    /// unlock of a mutex. Call it before the first program starts.
+    /// Restricts delays to the first `hosts` machines. With `switches`, the scheduler may also switch threads there at
+    /// each wake-up and each mutex unlock. Call it before the first program starts.
     pub fn disturb_only(&mut self, hosts: usize, switches: bool) {
         let delays = self.memory.delays();
-        (delays.spared_hosts, delays.switches) = (u64::MAX.unbounded_shl(hosts as u32), switches);
+        delays.spared_hosts = u64::MAX.unbounded_shl(hosts as u32);
+        delays.switches = switches;
     }
 
-    /// Lets time pass while goroutines only compute, so that Go preempts them. Call it before the first program starts.
+    /// Makes simulated time pass while goroutines compute without system calls, so that the Go runtime preempts them.
+    /// Call it before the first program starts.
     pub fn preempt_goroutines(&mut self) {
         self.memory.processor().marks_go = true;
     }
 
-    /// Takes the delays that have begun until a time.
+    /// Removes and returns the delays that began at or before `until_ns`.
     pub fn take_delays(&mut self, until_ns: u64) -> Vec<Delay> {
         let count = self.delays.partition_point(|delay| delay.at_ns <= until_ns);
         self.delays.drain(..count).collect()

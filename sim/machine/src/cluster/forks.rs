@@ -1,60 +1,85 @@
-//! Programs that another program starts by `fork`, which saves the start of an interpreter.
+//! Tracks programs that another program starts with `fork`, which saves the cost of starting a new interpreter.
 //!
-//! The new process says in a note which program it is. Its parent reports its end in the same way.
+//! The harness reserves a [`ProgramId`] and passes it to the *fork server*, the program that does the forking. The new
+//! process claims that ID by writing a note. It is not a child of the harness, so the fork server reports its exit in
+//! another note.
 
 use std::{os::unix::process::ExitStatusExt as _, process::ExitStatus};
 
-use super::{Cluster, HostId, ProgramId, Running};
-use crate::isolate;
+use super::{Cluster, HostId, ProgramId, programs::ProgramState};
 
-/// The beginning of these notes. `ID` follows for a new process, and `ID STATUS` for its end.
-const FORK: &str = "\0fork ";
+/// The prefix of the notes about forked programs. It is followed by `ID` when a new process starts, and by `ID STATUS`
+/// when it exits.
+const FORK_NOTE_PREFIX: &str = "\0fork ";
 
-/// The state of such a program.
+/// The progress of a program that another program forks on the harness's behalf.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Fork {
-    /// It has no process yet.
+pub(super) enum ForkState {
+    /// The program has an ID, but no process yet.
     Expected,
-    /// It was killed before it had one.
-    Unwanted,
-    /// It has this first process.
-    Begun(u32),
+    /// The harness killed the program before it had a process. That process is killed as soon as it appears.
+    Cancelled,
+    /// The program started, and its first process has this scheduler slot.
+    Started(u32),
+}
+
+/// A note that reports the start or the exit of a forked program.
+struct ForkNote {
+    program: ProgramId,
+    /// The program's exit status, or `None` if the note reports its start.
+    exit_status: Option<ExitStatus>,
+}
+
+impl ForkNote {
+    /// Returns `None` if the note is not about a forked program, or is malformed.
+    fn parse(note: &str) -> Option<Self> {
+        let mut fields = note.strip_prefix(FORK_NOTE_PREFIX)?.split_whitespace();
+        let program = fields.next()?.parse::<u32>().ok()? as ProgramId;
+        let exit_status = match fields.next() {
+            Some(status) => Some(ExitStatus::from_raw(status.parse::<u32>().ok()? as i32)),
+            None => None,
+        };
+        Some(Self { program, exit_status })
+    }
 }
 
 impl Cluster {
-    /// Returns the number for a program that a process of the host is going to fork.
+    /// Reserves the ID for a program that a process on this machine is about to fork.
     pub fn expect_fork(&mut self, host: HostId) -> ProgramId {
-        self.programs.push(Running { host, pid: 0, has_ended: false, fork: Some(Fork::Expected) });
+        self.programs.push(ProgramState { host, pid: 0, has_exited: false, fork: Some(ForkState::Expected) });
         self.programs.len() - 1
     }
 
-    /// Sends SIGCHLD to the first process of such a program. Returns false if it has none.
+    /// Sends SIGCHLD to the first process of a forked program, which wakes a fork server that is waiting for work.
+    /// Returns false if that process has not started yet, or has exited.
     pub fn wake_fork(&mut self, program: ProgramId) -> bool {
-        let Some(Fork::Begun(process)) = self.programs[program].fork else { return false };
-        let schedule = &mut self.memory.kernel().schedule;
-        let found = schedule.processes[process as usize];
-        if found.is_alive {
-            isolate::kill(found.pid, libc::SIGCHLD);
-            schedule.post(process, None, libc::SIGCHLD as u32);
+        let Some(ForkState::Started(process)) = self.programs[program].fork else { return false };
+        let is_alive = self.memory.kernel().schedule.processes[process as usize].is_alive;
+        if is_alive {
+            self.signal_process(process, libc::SIGCHLD);
         }
-        found.is_alive
+        is_alive
     }
 
-    /// Follows a note of a process. Returns `None` if it is about something else.
-    pub(super) fn follow_fork(&mut self, process: u32, note: &str, at_ns: u64) -> Option<()> {
-        let mut numbers = note.strip_prefix(FORK)?.split_whitespace().map(str::parse::<u32>);
-        let program = numbers.next()?.ok()? as ProgramId;
-        let fork = self.programs.get(program).filter(|running| !running.has_ended)?.fork?;
-        if let Some(status) = numbers.next() {
-            self.end_program(program, at_ns, ExitStatus::from_raw(status.ok()? as i32));
-            return Some(());
+    /// Handles a note from the process in slot `process` that reports the start or the exit of a forked program.
+    /// Returns false, and does nothing, if the note is about anything else or names no such program.
+    pub(super) fn handle_fork_note(&mut self, process: u32, note: &str, at_ns: u64) -> bool {
+        let Some(ForkNote { program, exit_status }) = ForkNote::parse(note) else { return false };
+        let Some(&ProgramState { has_exited: false, fork: Some(fork), .. }) = self.programs.get(program) else {
+            return false;
+        };
+        if let Some(status) = exit_status {
+            self.report_exit(program, at_ns, status);
+            return true;
         }
+
+        // The process leaves its parent's program, and becomes the first process of the new one.
         self.memory.kernel().schedule.processes[process as usize].program = process;
-        self.owners.insert(process, program);
-        self.programs[program].fork = Some(Fork::Begun(process));
-        if fork == Fork::Unwanted {
+        self.program_by_first_process.insert(process, program);
+        self.programs[program].fork = Some(ForkState::Started(process));
+        if fork == ForkState::Cancelled {
             self.kill_program(program);
         }
-        Some(())
+        true
     }
 }

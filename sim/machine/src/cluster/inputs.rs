@@ -1,7 +1,9 @@
-//! The inputs of a run: all that its programs have learnt about the files of the host, for a cache of results.
+//! Records the *inputs* of a run: everything that its programs learned about the host's files. A cached result of the
+//! run is valid as long as those inputs are unchanged.
 //!
-//! The shim lists the lookups. The harness hashes their answers in the root of the machines, and compares them later in
-//! the root of another cluster. So the rules of `/here` and `/etc` apply to both sides, and need no second copy.
+//! The shim lists every path that programs look up. The harness hashes what is at those paths, and later compares that
+//! hash with one from a new cluster. Both hashes are computed inside the machines' root directory, so the rules for
+//! what appears in `/here` and `/etc` apply to both, and don't need a second implementation.
 
 use std::{
     collections::BTreeMap,
@@ -22,62 +24,84 @@ use crate::{
     root::{self, etc},
 };
 
-/// The kernel takes the times of files from a clock that lags by up to one tick, which is at most 10 ms.
-const TICK: Duration = Duration::from_millis(12);
+/// A little more than the time by which file timestamps can lag behind the real time. Linux takes them from a clock
+/// that advances once per tick, and a tick lasts at most 10 ms.
+const FILE_CLOCK_LAG: Duration = Duration::from_millis(12);
 
-/// File systems whose times have no fractions, such as FAT, round them down by up to two seconds.
-const ROUNDING_NS: u64 = 2_000_000_000;
+/// File systems without fractional timestamps, such as FAT, round a file's times down by up to this much.
+const TIMESTAMP_ROUNDING_NS: u64 = 2_000_000_000;
 
-/// The paths that a run has looked up, and a hash of what it found.
+/// The host paths that a run looked up, and a hash of what it found there. If a new cluster finds the same, it can
+/// reuse the run's cached result.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Inputs {
-    /// Each path with its [`Lookup::parts`].
+    /// Each path, with the [`Lookup`] bits that say what programs learned about it, such as its contents.
     paths: BTreeMap<String, u8>,
     hash: String,
 }
 
 impl Cluster {
-    /// Notes the inputs from now on. Call it before the first program starts.
+    /// Starts to record which host files the programs look up, for [`Cluster::inputs`]. Call it before the first
+    /// program starts.
     pub fn note_inputs(&mut self) {
         self.memory.lookups().began_ns = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |time| time.as_nanos() as u64);
-        // From then on, a change gives its file a later time.
-        std::thread::sleep(TICK);
+        // After this wait, any file that changes gets a timestamp that is later than the start of the recording.
+        std::thread::sleep(FILE_CLOCK_LAG);
     }
 
-    /// The inputs so far. `None` if they were not noted, if they are too many, or if one has changed during the run.
+    /// Returns the host files that the run has depended on so far. Returns `None` if [`Cluster::note_inputs`] was not
+    /// called, if there were too many lookups, if one of the files changed during the run, or if one cannot be hashed.
     pub fn inputs(&mut self) -> Option<Inputs> {
-        let list = self.memory.lookups();
-        let began_ns = Some(list.began_ns).filter(|began_ns| *began_ns != 0 && !list.is_incomplete)?;
-        let all: Vec<_> = list.all().map(|(lookup, path)| (lookup, PathBuf::from(OsStr::from_bytes(path)))).collect();
-        let of_host = |(lookup, path): (Lookup, PathBuf)| {
-            let path = self.outside_of_image(lookup.host, path).filter(|path| root::depends_on_host(path))?;
-            Some((lookup, path))
-        };
-        let all: Vec<_> = all.into_iter().filter_map(of_host).collect();
-        let mut paths = BTreeMap::<String, u8>::new();
-        for (lookup, path) in &all {
-            *paths.entry(path.to_str()?.to_owned()).or_default() |= lookup.parts;
+        let recorded = self.memory.lookups();
+        let began_ns = recorded.began_ns;
+        if began_ns == 0 || recorded.is_incomplete {
+            return None;
         }
-        let hash = hash(&paths)?;
-        // This comes last, so that it also notices a change during the hashing.
-        all.iter().all(|(lookup, path)| is_unchanged(lookup, path, began_ns)).then_some(Inputs { paths, hash })
+        let lookups: Vec<_> =
+            recorded.all().map(|(lookup, path)| (lookup, PathBuf::from(OsStr::from_bytes(path)))).collect();
+
+        let mut host_lookups = Vec::new();
+        let mut paths = BTreeMap::<String, u8>::new();
+        for (lookup, path) in lookups {
+            if let Some(path) = self.path_outside_image(lookup.host, path)
+                && root::depends_on_host(&path)
+            {
+                *paths.entry(path.to_str()?.to_owned()).or_default() |= lookup.parts;
+                host_lookups.push((lookup, path));
+            }
+        }
+
+        let hash = hash_paths(&paths)?;
+        // This check comes last, so that it also catches a file that changed while it was being hashed.
+        let are_unchanged = host_lookups.iter().all(|(lookup, path)| is_unchanged(lookup, path, began_ns));
+        are_unchanged.then_some(Inputs { paths, hash })
     }
 
-    /// Whether programs of this new cluster would find the same as those of an earlier one.
+    /// Whether the programs of this new cluster would find the same host files as the earlier run that had `inputs`.
     pub fn has_inputs(&self, inputs: &Inputs) -> bool {
-        let shown = inputs.paths.iter().filter(|(_, parts)| *parts & Lookup::SHOWN != 0);
-        shown.filter_map(|(path, _)| path.strip_prefix("/etc/")).for_each(|name| self.real_etc.show(name));
-        hash(&inputs.paths).is_some_and(|hash| hash == inputs.hash)
+        // Add the real files in `/etc` that the earlier run's commands named, as those commands would.
+        for (path, parts) in &inputs.paths {
+            if parts & Lookup::SHOWN != 0
+                && let Some(name) = path.strip_prefix("/etc/")
+            {
+                self.real_etc.show(name);
+            }
+        }
+        hash_paths(&inputs.paths).is_some_and(|hash| hash == inputs.hash)
     }
 
-    /// Gives the machines the real files of `/etc` that a command names.
-    pub(super) fn show_named(&mut self, host: HostId, program: &Program) {
+    /// Adds the host's files that a command names, as in `server -c /etc/mine.conf`, to the machines' otherwise
+    /// synthetic `/etc`. If inputs are being recorded, they become inputs too.
+    pub(super) fn expose_named_etc_files(&mut self, host: HostId, program: &Program) {
         for name in etc::named(program) {
             self.real_etc.show(name);
-            if self.memory.lookups().began_ns != 0 {
-                let (mut lookup, path) = (Lookup::default(), format!("/etc/{name}"));
-                (lookup.host, lookup.parts) = (host, Lookup::SHOWN);
+            let records_inputs = self.memory.lookups().began_ns != 0;
+            if records_inputs {
+                let path = format!("/etc/{name}");
+                let mut lookup = Lookup::default();
+                lookup.host = host;
+                lookup.parts = Lookup::SHOWN;
                 lookup.mode = fs::symlink_metadata(&path).map_or(0, |file| file.mode());
                 self.memory.lookups().add(lookup, path.as_bytes());
             }
@@ -85,16 +109,22 @@ impl Cluster {
     }
 }
 
-/// Whether a file is still as a program has found it, and has been so since the run began.
+/// Whether the host file at `path` is still as a program's `lookup` found it, and was not changed after the real time
+/// `began_ns`. A lookup that found no file is unchanged if there still is none.
 fn is_unchanged(lookup: &Lookup, path: &Path, began_ns: u64) -> bool {
     let Ok(file) = fs::symlink_metadata(path) else { return lookup.mode == 0 };
-    let rounding_ns = if file.ctime_nsec() == 0 { ROUNDING_NS } else { 0 };
-    let is_old = changed_ns(&file) == lookup.changed_ns && lookup.changed_ns.saturating_add(rounding_ns) < began_ns;
-    file.mode() == lookup.mode && [0, file.ino()].contains(&lookup.inode) && (lookup.changed_ns == 0 || is_old)
+    let rounding_ns = if file.ctime_nsec() == 0 { TIMESTAMP_ROUNDING_NS } else { 0 };
+    let predates_run = lookup.changed_ns.saturating_add(rounding_ns) < began_ns;
+    // A zero means that the lookup didn't record the inode or the change time.
+    let inode_matches = lookup.inode == 0 || lookup.inode == file.ino();
+    let time_matches = lookup.changed_ns == 0 || (changed_ns(&file) == lookup.changed_ns && predates_run);
+    file.mode() == lookup.mode && inode_matches && time_matches
 }
 
-/// Hashes all that programs can learn at these paths. Inodes, most times and the order of names are synthetic.
-fn hash(paths: &BTreeMap<String, u8>) -> Option<String> {
+/// Hashes everything that programs learned at these paths, according to each path's [`Lookup`] bits. Inode numbers,
+/// most timestamps and directory order are left out, because programs see synthetic ones. Returns `None` if the
+/// contents of a file cannot be hashed.
+fn hash_paths(paths: &BTreeMap<String, u8>) -> Option<String> {
     let mut digest = Digest::default();
     for (path, parts) in paths {
         let path = Path::new(path);

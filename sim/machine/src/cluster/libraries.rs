@@ -1,4 +1,6 @@
-//! Adds libraries to `/usr/lib` of the hosts that have no root of their own.
+//! Adds libraries to `/usr/lib` on the machines that use the host's files, as opposed to those with a container image.
+//!
+//! That directory is read-only, so the library is stored elsewhere, and the shim redirects its path there.
 
 use std::{fs, io, path::Path};
 
@@ -9,16 +11,18 @@ use crate::{
     kernel::outside::{ADDED_LIBRARIES, LIBRARIES},
 };
 
-/// Programs that start from now on find a read-only file with these bytes as `/usr/lib/NAME`. The calling process must
-/// have a [`Cluster`](super::Cluster).
+/// Makes `/usr/lib/NAME` a read-only file with these contents, for programs that start from now on. The calling process
+/// must have created a [`Cluster`](super::Cluster).
 ///
-/// The shim leads this path to the file. A listing of the folder does not show it, so other programs run as without it.
+/// The file doesn't appear in a listing of the directory, so programs that don't ask for it run exactly as before.
 pub fn add_library(name: &str, bytes: &[u8]) -> io::Result<()> {
-    let (file, place) = (Path::new(ADDED_LIBRARIES).join(name), Path::new(LIBRARIES).join(name));
+    let added = Path::new(ADDED_LIBRARIES).join(name);
+    let installed = Path::new(LIBRARIES).join(name);
     fs::create_dir_all(ADDED_LIBRARIES)?;
-    fs::write(&file, bytes)?;
-    // The shim steps in only if a file is missing. So one that is installed, such as a stub, is covered.
-    let place = if place.exists() { &place } else { &file };
-    mount_bind(&file, place)?;
-    isolate::make_read_only(place)
+    fs::write(&added, bytes)?;
+    // The shim redirects only paths that don't exist, so an installed file of that name, such as a stub, must be
+    // covered by a mount. Otherwise the new file is mounted on itself, to make it read-only.
+    let mount_point = if installed.exists() { &installed } else { &added };
+    mount_bind(&added, mount_point)?;
+    isolate::make_read_only(mount_point)
 }

@@ -1,11 +1,13 @@
-//! The space and the real time that a cluster may use, and the errors at these limits and at those of the machine.
+//! Limits the disk space and the real time that a run may use, and builds the errors for a run that cannot continue.
 //!
-//! Disks lie in the memory of this computer, and a busy program lets hardly any simulated time pass. Without limits,
-//! one run could use up both. The error at a limit names the machine that has used the most.
+//! Simulated disks are kept in the host's memory, and a busy program lets hardly any simulated time pass. Without
+//! limits, one run could therefore exhaust the host's memory or never finish. Each error names the machine or the
+//! program that is most likely responsible.
 
 use std::{
     collections::BTreeMap,
     fs, io,
+    os::unix::fs::MetadataExt as _,
     path::Path,
     time::{Duration, Instant},
 };
@@ -15,132 +17,122 @@ use crate::{
     CALLS, DISK, MachineError, SYSTEM, Support, isolate,
     kernel::{End, call, full, outside::REAL_PROC, schedule::HARNESS},
     progress::Reporter,
-    root,
+    root::{self, own::WRITABLE},
 };
 
-/// The simulated time between two looks at the used space.
-const LOOK_NS: u64 = 100_000_000;
+/// The simulated time between two measurements of the disk space that a run uses.
+const SPACE_CHECK_INTERVAL_NS: u64 = 100_000_000;
 
-/// The limits of a cluster. By default it has none.
+/// The disk space and the real time that a run may use before it ends with an error. By default there are no limits.
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct Limits {
-    /// The bytes of all files, and also those of all writes that a power loss could still undo.
+    /// The maximum total size of all machines' files, in bytes. The same limit applies separately to the writes that
+    /// the harness keeps in memory in order to simulate a power loss.
     pub space: Option<u64>,
-    /// The real time at which the run ends.
+    /// The real time at which the run times out.
     pub deadline: Option<Instant>,
-    /// The CPU time after which the run ends if hardly any simulated time has passed meanwhile.
+    /// The maximum CPU time that programs may use while hardly any simulated time passes.
     pub standstill: Option<Duration>,
-    /// The simulated time for which all other threads run before a loop counts as endless. With 0, none does.
+    /// If a thread computes for too long, all other threads get to run for this much simulated time. Its loop counts as
+    /// endless if it outlasts that. With 0, no loop is ever declared endless.
     #[doc(hidden)]
     pub loop_patience_ns: u64,
 }
 
 impl Limits {
-    /// Whether the harness must stop a program that keeps the turn. The margin leaves cases close to the limit to
-    /// [`Cluster::check_limits`], which does not depend on real time.
+    /// Whether the deadline has passed, or the files exceed their limit by more than a quarter. The harness checks this
+    /// in real time, while a program is running. The margin leaves borderline cases to [`Cluster::check_limits`], which
+    /// measures the space at reproducible points.
     pub(super) fn are_far_exceeded(&self) -> bool {
-        self.is_late() || self.space.is_some_and(|space| used_bytes() > space.saturating_add(space / 4))
+        self.is_past_deadline() || self.space.is_some_and(|space| total_file_bytes() > space.saturating_add(space / 4))
     }
 
-    pub(super) fn is_standing_still(&self, progress: &Reporter) -> bool {
-        self.standstill.is_some_and(|most| progress.standstill() > most)
+    /// Whether a program used more CPU time than [`Limits::standstill`] allows while the simulated clock barely moved.
+    pub(super) fn is_clock_standing_still(&self, progress: &Reporter) -> bool {
+        self.standstill.is_some_and(|limit| progress.standstill() > limit)
     }
 
-    fn is_late(&self) -> bool {
+    fn is_past_deadline(&self) -> bool {
         self.deadline.is_some_and(|deadline| Instant::now() >= deadline)
     }
 }
 
-/// The error at the limit of a table of the model.
-pub(crate) fn reached(table: u64) -> io::Error {
-    let (most, contents) = full::LIMITS[table as usize];
-    io::Error::other(format!("the simulated machine has reached its limit of {most} {contents}; test a smaller system"))
-}
-
-/// The bytes of all disks, and of the folders that do not survive a power loss.
-fn used_bytes() -> u64 {
-    let used = |folder| rustix::fs::statvfs(folder).map_or(0, |all| (all.f_blocks - all.f_bfree) * all.f_frsize);
-    let own = fs::metadata(Path::new(SYSTEM).join("shared")).map_or(0, |file| blocks_bytes(&file));
-    (used(DISK) + used(SYSTEM)).saturating_sub(own)
-}
-
-/// A number of bytes in the largest unit that divides it.
-fn size(bytes: u64) -> String {
-    let power = (bytes.trailing_zeros() / 10).min(3);
-    format!("{}{}", bytes >> (10 * power), ["B", "KiB", "MiB", "GiB"][power as usize])
-}
-
-fn blocks_bytes(file: &fs::Metadata) -> u64 {
-    std::os::unix::fs::MetadataExt::blocks(file) * 512
-}
-
-fn bytes_below(folder: &Path) -> u64 {
-    let bytes = |entry: fs::DirEntry| match entry.metadata() {
-        Ok(file) if file.is_dir() => bytes_below(&entry.path()),
-        file => file.map_or(0, |file| blocks_bytes(&file)),
-    };
-    fs::read_dir(folder).into_iter().flatten().flatten().map(bytes).sum()
-}
-
 impl Cluster {
-    /// Returns an error if a limit is reached.
+    /// Fails if the run is past its deadline, or uses too much space. Call it only while the harness has the turn.
     pub(super) fn check_limits(&mut self) -> Result<(), MachineError> {
-        let (now_ns, kept_bytes) = (self.now_ns(), self.hosts.iter().map(|host| host.kept_bytes).sum::<u64>());
-        let is_due = now_ns >= self.looked_ns + LOOK_NS;
-        if is_due {
-            self.looked_ns = now_ns;
+        let now_ns = self.now_ns();
+        let operation_bytes: u64 = self.hosts.iter().map(|machine| machine.operation_bytes).sum();
+        let is_check_due = now_ns >= self.last_space_check_ns + SPACE_CHECK_INTERVAL_NS;
+        if is_check_due {
+            self.last_space_check_ns = now_ns;
             self.memory.mapped_files().close_removed();
         }
-        let is_full = self.limits.space.is_some_and(|space| kept_bytes > space || is_due && used_bytes() > space);
-        if is_full || self.limits.is_late() { Err(self.exceeded()) } else { Ok(()) }
+
+        let exceeds = |space| operation_bytes > space || (is_check_due && total_file_bytes() > space);
+        if self.limits.space.is_some_and(exceeds) || self.limits.is_past_deadline() {
+            return Err(self.exceeded_limit_error());
+        }
+        Ok(())
     }
 
-    /// Stops all programs, and describes the limit that they have reached.
-    pub(super) fn exceeded(&mut self) -> MachineError {
-        if self.limits.is_standing_still(&self.progress) {
-            let (action, seconds) =
-                (format!("{} stops the clock", self.holder()), self.progress.standstill().as_secs());
-            let place = self.note_loop().map(|place| format!(", last in {place}")).unwrap_or_default();
-            isolate::stop_all_others();
-            let problem = format!(
-                "it has computed for {seconds} CPU seconds{place}; computing takes no simulated time, so let it sleep if this \
-                 loop waits for a timer, or raise --run-timeout if the work is needed"
-            );
-            let source = io::Error::new(io::ErrorKind::TimedOut, problem);
-            return MachineError { action, source };
+    /// Stops all programs with SIGSTOP, and returns the error for whichever of the [`Limits`] the run exceeded.
+    pub(super) fn exceeded_limit_error(&mut self) -> MachineError {
+        if self.limits.is_clock_standing_still(&self.progress) {
+            return self.standstill_error();
         }
         isolate::stop_all_others();
-        if self.limits.is_late() {
-            let problem = format!("{}; raise --run-timeout if this work is needed", self.busiest());
-            let source = io::Error::new(io::ErrorKind::TimedOut, problem);
-            return MachineError { action: "the real time of the run is over".to_owned(), source };
-        }
-        let bytes = |host: &HostId| {
-            let files: u64 =
-                ["disk", "tmp", "run", "shm"].map(|name| bytes_below(&self.folder(*host, name))).iter().sum();
-            files.max(self.hosts[*host as usize].kept_bytes)
+        if self.limits.is_past_deadline() { self.deadline_error() } else { self.out_of_space_error() }
+    }
+
+    /// Returns the error for a program that keeps computing while the simulated clock barely moves. Diagnoses its loop,
+    /// and then stops all programs.
+    fn standstill_error(&mut self) -> MachineError {
+        let action = format!("{} stops the clock", self.describe_running_process());
+        let seconds = self.progress.standstill().as_secs();
+        let location = last_seen_suffix(self.diagnose_loop());
+        isolate::stop_all_others();
+        let problem = format!(
+            "it has computed for {seconds} CPU seconds{location}; computing takes no simulated time, so let it sleep if this \
+             loop waits for a timer, or raise --run-timeout if the work is needed"
+        );
+        MachineError { action, source: io::Error::new(io::ErrorKind::TimedOut, problem) }
+    }
+
+    /// Returns the error for a run that is past its real-time deadline. It names the busiest program.
+    fn deadline_error(&mut self) -> MachineError {
+        let problem = format!("{}; raise --run-timeout if this work is needed", self.describe_busiest_program());
+        let source = io::Error::new(io::ErrorKind::TimedOut, problem);
+        MachineError { action: "the real time of the run is over".to_owned(), source }
+    }
+
+    /// Returns the error for a run that exceeded [`Limits::space`]. It names the machine that uses the most.
+    fn out_of_space_error(&self) -> MachineError {
+        let used_bytes = |host: &HostId| {
+            let file_bytes: u64 = WRITABLE.iter().map(|(part, _)| tree_bytes(&self.private_path(*host, part))).sum();
+            file_bytes.max(self.hosts[*host as usize].operation_bytes)
         };
-        let most = (0..self.hosts.len() as HostId).max_by_key(bytes).unwrap_or_default();
-        let problem = format!("`{}` has written the most", self.hosts[most as usize].name);
-        let action = format!("the files of the run need more than {}", size(self.limits.space.unwrap_or(0)));
+        let largest = (0..self.hosts.len() as HostId).max_by_key(used_bytes).unwrap_or_default();
+        let problem = format!("`{}` has written the most", self.hosts[largest as usize].name);
+        let action = format!("the files of the run need more than {}", format_size(self.limits.space.unwrap_or(0)));
         MachineError { action, source: io::Error::new(io::ErrorKind::StorageFull, problem) }
     }
 
-    /// Names the program that has used the most processor time.
-    fn busiest(&mut self) -> String {
-        let mut times = BTreeMap::<String, Duration>::new();
+    /// Says how much simulated time has passed, and which program used the most CPU time, for a timeout's message.
+    fn describe_busiest_program(&mut self) -> String {
+        let mut cpu_times = BTreeMap::<String, Duration>::new();
         for host in 0..self.hosts.len() as HostId {
-            for process in self.alive(host) {
+            for process in self.live_processes(host) {
                 let pid = self.memory.kernel().schedule.processes[process as usize].pid;
-                let Some((name, [own, of_children])) = processor_times(pid) else { continue };
-                let host = &self.hosts[host as usize].name;
-                *times.entry(format!("`{name}` on `{host}`")).or_default() += own;
-                *times.entry(format!("the commands that `{name}` starts on `{host}`")).or_default() += of_children;
+                let Some((name, [own_time, children_time])) = process_name_and_cpu_times(pid) else { continue };
+                let machine = &self.hosts[host as usize].name;
+                *cpu_times.entry(format!("`{name}` on `{machine}`")).or_default() += own_time;
+                *cpu_times.entry(format!("the commands that `{name}` starts on `{machine}`")).or_default() +=
+                    children_time;
             }
         }
         let now = Duration::from_millis(self.now_ns() / 1_000_000);
-        match times.into_iter().max_by_key(|(_, time)| *time) {
+        match cpu_times.into_iter().max_by_key(|(_, time)| *time) {
             Some((name, _)) => {
                 format!("{now:?} of simulated time have passed, and most of the work was done by {name}")
             }
@@ -148,60 +140,114 @@ impl Cluster {
         }
     }
 
-    /// The error for a thread that keeps the turn and makes no call.
-    pub(super) fn stuck(&mut self, thread: Option<u32>) -> MachineError {
-        let real = fs::read_to_string(format!("{REAL_PROC}/{}/syscall", thread.unwrap_or(0))).unwrap_or_default();
-        let action = format!("{} makes no system call", self.holder());
-        let place = if real.trim() == "running" { self.note_loop() } else { None };
-        isolate::stop_all_others();
-        let problem = match real.trim() {
-            "running" => format!(
+    /// Stops all programs, and returns the error for a running thread that made no system call for too long. That
+    /// thread is either computing, or blocked in the real kernel. `tid` is its ID, if known.
+    pub(super) fn stuck_thread_error(&mut self, tid: Option<u32>) -> MachineError {
+        let real_call = fs::read_to_string(format!("{REAL_PROC}/{}/syscall", tid.unwrap_or(0))).unwrap_or_default();
+        let real_call = real_call.trim();
+        let action = format!("{} makes no system call", self.describe_running_process());
+        let problem = if real_call == "running" {
+            format!(
                 "it has computed for 10 CPU seconds{}; computing takes no simulated time, and other threads run only \
                  at system calls, so let it sleep or yield if it waits for one of them",
-                place.map(|place| format!(", last in {place}")).unwrap_or_default()
-            ),
-            call => format!("it is blocked in the real kernel, which reports `{call}`"),
+                last_seen_suffix(self.diagnose_loop())
+            )
+        } else {
+            format!("it is blocked in the real kernel, which reports `{real_call}`")
         };
+        isolate::stop_all_others();
         MachineError { action, source: io::Error::other(problem) }
     }
 
-    /// The error for a thread that has ended the run, because it needs more than the machine has.
-    pub(super) fn ended_early(&mut self) -> MachineError {
+    /// Returns the error for a run that the kernel model ended, because the running thread made an unsupported system
+    /// call or filled one of the model's tables. It also gives the turn back to the harness.
+    pub(super) fn kernel_model_error(&mut self) -> MachineError {
         const CALLS_HINT: &str = "`reenact list calls` shows what the machine supports";
-        let action = format!("{} cannot go on", self.holder());
+        let action = format!("{} cannot go on", self.describe_running_process());
         let kernel = self.memory.kernel();
         kernel.schedule.holder = HARNESS;
-        let [number, first, second] = kernel.end_details;
-        let problem = match kernel.end {
-            End::Unsupported if number as usize == call::EXECVE => {
-                let error = io::Error::from_raw_os_error(first as i32);
+        let problem = match (kernel.end, kernel.end_details) {
+            (End::Unsupported, [number, errno, _]) if number as usize == call::EXECVE => {
+                let error = io::Error::from_raw_os_error(errno as i32);
                 format!("the simulated machine cannot follow its `execve`: {error}; {CALLS_HINT}")
             }
-            End::Unsupported => {
-                let note = match CALLS.iter().find(|call| call.number == number as usize).map(|call| call.support) {
+            (End::Unsupported, [number, first, second]) => {
+                let support = CALLS.iter().find(|call| call.number == number as usize).map(|call| call.support);
+                let note = match support {
                     Some(Support::Partly(note)) => format!(" ({note})"),
                     _ => String::new(),
                 };
                 let call = format!("{}({first:#x}, {second:#x}, …)", call::name(number as usize));
                 format!("the simulated machine does not support this use of `{call}`{note}; {CALLS_HINT}")
             }
-            End::Full => reached(number).to_string(),
-            other => format!("{other:?}"),
+            (End::Full, [table, ..]) => reached(table).to_string(),
+            (other, _) => format!("{other:?}"),
         };
         MachineError { action, source: io::Error::other(problem) }
     }
 
-    /// The time, and the program and the host of the thread that has the turn.
-    fn holder(&mut self) -> String {
+    /// Returns the start of an error message about the process that has the turn, such as ``at 1.5s, `etcd` on `db-1`
+    /// ``.
+    fn describe_running_process(&mut self) -> String {
         let schedule = &self.memory.kernel().schedule;
         let process = schedule.processes[schedule.process() as usize];
-        let name = processor_times(process.pid).map_or_else(|| "a program".to_owned(), |(name, _)| format!("`{name}`"));
+        let name = match process_name_and_cpu_times(process.pid) {
+            Some((name, _)) => format!("`{name}`"),
+            None => "a program".to_owned(),
+        };
         let now = Duration::from_millis(schedule.now_ns / 1_000_000);
         format!("at {now:?}, {name} on `{}`", self.hosts[process.host as usize].name)
     }
 }
 
-/// The name of a process, its processor time, and that of its children that have ended.
-pub(super) fn processor_times(pid: u32) -> Option<(String, [Duration; 2])> {
+// RENAME reached -> table_full_error
+/// Returns the error for a run that filled one of the kernel model's fixed-size tables, such as that for sockets or
+/// threads. `table` is the number of a [`full::Table`].
+pub(crate) fn reached(table: u64) -> io::Error {
+    let (capacity, contents) = full::LIMITS[table as usize];
+    io::Error::other(format!(
+        "the simulated machine has reached its limit of {capacity} {contents}; test a smaller system"
+    ))
+}
+
+/// Returns the name of a process, its own CPU time, and the CPU time of its exited children, from the real `/proc`.
+pub(super) fn process_name_and_cpu_times(pid: u32) -> Option<(String, [Duration; 2])> {
     crate::progress::cpu_times(&root::real_folder(pid)?)
+}
+
+/// Returns the part of an error message that names the function in which a looping thread was last seen, if known.
+fn last_seen_suffix(location: Option<String>) -> String {
+    location.map(|location| format!(", last in {location}")).unwrap_or_default()
+}
+
+/// Returns the space that the files of all machines take up, both on their disks and in directories such as `/tmp`.
+fn total_file_bytes() -> u64 {
+    let used_bytes =
+        |mount| rustix::fs::statvfs(mount).map_or(0, |stats| (stats.f_blocks - stats.f_bfree) * stats.f_frsize);
+    // The shared memory of the kernel model is a file on the same file system, and doesn't count.
+    let model_bytes = fs::metadata(Path::new(SYSTEM).join("shared")).map_or(0, |file| allocated_bytes(&file));
+    (used_bytes(DISK) + used_bytes(SYSTEM)).saturating_sub(model_bytes)
+}
+
+/// Returns the space that the files in a directory and its subdirectories take up. Unreadable entries count as empty.
+fn tree_bytes(directory: &Path) -> u64 {
+    let Ok(entries) = fs::read_dir(directory) else { return 0 };
+    let entry_bytes = |entry: fs::DirEntry| match entry.metadata() {
+        Ok(file) if file.is_dir() => tree_bytes(&entry.path()),
+        Ok(file) => allocated_bytes(&file),
+        Err(_) => 0,
+    };
+    entries.flatten().map(entry_bytes).sum()
+}
+
+/// Returns the size of the blocks that a file occupies, which leaves out the holes of a sparse file.
+fn allocated_bytes(file: &fs::Metadata) -> u64 {
+    const STAT_BLOCK_BYTES: u64 = 512;
+    file.blocks() * STAT_BLOCK_BYTES
+}
+
+/// Formats a number of bytes in the largest unit that divides it exactly, such as `512MiB`.
+fn format_size(bytes: u64) -> String {
+    let power = (bytes.trailing_zeros() / 10).min(3);
+    format!("{}{}", bytes >> (10 * power), ["B", "KiB", "MiB", "GiB"][power as usize])
 }

@@ -1,63 +1,72 @@
-//! Finds out whether a thread that has computed for too long is in an endless loop, or waits for another thread.
+//! Finds out whether a thread that computed for too long is in an endless loop, or is just waiting for another thread.
 //!
-//! The run has ended by then, so real time may affect this experiment. The thread gives away the turn at each
-//! interrupt, and all other threads and timers go on. If it still makes no call, nothing will end its loop.
+//! In this experiment, the thread gives up the turn each time that the harness interrupts it, so all other threads and
+//! timers get to run. If it still makes no system call, nothing is going to end its loop. The run has already failed at
+//! this point, so it doesn't matter that the interrupts depend on real time.
 
-use super::{Cluster, limits::processor_times};
+use super::{Cluster, limits::process_name_and_cpu_times};
 use crate::{
     MachineError, Tried as _, crash,
     kernel::schedule::{HARNESS, State},
     progress::EndlessLoop,
 };
 
-/// The most turns of the harness in the experiment. Time stands still if a thread waits for an answer of the caller.
-const TURNS_MAX: u32 = 1_000_000;
+/// The maximum number of harness turns in the check for an endless loop. A time limit alone is not enough, because the
+/// simulated clock stands still while a thread waits for a response from the cluster's caller.
+const HARNESS_TURNS_MAX: u32 = 1_000_000;
 
 impl Cluster {
-    /// Notes the loop of the thread that has the turn, and returns the function and the file in which the last
-    /// interrupt has found it.
-    pub(super) fn note_loop(&mut self) -> Option<String> {
+    /// Checks whether the running thread, which computed for too long, is in an endless loop, and stores the result for
+    /// [`Cluster::endless_loop`]. Returns the function and the file in which the thread was last interrupted, if known.
+    pub(super) fn diagnose_loop(&mut self) -> Option<String> {
         let kernel = self.memory.kernel();
-        let (slot, process) = (kernel.schedule.holder, kernel.schedule.process());
+        let thread = kernel.schedule.holder;
+        let process = kernel.schedule.process();
         let pid = kernel.schedule.processes[process as usize].pid;
-        let place = crash::place(pid, kernel.end_details[0]);
+        // The shim stores the instruction pointer there at each interrupt.
+        let location = crash::place(pid, kernel.end_details[0]);
+        let program = self.owning_program(process);
+        let name = process_name_and_cpu_times(pid).map(|(name, _)| name).unwrap_or_default();
 
-        let (program, name) = (self.owner(process), processor_times(pid).map(|(name, _)| name).unwrap_or_default());
-        // A second loop within the experiment starts no further one.
+        // Taking the value keeps a second loop during the experiment from starting a nested one.
         let patience_ns = std::mem::take(&mut self.limits.loop_patience_ns);
-        let is_endless = patience_ns > 0 && slot != HARNESS && self.outlasts(slot, patience_ns).unwrap_or(false);
-        self.progress.endless_loop = Some(EndlessLoop { program, process: name, place: place.clone(), is_endless });
-        place
+        let is_endless =
+            patience_ns > 0 && thread != HARNESS && self.keeps_looping(thread, patience_ns).unwrap_or(false);
+        self.progress.endless_loop = Some(EndlessLoop { program, process: name, place: location.clone(), is_endless });
+        location
     }
 
-    /// Lets all others run for a time. Returns whether the thread in this slot has made no call meanwhile.
-    fn outlasts(&mut self, slot: u32, patience_ns: u64) -> Result<bool, MachineError> {
+    /// Lets all other threads run for `patience_ns` of simulated time. Returns whether the thread in `slot` stayed
+    /// alive and made no system call for all of that time.
+    fn keeps_looping(&mut self, slot: u32, patience_ns: u64) -> Result<bool, MachineError> {
         self.limits.standstill = None;
-        let kernel = self.memory.kernel();
-        let (tid, until_ns) = (kernel.schedule.threads[slot as usize].tid, kernel.schedule.now_ns + patience_ns);
-        kernel.schedule.overdue = Some(slot);
-        self.wait()?;
-        for _ in 0..TURNS_MAX {
-            self.read_record();
-            self.notice_ends();
+        let schedule = &mut self.memory.kernel().schedule;
+        let tid = schedule.threads[slot as usize].tid;
+        let until_ns = schedule.now_ns + patience_ns;
+        // This makes the thread yield at each interrupt. Its next system call clears the field.
+        schedule.overdue = Some(slot);
+        self.wait_for_harness_turn()?;
+
+        for _ in 0..HARNESS_TURNS_MAX {
+            self.drain_record();
+            self.reap_programs();
             self.check_limits()?;
-            let wire_ns = self.wire.work(&mut self.memory).tried("carry bytes")?;
-            let kernel = self.memory.kernel();
-            let thread = &kernel.schedule.threads[slot as usize];
-            let loops = kernel.schedule.overdue.is_some() && thread.tid == tid && lives(thread.state);
-            if !loops || kernel.schedule.now_ns >= until_ns {
-                return Ok(loops);
+            let next_wire_ns = self.wire.work(&mut self.memory).tried("carry bytes")?;
+
+            let schedule = &mut self.memory.kernel().schedule;
+            let thread = &schedule.threads[slot as usize];
+            let is_alive = thread.tid == tid && !matches!(thread.state, State::Free | State::Ended);
+            let is_looping = is_alive && schedule.overdue.is_some();
+            if !is_looping || schedule.now_ns >= until_ns {
+                return Ok(is_looping);
             }
-            kernel.schedule.harness_ns = wire_ns.min(until_ns);
-            if let Some(next) = kernel.schedule.next_thread().filter(|next| *next != HARNESS) {
+
+            schedule.harness_ns = next_wire_ns.min(until_ns);
+            if let Some(next) = schedule.next_thread().filter(|next| *next != HARNESS) {
                 self.memory.hand_to(next);
-                self.wait()?;
+                self.wait_for_harness_turn()?;
             }
         }
         Ok(false)
     }
-}
-
-fn lives(state: State) -> bool {
-    !matches!(state, State::Free | State::Ended)
 }

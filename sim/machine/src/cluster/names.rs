@@ -1,4 +1,4 @@
-//! The names and the addresses of hosts, and their name server.
+//! Assigns IP addresses and names to the machines, writes them to `/etc/hosts`, and sets up the DNS server.
 
 use std::{io, net::Ipv4Addr};
 
@@ -10,38 +10,55 @@ use crate::{
     wire::name_server::{self, NameServer},
 };
 
+/// The netmask of the /24 network from which machines get their addresses.
+const NETMASK: u32 = !255;
+
+/// The first address within a network that a machine gets automatically. Docker uses `.1` for its gateway.
+const FIRST_ASSIGNED_ADDRESS: u32 = 2;
+
 impl Cluster {
-    /// Gives hosts fixed addresses and further names, before any program runs. If one has a fixed address, those
-    /// without one get free addresses of the same network.
-    pub fn name_hosts(&mut self, further: Vec<(HostId, Option<Ipv4Addr>, Vec<String>)>) -> Result<(), MachineError> {
-        let fixed: Vec<u32> = further.iter().filter_map(|(_, address, _)| address.map(u32::from)).collect();
-        if let Some(twice) = fixed.iter().find(|one| fixed.iter().filter(|other| other == one).count() > 1) {
-            let problem = format!("two machines have the address {}", Ipv4Addr::from(*twice));
+    /// Gives machines fixed addresses and aliases, and rewrites `/etc/hosts`. Call it before the first program starts.
+    ///
+    /// Each of the `overrides` consists of a machine, its fixed address if it has one, and its aliases. If any machine
+    /// has a fixed address, those without one get free addresses in the /24 network of the first such address.
+    pub fn name_hosts(&mut self, overrides: Vec<(HostId, Option<Ipv4Addr>, Vec<String>)>) -> Result<(), MachineError> {
+        let fixed: Vec<u32> = overrides.iter().filter_map(|(_, address, _)| address.map(u32::from)).collect();
+        let is_duplicate = |ip: &u32| fixed.iter().filter(|other| *other == ip).count() > 1;
+        if let Some(duplicate) = fixed.iter().copied().find(is_duplicate) {
+            let problem = format!("two machines have the address {}", Ipv4Addr::from(duplicate));
             return Err(io::Error::other(problem)).tried("name the machines");
         }
-        // The first address is that of Docker's gateway.
-        let network = fixed.first().map(|first| first & !255);
-        let mut free = network.into_iter().flat_map(|network| network + 2..).filter(|ip| !fixed.contains(ip));
-        let mut lines = String::new();
-        for (id, host) in (0..).zip(&self.hosts) {
-            let own = further.iter().find(|(host, ..)| *host == id);
-            let address = own.and_then(|(_, address, _)| address.map(u32::from)).or_else(|| free.next());
-            self.memory.net().fixed.0[id as usize] = address.unwrap_or(0);
-            let names = own.into_iter().flat_map(|(.., names)| names).filter(|name| **name != host.name);
-            let names: String = names.map(|name| format!(" {name}")).collect();
-            lines += &format!("{} {}{names}\n", Ipv4Addr::from(address.unwrap_or(ip_of(id))), host.name);
+
+        // Without any fixed address there are no free ones either, so all machines keep their default addresses.
+        let first_free = fixed.first().map(|first| (first & NETMASK) + FIRST_ASSIGNED_ADDRESS);
+        let mut free = first_free.into_iter().flat_map(|first| first..).filter(|ip| !fixed.contains(ip));
+
+        let mut etc_hosts = String::new();
+        for (host, machine) in (0..).zip(&self.hosts) {
+            let (fixed_address, aliases) = match overrides.iter().find(|(id, ..)| *id == host) {
+                Some((_, address, aliases)) => (*address, aliases.as_slice()),
+                None => (None, &[][..]),
+            };
+            let address = fixed_address.map(u32::from).or_else(|| free.next());
+            self.memory.net().fixed.0[host as usize] = address.unwrap_or(0);
+
+            let aliases: String =
+                aliases.iter().filter(|alias| **alias != machine.name).map(|alias| format!(" {alias}")).collect();
+            etc_hosts += &format!("{} {}{aliases}\n", Ipv4Addr::from(address.unwrap_or(ip_of(host))), machine.name);
         }
-        root::etc::set_names(&lines).tried("write the names of the hosts")
+        root::etc::set_names(&etc_hosts).tried("write the names of the hosts")
     }
 
-    /// The IPv4 address that programs use for a host.
+    /// Returns the IPv4 address at which programs reach a machine.
     pub fn address(&mut self, host: HostId) -> Ipv4Addr {
         let fixed = self.memory.net().fixed.0[host as usize];
         Ipv4Addr::from(if fixed == 0 { ip_of(host) } else { fixed })
     }
 
-    /// Gives all hosts a name server, once they have their names and before any program runs. Each of the `services` is
-    /// an SRV record: its name, its target, and its port.
+    /// Starts the DNS server with the names in `/etc/hosts`, and points `/etc/resolv.conf` to it. Call it after
+    /// [`Cluster::name_hosts`], and before the first program starts.
+    ///
+    /// Each of the `services` becomes an SRV record, and consists of its name, its target machine and its port.
     pub fn serve_names(&mut self, services: &[(String, HostId, u16)]) -> Result<(), MachineError> {
         let mut server = NameServer::default();
         for (address, names) in root::etc::names().tried("read the names of the hosts")? {

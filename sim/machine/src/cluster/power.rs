@@ -1,77 +1,85 @@
-//! Power losses, and what the disk of a host has.
+//! Simulates a power loss and the following boot of a machine, and gives access to the current contents of its disk.
 
 use seeds::Seed;
 
-use super::{Cluster, Host, HostId, Remover};
+use super::{Cluster, HostId, Remover, machines::Host};
 use crate::{
-    MachineError, Tried as _,
+    MachineError,
     disk::{self, DiskModel, Image},
     record::Operation,
 };
 
 impl Cluster {
-    /// A host loses power. Its connections end without a word, and its disk keeps what the model
-    /// allows. Returns the number of pending changes, and of those that are lost.
+    /// Cuts a machine's power until [`Cluster::power_on`]. Its programs die, its connections vanish without notice to
+    /// their peers, and its disk loses a random set of unsynced changes, within the rules of `model`.
+    ///
+    /// Returns the number of unsynced changes, and how many of them were lost.
     pub fn lose_power(&mut self, host: HostId, model: DiskModel) -> Result<(usize, usize), MachineError> {
         self.lose_power_with(host, model, 0)
     }
 
-    /// The same with the surviving changes of the draw with this number. Zero draws anew for each start of the host.
+    /// Cuts a machine's power like [`Cluster::lose_power`], but with a number that selects the random choice of lost
+    /// changes. With a `draw` of zero, that choice is different for each boot of the machine.
     pub fn lose_power_with(
         &mut self,
         host: HostId,
         model: DiskModel,
         draw: u64,
     ) -> Result<(usize, usize), MachineError> {
-        self.read_record();
+        self.drain_record();
         self.kill(host);
         self.wire.lose(host, &mut self.memory);
         self.wire.down.insert(host);
+
         let now_ns = self.now_ns();
-        let seed = self.seed_of_loss(host, draw);
+        let seed = self.power_loss_seed(host, draw);
         let Host { name, disk, operations, .. } = &mut self.hosts[host as usize];
-        let done = disk::seen(operations.drain(..), self.syncs_do_nothing);
-        // An end that keeps everything stays as it is when an explanation tries other choices.
-        let wanted = if model == DiskModel::Kill { (None, None) } else { self.losses.begin(name, now_ns) };
-        let loss = disk::lose_power_as(disk.clone(), &done, self.date.for_disks(now_ns), (model, seed), wanted);
-        let counts = (loss.kept.len(), loss.lost());
-        let shared = self.lose_shares(host, model)?;
-        self.lay_out(host, loss.after, &Remover::PowerLoss).map(|()| (counts.0 + shared.0, counts.1 + shared.1))
+        let operations = disk::seen(operations.drain(..), self.syncs_do_nothing);
+        // To explain a failure, a rerun may override what each power loss loses. A kill loses nothing, so it is exempt.
+        let explanation = if model == DiskModel::Kill { (None, None) } else { self.losses.begin(name, now_ns) };
+        let disk_time_ns = self.date.for_disks(now_ns);
+        let loss = disk::lose_power_as(disk.clone(), &operations, disk_time_ns, (model, seed), explanation);
+        let unsynced = loss.kept.len();
+        let lost = loss.lost();
+
+        let (shared_unsynced, shared_lost) = self.lose_power_on_shares(host, model)?;
+        self.install_disk(host, loss.after, &Remover::PowerLoss)?;
+        Ok((unsynced + shared_unsynced, lost + shared_lost))
     }
 
-    /// The draw does not depend on the time, so a plan with fewer steps often fails in the same way.
-    pub(super) fn seed_of_loss(&self, host: HostId, draw: u64) -> Seed {
+    /// Returns the seed that picks which unsynced changes a machine's power loss discards. It depends on `draw`, or on
+    /// the boot count if that is zero, but not on the time. A plan with fewer steps therefore often fails in the same
+    /// way.
+    pub(super) fn power_loss_seed(&self, host: HostId, draw: u64) -> Seed {
         let Host { name, boots, .. } = &self.hosts[host as usize];
-        let seed = self.seed.split("power").split(&**name);
+        let seed = self.seed.split("power").split(name.as_str());
         if draw == 0 { seed.split(u64::from(*boots)) } else { seed.split("draw").split(draw) }
     }
 
-    /// A host has power again, and its monotonic clock begins anew. Its programs have to be started.
+    /// Restores a machine's power, and restarts its monotonic clock. The caller must start its programs again. Does
+    /// nothing if the machine has power.
     pub fn power_on(&mut self, host: HostId) {
-        if self.wire.down.remove(&host) {
+        let was_down = self.wire.down.remove(&host);
+        if was_down {
             let now_ns = self.now_ns();
             self.memory.net().clocks[host as usize].boot(now_ns);
-            // `lay_out` has made the same files, so there is room for them.
-            let _ = self.begin_boot(host);
+            // `install_disk` already wrote the same files, so there is room for them.
+            let _ = self.write_boot_info(host);
         }
     }
 
-    pub(super) fn begin_boot(&mut self, host: HostId) -> Result<(), MachineError> {
-        let boot_time_ns = self.memory.net().clocks[host as usize].boot_time_ns();
-        self.own(host).begin(self.seed, boot_time_ns).tried("make the files of /proc")
-    }
-
-    /// The files of a host as its programs see them now.
+    /// Returns a snapshot of the files on a machine's disk as its programs see them now, including unsynced changes.
     pub fn image(&mut self, host: HostId) -> Image {
-        self.read_record();
+        self.drain_record();
         let Host { disk, operations, .. } = &self.hosts[host as usize];
+        // The `Kill` model loses nothing, so this just applies the operations.
         Image::from(&disk::lose_power(disk.clone(), operations, 0, DiskModel::Kill, self.seed).after)
     }
 
-    /// Everything that is on the disk of a host now survives power losses.
+    /// Makes everything on a machine's disk and its shared volumes durable, as the `sync` command does.
     pub fn sync_disk(&mut self, host: HostId) {
-        self.read_record();
+        self.drain_record();
         let now_ns = self.now_ns();
-        self.keep_operation(host, (now_ns, Operation::SyncAll));
+        self.store_disk_operation(host, now_ns, Operation::SyncAll);
     }
 }

@@ -1,22 +1,23 @@
-//! Remembers how files have vanished from the disks of hosts, so that a report can explain a missing one.
+//! Remembers how files disappeared from the machines' disks, so that a report can explain why a file is missing.
 
 use std::collections::VecDeque;
 
-use super::{Cluster, HostId, ProgramId, pace::Names};
+use super::{Cluster, HostId, ProgramId, file_names::FileNames};
 use crate::record::Operation;
 
-/// A host remembers so many removals. A database removes thousands of temporary files.
+/// The number of recent file removals that each machine remembers. There must be a limit, because a database removes
+/// thousands of temporary files.
 const REMOVALS_MAX: usize = 4096;
 
-/// A file or a directory has lost its name.
+/// The disappearance of a file or a directory from a machine's disk.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Removal {
-    /// Its path, from the disk on.
+    /// The path that it had, relative to the disk.
     pub path: String,
-    /// The simulated time.
+    /// The simulated time at which it disappeared.
     pub at_ns: u64,
-    /// The cause.
+    /// The reason why it disappeared.
     pub by: Remover,
 }
 
@@ -24,51 +25,53 @@ pub struct Removal {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Remover {
-    /// A process of this program has removed the file, or renamed it to this path.
+    /// A process removed or renamed the file. The fields are its program, if known, and the new path after a rename.
     Program(Option<ProgramId>, Option<String>),
-    /// The name was not durable when the host lost power.
+    /// The directory entry was not durable when the machine lost power.
     PowerLoss,
-    /// The host got another disk.
+    /// The machine's disk was wiped or replaced.
     OtherDisk,
 }
 
-/// The latest removals of a host, in order.
+/// The most recent file removals on one machine's disk, oldest first.
 #[derive(Default)]
-pub(super) struct Removals(VecDeque<Removal>);
+pub(super) struct RecentRemovals(VecDeque<Removal>);
 
-impl Removals {
-    fn add(&mut self, removal: Removal) {
+impl RecentRemovals {
+    /// Adds a removal, and forgets the oldest one if the list is full.
+    fn push(&mut self, removal: Removal) {
         if self.0.len() == REMOVALS_MAX {
             self.0.pop_front();
         }
         self.0.push_back(removal);
     }
 
-    /// Notes the files that a new state of the disk lacks.
-    pub(super) fn compare(&mut self, before: &Names, after: &Names, at_ns: u64, by: &Remover) {
-        for path in before.paths().difference(&after.paths()) {
-            self.add(Removal { path: path.clone(), at_ns, by: by.clone() });
+    /// Records a removal for each path that existed `before` a power loss or a disk replacement, but not `after` it.
+    pub(super) fn record_missing(&mut self, before: &FileNames, after: &FileNames, at_ns: u64, by: &Remover) {
+        for path in before.existing_paths().difference(&after.existing_paths()) {
+            self.push(Removal { path: path.clone(), at_ns, by: by.clone() });
         }
     }
 }
 
 impl Cluster {
-    /// The latest removals of the files that a host lacks now, the last one first.
+    /// Returns the recent removals on a machine's disk, newest first. Paths that exist again are left out.
     pub fn removals(&self, host: HostId) -> Vec<Removal> {
-        let host = &self.hosts[host as usize];
-        let present = host.names.paths();
-        host.removals.0.iter().rev().filter(|removal| !present.contains(&removal.path)).cloned().collect()
+        let machine = &self.hosts[host as usize];
+        let existing = machine.file_names.existing_paths();
+        machine.removals.0.iter().rev().filter(|removal| !existing.contains(&removal.path)).cloned().collect()
     }
 
-    /// Notes an operation of a process, before the names of the host follow it.
-    pub(super) fn note_removal(&mut self, host: HostId, process: u32, at_ns: u64, operation: &Operation) {
-        let names = &self.hosts[host as usize].names;
-        let (path, to) = match operation {
-            Operation::Remove { name, .. } => (names.path_of(name), None),
-            Operation::Rename { from, to } => (names.path_of(from), Some(names.path_of(to))),
+    /// Records a [`Removal`] if the operation of the process in slot `process` removes or renames a file. Call it
+    /// before the operation is applied to the machine's file names.
+    pub(super) fn record_removal(&mut self, host: HostId, process: u32, at_ns: u64, operation: &Operation) {
+        let names = &self.hosts[host as usize].file_names;
+        let (path, new_path) = match operation {
+            Operation::Remove { name, .. } => (names.name_path(name), None),
+            Operation::Rename { from, to } => (names.name_path(from), Some(names.name_path(to))),
             _ => return,
         };
-        let by = Remover::Program(self.owner(process), to);
-        self.hosts[host as usize].removals.add(Removal { path, at_ns, by });
+        let by = Remover::Program(self.owning_program(process), new_path);
+        self.hosts[host as usize].removals.push(Removal { path, at_ns, by });
     }
 }

@@ -1,4 +1,6 @@
-//! The past of a disk, from which a power loss at any earlier moment can be drawn.
+//! Rewinds a machine's disk to the state that a power loss at an earlier time would have left.
+//!
+//! This lets a *sweep* check many crash points in one run, instead of repeating the run for each of them.
 
 use super::{Cluster, HostId, Remover};
 use crate::{
@@ -7,40 +9,45 @@ use crate::{
     record::Operation,
 };
 
-/// A disk at the last power loss of its host, and everything that has happened to it since.
+/// The history of a machine's disk: its state at the last boot, and all file operations since then. [`Cluster::rewind`]
+/// uses it to simulate a power loss at any time in that period.
 #[non_exhaustive]
 pub struct Past {
     disk: Disk,
     operations: Vec<Timed>,
-    /// The simulated time zero, on the clock of the operations.
-    zero_ns: u64,
+    /// The offset of the simulated date, which the times in `operations` include.
+    date_offset_ns: u64,
 }
 
 impl Past {
-    /// The operations, each with its simulated time.
+    /// Returns the file operations in order, each with its simulated time.
     pub fn operations(&self) -> impl Iterator<Item = (u64, &Operation)> {
-        self.operations.iter().map(|(at_ns, operation)| (at_ns.saturating_sub(self.zero_ns), operation))
+        self.operations.iter().map(|(at_ns, operation)| (at_ns.saturating_sub(self.date_offset_ns), operation))
     }
 }
 
 impl Cluster {
-    /// The past of a host's disk. There is none if hosts share a folder.
+    /// Returns the history of a machine's disk since its last boot. Returns `None` if the cluster has any shared
+    /// volumes, which that history would not cover.
     pub fn past(&mut self, host: HostId) -> Option<Past> {
-        self.read_record();
-        let own = Some(&self.hosts[host as usize]).filter(|_| self.roots.shares.is_empty())?;
-        let operations = disk::seen(own.operations.iter().cloned(), self.syncs_do_nothing);
-        Some(Past { disk: own.disk.clone(), operations, zero_ns: self.date.for_disks(0) })
+        self.drain_record();
+        let machine = &self.hosts[host as usize];
+        if !self.roots.shares.is_empty() {
+            return None;
+        }
+        let operations = disk::seen(machine.operations.iter().cloned(), self.syncs_do_nothing);
+        Some(Past { disk: machine.disk.clone(), operations, date_offset_ns: self.date.for_disks(0) })
     }
 
-    /// The last operation on the disk of a host since its last power loss, and its simulated time.
+    /// Returns the latest file operation on a machine's disk since its last boot, and its simulated time.
     #[doc(hidden)]
     pub fn last_disk_operation(&mut self, host: HostId) -> Option<(u64, &Operation)> {
         let (at_ns, operation) = self.hosts[host as usize].operations.last()?;
         Some((at_ns.saturating_sub(self.date.for_disks(0)), operation))
     }
 
-    /// Kills the programs of a host, and gives it the disk that [`Cluster::lose_power_with`] would have left at an
-    /// earlier time. The clocks go on.
+    /// Kills a machine's programs, and gives it the disk that [`Cluster::lose_power_with`] would have left at the
+    /// earlier simulated time `at_ns`. The clocks are not rewound.
     pub fn rewind(
         &mut self,
         host: HostId,
@@ -49,11 +56,13 @@ impl Cluster {
         draw: u64,
     ) -> Result<(), MachineError> {
         self.kill(host);
-        self.read_record();
+        self.drain_record();
         self.wire.lose(host, &mut self.memory);
-        let at_ns = past.zero_ns + at_ns;
-        let done = &past.operations[..past.operations.partition_point(|(done_ns, _)| *done_ns <= at_ns)];
-        let loss = disk::lose_power(past.disk.clone(), done, at_ns, model, self.seed_of_loss(host, draw));
-        self.lay_out(host, loss.after, &Remover::PowerLoss)
+
+        let loss_ns = past.date_offset_ns + at_ns;
+        let performed = past.operations.partition_point(|(operation_ns, _)| *operation_ns <= loss_ns);
+        let seed = self.power_loss_seed(host, draw);
+        let loss = disk::lose_power(past.disk.clone(), &past.operations[..performed], loss_ns, model, seed);
+        self.install_disk(host, loss.after, &Remover::PowerLoss)
     }
 }

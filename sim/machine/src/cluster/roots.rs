@@ -1,36 +1,34 @@
-//! Hosts whose root is their disk, as that of a container is its own.
+//! Gives a machine its own root directory, as a container has. That root is a directory on the machine's disk.
 //!
-//! The disk begins with the files that programs may change. Large folders are mounted on it, read-only. An overlay
-//! would need no such choice, but it gives a changed file the device and the inode of the unchanged one, so the shim
-//! would miss its writes. A copy of everything would take longer than most runs.
+//! The disk starts with those files of the image that programs may change. The large directories are mounted on it,
+//! read-only. An overlay file system would avoid this choice, but it gives a modified file the device and the inode of
+//! the original, so the shim would miss the writes to it. Copying the whole image would take longer than most runs.
+//!
+//! The harness doesn't see these mounts, so this module also translates the paths that programs use into its own.
 
 use std::{
     collections::BTreeMap,
     fs, io,
-    os::{
-        fd::OwnedFd,
-        unix::fs::{MetadataExt as _, PermissionsExt as _},
-    },
+    os::{fd::OwnedFd, unix::fs::PermissionsExt as _},
     path::{Path, PathBuf},
 };
 
-use disks::{Inode, Name, Through};
 use rustix::{
     fs::CWD,
-    mount::{MoveMountFlags, OpenTreeFlags, move_mount, open_tree},
+    mount::{MoveMountFlags, OpenTreeFlags, mount_bind, move_mount, open_tree},
 };
 
-use super::{Cluster, HostId, ProgramId, shares::Share};
+use super::{Cluster, Files, HostId, ProgramId, shares::Share};
 use crate::{
-    DISK, HERE, MachineError, Program, SYSTEM, Tried,
-    disk::Disk,
+    DISK, HERE, MachineError, Program, SYSTEM, Tried as _,
     isolate::{self, View},
-    kernel::user::{self, Identity},
+    kernel::{outside::REAL_PROC, user::Identity},
     program::Input,
     root,
 };
 
-/// The folders and files that each root gets from the machine. Its disk must have their places.
+/// The paths that the simulator mounts into every [`Root`], each with whether it is a directory. The machine's disk
+/// must contain a mount point for each of them.
 pub const OF_MACHINE: [(&str, bool); 8] = [
     ("/dev", true),
     ("/proc", true),
@@ -42,336 +40,349 @@ pub const OF_MACHINE: [(&str, bool); 8] = [
     ("/etc/resolv.conf", false),
 ];
 
-/// Linux follows at most so many links in one path.
-const LINKS_MAX: usize = 40;
+/// The maximum number of symlinks that Linux follows while it resolves one path.
+const SYMLINKS_MAX: usize = 40;
 
-/// The files with which a disk begins, by path. A path begins with `/`, and the top is the empty text.
-#[derive(Clone, Debug)]
-pub struct Files {
-    disk: Disk,
-    inodes: BTreeMap<String, Inode>,
-    /// The owners that the model of a disk cannot keep. It has 16 bits for the user, and none for the group.
-    owners: BTreeMap<String, [u32; 2]>,
-}
-
-/// The contents of a path.
-#[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
-pub enum Content<'a> {
-    /// A folder.
-    Folder,
-    /// A file with these bytes.
-    File(&'a [u8]),
-    /// A symbolic link with this target.
-    Link(&'a str),
-}
-
-impl Default for Files {
-    fn default() -> Self {
-        Self { disk: Disk::new(0), inodes: [(String::new(), 0)].into(), owners: BTreeMap::new() }
-    }
-}
-
-impl Files {
-    /// Adds a path, unless it is there. Missing folders on its way belong to root.
-    pub fn add(&mut self, path: &str, content: Content<'_>, mode: u32, owner: [u32; 2], modified_ns: u64) {
-        let (kind, target) = match content {
-            Content::Folder => (libc::S_IFDIR, None),
-            Content::File(_) => (libc::S_IFREG, None),
-            Content::Link(target) => (libc::S_IFLNK, Some(target.to_owned())),
-        };
-        let mode = kind | mode & 0o7777 | owner[0] << 16;
-        let inode = match path.rsplit_once('/') {
-            None => {
-                self.disk.set_mode(0, mode);
-                0
-            }
-            Some(_) if self.inodes.contains_key(path) => return,
-            Some((folder, last)) => {
-                if !self.inodes.contains_key(folder) {
-                    self.add(folder, Content::Folder, 0o755, [0; 2], 0);
-                }
-                let inode = self.inodes.len() as Inode;
-                self.disk.create(&Name { directory: self.inodes[folder], last: last.to_owned() }, inode, mode, target);
-                self.inodes.insert(path.to_owned(), inode);
-                inode
-            }
-        };
-        if let Content::File(bytes) = content {
-            const PAGE: usize = 4096;
-            for (page, bytes) in bytes.chunks(PAGE).enumerate() {
-                self.disk.write(inode, (page * PAGE) as u64, bytes, Through::Call);
-            }
-        }
-        self.disk.set_modified(inode, modified_ns);
-        if owner != [mode >> 16; 2] {
-            self.owners.insert(path.to_owned(), owner);
-        }
-    }
-
-    fn synced(mut self) -> Self {
-        self.disk.sync_all();
-        self
-    }
-}
-
-/// A root: a folder of the disk, and the things that are mounted below it.
+/// The container-like environment of a machine's programs: a directory on its disk that they see as `/`, the mounts
+/// below that, and their user.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Root {
-    /// The path of the folder on the disk.
+    /// The directory on the machine's disk that programs see as `/`.
     pub top: String,
-    /// The name that programs see for their host.
+    /// The host name that programs see.
     pub name: String,
-    /// The folder in which programs begin.
+    /// The working directory in which programs start.
     pub home: String,
-    /// The mounts, by their paths, which have no links.
+    /// The mounts, by mount point. Those paths must not contain symlinks.
     pub mounts: BTreeMap<String, Mount>,
-    /// The user and the group of programs.
+    /// The user and the group that programs run as.
     pub owner: [u32; 2],
-    /// Their further groups.
+    /// The supplementary groups of programs.
     pub groups: Vec<u32>,
-    /// Whether their standard input is an empty pipe that stays open, in place of [`Program::input`].
+    /// Whether the programs' standard input is an empty pipe that stays open, instead of [`Program::input`].
     pub is_stdin_open: bool,
 }
 
-/// A mounted file or folder.
+impl Root {
+    /// Returns the user and the groups that programs in this root run as. Supplementary groups beyond the kernel
+    /// model's limit are dropped.
+    fn identity(&self) -> Identity {
+        let [user, group] = self.owner;
+        let mut identity = Identity { users: [user; 3], groups: [group; 3], ..Identity::default() };
+        for (slot, group) in identity.more_groups.iter_mut().zip(&self.groups) {
+            *slot = *group;
+            identity.more += 1;
+        }
+        identity
+    }
+}
+
+/// The source of a file or a directory that is mounted in a [`Root`].
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Mount {
-    /// A path on the disk of the host, and whether it is read-only.
+    /// A path on the machine's own disk, and whether the mount is read-only.
     Disk(String, bool),
-    /// A path at or below a result of [`Cluster::show`] or [`Cluster::share`], and whether it is read-only.
+    /// A path at or below one that [`Cluster::show`] or [`Cluster::share`] returned, and whether the mount is
+    /// read-only.
     Real(PathBuf, bool),
-    /// A folder that a power loss empties.
+    /// A directory that a power loss empties, like a tmpfs.
     Memory,
 }
 
-/// A file or a folder of the computer. It must be opened before the cluster hides it.
-pub struct Outside(OwnedFd, bool);
+/// A handle to a file or a directory of the host, which can be mounted inside the simulation later. It must be opened
+/// before the [`Cluster`] is created, because that hides the host's file system.
+pub struct Outside {
+    /// A detached copy of the mounts at and below the path.
+    tree: OwnedFd,
+    is_directory: bool,
+}
 
 impl Outside {
-    /// Opens it. The calling process must have the role `Control`.
+    /// Opens a file or a directory of the host. The calling process must be a run's isolated process, which has the
+    /// role `Control`.
     pub fn open(path: &Path) -> io::Result<Self> {
         let flags = OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC | OpenTreeFlags::AT_RECURSIVE;
-        Ok(Self(open_tree(CWD, path, flags)?, path.is_dir()))
+        Ok(Self { tree: open_tree(CWD, path, flags)?, is_directory: path.is_dir() })
     }
 
-    /// Mounts it at a new path, read-only.
+    // RENAME attach -> mount_read_only
+    /// Creates a mount point at `path`, and mounts the host's file or directory there, read-only.
     pub(crate) fn attach(self, path: &Path) -> io::Result<()> {
-        make_place(path, self.1)?;
-        move_mount(&self.0, "", CWD, path, MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH)?;
+        create_mount_point(path, self.is_directory)?;
+        move_mount(&self.tree, "", CWD, path, MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH)?;
         isolate::make_read_only(path)
     }
 }
 
-/// The roots of a cluster.
+/// The file system setup of a cluster's container-like machines: their roots, initial files and shared volumes.
 #[derive(Default)]
 pub(super) struct Roots {
-    /// The first files of hosts.
-    files: BTreeMap<HostId, Files>,
-    roots: BTreeMap<HostId, Root>,
-    /// The number of folders that are shown or shared.
-    folders: usize,
+    /// The files that [`Cluster::fill`] put on each machine's disk.
+    pub(super) initial_files: BTreeMap<HostId, Files>,
+    by_host: BTreeMap<HostId, Root>,
+    /// The number of paths that [`Cluster::show`] and [`Cluster::share`] created. It makes their names unique.
+    mount_source_count: usize,
     pub(super) shares: Vec<Share>,
 }
 
+/// A bind mount for [`View::with_root`]: its source for the harness, its mount point, and whether it is read-only.
+type BindMount<'a> = (PathBuf, &'a str, bool);
+
 impl Cluster {
-    /// Makes a file or a folder of the computer readable for mounts and for the harness. Returns its new path.
+    /// Mounts a file or a directory of the host inside the simulation, read-only. Returns the new path, which the
+    /// harness can read or use in a [`Mount::Real`].
     pub fn show(&mut self, outside: Outside) -> Result<PathBuf, MachineError> {
-        self.roots.folders += 1;
-        let path = Path::new(SYSTEM).join(format!("outside.{}", self.roots.folders));
-        outside.attach(&path).tried("show a folder of this computer").map(|()| path)
+        self.roots.mount_source_count += 1;
+        let path = Path::new(SYSTEM).join(format!("outside.{}", self.roots.mount_source_count));
+        outside.attach(&path).tried("show a folder of this computer")?;
+        Ok(path)
     }
 
-    /// Makes a folder that several hosts can mount. It has a disk of its own; see `shares`.
+    /// Creates a volume with these files that several machines can mount, and returns its path for a [`Mount::Real`].
+    /// The volume has its own disk model, and loses unsynced writes only when the last machine that uses it loses
+    /// power.
     pub fn share(&mut self, files: Files) -> Result<PathBuf, MachineError> {
-        self.roots.folders += 1;
-        let (path, files) = (Path::new(DISK).join(format!(".shared.{}", self.roots.folders)), files.synced());
-        let share = self.lay_out_share(&path, files.disk, files.owners).tried("make a shared folder")?;
+        self.roots.mount_source_count += 1;
+        let path = Path::new(DISK).join(format!(".shared.{}", self.roots.mount_source_count));
+        let files = files.into_synced();
+        let share = self.install_share(&path, files.disk, files.owners).tried("make a shared folder")?;
         self.roots.shares.push(share);
         Ok(path)
     }
 
-    /// The path at which a host mounts something of a shared folder, if it does.
-    pub(super) fn mount_of(&self, host: HostId, shared: &Path) -> Option<&str> {
-        let is_it = |mount: &Mount| matches!(mount, Mount::Real(path, _) if path.starts_with(shared));
-        self.roots.roots.get(&host)?.mounts.iter().find(|(_, mount)| is_it(mount)).map(|(at, _)| &at[..])
-    }
-
-    /// Gives a host without programs a disk with these files.
-    pub fn fill(&mut self, host: HostId, files: Files) -> Result<(), MachineError> {
-        self.roots.files.insert(host, files.synced());
-        self.lay_out(host, self.first_disk(host), &super::Remover::OtherDisk)
-    }
-
-    /// The disk of a host before any program has run.
-    pub(super) fn first_disk(&self, host: HostId) -> Disk {
-        self.roots.files.get(&host).map_or_else(|| Disk::new(0), |files| files.disk.clone())
-    }
-
-    /// Further programs of a host have this root, and its user.
+    /// Makes all programs that start on a machine from now on run in this root, and as its user.
     pub fn set_root(&mut self, host: HostId, root: Root) {
-        self.roots.roots.insert(host, root);
+        self.roots.by_host.insert(host, root);
     }
 
-    /// The first files of a new disk get their groups again.
-    pub(super) fn give_first_owners(&mut self, host: HostId) {
-        let owners = self.roots.files.get(&host).map(|files| files.owners.clone()).unwrap_or_default();
-        self.give_owners(&self.folder(host, "disk"), &owners);
+    /// Returns the first mount point at which a machine mounts the shared volume at `share_path`, or any part of it.
+    /// Returns `None` if the machine doesn't use that volume.
+    pub(super) fn share_mount_point(&self, host: HostId, share_path: &Path) -> Option<&str> {
+        let root = self.roots.by_host.get(&host)?;
+        let is_from_share = |mount: &Mount| matches!(mount, Mount::Real(source, _) if source.starts_with(share_path));
+        let (mount_point, _) = root.mounts.iter().find(|(_, mount)| is_from_share(mount))?;
+        Some(mount_point)
     }
 
-    pub(super) fn give_owners(&mut self, folder: &Path, owners: &BTreeMap<String, [u32; 2]>) {
-        for (path, owner) in owners {
-            let Ok(file) = fs::symlink_metadata(below(folder, path)) else { continue };
-            let (users, file) = (self.memory.users(), user::file(file.ino(), true));
-            if users.owner(file)[0] == owner[0] & 0xffff {
-                users.give(file, *owner);
-            }
-        }
-    }
-
-    /// The place of a path of a host's disk for the harness, whatever its root is.
+    /// Returns the path at which the harness finds a file on a machine's disk. `path` starts at the top of the disk,
+    /// even if the machine has a [`Root`].
     pub fn disk_path(&self, host: HostId, path: &str) -> PathBuf {
-        below(&self.folder(host, "disk"), path)
+        join_below(&self.private_path(host, "disk"), path)
     }
 
-    /// The place of a path for the harness, if the host has a root of its own. A relative path begins at its home.
+    /// Translates a path inside a machine's [`Root`] into the path at which the harness finds that file, without
+    /// following symlinks. A relative path starts at the root's working directory. Returns `None` if there is no root.
     pub(super) fn path_in_root(&self, host: HostId, path: &Path) -> Option<PathBuf> {
-        let root = self.roots.roots.get(&host)?;
-        Some(self.source(host, root, &Path::new(&root.home).join(path), 0))
+        let root = self.roots.by_host.get(&host)?;
+        Some(self.translate_path(host, root, &Path::new(&root.home).join(path), 0))
     }
 
-    /// The place of an absolute path for the harness, after all links, which it follows within the root of the host.
-    /// `None` if the host has no root of its own, or if the links form a loop.
+    /// Resolves the symlinks in an absolute path as a program in the machine's [`Root`] would, and returns the path at
+    /// which the harness finds the result. Returns `None` if the machine has no root, or if the symlinks form a loop.
     pub fn follow_links(&self, host: HostId, path: &Path) -> Option<PathBuf> {
-        let place =
-            |path: &Path| self.path_in_root(host, path).map(|it| if path.starts_with(HERE) { path.into() } else { it });
-        let parts = |path: &Path| path.iter().rev().map(PathBuf::from).collect::<Vec<_>>();
-        let (mut done, mut rest, mut links) = (PathBuf::from("/"), parts(path), 0);
-        while let Some(part) = rest.pop() {
-            if part == Path::new("..") {
-                done.pop();
+        let harness_path = |path: &Path| {
+            let translated = self.path_in_root(host, path)?;
+            Some(if path.starts_with(HERE) { path.to_owned() } else { translated })
+        };
+        let reversed_components = |path: &Path| path.iter().rev().map(PathBuf::from).collect::<Vec<_>>();
+
+        let mut resolved = PathBuf::from("/");
+        let mut pending = reversed_components(path);
+        let mut symlinks = 0;
+        while let Some(component) = pending.pop() {
+            if component == Path::new("..") {
+                resolved.pop();
                 continue;
             }
-            // The first part of an absolute path replaces all before it.
-            done = done.join(part).components().collect();
-            if let Ok(target) = fs::read_link(place(&done)?) {
-                links = Some(links + 1).filter(|links| *links <= LINKS_MAX)?;
-                done.pop();
-                rest.extend(parts(&target));
+            // If a symlink's target is absolute, its first component is `/`, which replaces the path so far.
+            resolved = resolved.join(component).components().collect();
+            if let Ok(target) = fs::read_link(harness_path(&resolved)?) {
+                symlinks += 1;
+                if symlinks > SYMLINKS_MAX {
+                    return None;
+                }
+                resolved.pop();
+                pending.extend(reversed_components(&target));
             }
         }
-        place(&done)
+        harness_path(&resolved)
     }
 
-    /// The path by which the harness reaches a path of a program. `None` for the files of an image and of its mounts,
-    /// other than those in `/here`.
-    pub(super) fn outside_of_image(&self, host: HostId, path: PathBuf) -> Option<PathBuf> {
-        match self.path_in_root(host, &path).filter(|_| !path.starts_with(HERE)) {
-            Some(source) => Some(source).filter(|source| source.starts_with(HERE)),
+    /// Translates a path that a program looked up into the harness's path, if it may refer to one of the host's files.
+    /// On a machine with a [`Root`], only files that come from `/here` do, so this returns `None` for the files of the
+    /// image and of all other mounts.
+    pub(super) fn path_outside_image(&self, host: HostId, path: PathBuf) -> Option<PathBuf> {
+        if path.starts_with(HERE) {
+            return Some(path);
+        }
+        match self.path_in_root(host, &path) {
+            Some(source) => source.starts_with(HERE).then_some(source),
             None => Some(path),
         }
     }
 
-    /// The place of a path, through the innermost mount. `skipped` parts at its end are not taken for a mount.
-    fn source(&self, host: HostId, root: &Root, path: &Path, skipped: usize) -> PathBuf {
-        let mounted = path.ancestors().skip(skipped).find_map(|at| root.mounts.get_key_value(at.to_str()?));
-        let (at, folder) = match mounted {
-            None => ("/", below(&self.folder(host, "disk"), &root.top)),
-            Some((at, Mount::Disk(path, _))) => (&at[..], below(&self.folder(host, "disk"), path)),
-            Some((at, Mount::Real(path, _))) => (&at[..], path.clone()),
-            Some((at, Mount::Memory)) => (&at[..], self.folder(host, "run").join(at.replace('/', "-"))),
+    /// Translates an absolute path inside `root` into the harness's path, through the innermost mount that contains
+    /// it. Mounts on the last `skipped` components are ignored, so 1 gives the file that a mount at `path` covers.
+    fn translate_path(&self, host: HostId, root: &Root, path: &Path, skipped: usize) -> PathBuf {
+        let innermost =
+            path.ancestors().skip(skipped).find_map(|ancestor| root.mounts.get_key_value(ancestor.to_str()?));
+        let (mount_point, mut translated) = match innermost {
+            Some((mount_point, mount)) => (mount_point.as_str(), self.mount_source(host, mount_point, mount)),
+            None => ("/", self.disk_path(host, &root.top)),
         };
-        path.strip_prefix(at).unwrap_or(path).iter().fold(folder, |folder, part| folder.join(part))
+        translated.extend(path.strip_prefix(mount_point).unwrap_or(path));
+        translated
     }
 
-    /// Starts a program in the root of its host. `None` if the host has none of its own.
+    /// Returns the path at which the harness finds the file or the directory that a machine mounts at `mount_point`.
+    fn mount_source(&self, host: HostId, mount_point: &str, mount: &Mount) -> PathBuf {
+        match mount {
+            Mount::Disk(path, _) => self.disk_path(host, path),
+            Mount::Real(path, _) => path.clone(),
+            Mount::Memory => self.private_path(host, "run").join(mount_point.replace('/', "-")),
+        }
+    }
+
+    /// Starts a program in its machine's [`Root`], as that root's user. Returns `None`, and does nothing, if the
+    /// machine has no root.
     pub(super) fn start_in_root(&mut self, host: HostId, program: &Program) -> Option<Result<ProgramId, MachineError>> {
-        let root = self.roots.roots.get(&host)?;
-        let mut identity = Identity { users: [root.owner[0]; 3], groups: [root.owner[1]; 3], ..Identity::default() };
-        for (place, group) in identity.more_groups.iter_mut().zip(&root.groups) {
-            (*place, identity.more) = (*group, identity.more + 1);
-        }
+        let root = self.roots.by_host.get(&host)?;
+        let identity = root.identity();
         let input = if root.is_stdin_open { Input::Open } else { Input::Text };
-        let view = self.view_of_root(host, root).tried("mount the folders of a machine");
-        Some(view.and_then(|view| self.start_with(host, &with_own_libraries(program), input, identity, view)))
+        let view = self.prepare_root_view(host, root).tried("mount the folders of a machine");
+        Some(view.and_then(|view| self.spawn(host, &with_host_libraries(program), input, identity, view)))
     }
 
-    fn view_of_root(&self, host: HostId, root: &Root) -> io::Result<View> {
-        fs::write(self.folder(host, "hostname"), format!("{}\n", root.name))?;
-        // As in Docker, programs can change these files.
-        for name in ["hosts", "resolv.conf"].into_iter().filter(|name| !self.folder(host, name).exists()) {
-            fs::write(self.folder(host, name), fs::read(Path::new("/etc").join(name))?)?;
+    /// Creates the files and the mount points that a program in `root` needs, and returns the description from which
+    /// its process sets up its mounts.
+    fn prepare_root_view(&self, host: HostId, root: &Root) -> io::Result<View> {
+        self.write_system_files(host, root)?;
+        let mut mounts = self.simulator_mounts(host);
+        for (mount_point, mount) in &root.mounts {
+            mounts.push(self.prepare_mount(host, root, mount_point, mount)?);
         }
-        // Each user may write to this device. Only roots change the mode, so that other plans keep their traces.
+        Ok(View::with_root(&root.name, &self.disk_path(host, &root.top), &mounts, &root.home))
+    }
+
+    /// Writes the files in `/etc` and `/proc` that describe a machine with a [`Root`] to its programs.
+    fn write_system_files(&self, host: HostId, root: &Root) -> io::Result<()> {
+        fs::write(self.private_path(host, "hostname"), format!("{}\n", root.name))?;
+        // As in Docker, programs can change these files, so each machine gets its own copy.
+        for name in ["hosts", "resolv.conf"] {
+            let copy = self.private_path(host, name);
+            if !copy.exists() {
+                fs::write(copy, fs::read(Path::new("/etc").join(name))?)?;
+            }
+        }
+
+        // On Linux, every user may write to this device. The mode changes only if a machine has a root, so that other
+        // plans keep their traces.
         if Path::new("/dev/urandom").is_file() {
             fs::set_permissions("/dev/urandom", fs::Permissions::from_mode(0o666))?;
         }
-        // The folders of the image itself are no mounts for programs.
-        let listed = root.mounts.iter().filter(|(_, mount)| !matches!(mount, Mount::Real(_, true)));
-        let listed = listed.map(|(at, it)| (&at[..], matches!(it, Mount::Memory), matches!(it, Mount::Disk(_, true))));
-        root::proc::list_mounts(&self.folder(host, "proc"), listed)?;
-        let of_machine = OF_MACHINE.into_iter().map(|(path, _)| path).chain(["/dev/shm"]).map(|path| match path {
-            "/proc" | "/etc/hostname" | "/etc/hosts" | "/etc/resolv.conf" | "/dev/shm" => {
-                (self.folder(host, path.rsplit('/').next().unwrap_or(path)), path, false)
-            }
-            _ => (path.into(), path, false),
+
+        // The read-only directories of the image itself don't appear as mounts to programs.
+        let visible = root.mounts.iter().filter(|(_, mount)| !matches!(mount, Mount::Real(_, true)));
+        let listing = visible.map(|(mount_point, mount)| {
+            let is_in_memory = matches!(mount, Mount::Memory);
+            let is_read_only = matches!(mount, Mount::Disk(_, true));
+            (mount_point.as_str(), is_in_memory, is_read_only)
         });
-        let mut mounts: Vec<_> = of_machine.collect();
-        for (at, mount) in &root.mounts {
-            let source = self.source(host, root, Path::new(at), 0);
-            if matches!(mount, Mount::Memory) && fs::create_dir(&source).is_ok() {
-                root::share(&source)?;
-            }
-            // The disk has the places of mounts from its beginning. Folders in memory and shared ones do not.
-            let place = self.source(host, root, Path::new(at), 1);
-            if !place.starts_with(self.folder(host, "disk")) && !place.exists() {
-                let missing = |error| io::Error::other(format!("{at} does not exist in the folder around it: {error}"));
-                make_place(&place, source.is_dir()).map_err(missing)?;
-            }
-            mounts.push((source, at, matches!(mount, Mount::Disk(_, true) | Mount::Real(_, true))));
+        root::proc::list_mounts(&self.private_path(host, "proc"), listing)
+    }
+
+    /// Returns the mounts that every [`Root`] gets: [`OF_MACHINE`] and `/dev/shm`. Some come from the machine's private
+    /// files, and the rest are the same for all machines.
+    fn simulator_mounts(&self, host: HostId) -> Vec<BindMount<'static>> {
+        let mut mounts = Vec::new();
+        for path in OF_MACHINE.into_iter().map(|(path, _)| path).chain(["/dev/shm"]) {
+            let is_private = matches!(path, "/proc" | "/etc/hostname" | "/etc/hosts" | "/etc/resolv.conf" | "/dev/shm");
+            let file_name = path.rsplit('/').next().unwrap_or(path);
+            let source = if is_private { self.private_path(host, file_name) } else { path.into() };
+            mounts.push((source, path, false));
         }
-        Ok(View::with_root(&root.name, &below(&self.folder(host, "disk"), &root.top), &mounts, &root.home))
+        mounts
+    }
+
+    /// Creates the source directory and the mount point for one of a root's mounts, where those are still missing.
+    fn prepare_mount<'a>(
+        &self,
+        host: HostId,
+        root: &Root,
+        mount_point: &'a str,
+        mount: &Mount,
+    ) -> io::Result<BindMount<'a>> {
+        let path = Path::new(mount_point);
+        let source = self.translate_path(host, root, path, 0);
+        if matches!(mount, Mount::Memory) && fs::create_dir(&source).is_ok() {
+            root::share(&source)?;
+        }
+
+        // The disk has its mount points from the start, but directories in memory and shared volumes don't.
+        let covered = self.translate_path(host, root, path, 1);
+        if !covered.starts_with(self.private_path(host, "disk")) && !covered.exists() {
+            create_mount_point(&covered, source.is_dir()).map_err(|error| {
+                io::Error::other(format!("{mount_point} does not exist in the folder around it: {error}"))
+            })?;
+        }
+
+        let is_read_only = matches!(mount, Mount::Disk(_, true) | Mount::Real(_, true));
+        Ok((source, mount_point, is_read_only))
     }
 }
 
-/// This program needs the C library of the computer, which the root lacks. So the computer's loader starts it.
-fn with_own_libraries(program: &Program) -> Program {
-    let (system, mut program) = (Path::new(SYSTEM), program.clone());
-    if program.path != system.join("program") {
+/// If `program` is Reenact's own executable, returns a command that runs it with the host's dynamic loader and
+/// libraries, which an image doesn't have. Returns any other program unchanged.
+fn with_host_libraries(program: &Program) -> Program {
+    let mut program = program.clone();
+    if program.path != Path::new(SYSTEM).join("program") {
         return program;
     }
-    let folder = system.join("libraries");
-    if fs::create_dir(&folder).is_ok() {
-        let maps = fs::read_to_string(format!("{}/self/maps", crate::kernel::outside::REAL_PROC)).unwrap_or_default();
-        for library in maps.lines().filter_map(|line| Some(Path::new(&line[line.find('/')?..]))) {
-            // The file `libc.so.6` may have its whole version in its name.
-            let name = library.file_name().unwrap_or_default().to_string_lossy();
-            let Some((stem, version)) = name.split_once(".so.") else { continue };
-            let place = folder.join(format!("{stem}.so.{}", version.split('.').next().unwrap_or_default()));
-            if !place.exists() {
-                // Without it, the loader names the library.
-                let _ = make_place(&place, false).map(|()| rustix::mount::mount_bind(library, &place));
-            }
-        }
+
+    let directory = Path::new(SYSTEM).join("libraries");
+    let is_first_use = fs::create_dir(&directory).is_ok();
+    if is_first_use {
+        mount_loaded_libraries(&directory);
     }
-    let loader = folder.join("ld-linux-x86-64.so.2");
+
+    let loader = directory.join("ld-linux-x86-64.so.2");
     if loader.exists() {
-        let own = std::mem::replace(&mut program.path, loader);
-        program
-            .arguments
-            .splice(..0, [Path::new("--library-path"), &folder, &own].map(|path| path.display().to_string()));
+        let executable = std::mem::replace(&mut program.path, loader);
+        let loader_arguments = [Path::new("--library-path"), &directory, &executable];
+        program.arguments.splice(..0, loader_arguments.map(|argument| argument.display().to_string()));
     }
     program
 }
 
-fn below(folder: &Path, path: &str) -> PathBuf {
-    if path.is_empty() { folder.to_owned() } else { folder.join(path.trim_start_matches('/')) }
+/// Mounts each shared library that this process has loaded into `directory`, under the name that the loader looks for.
+fn mount_loaded_libraries(directory: &Path) {
+    let maps = fs::read_to_string(format!("{REAL_PROC}/self/maps")).unwrap_or_default();
+    for line in maps.lines() {
+        let Some(path_start) = line.find('/') else { continue };
+        let library = Path::new(&line[path_start..]);
+        // The file's name may contain the full version, but the loader uses only the major one, as in `libc.so.6`.
+        let name = library.file_name().unwrap_or_default().to_string_lossy();
+        let Some((stem, version)) = name.split_once(".so.") else { continue };
+        let major_version = version.split('.').next().unwrap_or_default();
+        let mount_point = directory.join(format!("{stem}.so.{major_version}"));
+        // Errors can be ignored, because the loader reports which library it lacks.
+        if !mount_point.exists() && create_mount_point(&mount_point, false).is_ok() {
+            let _ = mount_bind(library, &mount_point);
+        }
+    }
 }
 
-/// Makes the place of a mount.
-fn make_place(path: &Path, is_folder: bool) -> io::Result<()> {
-    path.parent().map_or(Ok(()), fs::create_dir_all)?;
-    if is_folder { fs::create_dir(path) } else { fs::write(path, "") }
+/// Appends `path` to `directory`, even if it starts with `/`. The empty path stands for `directory` itself.
+pub(super) fn join_below(directory: &Path, path: &str) -> PathBuf {
+    if path.is_empty() { directory.to_owned() } else { directory.join(path.trim_start_matches('/')) }
+}
+
+/// Creates an empty directory or file to mount something on, along with any missing parent directories.
+fn create_mount_point(path: &Path, is_directory: bool) -> io::Result<()> {
+    if let Some(parent) = path.parent() {
+        fs::create_dir_all(parent)?;
+    }
+    if is_directory { fs::create_dir(path) } else { fs::write(path, "") }
 }

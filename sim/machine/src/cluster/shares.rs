@@ -1,109 +1,121 @@
-//! Folders that several hosts mount.
+//! Shared volumes: directories that several machines mount, each with its own disk model.
 //!
-//! Containers share the page cache of their volume. So such a folder loses its unsynced writes with the power of the
-//! last host that runs a program on it.
+//! Containers share the page cache of their volume. So a volume loses its unsynced writes only if a machine that mounts
+//! it loses power while no other such machine is running a program.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     fs, io,
     path::{Path, PathBuf},
 };
 
 use disks::Inode;
 
-use super::{Cluster, HostId};
+use super::{Cluster, HostId, initial_files::OwnersByPath};
 use crate::{
     MachineError, Tried as _, attributes,
     disk::{self, Disk, DiskModel, Timed},
-    kernel::user,
     record::Operation,
 };
 
-/// A shared folder.
+/// A volume that several machines can mount.
 pub(super) struct Share {
+    /// The directory in which the harness finds the volume's files.
     path: PathBuf,
-    /// Its disk at the last power loss, and what happened to it since.
+    /// The model of the volume when it was created or last lost power, without `operations`.
     disk: Disk,
+    /// The file operations on the volume since then, from all machines.
     operations: Vec<Timed>,
+    /// The inodes of the volume's files, which identify the operations that belong to it.
     inodes: BTreeSet<Inode>,
-    /// The owners of its first files.
-    owners: BTreeMap<String, [u32; 2]>,
+    /// The owners of the volume's initial files, where the disk model cannot represent them.
+    owners: OwnersByPath,
 }
 
 impl Cluster {
-    /// Makes the files of a disk in a new folder.
-    pub(super) fn lay_out_share(
-        &mut self,
-        path: &Path,
-        disk: Disk,
-        owners: BTreeMap<String, [u32; 2]>,
-    ) -> io::Result<Share> {
+    /// Creates the directory `path` with the files of `disk`, and returns the state of a shared volume for it.
+    pub(super) fn install_share(&mut self, path: &Path, disk: Disk, owners: OwnersByPath) -> io::Result<Share> {
         fs::create_dir(path)?;
         let disk = attributes::lay_out(disk, path)?;
         self.memory.allocate(&disk)?;
-        for (inode, user) in disk.owners() {
-            self.memory.users().give(user::file(inode, true), [user; 2]);
-        }
-        self.give_owners(path, &owners);
+        self.register_owners(&disk);
+        self.restore_owners(path, &owners);
         let inodes = disk.names().map(|(_, inode)| inode).collect();
         Ok(Share { path: path.to_owned(), disk, operations: Vec::new(), inodes, owners })
     }
 
-    /// Gives an operation to the disk that it concerns: that of a shared folder, or else that of its host.
-    pub(super) fn keep_operation(&mut self, host: HostId, (at_ns, operation): Timed) {
-        if self.workspaces.has(host) {
-            self.hosts[host as usize].kept_bytes = 0;
+    /// Stores a machine's file operation for the next power loss, with the shared volume that contains the file, or
+    /// else with the machine's own disk. A sync of all file systems goes to that disk and to every volume that it
+    /// mounts.
+    pub(super) fn store_disk_operation(&mut self, host: HostId, at_ns: u64, operation: Operation) {
+        // A machine with a workspace never loses power, so nothing is stored, and nothing counts towards the limit.
+        if self.workspaces.contains(host) {
+            self.hosts[host as usize].operation_bytes = 0;
             return;
         }
+
         let at_ns = self.date.for_disks(at_ns);
-        for position in 0..self.roots.shares.len() {
-            let is_synced = matches!(operation, Operation::SyncAll)
-                && self.mount_of(host, &self.roots.shares[position].path).is_some();
-            let share = &mut self.roots.shares[position];
-            if is_synced {
+        for index in 0..self.roots.shares.len() {
+            let syncs_share = matches!(operation, Operation::SyncAll)
+                && self.share_mount_point(host, &self.roots.shares[index].path).is_some();
+            let share = &mut self.roots.shares[index];
+            if syncs_share {
                 share.operations.push((at_ns, Operation::SyncAll));
-            } else if subject(&operation).is_some_and(|inode| share.inodes.contains(&inode)) {
+            } else if affected_inode(&operation).is_some_and(|inode| share.inodes.contains(&inode)) {
                 if let Operation::Create { inode, .. } | Operation::Symlink { inode, .. } = operation {
                     share.inodes.insert(inode);
                 }
-                return share.operations.push((at_ns, operation));
+                share.operations.push((at_ns, operation));
+                return;
             }
         }
         self.hosts[host as usize].operations.push((at_ns, operation));
     }
 
-    /// A host has lost power. So do those of its shared folders that no other host uses. Returns the number of their
-    /// pending changes, and of the lost ones.
-    pub(super) fn lose_shares(&mut self, host: HostId, model: DiskModel) -> Result<(usize, usize), MachineError> {
+    /// Extends a machine's power loss to the shared volumes that it mounts, except those that another running machine
+    /// mounts too. Returns the total number of their unsynced changes, and how many of them were lost.
+    pub(super) fn lose_power_on_shares(
+        &mut self,
+        host: HostId,
+        model: DiskModel,
+    ) -> Result<(usize, usize), MachineError> {
         let now_ns = self.now_ns();
-        let mut counts = (0, 0);
-        for position in 0..self.roots.shares.len() {
-            let path = self.roots.shares[position].path.clone();
-            let Some(name) = self.mount_of(host, &path).map(|at| format!("the volume {at}")) else { continue };
-            let mut hosts = 0..self.hosts.len() as HostId;
-            if model == DiskModel::Kill || hosts.any(|it| self.mount_of(it, &path).is_some() && self.is_running(it)) {
+        let mut unsynced = 0;
+        let mut lost = 0;
+        for index in 0..self.roots.shares.len() {
+            let path = self.roots.shares[index].path.clone();
+            let Some(mount_point) = self.share_mount_point(host, &path) else { continue };
+            let name = format!("the volume {mount_point}");
+            if model == DiskModel::Kill || self.is_share_in_use(&path) {
                 continue;
             }
-            let Share { disk, operations, owners, .. } = self.roots.shares.remove(position);
-            let done = disk::seen(operations.into_iter(), self.syncs_do_nothing);
-            let seed = self.seed.split("power").split(&*name).split(u64::from(self.hosts[host as usize].boots));
-            let loss = disk::lose_power_as(
-                disk,
-                &done,
-                self.date.for_disks(now_ns),
-                (model, seed),
-                self.losses.begin(&name, now_ns),
-            );
-            counts = (counts.0 + loss.kept.len(), counts.1 + loss.lost());
-            let share = fs::remove_dir_all(&path).and_then(|()| self.lay_out_share(&path, loss.after, owners));
-            self.roots.shares.insert(position, share.tried("make a shared folder")?);
+
+            let Share { disk, operations, owners, .. } = self.roots.shares.remove(index);
+            let operations = disk::seen(operations.into_iter(), self.syncs_do_nothing);
+            let boots = self.hosts[host as usize].boots;
+            let seed = self.seed.split("power").split(name.as_str()).split(u64::from(boots));
+            let explanation = self.losses.begin(&name, now_ns);
+            let loss = disk::lose_power_as(disk, &operations, self.date.for_disks(now_ns), (model, seed), explanation);
+            unsynced += loss.kept.len();
+            lost += loss.lost();
+
+            fs::remove_dir_all(&path).tried("make a shared folder")?;
+            let share = self.install_share(&path, loss.after, owners).tried("make a shared folder")?;
+            self.roots.shares.insert(index, share);
         }
-        Ok(counts)
+        Ok((unsynced, lost))
+    }
+
+    /// Whether any machine that mounts the shared volume at `path` has a live process.
+    fn is_share_in_use(&mut self, path: &Path) -> bool {
+        let mut hosts = 0..self.hosts.len() as HostId;
+        hosts.any(|host| self.share_mount_point(host, path).is_some() && self.is_running(host))
     }
 }
 
-/// The file or the directory that an operation changes.
-fn subject(operation: &Operation) -> Option<Inode> {
+/// Returns the inode that tells which file system an operation belongs to: that of the file, or that of the parent
+/// directory if the operation changes a directory entry.
+fn affected_inode(operation: &Operation) -> Option<Inode> {
     match operation {
         Operation::Create { name, .. }
         | Operation::Symlink { name, .. }

@@ -1,4 +1,7 @@
-//! Shows where the threads of a host wait, for the report of a hang.
+//! Captures the stacks of a machine's threads, so that the report of a hang can show where they are blocked.
+//!
+//! Some language runtimes print their own stacks when they get a signal. The caller can send that signal to the
+//! processes that handle it, and have the harness unwind the stacks of the rest.
 
 use std::fs;
 
@@ -9,50 +12,55 @@ use crate::{
     root,
 };
 
-/// A process whose threads wait.
+// RENAME Waiting -> ProcessStacks
+/// The stacks of all live threads of one process.
 #[non_exhaustive]
 pub struct Waiting {
-    /// Its name.
+    /// The name of the process.
     pub name: String,
-    /// The call in which each thread waits, and its frames from the innermost one on.
+    /// For each thread, the system call that it is waiting in, and its stack, innermost frame first.
     pub threads: Vec<(&'static str, Vec<String>)>,
 }
 
 impl Cluster {
-    /// Returns the stacks of the processes of a host, except those that have a handler for the signal `unless`.
-    pub fn stacks(&mut self, host: HostId, unless: i32) -> Vec<Waiting> {
-        let mut all = self.alive(host);
-        all.retain(|process| !self.handles(*process, unless));
-        all.into_iter().map(|process| self.waiting(process)).collect()
+    /// Returns the stacks of a machine's processes, except for the processes that have a handler for `unless_handled`.
+    pub fn stacks(&mut self, host: HostId, unless_handled: i32) -> Vec<Waiting> {
+        let mut processes = self.live_processes(host);
+        processes.retain(|process| !self.has_signal_handler(*process, unless_handled));
+        processes.into_iter().map(|process| self.capture_stacks(process)).collect()
     }
 
-    fn waiting(&mut self, process: u32) -> Waiting {
+    /// Unwinds the stack of each live thread of the process in slot `process`.
+    fn capture_stacks(&mut self, process: u32) -> Waiting {
         let schedule = &self.memory.kernel().schedule;
         let pid = schedule.processes[process as usize].pid;
-        let threads = schedule.threads[..schedule.threads_used as usize].iter().enumerate();
-        let own = threads.filter(|(_, it)| it.process == process && !matches!(it.state, State::Free | State::Ended));
-        let slots: Vec<usize> = own.map(|(slot, _)| slot).collect();
-        let thread = |slot| {
-            let (registers, number) = self.memory.wait_of(slot);
-            (call::name(number), crash::waiting_frames(pid, registers).unwrap_or_default())
+        let is_live_thread = |slot: &usize| {
+            let thread = &schedule.threads[*slot];
+            thread.process == process && !matches!(thread.state, State::Free | State::Ended)
         };
-        let name = root::real_folder(pid).and_then(|folder| fs::read_to_string(folder.join("comm")).ok());
-        Waiting {
-            name: name.unwrap_or_default().trim_end().to_owned(),
-            threads: slots.into_iter().map(thread).collect(),
+        let slots: Vec<usize> = (0..schedule.threads_used as usize).filter(is_live_thread).collect();
+
+        let comm = root::real_folder(pid).and_then(|directory| fs::read_to_string(directory.join("comm")).ok());
+        let name = comm.unwrap_or_default().trim_end().to_owned();
+        let mut threads = Vec::new();
+        for slot in slots {
+            let (registers, call_number) = self.memory.wait_of(slot);
+            threads.push((call::name(call_number), crash::waiting_frames(pid, registers).unwrap_or_default()));
         }
+        Waiting { name, threads }
     }
 
-    /// Sends a signal to the processes of a host that have a handler for it.
+    // RENAME signal_handlers -> signal_if_handled
+    /// Sends a signal to those processes of a machine that have a handler for it.
     pub fn signal_handlers(&mut self, host: HostId, signal: i32) {
-        for process in self.alive(host) {
-            if self.handles(process, signal) {
+        for process in self.live_processes(host) {
+            if self.has_signal_handler(process, signal) {
                 self.signal_process(process, signal);
             }
         }
     }
 
-    fn handles(&mut self, process: u32, signal: i32) -> bool {
+    fn has_signal_handler(&mut self, process: u32, signal: i32) -> bool {
         matches!(self.memory.kernel().schedule.processes[process as usize].effect(signal as u32), Effect::Handled)
     }
 }

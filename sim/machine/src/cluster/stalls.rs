@@ -1,4 +1,9 @@
-//! The stalls of threads, and their journal.
+//! Configures thread stalls, which expose races, and describes the stalls that occurred.
+//!
+//! A *stall* keeps a thread from running for a short time, while the others continue. Most occur at *stall points*:
+//! instructions with a breakpoint, such as atomic operations, calls and memory accesses. The kernel model picks the
+//! stalls, and keeps a journal of them and of what other threads did meanwhile. This module turns that journal into
+//! function names and source lines for reports.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,136 +16,168 @@ use crate::kernel::{
 };
 pub use crate::places::PrivatePlaces;
 
-/// The most things that other threads have done during a stall, and that get a description.
+/// The maximum length of [`Stall::meanwhile`], which lists the sites that other threads passed during one stall.
 const MEANWHILE_MAX: usize = 64;
 
-/// The totals of the stalls so far.
+/// Statistics about all thread stalls of a run so far.
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct StallTotals {
-    /// Their number.
+    /// The number of stalls.
     pub count: u64,
-    /// The longest one.
+    /// The length of the longest stall, not counting those just before a process exits.
     pub longest_ns: u64,
-    /// The time in which any thread has stalled.
+    /// The simulated time during which at least one thread was stalled.
     pub total_ns: u64,
-    /// The groups of all stalls and delays; see [`Cluster::leave_out_delays`].
+    /// The groups that the run's stalls and delays fell into, in the form that [`Cluster::leave_out_delays`] takes.
     pub groups: [u64; GROUPINGS],
 }
 
-/// A thread has stalled.
+/// A period during which the simulator kept one thread from running, or a spurious wake-up that it injected.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Stall {
-    /// The host of the thread.
+    /// The machine that the thread runs on.
     pub host: HostId,
-    /// Its number.
+    /// The ID of the thread.
     pub tid: u32,
-    /// Its name, which mostly is that of its program.
+    /// The name of the thread, which is usually that of its executable.
     pub thread: String,
     /// The simulated time at which the stall began.
     pub at_ns: u64,
-    /// Its length.
+    /// The length of the stall.
     pub lasting_ns: u64,
-    /// The length of another thread's timed wait that it has outlasted, or zero.
+    /// If the stall was timed to outlast another thread's sleep or timeout, the length of that wait. Otherwise zero.
     pub outlasted_ns: u64,
-    /// The point at which the thread was.
+    /// The point at which the thread stalled.
     pub site: Site,
-    /// Points that the other threads of the host have passed meanwhile, in order, each with its thread.
+    /// The first points that the machine's other threads passed during the stall, in order, each with the thread's ID.
     pub meanwhile: Vec<(u32, Site)>,
 }
 
-/// A point in the course of a thread.
+/// A point in a thread's execution at which it stalled, or that it passed while another thread was stalled.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Site {
-    /// In front of an instruction.
+    /// Just before a machine instruction.
     Code {
-        /// The name of its function. Without a symbol, it is that of its file, with its position.
+        /// The function that contains the instruction. Without symbols, this is the file name and an offset.
         function: String,
-        /// Its source file and its line.
+        /// The source file and the line number, if there is debug information.
         line: Option<(String, u32)>,
     },
-    /// Between two bytecodes of Python.
+    /// Between two Python bytecodes.
     Bytecode,
-    /// In front of its first system call.
+    /// Just before the thread's first system call.
     Start,
-    /// At the end of the system call with this name.
+    /// Just after the system call with this name.
     Call(&'static str),
-    /// In front of the end of its process.
+    /// Just before the thread's process exits.
     Exit,
-    /// In a wait for a futex, which ends without a wake-up.
+    /// In a futex wait that returns although no other thread woke it.
     SpuriousWakeUp,
 }
 
 impl Cluster {
-    /// Threads stall from now on, for up to this time at a place. With zero, no further stall begins.
+    /// From now on, stalls threads at stall points, for up to `longest_ns` each. With zero, no further stalls begin.
     pub fn set_stalls(&mut self, longest_ns: u64) {
         self.memory.stalls().longest_ns = longest_ns;
     }
 
-    /// Makes this a recording run, which notes the memory that places use, and ends once it has seen enough.
+    // RENAME record_sharing -> record_memory_sharing
+    /// Makes this a recording run, which finds out which stall points access memory that threads share. The run ends
+    /// early once it has seen enough. [`Cluster::private_stall_points`] returns the result.
     pub fn record_sharing(&mut self) {
         self.memory.sharing().is_on = true;
     }
 
-    /// Returns the places that have used only private memory in a recording run.
+    // RENAME private_places -> private_stall_points
+    /// Returns the stall points that accessed only thread-private memory since [`Cluster::record_memory_sharing`]. They
+    /// are unlikely to be part of a race, so other runs can exclude them.
     pub fn private_places(&mut self) -> PrivatePlaces {
-        let (shared, other): (Vec<_>, Vec<_>) = self.memory.sharing().uses().partition(|(_, is_shared)| *is_shared);
-        let [shared, other] = [shared, other].map(|uses| BTreeSet::from_iter(uses.into_iter().map(|(place, _)| place)));
-        let (table, finder) = self.memory.places();
-        finder.name(table, &(&other - &shared))
+        let mut seen_shared = BTreeSet::new();
+        let mut seen_private = BTreeSet::new();
+        for (point, is_shared) in self.memory.sharing().uses() {
+            if is_shared {
+                seen_shared.insert(point);
+            } else {
+                seen_private.insert(point);
+            }
+        }
+        let only_private = &seen_private - &seen_shared;
+        let (points, finder) = self.memory.places();
+        finder.name(points, &only_private)
     }
 
-    /// No thread stalls at these places. Call it before the first program starts.
-    pub fn leave_out_places(&mut self, places: PrivatePlaces) {
-        self.memory.stalls().is_aimed = !places.is_empty();
-        self.memory.places().1.left_out = places;
+    // RENAME leave_out_places -> exclude_stall_points
+    /// Keeps threads from stalling at these stall points. Call it before the first program starts.
+    pub fn leave_out_places(&mut self, points: PrivatePlaces) {
+        self.memory.stalls().is_aimed = !points.is_empty();
+        let (_, finder) = self.memory.places();
+        finder.left_out = points;
     }
 
-    /// Leaves out some groups of delays and stalls; see the kernel model's [`Delays`](crate::kernel::delays::Delays).
+    /// Suppresses some of the run's delays and stalls, so that `shrink` can find the ones that a failure needs.
+    ///
+    /// The kernel model hashes each delay or stall into a group, in several independent ways. `groups` has a bit set of
+    /// groups for each of those ways, and a delay or stall is suppressed if any of its groups is set.
     pub fn leave_out_delays(&mut self, groups: [u64; GROUPINGS]) {
         self.memory.delays().left_out = groups;
     }
 
-    /// Returns the totals of the stalls so far.
+    /// Returns the number and the lengths of the thread stalls so far.
     pub fn stall_totals(&mut self) -> StallTotals {
         let groups = self.memory.delays().happened;
         let stalls = self.memory.stalls();
         StallTotals { count: stalls.count, longest_ns: stalls.longest_so_far_ns, total_ns: stalls.total_ns, groups }
     }
 
-    /// Returns the first stalls. It reads debug information for each, so a run should have only a few.
+    /// Describes the run's first stalls, as many as fit into the kernel model's journal. This reads debug information
+    /// for each of them, so call it only if there are few.
     pub fn stalls(&mut self) -> Vec<Stall> {
-        let entries = self.memory.stalls().entries().to_vec();
-        let is_stall = |entry: &Entry| entry.lasting_ns > 0 || entry.moment == Moment::SpuriousWakeUp;
-        let (mut all, mut known) = (Vec::new(), BTreeMap::new());
-        let mut site = |it: &Entry| known.entry((it.moment as u8, it.subject)).or_insert_with(|| self.site(it)).clone();
-        for (position, entry) in entries.iter().enumerate().filter(|(_, entry)| is_stall(entry)) {
-            let during = entries[position..].iter().take_while(|other| other.at_ns < entry.at_ns + entry.lasting_ns);
-            let of_others = during.filter(|other| other.tid != entry.tid && other.host == entry.host);
+        let journal = self.memory.stalls().entries().to_vec();
+        let mut site_cache = BTreeMap::new();
+        let mut cached_site = |entry: &Entry| {
+            let key = (entry.moment as u8, entry.subject);
+            site_cache.entry(key).or_insert_with(|| self.describe_site(entry)).clone()
+        };
+
+        let mut stalls = Vec::new();
+        for (index, entry) in journal.iter().enumerate() {
+            // The remaining entries record what other threads did during a stall.
+            let is_stall = entry.lasting_ns > 0 || entry.moment == Moment::SpuriousWakeUp;
+            if !is_stall {
+                continue;
+            }
+            let end_ns = entry.at_ns + entry.lasting_ns;
+            let during = journal[index..].iter().take_while(|other| other.at_ns < end_ns);
+            let by_other_threads = during.filter(|other| other.tid != entry.tid && other.host == entry.host);
             let name = entry.name.split(|byte| *byte == 0).next().unwrap_or_default();
-            all.push(Stall {
+            stalls.push(Stall {
                 host: entry.host,
                 tid: entry.tid,
                 thread: String::from_utf8_lossy(name).into_owned(),
                 at_ns: entry.at_ns,
                 lasting_ns: entry.lasting_ns,
                 outlasted_ns: entry.outlasted_ns,
-                site: site(entry),
-                meanwhile: of_others.take(MEANWHILE_MAX).map(|other| (other.tid, site(other))).collect(),
+                site: cached_site(entry),
+                meanwhile: by_other_threads.take(MEANWHILE_MAX).map(|other| (other.tid, cached_site(other))).collect(),
             });
         }
-        all
+        stalls
     }
 
-    fn site(&mut self, entry: &Entry) -> Site {
-        let (subject, (table, finder)) = (entry.subject as usize, self.memory.places());
+    /// Works out where a thread was at an entry of the stall journal. For an instruction, this looks up its function
+    /// and source line.
+    fn describe_site(&mut self, entry: &Entry) -> Site {
+        // This is the index of a stall point, or the number of a system call.
+        let subject = entry.subject as usize;
+        let (points, finder) = self.memory.places();
         match entry.moment {
-            Moment::Place if table.all[subject].kind == Kind::Interpreter => Site::Bytecode,
+            Moment::Place if points.all[subject].kind == Kind::Interpreter => Site::Bytecode,
             Moment::Place => {
-                let (file, source) = finder.source(table, subject).unwrap_or(("".as_ref(), <_>::default()));
+                let (file, source) = finder.source(points, subject).unwrap_or(("".as_ref(), Default::default()));
                 let name = file.file_name().unwrap_or_default().to_string_lossy();
-                let function = source.function.unwrap_or_else(|| format!("{name}+{:#x}", table.all[subject].offset));
+                let function = source.function.unwrap_or_else(|| format!("{name}+{:#x}", points.all[subject].offset));
                 Site::Code { function, line: source.line }
             }
             Moment::Call => Site::Call(call::name(subject)),

@@ -1,10 +1,11 @@
-//! Hosts whose further programs work in a copy of the user's project.
+//! Gives a machine a *workspace*: a copy of the user's project, in which the user's own test runs.
+//!
+//! The disk model doesn't know the files of that copy, so it doesn't track such a machine, which must never lose power.
 
 use std::{
     collections::BTreeMap,
-    ffi::OsStr,
     fs,
-    os::unix::{ffi::OsStrExt as _, fs::MetadataExt as _},
+    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
 };
 
@@ -21,74 +22,89 @@ use crate::{
     workspace::LaidOut,
 };
 
-/// The copy of each such host.
+/// The user and group IDs of root, who owns every file unless the kernel model is told otherwise.
+const ROOT_OWNER: Owner = [0; 2];
+
+/// The copies of the user's project, by the machine that has one.
 #[derive(Default)]
 pub(super) struct Workspaces(BTreeMap<HostId, LaidOut>);
 
 impl Workspaces {
-    /// The disk model does not know the files of a copy, so it does not follow such a host.
-    pub fn has(&self, host: HostId) -> bool {
+    /// Whether a machine has a copy of the user's project. The disk model doesn't track such a machine.
+    pub fn contains(&self, host: HostId) -> bool {
         self.0.contains_key(&host)
     }
 
-    /// The user of a host that shows the surroundings of a shell.
+    /// Returns the user and the groups of the shell whose environment a machine's workspace recreates, if it does so.
     pub fn identity(&self, host: HostId) -> Option<Identity> {
         self.0.get(&host)?.identity
     }
 }
 
 impl Cluster {
-    /// Makes the copy on a host that never loses power. Returns the directory in which programs find it.
+    /// Copies the user's project to a machine, for the programs that start there from now on. The machine must never
+    /// lose power. Returns the directory in which those programs find the copy.
     pub fn add_workspace(&mut self, host: HostId, mut workspace: Workspace) -> Result<PathBuf, MachineError> {
         if !self.memory.kernel().schedule.has(Fix::CopiedHardLinks) {
             workspace.copier.links = None;
         }
         self.memory.outside().test.set_reuses_inodes(workspace.disk_layers.is_some());
+
+        // Build tools compare timestamps, so this machine sees the real ones of the host's files. Newer kernel versions
+        // shift them to before the simulated date.
         let now_ns = self.now_ns();
-        let began_ns = workspace.began_ns;
-        let changed_ns = self.memory.net().clocks[host as usize].wall_ns(now_ns);
-        self.memory.outside().show_real_times(host, began_ns, changed_ns);
-        let date_ns = self.memory.kernel().schedule.has(Fix::FilesBeforeDate).then_some(changed_ns);
-        let disk = self.folder(host, "disk");
-        let parts = WRITABLE.map(|(part, place)| (self.folder(host, part), PathBuf::from(place)));
-        let laid_out = workspace.lay_out(&disk, &parts, date_ns).tried("copy the project")?;
-        let owner = laid_out.identity.map(|identity| [identity.users[0], identity.groups[0]]);
-        self.memory.outside().test.begin(host, date_ns.map_or(Dates::default(), |_| laid_out.dates), owner);
-        if let Some(owner) = owner.filter(|owner| *owner != [0; 2]) {
-            self.give_tree(&disk.join("project"), disk.metadata().tried("find the disk")?.dev(), owner);
+        let wall_ns = self.memory.net().clocks[host as usize].wall_ns(now_ns);
+        self.memory.outside().show_real_times(host, workspace.began_ns, wall_ns);
+        let shifts_dates = self.memory.kernel().schedule.has(Fix::FilesBeforeDate);
+
+        let disk = self.private_path(host, "disk");
+        let writable = WRITABLE.map(|(part, mount_point)| (self.private_path(host, part), PathBuf::from(mount_point)));
+        let copy = workspace.lay_out(&disk, &writable, shifts_dates.then_some(wall_ns)).tried("copy the project")?;
+
+        let owner = copy.identity.map(|identity| [identity.users[0], identity.groups[0]]);
+        let dates = if shifts_dates { copy.dates } else { Dates::default() };
+        self.memory.outside().test.begin(host, dates, owner);
+        if let Some(owner) = owner.filter(|owner| *owner != ROOT_OWNER) {
+            let disk_device = disk.metadata().tried("find the disk")?.dev();
+            self.set_owner_recursively(&disk.join("project"), disk_device, owner);
         }
-        let directory = laid_out.places[0].clone();
-        self.workspaces.0.insert(host, laid_out);
-        Ok(directory)
+
+        let working_directory = copy.places[0].clone();
+        self.workspaces.0.insert(host, copy);
+        Ok(working_directory)
     }
 
-    /// Gives the files of a tree to an owner, as far as they are on the disk.
-    fn give_tree(&mut self, path: &Path, disk: u64, owner: Owner) {
-        let Some(file) = path.symlink_metadata().ok().filter(|file| file.dev() == disk) else { return };
+    /// Makes `owner` the simulated owner of `path` and of everything below it. Doesn't descend into mounts of any other
+    /// device than `disk_device`, and skips files that cannot be read.
+    fn set_owner_recursively(&mut self, path: &Path, disk_device: u64, owner: Owner) {
+        let Ok(file) = path.symlink_metadata() else { return };
+        if file.dev() != disk_device {
+            return;
+        }
         self.memory.users().give(user::file(file.ino(), true), owner);
-        for entry in file.is_dir().then(|| fs::read_dir(path)).into_iter().flatten().flatten().flatten() {
-            self.give_tree(&entry.path(), disk, owner);
+        if file.is_dir()
+            && let Ok(entries) = fs::read_dir(path)
+        {
+            for entry in entries.flatten() {
+                self.set_owner_recursively(&entry.path(), disk_device, owner);
+            }
         }
     }
 
-    /// The files outside the disks that programs have used, by the paths at which they saw them. Unlike
-    /// [`Cluster::used_files`], it includes those in overlays, which the harness sees elsewhere or not at all.
-    pub fn seen_files(&mut self) -> Vec<PathBuf> {
-        self.memory.used().all().map(|(_, path)| Path::new(OsStr::from_bytes(path)).components().collect()).collect()
-    }
-
-    /// The errors of a test that its isolation may have caused, and the ports at which it has looked for a server that
-    /// it has not started.
+    // RENAME barriers -> isolation_symptoms
+    /// Returns signs that a test failed because it is isolated from the host: the errno values of failed calls that the
+    /// isolation may have caused, and the ports that the test connected to without starting a server on them.
     pub fn barriers(&mut self) -> (Vec<i32>, Vec<u16>) {
         let test = &self.memory.outside().test;
         (test.errors().collect(), test.foreign_ports().collect())
     }
 
-    /// The view of a host that has no root of its own.
-    pub(super) fn view(&self, host: HostId) -> View {
-        let view = self.own(host).view();
+    /// Returns the mounts for a program on a machine without a [`Root`](super::Root): the machine's private
+    /// directories, and its copy of the user's project if it has one.
+    pub(super) fn default_view(&self, host: HostId) -> View {
+        let view = self.private_files(host).view();
         match self.workspaces.0.get(&host) {
-            Some(laid_out) => view.with_trees(&laid_out.mounts),
+            Some(copy) => view.with_trees(&copy.mounts),
             None => view,
         }
     }

@@ -1,0 +1,110 @@
+//! Reads the shim's *record*, and passes each entry to the part of the cluster that it concerns.
+//!
+//! The record is a log in shared memory, to which the shim appends the programs' file operations, output and notes. A
+//! note is either text that a program wrote to [`NOTES`](super::NOTES), or a report from the shim itself, which has a
+//! prefix that identifies its kind.
+
+use super::{Attempt, Cluster, Death, Delay, Event, Happened, HostId, Message};
+use crate::{
+    disk::Timed,
+    kernel::record::DIED,
+    record::{self, Operation},
+};
+
+/// The note with which the shim reports that a process is dying of a signal.
+struct DeathNote<'a> {
+    signal: i32,
+    /// The executable that the process was running.
+    path: &'a str,
+    /// The function in which it crashed, if its name is known.
+    function: Option<&'a str>,
+}
+
+impl<'a> DeathNote<'a> {
+    /// Returns `None` for any other note.
+    fn parse(note: &'a str) -> Option<Self> {
+        let (signal, rest) = note.strip_prefix(DIED)?.split_once(' ')?;
+        let (path, function) = rest.split_once('\0').unwrap_or((rest, ""));
+        Some(Self { signal: signal.parse().ok()?, path, function: Some(function).filter(|name| !name.is_empty()) })
+    }
+}
+
+impl Cluster {
+    /// Empties the log in which the shim records what programs did. Output becomes events, file operations are stored
+    /// for the disk model, and notes go to their handlers.
+    pub(super) fn drain_record(&mut self) {
+        let entries = record::read_with_output(self.memory.record());
+        self.memory.kernel().recorded = 0;
+        for (entry, output) in entries {
+            let process = entry.process;
+            let at_ns = entry.now_ns;
+            let host = self.memory.kernel().schedule.processes[process as usize].host;
+            match entry.operation {
+                Operation::Output { descriptor, .. } => {
+                    if let Some(program) = self.owning_program(process) {
+                        let text = self.decoder.decode(program, descriptor, &output);
+                        self.report_output(at_ns, program, descriptor, text);
+                    }
+                }
+                Operation::Missing(call) => {
+                    if let Some(program) = self.owning_program(process) {
+                        self.events.push(Event { at_ns, program, what: Happened::Missed(call) });
+                    }
+                }
+                Operation::Note(note) => self.dispatch_note(host, process, at_ns, &note),
+                operation => self.dispatch_file_operation(host, process, at_ns, operation),
+            }
+        }
+    }
+
+    /// Handles a note from the process in slot `process`. It may report a delay, a message, a failable call, a fork or
+    /// a death. Anything else is text that the program wrote to [`NOTES`](super::NOTES).
+    fn dispatch_note(&mut self, host: HostId, process: u32, at_ns: u64, note: &str) {
+        if let Some(delay) = Delay::from_note(note, host, at_ns) {
+            self.delays.push(delay);
+            return;
+        }
+        if let Some(message) = Message::from_note(note, host) {
+            self.watch_reports.messages.push(message);
+            return;
+        }
+        if self.handle_fork_note(process, note, at_ns) {
+            return;
+        }
+
+        let Some(program) = self.owning_program(process) else { return };
+        if Attempt::matches_note(note) {
+            if let Some(attempt) = Attempt::from_note(note, program) {
+                self.watch_reports.call_attempts.push(attempt);
+            }
+        } else if let Some(DeathNote { signal, path, function }) = DeathNote::parse(note) {
+            let function = function.map(str::to_owned);
+            let stack = self.memory.take_stack(process);
+            self.deaths.push(Death { program, signal, path: path.into(), function, stack });
+        } else {
+            self.notes.append(program, process, note);
+        }
+    }
+
+    /// Handles a file operation of the process in slot `process`: reports it if it is watched, updates the machine's
+    /// file names and costs, and stores it for the disk model.
+    fn dispatch_file_operation(&mut self, host: HostId, process: u32, at_ns: u64, operation: Operation) {
+        // These three need the file names from before the operation.
+        self.record_removal(host, process, at_ns, &operation);
+        let machine = &mut self.hosts[host as usize];
+        self.watch_reports.add_file_operation(host, &machine.file_names, &operation);
+        if let Some(payloads) = &mut self.wire.payloads {
+            payloads.add_write(at_ns, host, &operation, |inode| machine.file_names.inode_path(inode));
+        }
+        machine.file_names.apply(&operation);
+
+        let costs = &mut self.memory.kernel().costs[host as usize];
+        let written_before = costs.written_bytes;
+        costs.add(&operation);
+        machine.operation_bytes += costs.written_bytes - written_before + size_of::<Timed>() as u64;
+        if operation.is_disk_error() {
+            machine.disk_error_ns = Some(at_ns);
+        }
+        self.store_disk_operation(host, at_ns, operation);
+    }
+}

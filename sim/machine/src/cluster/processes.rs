@@ -1,0 +1,123 @@
+//! Finds the processes of a machine or a program, and signals, kills or pauses them.
+//!
+//! The processes are real, but the kernel model decides when they run. So each signal goes to both the real process and
+//! the scheduler.
+
+use std::cmp::Reverse;
+
+use super::{Cluster, HostId, ProgramId, forks::ForkState};
+use crate::isolate;
+
+impl Cluster {
+    /// Whether a machine has any live process.
+    pub fn is_running(&mut self, host: HostId) -> bool {
+        !self.live_processes(host).is_empty()
+    }
+
+    /// Pauses or resumes a machine. None of its threads get to run while it is paused.
+    pub fn pause(&mut self, host: HostId, is_paused: bool) {
+        self.memory.kernel().schedule.pause(host, is_paused);
+    }
+
+    /// Sends a signal to all processes of a machine. Returns the number of processes.
+    pub fn signal(&mut self, host: HostId, signal: i32) -> usize {
+        let processes = self.live_processes(host);
+        for &process in &processes {
+            self.signal_process(process, signal);
+        }
+        processes.len()
+    }
+
+    // RENAME signal_first -> signal_first_process
+    /// Sends a signal to the process with which a program started, but not to its descendants. Returns false if that
+    /// process has exited.
+    #[doc(hidden)]
+    pub fn signal_first(&mut self, program: ProgramId, signal: i32) -> bool {
+        let processes = self.program_processes(program);
+        let pid = self.programs[program].pid;
+        let table = &self.memory.kernel().schedule.processes;
+        let Some(first) = processes.into_iter().find(|process| table[*process as usize].pid == pid) else {
+            return false;
+        };
+        self.signal_process(first, signal);
+        true
+    }
+
+    /// Sends a real signal to the process in slot `process`, and tells the scheduler that it is pending.
+    pub(super) fn signal_process(&mut self, process: u32, signal: i32) {
+        let schedule = &mut self.memory.kernel().schedule;
+        isolate::kill(schedule.processes[process as usize].pid, signal);
+        schedule.post(process, None, signal as u32);
+    }
+
+    /// Kills all processes of a machine at once, and returns their number. The machine keeps its power and its address,
+    /// so no unsynced data is lost.
+    pub fn kill(&mut self, host: HostId) -> usize {
+        let processes = self.live_processes(host);
+        self.kill_and_reap(&processes);
+        processes.len()
+    }
+
+    /// Kills all processes of a program. If the program is yet to be forked, it is killed as soon as it starts.
+    pub fn kill_program(&mut self, program: ProgramId) {
+        let state = &mut self.programs[program];
+        if state.fork == Some(ForkState::Expected) {
+            state.fork = Some(ForkState::Cancelled);
+        }
+        let processes = self.program_processes(program);
+        self.kill_and_reap(&processes);
+    }
+
+    /// Kills the `nth` youngest process of a program, counting from 0 and wrapping around. Returns false, and kills
+    /// nothing, if that is the program's oldest process or if it has none.
+    pub fn kill_process(&mut self, program: ProgramId, nth: u64) -> bool {
+        let mut processes = self.program_processes(program);
+        if processes.is_empty() {
+            return false;
+        }
+        let table = &self.memory.kernel().schedule.processes;
+        processes.sort_by_key(|process| Reverse(table[*process as usize].pid));
+        let index = (nth % processes.len() as u64) as usize;
+        let is_oldest = index == processes.len() - 1;
+        if is_oldest {
+            return false;
+        }
+        self.kill_and_reap(&[processes[index]]);
+        true
+    }
+
+    /// Sends SIGKILL to the processes in these slots, waits until each one is really gone, and reports the programs
+    /// that exited as a result.
+    fn kill_and_reap(&mut self, processes: &[u32]) {
+        for &process in processes {
+            let schedule = &mut self.memory.kernel().schedule;
+            isolate::kill(schedule.processes[process as usize].pid, libc::SIGKILL);
+            schedule.end_process(process);
+            self.memory.wait_for_leaving();
+        }
+        self.reap_programs();
+    }
+
+    /// Returns the scheduler slots of a machine's live processes.
+    pub(super) fn live_processes(&mut self, host: HostId) -> Vec<u32> {
+        let schedule = &self.memory.kernel().schedule;
+        let is_live_on_machine = |slot: &u32| {
+            let process = &schedule.processes[*slot as usize];
+            process.is_alive && process.host == host
+        };
+        (0..schedule.processes_used).filter(is_live_on_machine).collect()
+    }
+
+    /// Returns the scheduler slots of a program's live processes.
+    pub(super) fn program_processes(&mut self, program: ProgramId) -> Vec<u32> {
+        let mut processes = self.live_processes(self.programs[program].host);
+        processes.retain(|process| self.owning_program(*process) == Some(program));
+        processes
+    }
+
+    /// Returns the program that the process in slot `process` belongs to.
+    pub(super) fn owning_program(&mut self, process: u32) -> Option<ProgramId> {
+        let first_process = self.memory.kernel().schedule.processes.get(process as usize)?.program;
+        self.program_by_first_process.get(&first_process).copied()
+    }
+}

@@ -1,0 +1,103 @@
+//! Reports which of the host's files the programs executed or opened.
+//!
+//! A run repeats only while those files stay the same, so they can explain a difference between two runs. The caller
+//! can also *label* programs, to find out which files belong to which of them, for example before and after an upgrade.
+//!
+//! A file is identified by its device and inode numbers.
+
+use std::{
+    ffi::OsStr,
+    io,
+    os::unix::{ffi::OsStrExt as _, fs::MetadataExt as _},
+    path::{Path, PathBuf},
+};
+
+use super::{Cluster, HostId};
+use crate::{MachineError, SYSTEM, Tried as _};
+
+/// The device number under which the kernel model lists the files in a watched directory.
+const WATCHED_FILE_DEVICE: u64 = 0;
+
+/// The chain of executables that led to a live process: those that it and its ancestors ran from the host's files.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub struct Lineage {
+    /// The executables, most recent first. Each has its device and inode, and the path under which it was first used.
+    pub files: Vec<([u64; 2], PathBuf)>,
+    /// Whether the process has a network socket, or may have got one.
+    pub uses_network: bool,
+}
+
+impl Cluster {
+    /// Tags the next program that starts, and all of its processes, with the bits of `labels`. The caller chooses their
+    /// meaning, and can later pass them to [`Cluster::files_with_labels`].
+    pub fn label_next_program(&mut self, labels: u8) {
+        self.next_labels = labels;
+    }
+
+    /// Returns the host files that programs executed or opened under each of the bits in `labels`. Zero selects the
+    /// files of all programs. Each file has its device and inode, and the path under which it was first used.
+    pub fn files_with_labels(&mut self, labels: u8) -> Vec<([u64; 2], PathBuf)> {
+        self.memory.used().labelled(labels).map(|(identity, path)| (identity, as_path(path).into())).collect()
+    }
+
+    /// Returns the [`Lineage`] of each live process on a machine. Only the processes of labelled programs have one.
+    pub fn lineages(&mut self, host: HostId) -> Vec<Lineage> {
+        let mut lineages = Vec::new();
+        for process in self.live_processes(host) {
+            let uses_network = self.memory.kernel().schedule.processes[process as usize].uses_network;
+            let executables = self.memory.used().lineage(process);
+            let files: Vec<_> = executables.map(|(identity, path)| (identity, as_path(path).into())).collect();
+            if !files.is_empty() {
+                lineages.push(Lineage { files, uses_network });
+            }
+        }
+        lineages
+    }
+
+    /// Returns the device and inode of each file that a labelled program executed.
+    pub fn started_files(&mut self) -> Vec<[u64; 2]> {
+        self.memory.used().started().collect()
+    }
+
+    /// From now on, also records the files that programs use below `path`, as they see it, even if those files are
+    /// copies on a simulated disk. [`Cluster::watched_files`] returns them.
+    pub fn watch_directory(&mut self, path: &str) -> Result<(), MachineError> {
+        let had_room = self.memory.used().watch(path.as_bytes());
+        if !had_room {
+            return Err(io::Error::other("there are too many")).tried("watch a mount");
+        }
+        Ok(())
+    }
+
+    /// Returns the files that programs used in the directories passed to [`Cluster::watch_directory`], under the paths
+    /// that the programs see.
+    pub fn watched_files(&mut self) -> Vec<PathBuf> {
+        let watched = self.memory.used().all().filter(|([device, _], _)| *device == WATCHED_FILE_DEVICE);
+        watched.map(|(_, path)| as_path(path).into()).collect()
+    }
+
+    /// Returns the executables, libraries and other host files that programs used. Omits the simulator's own files, and
+    /// those that only some machines have at their path, such as the files of an image.
+    pub fn used_files(&mut self) -> Vec<PathBuf> {
+        let mut paths = Vec::new();
+        for (identity, path) in self.memory.used().all() {
+            let path = as_path(path);
+            let is_same_for_harness = path.metadata().is_ok_and(|file| [file.dev(), file.ino()] == identity);
+            if is_same_for_harness && !path.starts_with(SYSTEM) {
+                paths.push(path.components().collect());
+            }
+        }
+        paths
+    }
+
+    /// Returns the files outside the simulated disks that programs used, under the paths that the programs see. Unlike
+    /// [`Cluster::used_files`], this includes files in overlays, which the harness sees elsewhere or not at all.
+    pub fn seen_files(&mut self) -> Vec<PathBuf> {
+        self.memory.used().all().map(|(_, path)| as_path(path).components().collect()).collect()
+    }
+}
+
+fn as_path(bytes: &[u8]) -> &Path {
+    Path::new(OsStr::from_bytes(bytes))
+}
