@@ -1,28 +1,30 @@
-//! The command line of one or several systems under test.
+//! The `reenact` command line, shared by all systems under test.
 //!
-//! The `main` function of a program calls [`main`] and gets every command. Plans run in worker
-//! processes of the same program, so an abort or an endless loop affects only one run.
+//! A program's `main` function calls [`main`] to get every built-in command. Plans run in worker processes of the same
+//! program, so an abort or an endless loop affects only one run.
 //!
-//! The files that a command names say which system it is about. Without any, it is about the first one.
+//! One program can contain several systems. The plan, system file or corpus on the command line selects one of them. If
+//! there is none, the command uses the first system.
 //!
 //! | module | contents |
 //! |---|---|
 //! | `run`, `replay`, `plan`, `list`, `check`, `determinism`, `compare`, `confirm`, `fuzz`, `corpus`, `shrink`, `report`, `explain`, `defects`, `reference` | one command each |
-//! | `test` | `run` for a system that the command line describes, such as a team's own test |
-//! | `activity` | the latest status message of a long run |
+//! | `test` | `run` for a system that is described by command-line options, such as a user's test suite |
 //! | `worker` | the process in which plans run |
-//! | `campaign` | many runs: worker processes, totals, kept failures |
+//! | `activity` | the latest status message of a long run |
+//! | `campaign` | the worker pool, the totals of many runs, and saving failures |
 //! | `output` | tables and reports, for people and for CI servers |
-//! | `input`, `seeds`, `exit` | plan files, ranges of seeds, exit statuses |
-//! | `present` | the arguments that name the present build |
-//! | `kept` | a kept plan as the test of a later build |
+//! | `input`, `seeds`, `exit` | validation of plan files and names, seed ranges, exit statuses |
+//! | `tested` | selects the system under test, and generates its plans |
+//! | `regression_plan` | a saved plan as a regression test for a later build |
+//! | `current_build` | the options that run a saved plan against the current build |
+//! | `fix_confidence` | the statistics that decide whether a failure is fixed |
 //! | `known`, `focus` | the options `--known`, `--focus` and `--until` |
-//! | `fixed` | the statistics behind "is it fixed?" |
-//! | `help` | the groups of commands in `--help` |
-//! | `tested` | tells system files from scenarios |
-//! | `called` | the command that started the program, for lines to copy |
-//! | `cache` | the option `--no-cache`, and the size of the cache |
-//! | `meter` | CPU time and memory |
+//! | `cache` | the option `--no-cache`, and the size limit of the cache |
+//! | `help` | groups the commands in `--help` |
+//! | `called` | the program name and shell quoting, for suggested commands |
+//! | `state` | restores the disks of a failed run, for the `open` command |
+//! | `meter` | measures CPU time and memory |
 
 #[doc(hidden)]
 pub mod activity;
@@ -35,6 +37,7 @@ pub(crate) mod check;
 mod compare;
 mod confirm;
 mod corpus;
+mod current_build;
 pub mod defects;
 mod determinism;
 pub mod exit;
@@ -52,7 +55,6 @@ pub mod meter;
 #[doc(hidden)]
 pub mod output;
 mod plan;
-mod present;
 mod reference;
 mod replay;
 mod report;
@@ -83,10 +85,16 @@ use crate::{
     system::System,
 };
 
-/// The release that `--version` and saved plans report. It differs from the version of this crate, which never changes.
+/// The release number that `--version` prints and saved plans record. It differs from this crate's version, which never
+/// changes.
 const RELEASE: &str = "0.7.0";
 
-/// Commands that only one system has.
+/// The ids of the arguments whose value can be a plan, a system file, a corpus or a system name. [`main_if_named`]
+/// inspects them to decide whether a command line is meant for its system.
+const SYSTEM_SELECTING_ARGUMENTS: [&str; 10] =
+    ["scenarios", "scenario", "before", "files", "file", "system", "plan", "from", "corpus", "tests"];
+
+/// Custom subcommands that a program adds to the built-in ones.
 pub trait Commands: Subcommand {
     /// Runs the command and returns the exit status.
     fn run(self) -> anyhow::Result<u8>;
@@ -151,100 +159,117 @@ enum Command {
     Worker(worker::Args),
 }
 
-/// The command line of a system, for tests of its names and groups.
+/// Returns the clap definition of a system's command line, so that tests can check its names and groups.
 pub fn command<S: System, C: Commands>() -> clap::Command {
     command_of::<C>(&[AnySystem::of::<S>()])
 }
 
-/// Returns the command line of a program with several systems, for tests of its names and groups.
+/// Returns the clap definition of the command line for several systems, so that tests can check its names and groups.
 pub fn command_of<C: Commands>(systems: &[&'static AnySystem]) -> clap::Command {
     Program::new::<C>(systems).command()
 }
 
-/// The `main` function of a system.
+/// Parses the process's arguments, and runs the command for system `S`. Call it from `main`.
 pub fn main<S: System>() -> ExitCode {
     main_with::<S, NoCommands>()
 }
 
-/// The `main` function of a system with commands of its own.
+/// Parses the process's arguments, and runs a built-in command for system `S`, or one of the custom commands `C`.
 pub fn main_with<S: System, C: Commands>() -> ExitCode {
     main_of::<C>(&[AnySystem::of::<S>()])
 }
 
-/// The `main` function of a program with several systems. Each needs a [`System::NAME`].
+/// Parses the process's arguments, and runs the command in a program with several systems. Each system needs a
+/// [`System::NAME`].
 pub fn main_of<C: Commands>(systems: &[&'static AnySystem]) -> ExitCode {
     let program = Program::new::<C>(systems);
-    program.serve(&program.command().get_matches())
+    program.execute(&program.command().get_matches())
 }
 
-/// The `main` function of a system that shares its program with another command line. Returns `None`, and does
-/// nothing, unless the command is one of `C`, or names a system file, a plan or a corpus of this system.
+/// Runs the command only if it is meant for system `S`, for a program that also has another command line.
+///
+/// Returns `None`, and does nothing, unless the command is one of `C`, or names a system file, a plan or a corpus of
+/// this system.
 pub fn main_if_named<S: System, C: Commands>() -> Option<ExitCode> {
-    Program::new::<C>(&[AnySystem::of::<S>()]).serve_if_named()
+    Program::new::<C>(&[AnySystem::of::<S>()]).execute_if_named()
 }
 
-/// The systems of a program, and its own commands.
+/// One executable's command line: its systems under test and its custom commands, without their types.
 struct Program {
     systems: Systems,
-    add_own: fn(clap::Command) -> clap::Command,
-    run_own: fn(&ArgMatches) -> anyhow::Result<u8>,
+    /// Adds the program's custom subcommands to the clap definition.
+    add_custom_commands: fn(clap::Command) -> clap::Command,
+    /// Parses and runs a custom subcommand, and returns its exit status.
+    run_custom_command: fn(&ArgMatches) -> anyhow::Result<u8>,
 }
 
 impl Program {
     fn new<C: Commands>(systems: &[&'static AnySystem]) -> Self {
         Self {
             systems: Systems::new(systems),
-            add_own: C::augment_subcommands,
-            run_own: |matches| C::from_arg_matches(matches).unwrap_or_else(|error| error.exit()).run(),
+            add_custom_commands: C::augment_subcommands,
+            run_custom_command: |matches| C::from_arg_matches(matches).unwrap_or_else(|error| error.exit()).run(),
         }
     }
 
+    /// Builds the complete clap definition: built-in and custom commands, `--no-cache`, and the grouped help.
     fn command(&self) -> clap::Command {
-        let common = Cli::command().bin_name(&self.systems.first().command);
-        let about = common.get_about().cloned().unwrap_or_default();
-        // clap would take the description of the program's own commands as that of the whole program.
-        let all = (self.add_own)(common).about(about).long_about(None).arg(cache::option());
-        help::with_groups(all.mut_subcommand("list", |list| list::with_names(list, self.systems)))
+        let built_in = Cli::command().bin_name(&self.systems.first().command);
+        let about = built_in.get_about().cloned().unwrap_or_default();
+        // Adding the custom commands overwrites the program's description with that of their enum, so restore it.
+        let complete = (self.add_custom_commands)(built_in).about(about).long_about(None).arg(cache::option());
+        help::with_groups(complete.mut_subcommand("list", |list| list::with_list_names(list, self.systems)))
     }
 
-    fn serve_if_named(&self) -> Option<ExitCode> {
+    /// Runs the command if it is a custom one, or if an argument refers to this program's system. Returns `None`
+    /// otherwise, and also if the arguments do not parse, so that the caller can try another command line.
+    fn execute_if_named(&self) -> Option<ExitCode> {
         let matches = self.command().try_get_matches().ok()?;
-        let (name, mut own) = matches.subcommand()?;
-        own = own.subcommand().map_or(own, |(_, inner)| inner);
+        let (name, arguments) = matches.subcommand()?;
+        // A command such as `corpus` has subcommands, which hold the arguments.
+        let arguments = arguments.subcommand().map_or(arguments, |(_, inner)| inner);
+
         let system = self.systems.first();
-        let is_named = |value: &Path| match name {
+        let refers_to_system = |value: &Path| match name {
             "worker" => value == system.name,
             _ if value.is_dir() => corpus::system_of(self.systems, value).is_some(),
-            _ => input::is_about(self.systems, value),
+            _ => input::is_plan_or_system_file(self.systems, value),
         };
-        let names = ["scenarios", "scenario", "before", "files", "file", "system", "plan", "from", "corpus", "tests"];
-        let mut values = names.iter().filter_map(|id| own.try_get_raw(id).ok()?).flatten();
-        let is_ours = !Command::has_subcommand(name) || name != "check" && values.any(|value| is_named(value.as_ref()));
-        is_ours.then(|| self.serve(&matches))
+        let mut values = SYSTEM_SELECTING_ARGUMENTS.iter().filter_map(|id| arguments.try_get_raw(id).ok()?).flatten();
+        let is_custom = !Command::has_subcommand(name);
+        if is_custom || (name != "check" && values.any(|value| refers_to_system(value.as_ref()))) {
+            Some(self.execute(&matches))
+        } else {
+            None
+        }
     }
 
-    fn serve(&self, matches: &ArgMatches) -> ExitCode {
-        // Without this, a panic would exit with 101, which says that cargo could not build the program.
-        ExitCode::from(match std::panic::catch_unwind(AssertUnwindSafe(|| self.run(matches))) {
+    /// Runs the parsed command, prints its error if there is one, and converts the result to an exit code.
+    fn execute(&self, matches: &ArgMatches) -> ExitCode {
+        // An uncaught panic would exit with 101, which means that cargo could not build the program.
+        let status = match std::panic::catch_unwind(AssertUnwindSafe(|| self.dispatch(matches))) {
             Ok(Ok(status)) => status,
             Ok(Err(error)) => {
                 output::print_error(&format!("error: {error:#}"));
                 if error.is::<input::Refused>() { exit::USAGE } else { exit::VOID }
             }
             Err(_) => exit::VOID,
-        })
+        };
+        ExitCode::from(status)
     }
 
-    fn run(&self, matches: &ArgMatches) -> anyhow::Result<u8> {
-        cache::apply(matches)?;
+    /// Applies the process-wide settings, and calls the function that implements the subcommand.
+    fn dispatch(&self, matches: &ArgMatches) -> anyhow::Result<u8> {
+        cache::apply_option(matches)?;
         if matches.subcommand_name() != Some("worker") {
-            // If the parent process ignores SIGCHLD, waiting for a child fails. A handler undoes that, also for
-            // children.
+            // If we inherited an ignored SIGCHLD, waiting for a child fails. Installing a handler undoes that, for our
+            // children too.
             signal_hook::flag::register(signal_hook::consts::SIGCHLD, Arc::default())?;
         }
         if !matches.subcommand_name().is_some_and(Command::has_subcommand) {
-            return (self.run_own)(matches);
+            return (self.run_custom_command)(matches);
         }
+
         let systems = self.systems;
         match Cli::from_arg_matches(matches).unwrap_or_else(|error| error.exit()).command {
             Command::Run(args) => run::run(systems, args),
@@ -282,7 +307,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "must be unique")]
-    fn this_build_notices_a_name_that_is_used_twice() {
+    fn clap_detects_a_duplicate_name_in_this_build() {
         clap::Command::new("test").args([Arg::new("one"), Arg::new("one")]).debug_assert();
     }
 }

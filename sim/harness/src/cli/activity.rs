@@ -1,6 +1,7 @@
-//! The latest status message of a long run, for the progress output.
+//! The latest status message of a long run, which the progress bar displays.
 //!
-//! A worker sends each message to its pool, as a line on standard output before its reply.
+//! Runs execute in workers, but the parent process draws the bar. So a worker sends each message to its pool, as a line
+//! on standard output before its reply.
 
 use std::{
     io::Write as _,
@@ -11,25 +12,30 @@ use parking_lot::Mutex;
 
 use super::is_worker;
 
-/// The prefix of a line with which a worker sends a status message to its pool.
+/// Marks a line on a worker's standard output as a status message, so that the pool does not parse it as a reply.
 pub(crate) const PREFIX: &str = "activity: ";
 
-/// A status message expires after this time, because a run that is still going on sends a newer one.
+/// The progress bar stops showing a status message after this time. A run that is still going sends a newer one.
 const AGE_MAX: Duration = Duration::from_secs(5);
 
-static LAST: Mutex<Option<(Instant, String)>> = Mutex::new(None);
+/// The latest status message, and the time at which it arrived.
+static LATEST_MESSAGE: Mutex<Option<(Instant, String)>> = Mutex::new(None);
 
-/// Reports what the current run is doing. A worker sends the text to its pool, and any other process keeps it.
+/// Reports what the current run is doing. A worker sends the text to its pool; any other process stores it for its
+/// progress bar.
 pub fn set(text: &str) {
     if is_worker() {
-        // If the pool has gone, the reply fails, too.
+        // Ignore the error: if the pool is gone, writing the reply fails, too.
         let _ = writeln!(std::io::stdout(), "{PREFIX}{text}");
     } else {
-        *LAST.lock() = Some((Instant::now(), text.to_owned()));
+        *LATEST_MESSAGE.lock() = Some((Instant::now(), text.to_owned()));
     }
 }
 
-/// Returns the latest status message, or an empty text if there is no recent one.
+/// Returns the latest status message, or an empty string if there is none or it expired.
 pub(crate) fn recent() -> String {
-    LAST.lock().as_ref().filter(|(at, _)| at.elapsed() < AGE_MAX).map(|(_, text)| text.clone()).unwrap_or_default()
+    match &*LATEST_MESSAGE.lock() {
+        Some((arrived, text)) if arrived.elapsed() < AGE_MAX => text.clone(),
+        _ => String::new(),
+    }
 }

@@ -1,6 +1,7 @@
-//! The option `--no-cache`, and the size of the cache in which a system keeps results between commands.
+//! The option `--no-cache`, and the size limit of the cache that stores recording runs and prepared disks between
+//! commands.
 //!
-//! One environment variable carries both, so they reach every process that a command starts.
+//! One environment variable carries both settings, so they reach every process that a command starts.
 
 use std::{env, os::unix::process::CommandExt as _, process::Command};
 
@@ -12,20 +13,20 @@ use crate::{cli::input::Refused, plan::Size};
 /// The environment variable that limits the size of the cache.
 pub const SIZE: &str = "REENACT_CACHE_SIZE";
 
-/// The environment variable and its value for a process that neither reads nor writes the cache.
+/// The name and value of the environment variable that stops a process from reading or writing the cache.
 pub(super) const BYPASS: (&str, &str) = (SIZE, "0");
 
-/// The default size limit of the cache. The disk of a database has tens of MiB, so this holds the disks of several
+/// The default size limit of the cache. A database's disk takes tens of MiB, so this holds the disks of several
 /// systems.
-const DEFAULT: Size = Size::mib(1024);
+const DEFAULT_SIZE: Size = Size::mib(1024);
 
-/// The id of the option `--no-cache` in clap.
-const OPTION: &str = "no_cache";
+/// The clap id of `--no-cache`.
+const OPTION_ID: &str = "no_cache";
 
 /// Returns the size limit of the cache, in bytes. Zero means that this process must not use the cache.
 pub fn size() -> Result<u64, Refused> {
     match &*env::var_os(SIZE).unwrap_or_default().to_string_lossy() {
-        "" => Ok(DEFAULT.0),
+        "" => Ok(DEFAULT_SIZE.0),
         "0" => Ok(0),
         text => text.parse().map(|Size(bytes)| bytes).map_err(|_| {
             Refused(format!("{SIZE}: `{text}` is no size; write one such as 500MiB, or 0 to bypass the cache"))
@@ -33,19 +34,21 @@ pub fn size() -> Result<u64, Refused> {
     }
 }
 
-/// Returns the option `--no-cache`, which all commands have.
+/// Defines the global option `--no-cache`.
 pub(super) fn option() -> Arg {
     let help = "Ignores the cache: redoes recording runs and `once` commands, and does not store the results";
-    Arg::new(OPTION).long("no-cache").global(true).action(ArgAction::SetTrue).display_order(usize::MAX).help(help)
+    Arg::new(OPTION_ID).long("no-cache").global(true).action(ArgAction::SetTrue).display_order(usize::MAX).help(help)
 }
 
-/// Applies `--no-cache`. A process cannot safely set its own environment variables, so it executes itself again with a
-/// cache size of 0.
-pub(super) fn apply(matches: &ArgMatches) -> anyhow::Result<()> {
-    if size()? == 0 || !matches.get_flag(OPTION) {
+/// If `--no-cache` was given, re-executes this program with a cache size of 0, because a process cannot safely change
+/// its own environment. Returns `Ok` only if there is nothing to do.
+pub(super) fn apply_option(matches: &ArgMatches) -> anyhow::Result<()> {
+    if size()? == 0 || !matches.get_flag(OPTION_ID) {
         return Ok(());
     }
-    let (mut command, mut arguments) = (Command::new("/proc/self/exe"), env::args_os());
+
+    let mut command = Command::new("/proc/self/exe");
+    let mut arguments = env::args_os();
     command.arg0(arguments.next().unwrap_or_default()).args(arguments).envs([BYPASS]);
     Err(command.exec()).context("cannot start this program again for --no-cache")
 }

@@ -1,33 +1,31 @@
-//! Lines to copy: the name by which this program was called, and paths as a shell reads them.
+//! Builds the commands that reports suggest to the user: the name of this program, and paths quoted for a shell.
 
 use std::path::Path;
 
-/// The command that starts this program again.
+/// Returns the shell command that starts this program again.
 ///
-/// That is the name by which it was called, such as `reenact` or `target/debug/counter`. If cargo
-/// runs the program, it is `by_cargo`, such as `cargo reenact`, unless that is empty.
-pub fn command(by_cargo: &str) -> String {
+/// Usually that is the name by which it was called, such as `reenact` or `target/debug/counter`. If cargo started the
+/// program, it is `cargo_command`, such as `cargo reenact`, unless that is empty.
+pub fn command(cargo_command: &str) -> String {
     // cargo sets this variable for the programs that it runs.
     let is_run_by_cargo = std::env::var_os("CARGO_MANIFEST_DIR").is_some();
-    command_of(by_cargo, std::env::args_os().next().map(|name| word(Path::new(&name))), is_run_by_cargo)
+    choose_command(cargo_command, std::env::args_os().next().map(|name| word(Path::new(&name))), is_run_by_cargo)
 }
 
-fn command_of(by_cargo: &str, name: Option<String>, is_run_by_cargo: bool) -> String {
+/// Chooses how suggested commands start this program: by `name`, which is its `argv[0]`, or by `cargo_command`.
+fn choose_command(cargo_command: &str, name: Option<String>, is_run_by_cargo: bool) -> String {
     match name {
-        // cargo calls programs by their path, and a shell may call them by their name alone.
-        Some(name) if by_cargo.is_empty() || !is_run_by_cargo || !name.contains('/') => name,
-        _ => by_cargo.to_owned(),
+        // cargo always starts a program by its path. A bare name means that we only inherited cargo's variables.
+        Some(name) if cargo_command.is_empty() || !is_run_by_cargo || !name.contains('/') => name,
+        _ => cargo_command.to_owned(),
     }
 }
 
-/// A path as one word of a shell command.
+/// Returns a path as a single shell word, quoted if necessary.
 pub fn word(path: &Path) -> String {
     let text = path.display().to_string();
     let is_plain = |c: char| c.is_alphanumeric() || "/._-+=:,@%".contains(c);
-    match !text.is_empty() && text.chars().all(is_plain) {
-        true => text,
-        false => format!("'{}'", text.replace('\'', r"'\''")),
-    }
+    if !text.is_empty() && text.chars().all(is_plain) { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 
 #[cfg(test)]
@@ -36,7 +34,7 @@ mod tests {
 
     #[test]
     fn the_command_is_the_one_that_started_the_program() {
-        for (by_cargo, name, is_run_by_cargo, command) in [
+        for (cargo_command, name, is_run_by_cargo, command) in [
             ("cargo reenact", "reenact", false, "reenact"),
             ("cargo reenact", "/opt/bin/reenact", false, "/opt/bin/reenact"),
             ("cargo reenact", "target/sim/reenact", true, "cargo reenact"),
@@ -44,9 +42,9 @@ mod tests {
             ("cargo reenact", "reenact", true, "reenact"),
             ("", "target/debug/counter", true, "target/debug/counter"),
         ] {
-            assert_eq!(command_of(by_cargo, Some(name.to_owned()), is_run_by_cargo), command);
+            assert_eq!(choose_command(cargo_command, Some(name.to_owned()), is_run_by_cargo), command);
         }
-        assert_eq!(command_of("cargo reenact", None, false), "cargo reenact");
+        assert_eq!(choose_command("cargo reenact", None, false), "cargo reenact");
     }
 
     #[test]

@@ -1,11 +1,13 @@
-//! `check`: checks recorded files: events of a run, or histories of operations.
+//! The `check` command: checks files that were recorded earlier, without running anything.
+//!
+//! A file holds either the events of a run or a history of client operations. Its first line tells them apart.
 //!
 //! | module | contents |
 //! |---|---|
-//! | `events` | runs the checkers of the system over a file of events |
+//! | `events` | runs the system's checkers over an event file |
 //! | `history` | checks a history of any kind |
-//! | `page` | the page of a history that is not linearizable |
-//! | `anomalies` | the page of the anomalies of other workloads |
+//! | `page` | the HTML report for a history that is not linearizable |
+//! | `anomalies` | the HTML report for the anomalies in other workloads, such as transactions |
 
 mod anomalies;
 mod events;
@@ -24,10 +26,11 @@ use crate::{
     system::System,
 };
 
-/// Exit statuses from the least to the most important. The command returns the most important one.
+/// Exit statuses from the least to the most important. With several files, `check` returns the most important one.
 const PRECEDENCE: [u8; 5] = [exit::PASSED, exit::NOTHING, exit::VIOLATION, exit::VOID, exit::USAGE];
 
-const HELP: &str = "\
+/// The text below the options in `check --help`, which lists the exit statuses.
+const AFTER_HELP: &str = "\
 Exit status:
   0    no violation; every history is valid
   1    a violation was found
@@ -38,7 +41,7 @@ If files have different results, the status is the first of 2, 3, 1, 4 and 0 tha
 
 /// Arguments of `check`.
 #[derive(clap::Args)]
-#[command(after_help = HELP)]
+#[command(after_help = AFTER_HELP)]
 pub struct Args {
     /// Event files, or histories from Jepsen, Elle, Knossos and Porcupine
     #[arg(required = true, value_name = "FILE")]
@@ -53,50 +56,57 @@ pub struct Args {
     history: history::Args,
 }
 
-/// Checks all files in order.
+/// Runs the `check` command: checks each file in turn, and returns the most important exit status.
 pub fn check<S: System>(args: Args) -> anyhow::Result<u8> {
     input::checks::<S>(&args.without_check)?;
-    args.history.check(args.files.len())?;
-    let (mut worst, mut refused) = (exit::PASSED, Vec::new());
+    args.history.validate(args.files.len())?;
+
+    // An unreadable file does not stop the command, so that the other files still get their verdicts.
+    let mut worst = exit::PASSED;
+    let mut errors = Vec::new();
     for file in &args.files {
-        let status = match judge::<S>(file, &args) {
+        let status = match check_file::<S>(file, &args) {
             Err(error) if error.is::<input::Refused>() => {
-                refused.push(error.to_string());
+                errors.push(error.to_string());
                 exit::USAGE
             }
             status => status?,
         };
         worst = exit::worse(&PRECEDENCE, worst, status);
     }
-    // The other files keep their verdicts.
-    if refused.is_empty() { Ok(worst) } else { Err(input::Refused(refused.join("\nerror: ")).into()) }
+    if errors.is_empty() { Ok(worst) } else { Err(input::Refused(errors.join("\nerror: ")).into()) }
 }
 
-fn judge<S: System>(file: &Path, args: &Args) -> anyhow::Result<u8> {
-    let name = one_line(file.display());
-    // The name begins a line of output, and CI servers take lines that begin with certain characters for commands.
+/// Checks one event file or history, prints the result, and returns the exit status for that file.
+fn check_file<S: System>(file: &Path, args: &Args) -> anyhow::Result<u8> {
+    let name = escape_controls(file.display());
+    // The name begins a line of output, and CI servers treat lines that begin with certain characters as commands.
     let name = if name.starts_with(|first: char| first.is_alphanumeric() || "./_".contains(first)) {
         name
     } else {
         format!("./{name}")
     };
+
     let refused = |error| input::Refused(format!("cannot read the events {name}: {error}"));
-    let mut from = BufReader::new(File::open(file).map_err(refused)?);
-    if has_events(from.fill_buf().map_err(refused)?) {
-        return events::judge::<S>(&name, from, args);
+    let mut reader = BufReader::new(File::open(file).map_err(refused)?);
+    if is_event_file(reader.fill_buf().map_err(refused)?) {
+        return events::check_events::<S>(&name, reader, args);
     }
-    history::judge(&name, from, &args.history)
+    history::check_history(&name, reader, &args.history)
 }
 
-/// A text with escapes for its control characters.
-fn one_line(text: impl Display) -> String {
+/// Escapes control characters, so that text from a checked file stays on one line of output.
+fn escape_controls(text: impl Display) -> String {
     let escaped = |next: char| if next.is_control() { next.escape_debug().to_string() } else { next.to_string() };
     text.to_string().chars().map(escaped).collect()
 }
 
-/// Whether a file that begins with these bytes is an event file. A history of operations has other fields.
-fn has_events(first: &[u8]) -> bool {
-    let line = String::from_utf8_lossy(first.split(|byte| *byte == b'\n').next().unwrap_or_default());
-    let has = |field: &str| line.contains(&format!("\"{field}\""));
-    first.is_empty() || has("reenact_events") || (!has("process") && (has("nodes") || has("body")))
+/// Whether a file that begins with these bytes holds events rather than a history of operations, going by the field
+/// names in its first line. An empty file counts as an event file.
+fn is_event_file(start: &[u8]) -> bool {
+    let line = String::from_utf8_lossy(start.split(|byte| *byte == b'\n').next().unwrap_or_default());
+    let has_field = |field: &str| line.contains(&format!("\"{field}\""));
+    start.is_empty()
+        || has_field("reenact_events")
+        || (!has_field("process") && (has_field("nodes") || has_field("body")))
 }

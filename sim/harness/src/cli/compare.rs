@@ -1,5 +1,7 @@
-//! `compare`: runs the same plans with an earlier build of the program, or with two system files, and compares what
-//! they cost.
+//! The `compare` command: finds performance regressions by running the same plans twice and comparing their costs.
+//!
+//! The two sides are either an earlier build of this program and the current one, or two system files. Costs are
+//! simulated quantities, such as messages, disk calls and time, so they do not depend on the host.
 
 use std::{
     collections::BTreeMap,
@@ -27,7 +29,8 @@ use crate::{
     verdict::Class,
 };
 
-const HELP: &str = "\
+/// The text below the options in `compare --help`: what the command measures, and its exit statuses.
+const AFTER_HELP: &str = "\
 A simulated run needs the same messages, disk calls and simulated time on every machine. So a small \
 change shows, without any noise.
 
@@ -42,7 +45,7 @@ Exit status:
 
 /// Arguments of `compare`.
 #[derive(clap::Args)]
-#[command(after_help = HELP)]
+#[command(after_help = AFTER_HELP)]
 pub struct Args {
     /// The earlier build: this program, compiled from other code. Or the first of two system files
     #[arg(value_name = "PROGRAM")]
@@ -62,114 +65,146 @@ pub struct Args {
     pool: PoolArgs,
 }
 
-/// Compares the costs, and prints them.
+/// Runs the `compare` command: runs the plans on both sides, prints the costs, and returns the exit status.
 pub fn compare(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let missing = "name an earlier PROGRAM, or name two system files, such as `compare redis-7.toml redis-8.toml`";
     let before = args.before.ok_or_else(|| input::Refused(missing.to_owned()))?;
-    let (sides, tested, scenarios) = sides(systems, &before, &args.scenarios)?;
+    let ComparedSides { old, new, tested, scenarios } =
+        ComparedSides::from_arguments(systems, &before, &args.scenarios)?;
     input::names("fact", args.per.as_slice(), tested.system.vocabulary.facts.iter().map(|fact| fact.name))?;
     let tested = tested.for_costs();
     let mut plans = tested.plans(scenarios, args.seeds, &GenerateOptions::default())?;
+
     let bar = progress::bar(2 * plans.len() as u64);
-    let [before, now] = &sides;
-    let mut earlier = before.run(&plans, args.pool.pool(tested.system, false), &bar);
-    // Release 0.5.0 refuses the key `kernel`. Both sides then run on the kernel of that release.
-    if earlier.is_err()
-        && before.program.is_some()
-        && let Some(older) = plans.iter().map(|plan| tested.system.backend.without_kernel_key(plan)).collect()
+    let mut old_results = old.run(&plans, args.pool.pool(tested.system, false), &bar);
+    // Release 0.5.0 rejects the plan key `kernel`, so retry without it. Both sides then use that release's kernel.
+    if old_results.is_err()
+        && old.program.is_some()
+        && let Some(compatible) = plans.iter().map(|plan| tested.system.backend.without_kernel_key(plan)).collect()
     {
-        plans = older;
+        plans = compatible;
         bar.reset();
-        earlier = before.run(&plans, args.pool.pool(tested.system, false), &bar);
+        old_results = old.run(&plans, args.pool.pool(tested.system, false), &bar);
     }
-    let earlier = earlier?;
-    let latest = now.run(&plans, args.pool.pool(tested.system, false), &bar)?;
+    let old_results = old_results?;
+    let new_results = new.run(&plans, args.pool.pool(tested.system, false), &bar)?;
     bar.finish_and_clear();
 
-    let passes = |result: &RunResult| matches!(result.verdict.class, Class::Pass | Class::Unarmed);
     let mut comparison = Comparison::per(args.per);
-    let mut left_out = 0;
-    let mut failing = 0;
-    let mut passing = 0;
-    let mut without_costs = 0;
-    for (before, now) in earlier.iter().zip(&latest) {
-        if !passes(before) {
-            left_out += 1;
-            continue;
-        }
-        match passes(now) {
-            true if before.stats.costs.is_empty() && !now.stats.costs.is_empty() => without_costs += 1,
-            true => {
-                passing += 1;
-                comparison.add(&before.stats, &now.stats);
-            }
-            false => failing += 1,
-        }
-    }
-    let before = &before.name;
-    let now = &now.name;
-    if left_out > 0 {
-        let plans = output::counted(left_out, "plan");
-        output::print(&format!("{plans} left out, because they do not pass with {before}\n"));
-    }
-    if failing > 0 {
-        let plans = output::counted(failing, "plan");
-        output::print(&format!("{plans} passed with {before}, but not with {now}; the command `run` shows why\n"));
-    }
-    if left_out + failing > 0 {
-        output::print("\n");
-    }
-    if comparison.runs == 0 {
-        let why = match (comparison.fact(), passing) {
-            (_, 0) if without_costs > 0 => "the earlier build does not report its costs".to_owned(),
-            (_, 0) => "no plan passes".to_owned(),
-            (Some(fact), _) => format!("no run reports `{fact}`"),
-            (None, _) => "no operation of a client succeeds; name a fact that reports a unit of work, \
-                such as `--per confirmed`"
-                .to_owned(),
-        };
+    let counts = add_costs(&mut comparison, &old_results, &new_results);
+    counts.print_excluded(&old.name, &new.name);
+    let any_cost_grew = if comparison.runs == 0 {
+        let why = counts.why_nothing_to_compare(comparison.fact());
         output::print(&format!("nothing to compare: {why}\n"));
-        return Ok(if failing > 0 { exit::VIOLATION } else { exit::VOID });
-    }
-    let has_grown = show(&comparison, sides.each_ref().map(|side| &side.name[..]), args.limit);
-    Ok(match has_grown {
-        _ if failing > 0 => exit::VIOLATION,
+        None
+    } else {
+        print_costs(&comparison, &old.name, &new.name, args.limit)
+    };
+
+    Ok(match any_cost_grew {
+        _ if counts.newly_failing > 0 => exit::VIOLATION,
         Some(true) => exit::VIOLATION,
         Some(false) => exit::PASSED,
         None => exit::VOID,
     })
 }
 
-/// One of the two things that are compared.
+/// The number of plans with each outcome, which explains why some are missing from the cost comparison.
+#[derive(Default)]
+struct PlanCounts {
+    /// Plans that do not pass on the old side.
+    left_out: u64,
+    /// Plans that pass on the old side, but not on the new one.
+    newly_failing: u64,
+    /// Plans that pass on both sides, but for which only the new side reports costs.
+    without_old_costs: u64,
+    /// The remaining plans, which pass on both sides and were added to the comparison.
+    passing: u64,
+}
+
+/// Adds the costs of each plan that passes on both sides to `comparison`, and counts the outcomes of all plans. An
+/// unarmed run, which missed what it was meant to test, counts as passing here.
+fn add_costs(comparison: &mut Comparison, old_results: &[RunResult], new_results: &[RunResult]) -> PlanCounts {
+    let passes = |result: &RunResult| matches!(result.verdict.class, Class::Pass | Class::Unarmed);
+    let mut counts = PlanCounts::default();
+    for (old, new) in old_results.iter().zip(new_results) {
+        if !passes(old) {
+            counts.left_out += 1;
+        } else if !passes(new) {
+            counts.newly_failing += 1;
+        } else if old.stats.costs.is_empty() && !new.stats.costs.is_empty() {
+            counts.without_old_costs += 1;
+        } else {
+            counts.passing += 1;
+            comparison.add(&old.stats, &new.stats);
+        }
+    }
+    counts
+}
+
+impl PlanCounts {
+    /// Prints how many plans are excluded from the comparison because they do not pass on one of the named sides.
+    fn print_excluded(&self, old: &str, new: &str) {
+        if self.left_out > 0 {
+            let plans = output::counted(self.left_out, "plan");
+            output::print(&format!("{plans} left out, because they do not pass with {old}\n"));
+        }
+        if self.newly_failing > 0 {
+            let plans = output::counted(self.newly_failing, "plan");
+            output::print(&format!("{plans} passed with {old}, but not with {new}; the command `run` shows why\n"));
+        }
+        if self.left_out + self.newly_failing > 0 {
+            output::print("\n");
+        }
+    }
+
+    /// Explains why no plan contributed costs. `per_fact` is the event that `--per` names as the unit of work.
+    fn why_nothing_to_compare(&self, per_fact: Option<&str>) -> String {
+        match (per_fact, self.passing) {
+            (_, 0) if self.without_old_costs > 0 => "the earlier build does not report its costs".to_owned(),
+            (_, 0) => "no plan passes".to_owned(),
+            (Some(fact), _) => format!("no run reports `{fact}`"),
+            (None, _) => "no operation of a client succeeds; name a fact that reports a unit of work, \
+                such as `--per confirmed`"
+                .to_owned(),
+        }
+    }
+}
+
+/// The old or the new side of a cost comparison: a build of this program, or a system file.
 struct Side {
     /// The name of this side in the output.
     name: String,
-    /// The program that runs the plans, if it is not this one.
+    /// The executable whose workers run the plans, if it is not this one.
     program: Option<&'static Path>,
-    /// The setup of the plans, if they do not have it already.
+    /// The system file to move the plans to, as a plan without steps. `None` runs the plans as they were generated.
     setup: Option<AnyPlan>,
 }
 
 impl Side {
-    /// Runs all plans. Returns an error if none of them can run.
+    /// Runs the plans on this side, and returns their results in plan order. Returns an error if the pool fails, or if
+    /// no run reaches a verdict.
     fn run(&self, plans: &[AnyPlan], pool: Pool, bar: &ProgressBar) -> anyhow::Result<Vec<RunResult>> {
-        let mut outcomes = BTreeMap::new();
+        let mut results = BTreeMap::new();
         let jobs = (0..).zip(plans).map(|(number, plan)| match &self.setup {
             Some(setup) => Job::new(number, &plan.system.backend.moved(plan, setup).0),
             None => Job::new(number, plan),
         });
-        let done = Pool { program: self.program, ..pool }.run(jobs, |done| {
-            outcomes.insert(done.number, done.result);
+        let pool_result = Pool { program: self.program, ..pool }.run(jobs, |done| {
+            results.insert(done.number, done.result);
             bar.inc(1);
             ControlFlow::Continue(())
         });
-        let mut ran = outcomes.values();
-        let why = match done {
+
+        let why = match pool_result {
             Err(error) => error.to_string(),
-            Ok(()) if ran.clone().any(|result| result.verdict.class != Class::Harness) => {
-                return Ok(outcomes.into_values().collect());
+            Ok(()) if results.values().any(|result| result.verdict.class != Class::Harness) => {
+                return Ok(results.into_values().collect());
             }
-            Ok(()) => ran.next().map_or_else(|| "it does not run".to_owned(), |result| result.verdict.detail.clone()),
+            Ok(()) => match results.values().next() {
+                Some(first) => first.verdict.detail.clone(),
+                None => "it does not run".to_owned(),
+            },
         };
         let why = why.lines().next().unwrap_or_default();
         Err(match self.program {
@@ -181,54 +216,95 @@ impl Side {
     }
 }
 
-/// Both sides of the comparison: two builds, or two system files. The plans are drawn for the second one, with
-/// these scenarios.
-fn sides(
-    systems: Systems,
-    before: &Path,
-    names: &[String],
-) -> Result<([Side; 2], Tested, Vec<&'static str>), input::Refused> {
-    let name = |path: &Path| path.display().to_string();
-    let Some(Tested { setup: Some(earlier), .. }) = Tested::read(systems, before)? else {
-        let program = std::fs::metadata(before)
-            .and_then(|_| std::path::absolute(before))
-            .map_err(|error| input::Refused(format!("cannot find the earlier build {}: {error}", name(before))))?;
-        let (tested, scenarios) = Tested::of_names(systems, names, &Paths::default())?;
-        let side = |name: &str, program| Side { name: name.to_owned(), program, setup: None };
-        let sides = [side("the earlier build", Some(&*Box::leak(program.into_boxed_path()))), side("this build", None)];
-        return Ok((sides, tested, scenarios));
-    };
-    let second = names.first().map(|second| Tested::read(systems, Path::new(second))).transpose()?.flatten();
-    let Some(tested) = second.filter(|second| second.system.is(earlier.system)) else {
-        let found = names.first().map(|second| format!(", not {second}")).unwrap_or_default();
-        let why = format!("name the system file to compare with {} behind it{found}", name(before));
-        return Err(input::Refused(why));
-    };
-    let scenarios = names[1..].iter().map(|name| tested.scenario(name)).collect::<Result<_, _>>()?;
-    let machines = [Some(&earlier), tested.setup()].map(|setup| setup.map_or(&[][..], |setup| &setup.body.endpoints));
-    let names = [name(before), names[0].clone()];
-    for (here, there) in [(0, 1), (1, 0)] {
-        if let Some(machine) = machines[here].iter().find(|machine| !machines[there].contains(machine)) {
-            let here = &names[here];
-            let there = &names[there];
-            let why = "the same faults need the same machines";
-            return Err(input::Refused(format!("{here} has the machine `{machine}`, and {there} does not; {why}")));
-        }
-    }
-    let [one, other] = names;
-    let sides =
-        [Side { name: one, program: None, setup: Some(earlier) }, Side { name: other, program: None, setup: None }];
-    Ok((sides, tested, scenarios))
+/// The two sides that `compare` measures, and the source of the plans that both run.
+struct ComparedSides {
+    old: Side,
+    new: Side,
+    /// The system of the new side, for which the plans are generated.
+    tested: Tested,
+    /// The scenarios named on the command line. If there are none, the default scenarios run.
+    scenarios: Vec<&'static str>,
 }
 
-/// Prints all costs. Returns whether one of them has grown by more than the limit, in percent. `None` if there are too
-/// few plans to tell.
-fn show(comparison: &Comparison, names: [&str; 2], percent: u32) -> Option<bool> {
+impl ComparedSides {
+    /// Interprets the positional arguments of `compare`. If `before` is a system file, the first of `names` must be a
+    /// second one with the same machines. Otherwise `before` is an earlier build of this program.
+    fn from_arguments(systems: Systems, before: &Path, names: &[String]) -> Result<Self, input::Refused> {
+        match Tested::read(systems, before)? {
+            Some(Tested { setup: Some(old_setup), .. }) => {
+                Self::between_system_files(systems, before, old_setup, names)
+            }
+            _ => Self::between_builds(systems, before, names),
+        }
+    }
+
+    /// Sets up a comparison of the executable `old_program` with this one. `names` are scenarios or a system file.
+    fn between_builds(systems: Systems, old_program: &Path, names: &[String]) -> Result<Self, input::Refused> {
+        let not_found =
+            |error| input::Refused(format!("cannot find the earlier build {}: {error}", old_program.display()));
+        std::fs::metadata(old_program).map_err(not_found)?;
+        let program = std::path::absolute(old_program).map_err(not_found)?;
+        let (tested, scenarios) = Tested::of_names(systems, names, &Paths::default())?;
+
+        let program: &'static Path = Box::leak(program.into_boxed_path());
+        let old = Side { name: "the earlier build".to_owned(), program: Some(program), setup: None };
+        let new = Side { name: "this build".to_owned(), program: None, setup: None };
+        Ok(Self { old, new, tested, scenarios })
+    }
+
+    /// Sets up a comparison of the system file `old_file`, already read into `old_setup`, with the one in `names[0]`.
+    /// The other names are scenarios.
+    fn between_system_files(
+        systems: Systems,
+        old_file: &Path,
+        old_setup: AnyPlan,
+        names: &[String],
+    ) -> Result<Self, input::Refused> {
+        let old_name = old_file.display().to_string();
+        let second = match names.first() {
+            Some(name) => Tested::read(systems, Path::new(name))?,
+            None => None,
+        };
+        let Some(tested) = second.filter(|second| second.system.is(old_setup.system)) else {
+            let found = names.first().map(|second| format!(", not {second}")).unwrap_or_default();
+            let why = format!("name the system file to compare with {old_name} behind it{found}");
+            return Err(input::Refused(why));
+        };
+        let new_name = names[0].clone();
+        let scenarios = names[1..].iter().map(|name| tested.scenario(name)).collect::<Result<_, _>>()?;
+
+        let old_machines = &old_setup.body.endpoints;
+        let new_machines = tested.setup().map_or(&[][..], |setup| &setup.body.endpoints);
+        require_machines(&old_name, old_machines, &new_name, new_machines)?;
+        require_machines(&new_name, new_machines, &old_name, old_machines)?;
+
+        let old = Side { name: old_name, program: None, setup: Some(old_setup) };
+        let new = Side { name: new_name, program: None, setup: None };
+        Ok(Self { old, new, tested, scenarios })
+    }
+}
+
+/// Checks that every simulated machine of the system file `file` also exists in `other_file`, so that the same faults
+/// can be injected into both.
+fn require_machines(
+    file: &str,
+    machines: &[String],
+    other_file: &str,
+    other_machines: &[String],
+) -> Result<(), input::Refused> {
+    let Some(machine) = machines.iter().find(|machine| !other_machines.contains(machine)) else { return Ok(()) };
+    let why = "the same faults need the same machines";
+    Err(input::Refused(format!("{file} has the machine `{machine}`, and {other_file} does not; {why}")))
+}
+
+/// Prints the cost table and the verdict. Returns whether any cost grew by more than `percent`, or `None` if too few
+/// plans passed to tell.
+fn print_costs(comparison: &Comparison, old_name: &str, new_name: &str, percent: u32) -> Option<bool> {
     let limit = f64::from(percent) / 100.0;
     let changes: Vec<Change> = comparison.changes().collect();
     let grown = changes.iter().filter(|change| change.exceeds(limit)).count();
     let per = comparison.fact().unwrap_or("operation");
-    let table = table([per, names[0], names[1]], &changes, limit);
+    let table = cost_table(per, old_name, new_name, &changes, limit);
     let runs = output::counted(comparison.runs, "plan");
     if comparison.runs < RUNS_MIN {
         output::print(&format!("{table}\n\n{runs}: too few to tell; at least {RUNS_MIN} must pass, so add --seeds\n"));
@@ -242,21 +318,26 @@ fn show(comparison: &Comparison, names: [&str; 2], percent: u32) -> Option<bool>
     Some(grown > 0)
 }
 
-fn table([per, before, now]: [&str; 3], changes: &[Change], limit: f64) -> String {
+/// Formats a table with one row per cost: its mean on each side, and its growth. `per` names the unit of work, and
+/// `limit` is the allowed growth as a fraction.
+fn cost_table(per: &str, old_name: &str, new_name: &str, changes: &[Change], limit: f64) -> String {
     let mut table = Table::new();
-    table.load_preset(presets::NOTHING).set_header([&format!("for each {per}"), before, now, "change", ""]);
+    table.load_preset(presets::NOTHING).set_header([&format!("for each {per}"), old_name, new_name, "change", ""]);
     for change in changes {
-        let [before, now] = change.means.map(|mean| amount(&change.cost, mean));
+        let [old, new] = change.means.map(|mean| format_mean(&change.cost, mean));
         let growth = match change.growth() {
             growth if growth.is_infinite() => "new".to_owned(),
             growth => format!("{:+.1} %", 100.0 * growth),
         };
-        let note = match () {
-            () if change.exceeds(limit) => "grown",
-            () if change.growth() > limit => "runs differ",
-            () => "",
+        let note = if change.exceeds(limit) {
+            "grown"
+        } else if change.growth() > limit {
+            // The mean is over the limit, but the runs disagree too much to rule out chance.
+            "runs differ"
+        } else {
+            ""
         };
-        table.add_row([&change.cost, &before, &now, &growth, note]);
+        table.add_row([&change.cost, &old, &new, &growth, note]);
     }
     for column in 1..=3 {
         if let Some(column) = table.column_mut(column) {
@@ -266,6 +347,7 @@ fn table([per, before, now]: [&str; 3], changes: &[Change], limit: f64) -> Strin
     table.trim_fmt()
 }
 
-fn amount(cost: &str, mean: f64) -> String {
+/// Formats the mean of a cost for the table. Times are converted from nanoseconds to milliseconds.
+fn format_mean(cost: &str, mean: f64) -> String {
     if cost == TIME || cost == WAITING { format!("{:.2} ms", mean / 1e6) } else { format!("{mean:.2}") }
 }

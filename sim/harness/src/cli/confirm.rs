@@ -1,9 +1,9 @@
-//! `confirm`: says whether the failure of a plan is fixed, and how sure that is.
+//! The `confirm` command: decides whether a plan's failure is fixed, and with what confidence.
 //!
-//! A fix changes the timing, so one pass proves little. The command runs the steps with other seeds on the old build
-//! until [`FAILURES`] of them fail, and then on the new one. The new build gets all the seeds and the time that are
-//! left, because a wrong fix often only makes the bug rarer. The seed of the plan was chosen because it fails, so it
-//! does not count.
+//! A fix changes the timing, so a single pass proves little. The command first measures the failure rate: it runs the
+//! plan's steps with other seeds on the old build, until [`OLD_FAILURES_WANTED`] of them fail. The new build then gets
+//! all seeds and the remaining time, because a wrong fix often only makes the bug rarer. The plan's own seed was
+//! selected because it fails, so it is left out of the statistics.
 
 use std::{
     collections::BTreeMap,
@@ -24,12 +24,12 @@ use crate::{
             pool::{Done, Pool},
             proof::{Proof, Runs},
         },
+        current_build::CurrentBuildArgs,
         exit,
         fixed::{self, Sightings},
         input::{self, Refused},
         kept::{Kept, may_hide_failure},
         output::{self, any_failure, counted, progress, text::inline},
-        present::Present,
         run::PoolArgs,
         worker::Job,
     },
@@ -38,22 +38,25 @@ use crate::{
     verdict::Class,
 };
 
-/// The old build stops after this number of failures. If the new build then passes as many seeds as the old one has
-/// run, the chance of luck falls to [`fixed::FIXED`].
-const FAILURES: u64 = 7;
+/// `confirm` stops running the old build after this many seeds reproduced the failure. If the new build then passes as
+/// many seeds as the old one ran, the chance that this is luck falls to [`fix_confidence::FIXED_THRESHOLD`].
+const OLD_FAILURES_WANTED: u64 = 7;
 
-/// The number of seeds for the new build if no fix can be confirmed, because there is no old build or it never fails.
-const SEEDS_ALONE: usize = 20;
+/// The maximum number of seeds that the new build runs when no fix can be confirmed anyway, because there is no old
+/// build or it never reproduces the failure.
+const SEEDS_WITHOUT_BASELINE: usize = 20;
 
-/// The new build gets no further seed if it has run this many, and as many as the old build, without a pass that
-/// counts.
-const IN_VAIN_MAX: u64 = 20;
+/// `confirm` gives up on the new build if no run counts as a pass after this many seeds, or after as many as the old
+/// build ran, whichever is more.
+const RUNS_WITHOUT_PASS_MAX: u64 = 20;
 
-/// The last line of the answer `fixed`, which names its limit. A wrong fix often moves the bug to a timing that this
+/// The caveat that `confirm` prints after it reports `fixed`. A wrong fix often moves the bug to a timing that this
 /// plan does not hit.
-const SCOPE: &str = "only this plan's steps were tested; a fix can move a bug elsewhere, so search again with `run`";
+const FIXED_CAVEAT: &str =
+    "only this plan's steps were tested; a fix can move a bug elsewhere, so search again with `run`";
 
-const HELP: &str = "\
+/// The text below the options in `confirm --help`: how the two builds are chosen, and the exit statuses.
+const AFTER_HELP: &str = "\
 The old build is the one that the plan pins: its images, its system file and its release directories. The new build has
 the present images, or what --system and --path name. If a program or a script was replaced, --old names the earlier one.
 
@@ -68,7 +71,7 @@ Exit status:
 
 /// Arguments of `confirm`.
 #[derive(clap::Args)]
-#[command(after_help = HELP)]
+#[command(after_help = AFTER_HELP)]
 pub struct Args {
     /// The failing plan; a shrunk plan needs fewer seeds
     #[arg(value_name = "FILE.toml")]
@@ -77,7 +80,7 @@ pub struct Args {
     #[arg(long, value_name = "DIR|PROGRAM")]
     old: Option<PathBuf>,
     #[command(flatten)]
-    present: Present,
+    build: CurrentBuildArgs,
     /// Maximum number of seeds for each build
     #[arg(long, value_name = "N", default_value_t = 200)]
     runs: usize,
@@ -94,14 +97,16 @@ pub struct Args {
     pool: PoolArgs,
 }
 
-/// A build with the steps of the plan.
+/// The old (buggy) or the new (fixed) build, with what is needed to run the failing plan on it.
 struct Build {
+    /// "old" or "new", for the progress bar.
     name: &'static str,
+    /// The failing plan, with this build's system file, images and release directories.
     plan: AnyPlan,
     pool: Pool,
 }
 
-/// Runs both builds, and prints the answer.
+/// Runs the `confirm` command: runs the plan on both builds, prints the conclusion, and returns the exit status.
 pub fn confirm(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let began = Instant::now();
     let plan = input::any_plan_file(systems, &args.file)?;
@@ -109,68 +114,95 @@ pub fn confirm(systems: Systems, args: Args) -> anyhow::Result<u8> {
         Refused(format!("{} has no recorded failure; name a plan of `run`, `fuzz` or `shrink`", args.file.display()))
     })?;
     input::out_folder("--out", &args.out)?;
+
     let pool = Pool { ends: Some(began + args.budget.duration()), report: true, ..args.pool.pool(plan.system, true) };
-    let kept = args.present.of(systems, &plan)?;
-    let new = Build { name: "new", pool: pool.around(&kept.plan), plan: kept.plan.clone() };
+    let regression = args.build.apply_to(systems, &plan)?;
+    let new = Build { name: "new", pool: pool.around(&regression.plan), plan: regression.plan.clone() };
     let old = old_build(&plan, &new, pool, args.old.as_deref())?;
-    args.present.give_hint(std::slice::from_ref(&kept));
+    args.build.hint_at_saved_settings(std::slice::from_ref(&regression));
     if !args.json {
-        output::print(&kept.lines());
+        output::print(&regression.difference_lines());
     }
+
     interrupt::listen()?;
-    let mut seeds: Vec<u64> = kept.other_seeds().take(args.runs).collect();
-    let mut answer = Answer::new(kept.clone());
-    new.try_seeds(&[plan.seed], &mut |done| answer.of_new(done))?;
-    // The plan was chosen because this seed fails, so its pass is no sample.
-    if !answer.is_decided() {
-        answer = Answer::new(kept);
-    }
-    match old.as_ref().filter(|_| !answer.is_decided()) {
-        Some(old) => {
-            // The new build needs at least as much time as the old one.
-            let ends = pool.ends.map(|ends| ends - ends.saturating_duration_since(Instant::now()) * 11 / 20);
-            let old = Build { pool: Pool { ends, confirm: false, ..old.pool }, plan: old.plan.clone(), ..*old };
-            old.try_seeds(&seeds, &mut |done| answer.of_old(&old.plan, done))?;
-            // Without a failure of the old build, no number of passes would confirm anything.
-            if answer.sightings.failures == 0 {
-                seeds.truncate(SEEDS_ALONE);
-            }
-        }
-        None => seeds.truncate(SEEDS_ALONE),
-    }
-    if !answer.is_decided() {
-        new.try_seeds(&seeds, &mut |done| answer.of_new(done))?;
-    }
-    let conclusion = answer.conclusion(&recorded, old.is_some());
-    let is_interrupted = interrupt::happened() && answer.failure.is_none();
+    let results = run_builds(regression, plan.seed, old.as_ref(), &new, args.runs)?;
+
+    let conclusion = results.conclusion(&recorded, old.is_some());
+    let is_interrupted = interrupt::happened() && results.failure.is_none();
     let status = if is_interrupted { exit::INTERRUPTED } else { conclusion.status() };
     if args.json {
-        output::print(&format!("{}\n", answer.as_json(conclusion, status, &args.out)?));
-    } else if let Some(done) = &answer.failure {
+        output::print(&format!("{}\n", results.as_json(conclusion, status, &args.out)?));
+    } else if let Some(done) = &results.failure {
         report_failure(&new.plan, done, &recorded, &args.out)?;
     } else {
-        output::print(&(answer.reservations() + &answer.sentence(conclusion) + &answer.caveats));
-        output::print(if is_interrupted { "interrupted\n" } else { "" });
+        output::print(&(results.uncounted_lines() + &results.conclusion_text(conclusion) + &results.caveats));
+        if is_interrupted {
+            output::print("interrupted\n");
+        }
     }
     Ok(status)
 }
 
-/// The conclusion from the runs of both builds. All but the first three mean that the command is not sure.
+/// Runs the originally failing seed on the new build, then up to `seeds_max` other seeds on the old build and on the
+/// new one. Stops as soon as a run rules out confirming the fix.
+fn run_builds(
+    regression: Kept,
+    failing_seed: u64,
+    old: Option<&Build>,
+    new: &Build,
+    seeds_max: usize,
+) -> std::io::Result<ConfirmResults> {
+    let mut seeds: Vec<u64> = regression.other_seeds().take(seeds_max).collect();
+
+    let mut results = ConfirmResults::new(regression.clone());
+    new.run_seeds(&[failing_seed], &mut |done| results.add_new_run(done))?;
+    if results.rules_out_fix() {
+        return Ok(results);
+    }
+
+    // That seed was selected because it failed, so its pass is not a random sample. Start counting again.
+    results = ConfirmResults::new(regression);
+    if let Some(old) = old {
+        // The new build needs at least as much time as the old one, so reserve 55% of the remaining time for it.
+        let ends = old.pool.ends.map(|ends| ends - ends.saturating_duration_since(Instant::now()) * 11 / 20);
+        let old = Build { pool: Pool { ends, confirm: false, ..old.pool }, plan: old.plan.clone(), ..*old };
+        old.run_seeds(&seeds, &mut |done| results.add_old_run(&old.plan, done))?;
+    }
+
+    // Without a failure on an old build, no number of passes would confirm anything.
+    if results.sightings.failures == 0 {
+        seeds.truncate(SEEDS_WITHOUT_BASELINE);
+    }
+    new.run_seeds(&seeds, &mut |done| results.add_new_run(done))?;
+    Ok(results)
+}
+
+/// The answer of `confirm`, which `--json` prints as `answer`. All but the first three variants mean "not sure".
 #[derive(Clone, Copy, PartialEq, Eq, serde::Serialize)]
 #[serde(rename_all = "kebab-case")]
 enum Conclusion {
+    /// The new build passed so many seeds that luck is an unlikely explanation.
     Fixed,
+    /// The new build reproduced the recorded failure.
     NotFixed,
+    /// The new build failed in a different way.
     OtherFailure,
+    /// A run on the new build may have hit the bug without reporting it, for example because a checker was relaxed.
     MayBeHidden,
+    /// No run on the new build counted as a pass.
     NoPass,
+    /// Some runs on the new build passed, but together they are inconclusive, as they would be for `run`.
     PassesProveNothing,
+    /// There is no old build on which to measure the failure rate.
     NoOldBuild,
+    /// The old build did not reproduce the failure with any other seed.
     OldBuildPasses,
+    /// The old build failed too rarely, or the new one ran too few seeds, to rule out luck.
     TooFewSeeds,
 }
 
 impl Conclusion {
+    /// Returns the exit status of `confirm` for this conclusion.
     fn status(self) -> u8 {
         match self {
             Self::Fixed => exit::PASSED,
@@ -180,13 +212,16 @@ impl Conclusion {
     }
 }
 
-/// The old build, if it differs from the new one.
-fn old_build(plan: &AnyPlan, new: &Build, pool: Pool, named: Option<&Path>) -> Result<Option<Build>, Refused> {
+/// Determines the build from before the fix: the directory or executable that `--old` names, or else the build that the
+/// saved plan pins. Returns `None` if there is no `--old`, and the pinned build is the same as the new one.
+fn old_build(plan: &AnyPlan, new: &Build, pool: Pool, old_path: Option<&Path>) -> Result<Option<Build>, Refused> {
     let plan = AnyPlan { recorded: None, ..plan.clone() };
     let build = |plan: AnyPlan, pool: Pool| Some(Build { name: "old", pool: pool.around(&plan), plan });
-    let Some(path) = named else {
+    let Some(path) = old_path else {
         return Ok(if plan.to_string() == new.plan.to_string() { None } else { build(plan, pool) });
     };
+
+    // A plan with a system file moves to another directory. Any other plan runs in another executable.
     let refused = |why: &str| Refused(format!("--old: {} {why}", path.display()));
     let path = path.canonicalize().map_err(|error| refused(&format!("cannot be read: {error}")))?;
     match plan.system.typed.in_folder(&plan, &path) {
@@ -198,17 +233,18 @@ fn old_build(plan: &AnyPlan, new: &Build, pool: Pool, named: Option<&Path>) -> R
 }
 
 impl Build {
-    /// Runs these seeds. `on_done` gets them in their order, so the answer does not depend on the number of workers.
-    fn try_seeds(&self, seeds: &[u64], on_done: &mut dyn FnMut(Done) -> ControlFlow<()>) -> std::io::Result<()> {
+    /// Runs the plan with each seed on this build. `on_done` receives the results in the order of `seeds`, so the
+    /// conclusion does not depend on the number of workers.
+    fn run_seeds(&self, seeds: &[u64], on_done: &mut dyn FnMut(Done) -> ControlFlow<()>) -> std::io::Result<()> {
         let bar = progress::spinner();
-        let mut waiting = BTreeMap::new();
+        let mut out_of_order = BTreeMap::new();
         let mut next = seeds.iter().peekable();
         bar.set_message(format!("on the {} build", self.name));
         let job = |seed: &u64| Job::new(*seed, &with_seed(&self.plan, *seed));
         self.pool.run(seeds.iter().map(job), |done| {
             bar.inc(1);
-            waiting.insert(done.number, done);
-            while let Some(done) = next.peek().and_then(|seed| waiting.remove(*seed)) {
+            out_of_order.insert(done.number, done);
+            while let Some(done) = next.peek().and_then(|seed| out_of_order.remove(*seed)) {
                 next.next();
                 on_done(done)?;
             }
@@ -219,96 +255,128 @@ impl Build {
     }
 }
 
-/// Returns the plan that runs for a seed. Its own seed gives the plan as it is.
+/// Returns the variant of the plan that `confirm` runs for `seed`. The plan's own seed gives the plan unchanged.
 fn with_seed(plan: &AnyPlan, seed: u64) -> AnyPlan {
     if seed == plan.seed { plan.clone() } else { plan.system.backend.with_other_seed(plan, seed) }
 }
 
-/// The results so far.
-struct Answer {
-    /// The plan with the new build. Its needs are only those that all failures of the old build have had.
-    kept: Kept,
+/// The results that `confirm` has collected from the old and the new build so far.
+struct ConfirmResults {
+    /// The plan for the new build. The conditions that a pass must meet are narrowed to those shared by all failures on
+    /// the old build.
+    regression: Kept,
+    /// The failures and seeds of the old build, and the passes of the new one.
     sightings: Sightings,
-    /// The runs of the new build.
+    /// The totals of the new build's runs.
     totals: Totals,
-    /// The first run of the new build that fails.
+    /// The first failing run of the new build.
     failure: Option<Done>,
-    /// For each build, the number of runs that prove nothing, and the first of them.
-    void: BTreeMap<&'static str, (u64, Done)>,
-    /// Lines about what the passes of the new build do not show.
+    /// The runs that prove nothing, by build name.
+    uncounted: BTreeMap<&'static str, UncountedRuns>,
+    /// Lines about what the new build's latest pass does not show.
     caveats: String,
 }
 
-impl Answer {
-    fn new(kept: Kept) -> Self {
-        let (sightings, totals, void, caveats) = Default::default();
-        Self { kept, sightings, totals, failure: None, void, caveats }
+/// The runs of one build that count neither as a pass nor as a failure, for example because they reached no verdict.
+struct UncountedRuns {
+    count: u64,
+    /// The run to show to the user: the first one, unless a later one may hide the recorded failure.
+    example: Done,
+}
+
+impl ConfirmResults {
+    fn new(regression: Kept) -> Self {
+        Self {
+            regression,
+            sightings: Sightings::default(),
+            totals: Totals::default(),
+            failure: None,
+            uncounted: BTreeMap::new(),
+            caveats: String::new(),
+        }
     }
 
-    /// Whether no number of passes could confirm a fix.
-    fn is_decided(&self) -> bool {
+    /// Whether no number of passes could confirm the fix, because a run on the new build failed or may have hidden the
+    /// recorded failure.
+    fn rules_out_fix(&self) -> bool {
         self.failure.is_some() || self.totals.evidence.count(&Row::Hidden) > 0
     }
 
-    fn of_old(&mut self, plan: &AnyPlan, done: Done) -> ControlFlow<()> {
+    /// Records a run of `plan` on the old build. Breaks once enough seeds reproduced the failure, or if the very first
+    /// run has no verdict.
+    fn add_old_run(&mut self, plan: &AnyPlan, done: Done) -> ControlFlow<()> {
         self.sightings.seeds += 1;
-        if self.kept.is_repeated_by(&done.result.verdict) {
+        if self.regression.is_repeated_by(&done.result.verdict) {
             self.sightings.failures += 1;
             let needs = with_seed(plan, done.number).needs_of_run(&done.result);
-            self.kept.narrow(needs, self.sightings.failures == 1);
+            self.regression.narrow_needs(needs, self.sightings.failures == 1);
         }
         if done.result.verdict.class == Class::Harness {
-            self.void.entry("old").or_insert((0, done)).0 += 1;
-            // A build that cannot run its first seed mostly runs none.
+            self.add_uncounted("old", done);
+            // A build that cannot run its first seed usually cannot run any.
             if self.sightings.seeds == 1 {
                 return ControlFlow::Break(());
             }
         }
-        if self.sightings.failures >= FAILURES { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        if self.sightings.failures >= OLD_FAILURES_WANTED { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     }
 
-    fn of_new(&mut self, mut done: Done) -> ControlFlow<()> {
-        // Teams list a failure in `known` until it is fixed, so no entry may accept the recorded failure here. `weigh`
-        // makes a run with any other known failure unarmed.
-        self.kept.weigh(&mut done.result);
-        self.totals.add(&Ran::new(&self.kept.plan, &done.result, false, &[]));
+    /// Records a run on the new build. Breaks if the run rules out confirming the fix, or if many seeds ran without any
+    /// pass that counts.
+    fn add_new_run(&mut self, mut done: Done) -> ControlFlow<()> {
+        // Teams list a failure in `known` until it is fixed, so no entry may accept the recorded failure here.
+        // `validate_pass` marks a run with any other known failure as unarmed.
+        self.regression.weigh(&mut done.result);
+        self.totals.add(&Ran::new(&self.regression.plan, &done.result, false, &[]));
         match done.result.verdict.class {
             Class::Pass => {
                 self.sightings.passes += 1;
-                self.caveats = self.kept.caveats(&done.result);
+                self.caveats = self.regression.caveats(&done.result);
             }
             class if class.is_violation() => self.failure = Some(done),
             _ if may_hide_failure(&done.result) => {
-                let earlier = self.void.remove("new").map_or(0, |(count, _)| count);
-                self.void.insert("new", (earlier + 1, done));
+                // This run decides the conclusion, so it replaces any earlier example.
+                let earlier = self.uncounted.remove("new").map_or(0, |runs| runs.count);
+                self.uncounted.insert("new", UncountedRuns { count: earlier + 1, example: done });
             }
-            _ => self.void.entry("new").or_insert((0, done)).0 += 1,
+            _ => self.add_uncounted("new", done),
         }
-        let is_in_vain = self.sightings.passes == 0 && self.totals.runs >= IN_VAIN_MAX.max(self.sightings.seeds);
-        if self.is_decided() || is_in_vain { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+
+        let is_futile =
+            self.sightings.passes == 0 && self.totals.runs >= RUNS_WITHOUT_PASS_MAX.max(self.sightings.seeds);
+        if self.rules_out_fix() || is_futile { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     }
 
-    /// Lines about the runs that prove nothing.
-    fn reservations(&self) -> String {
-        let lines = |(build, (count, first)): (&&str, &(u64, Done))| {
+    /// Records a run of the "old" or "new" build that proves nothing. The first one is kept as the example.
+    fn add_uncounted(&mut self, build: &'static str, done: Done) {
+        self.uncounted.entry(build).or_insert(UncountedRuns { count: 0, example: done }).count += 1;
+    }
+
+    /// Returns the "not counted" lines: for each build, how many runs proved nothing, with the message of one of them.
+    fn uncounted_lines(&self) -> String {
+        let mut text = String::new();
+        for (build, UncountedRuns { count, example }) in &self.uncounted {
             let runs = counted(*count, "run");
-            let message = any_failure::message(self.kept.plan.system, &first.result);
-            format!("not counted: {runs} of the {build} build, such as this one:\n{message}")
-        };
-        self.void.iter().map(lines).collect()
+            let message = any_failure::message(self.regression.plan.system, &example.result);
+            text += &format!("not counted: {runs} of the {build} build, such as this one:\n{message}");
+        }
+        text
     }
 
-    fn proof(&self) -> Proof {
-        Runs::new(self.kept.plan.system, &self.totals).proof()
+    /// Returns the exit status that the new build's runs would get on their own, with any reasons why they are
+    /// inconclusive.
+    fn assess_new_build(&self) -> Proof {
+        Runs::new(self.regression.plan.system, &self.totals).proof()
     }
 
+    /// Decides whether the `recorded` failure is fixed. `has_old` says whether there was an old build to compare with.
     fn conclusion(&self, recorded: &Recorded, has_old: bool) -> Conclusion {
         match &self.failure {
             Some(done) if recorded.is_failure_of(&done.result.verdict) => Conclusion::NotFixed,
             Some(_) => Conclusion::OtherFailure,
-            None if self.is_decided() => Conclusion::MayBeHidden,
+            None if self.rules_out_fix() => Conclusion::MayBeHidden,
             None if self.sightings.passes == 0 => Conclusion::NoPass,
-            None if self.proof().status != exit::PASSED => Conclusion::PassesProveNothing,
+            None if self.assess_new_build().status != exit::PASSED => Conclusion::PassesProveNothing,
             None if !has_old => Conclusion::NoOldBuild,
             None if self.sightings.failures == 0 => Conclusion::OldBuildPasses,
             None if self.sightings.luck() > fixed::FIXED => Conclusion::TooFewSeeds,
@@ -316,20 +384,25 @@ impl Answer {
         }
     }
 
-    /// The answer in words, if the new build has no failure.
-    fn sentence(&self, conclusion: Conclusion) -> String {
+    /// Returns the "fixed" or "not sure" text for the terminal. Must not be called if the new build failed.
+    fn conclusion_text(&self, conclusion: Conclusion) -> String {
         let sightings @ Sightings { failures, seeds, passes } = self.sightings;
         let seeds = counted(seeds, "seed");
         let counts = format!("the old build fails with {failures} of {seeds}, and the new build passes all {passes}");
-        let remedy = match () {
-            () if interrupt::happened() => "let the command end",
-            () if !self.void.is_empty() => "see the runs that were not counted",
-            () => "shrink the plan, or raise --runs and --budget",
+        let remedy = if interrupt::happened() {
+            "let the command end"
+        } else if !self.uncounted.is_empty() {
+            "see the runs that were not counted"
+        } else {
+            "shrink the plan, or raise --runs and --budget"
         };
+
         let why = match conclusion {
             Conclusion::MayBeHidden => format!("a run of the new build may hide the failure; {remedy}"),
             Conclusion::NoPass => format!("no further seed has passed on the new build; {remedy}"),
-            Conclusion::PassesProveNothing => format!("the passes prove nothing:\n{}", self.proof().lines().trim_end()),
+            Conclusion::PassesProveNothing => {
+                format!("the passes prove nothing:\n{}", self.assess_new_build().lines().trim_end())
+            }
             Conclusion::NoOldBuild => format!(
                 "the new build passes with {}, but the plan pins no other build, so the old one might pass with \
                  them, too; name it with --old",
@@ -338,55 +411,63 @@ impl Answer {
             Conclusion::OldBuildPasses => format!("{counts}, so the passes say nothing; {remedy}"),
             Conclusion::TooFewSeeds => format!("{counts}; {}; {remedy}", sightings.luck_in_words()),
             Conclusion::Fixed => {
-                return format!("fixed: {counts}; {}\n{}\n{SCOPE}\n", sightings.luck_in_words(), sightings.ruled_out());
+                return format!(
+                    "fixed: {counts}; {}\n{}\n{FIXED_CAVEAT}\n",
+                    sightings.luck_in_words(),
+                    sightings.ruled_out()
+                );
             }
             Conclusion::NotFixed | Conclusion::OtherFailure => unreachable!("`report_failure` prints a failure"),
         };
         format!("not sure: {why}\n")
     }
 
-    /// The answer for `--json`. It keeps a failure of the new build in `out`.
+    /// Returns the object that `confirm --json` prints. If the new build failed, also saves that plan and its report in
+    /// `out`.
     fn as_json(&self, conclusion: Conclusion, status: u8, out: &Path) -> anyhow::Result<Value> {
         let mut failures = Vec::new();
         if let Some(done) = &self.failure {
-            let plan = with_seed(&self.kept.plan, done.number);
-            let kept = keep::keep(out, &plan, done, &campaign::build()).map_err(input::not_kept)?;
+            let plan = with_seed(&self.regression.plan, done.number);
+            let files = keep::keep(out, &plan, done, &campaign::build()).map_err(input::not_kept)?;
             let mut run = output::json::run(&plan, &done.result);
-            run["plan"] = json!(kept.plan);
-            run["report"] = json!(kept.report);
+            run["plan"] = json!(files.plan);
+            run["report"] = json!(files.report);
             failures.push(run);
         }
-        let not_counted = self.void.iter().map(|(build, (runs, first))| {
-            let example = output::json::run(&self.kept.with_seed(first.number), &first.result);
-            json!({ "build": build, "runs": runs, "example": example })
+        let not_counted = self.uncounted.iter().map(|(build, UncountedRuns { count, example })| {
+            let example = output::json::run(&self.regression.with_seed(example.number), &example.result);
+            json!({ "build": build, "runs": count, "example": example })
         });
         Ok(json!({
             "answer": conclusion,
             "sightings": self.sightings,
             "luck": self.sightings.luck(),
             "failures": failures,
-            "not_counted": Vec::from_iter(not_counted),
-            "caveats": Vec::from_iter(self.caveats.lines()),
-            "doubts": self.proof().doubt_kinds(),
+            "not_counted": not_counted.collect::<Vec<_>>(),
+            "caveats": self.caveats.lines().collect::<Vec<_>>(),
+            "doubts": self.assess_new_build().doubt_kinds(),
             "status": status,
         }))
     }
 }
 
-/// Keeps and prints a failure of the new build.
+/// Prints a failing run of the new build, saves its plan and report in `out`, and says whether it is the `recorded`
+/// failure or another one.
 fn report_failure(plan: &AnyPlan, done: &Done, recorded: &Recorded, out: &Path) -> anyhow::Result<()> {
     let plan = with_seed(plan, done.number);
     let verdict = &done.result.verdict;
     output::print(&(any_failure::summary(&plan, &done.result, &done.stderr) + &any_failure::concerned(done)));
-    let kept = keep::keep(out, &plan, done, &campaign::build()).map_err(input::not_kept)?;
-    output::print(&any_failure::commands(plan.system, verdict.class, &kept));
-    output::print(&match recorded.is_failure_of(verdict) {
-        true => format!("not fixed: the new build has the same failure with seed {}\n", plan.seed),
-        false => format!(
+    let files = keep::keep(out, &plan, done, &campaign::build()).map_err(input::not_kept)?;
+    output::print(&any_failure::commands(plan.system, verdict.class, &files));
+
+    if recorded.is_failure_of(verdict) {
+        output::print(&format!("not fixed: the new build has the same failure with seed {}\n", plan.seed));
+    } else {
+        output::print(&format!(
             "not confirmed: the new build has another failure with seed {}, which may hide {}\n",
             plan.seed,
             inline(&recorded.fingerprint)
-        ),
-    });
+        ));
+    }
     Ok(())
 }

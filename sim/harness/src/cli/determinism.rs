@@ -1,10 +1,11 @@
-//! `determinism`: runs each plan in two processes and compares the traces.
+//! The `determinism` command: runs each plan in two processes, and checks that the traces are equal.
 //!
-//! The plans run in order and then in reverse order. So each plan runs after other plans the second
-//! time, which must not change its trace. If two traces differ, the command records both and shows
-//! the first event that differs.
+//! The plans run in order, and then in reverse order. Each plan therefore follows different plans the second time,
+//! which must not change its trace. If two traces differ, the command records them to files and shows the first event
+//! that differs.
 //!
-//! The second run bypasses the cache. So it repeats all that the first one has stored there or taken from there.
+//! The second pass bypasses the cache, so it recomputes everything that the first pass stored there or loaded from
+//! there.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -32,13 +33,15 @@ use crate::{
     verdict::Class,
 };
 
-/// The number of events that are shown before the first difference.
-const CONTEXT: usize = 10;
+/// The number of equal trace lines that are shown before the first difference.
+const CONTEXT_LINES: usize = 10;
 
-/// The most runs that record their trace. A difference may appear only in some runs.
-const RECORDINGS: usize = 4;
+/// The maximum number of times that a nondeterministic plan is rerun with its trace written to a file, to locate the
+/// difference. The difference may appear only in some runs.
+const RECORDED_RUNS_MAX: usize = 4;
 
-const HELP: &str = "\
+/// The text below the options in `determinism --help`, which lists the exit statuses.
+const AFTER_HELP: &str = "\
 Exit status:
   0  all traces are equal
   2  usage error
@@ -46,7 +49,7 @@ Exit status:
 
 /// Arguments of `determinism`.
 #[derive(clap::Args)]
-#[command(after_help = HELP)]
+#[command(after_help = AFTER_HELP)]
 pub struct Args {
     /// Scenarios to run, or a system file [default: all scenarios]
     #[arg(value_name = "SCENARIO|SYSTEM.toml")]
@@ -67,46 +70,49 @@ pub struct Args {
 }
 
 impl Args {
-    fn pool(&self, system: &'static AnySystem, is_first: bool) -> Pool {
-        let surroundings = (!is_first).then_some(cache::BYPASS);
-        Pool { leak_entropy: self.leak_entropy, surroundings, ..self.pool.pool(system, false) }
+    /// Returns the worker pool for one of the two passes. Only the first pass may use the cache.
+    fn pool(&self, system: &'static AnySystem, uses_cache: bool) -> Pool {
+        let variable = if uses_cache { None } else { Some(cache::BYPASS) };
+        Pool { leak_entropy: self.leak_entropy, surroundings: variable, ..self.pool.pool(system, false) }
     }
 }
 
-/// Compares the traces, and shows the first difference of each plan.
+/// Runs the `determinism` command: runs every plan twice, shows the first difference for each plan whose results
+/// differ, and returns the exit status.
 pub fn determinism(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let (tested, scenarios) = Tested::of_names(systems, &args.scenarios, &args.paths)?;
     let generate = GenerateOptions { defects: input::defects_of(tested.system, &args.defect)? };
     let plans = tested.plans(scenarios, args.seeds, &generate)?;
+
     let bar = progress::bar(2 * plans.len() as u64);
-    let run = |order: Vec<usize>, is_first| -> std::io::Result<BTreeMap<u64, RunResult>> {
-        let mut outcomes = BTreeMap::new();
+    let run_pass = |order: Vec<usize>, uses_cache| -> std::io::Result<BTreeMap<u64, RunResult>> {
+        let mut results = BTreeMap::new();
         let job = |i: usize| Job::new(i as u64, &plans[i]);
-        args.pool(tested.system, is_first).run(order.into_iter().map(job), |done| {
-            outcomes.insert(done.number, done.result);
+        args.pool(tested.system, uses_cache).run(order.into_iter().map(job), |done| {
+            results.insert(done.number, done.result);
             bar.inc(1);
             ControlFlow::Continue(())
         })?;
-        Ok(outcomes)
+        Ok(results)
     };
-    let first = run((0..plans.len()).collect(), true)?;
-    let second = run((0..plans.len()).rev().collect(), false)?;
+    let first = run_pass((0..plans.len()).collect(), true)?;
+    let second = run_pass((0..plans.len()).rev().collect(), false)?;
     bar.finish_and_clear();
 
     let mut differing = 0;
     let mut steps = 0;
-    let mut failed = 0;
-    let mut traces = 0_u64;
+    let mut without_verdict = 0;
+    let mut combined_hash = 0_u64;
     for (number, plan) in (0..).zip(&plans) {
         let a = &first[&number];
         let b = &second[&number];
         steps += a.stats.steps;
-        // In the order of the plans, so that the hash does not depend on the number of workers.
-        traces = traces.rotate_left(7) ^ a.trace_hash;
+        // Combine the hashes in plan order, so that the result does not depend on the number of workers.
+        combined_hash = combined_hash.rotate_left(7) ^ a.trace_hash;
         if a == b {
-            // Two runs that never began are equal, too.
+            // Two runs that never started are equal too, but prove nothing.
             if a.verdict.class == Class::Harness {
-                failed += 1;
+                without_verdict += 1;
                 let scenario = &plan.scenario;
                 let seed = plan.seed;
                 let why = &a.verdict.detail;
@@ -127,78 +133,98 @@ pub fn determinism(systems: Systems, args: Args) -> anyhow::Result<u8> {
             first_difference(&args, plan)?
         ));
     }
+
     let total = plans.len();
     let equal = plans.len() as u64 - differing;
     output::print(&format!(
-        "{equal} of {total} plans gave equal traces in two processes, with {steps} events and the hash {traces:016x}\n"
+        "{equal} of {total} plans gave equal traces in two processes, with {steps} events and the hash {combined_hash:016x}\n"
     ));
-    if failed > 0 {
-        output::print(&format!("{failed} of them have no verdict.\n"));
+    if without_verdict > 0 {
+        output::print(&format!("{without_verdict} of them have no verdict.\n"));
     }
-    Ok(if differing + failed > 0 { exit::VOID } else { exit::PASSED })
+    Ok(if differing + without_verdict > 0 { exit::VOID } else { exit::PASSED })
 }
 
-/// Records the trace of the plan until two differ, and describes the first difference.
+/// Reruns a plan with its trace written to a temporary file until two traces differ, and describes the first
+/// difference. If all [`RECORDED_RUNS_MAX`] traces are equal, the text says so.
 fn first_difference(args: &Args, plan: &AnyPlan) -> anyhow::Result<String> {
-    let folder = std::env::temp_dir().join(format!("reenact-determinism-{}", std::process::id()));
-    std::fs::create_dir_all(&folder)?;
-    let first = folder.join("first.jsonl");
-    let other = folder.join("other.jsonl");
+    let directory = std::env::temp_dir().join(format!("reenact-determinism-{}", std::process::id()));
+    std::fs::create_dir_all(&directory)?;
+    let first = directory.join("first.jsonl");
+    let other = directory.join("other.jsonl");
     let record = |path: &Path| {
         let options = RunOptions { record: Some(path.to_owned()), ..RunOptions::default() };
         let job = Job { options, ..Job::new(0, plan) };
         args.pool(plan.system, path == first).run([job].into_iter(), |_| ControlFlow::Continue(()))
     };
-    let difference = record(&first).and_then(|()| {
-        let mut attempts = (1..RECORDINGS).map(|_| record(&other).and_then(|()| compare(&first, &other)));
-        attempts.find_map(Result::transpose).transpose()
-    });
-    std::fs::remove_dir_all(&folder)?;
+    let find_difference = || -> std::io::Result<Option<String>> {
+        record(&first)?;
+        for _ in 1..RECORDED_RUNS_MAX {
+            record(&other)?;
+            if let Some(difference) = diff_traces(&first, &other)? {
+                return Ok(Some(difference));
+            }
+        }
+        Ok(None)
+    };
+
+    // Remove the traces even if recording them failed.
+    let difference = find_difference();
+    std::fs::remove_dir_all(&directory)?;
     let reason = "so the difference is rare, or depends on earlier runs";
-    Ok(difference?.unwrap_or(format!("  {RECORDINGS} more runs in fresh processes gave equal traces, {reason}\n")))
+    Ok(difference?
+        .unwrap_or(format!("  {RECORDED_RUNS_MAX} more runs in fresh processes gave equal traces, {reason}\n")))
 }
 
-/// The first line in which two traces differ, with the lines before it.
+/// Describes the first line in which two trace files differ, with the lines before it. Returns `None` if they are
+/// equal.
 ///
-/// The bytes of a call stand behind a tab. Other bytes may have no effect, as when a program writes memory that it has
-/// never set. So the first line that differs in another way follows.
-fn compare(first: &Path, second: &Path) -> std::io::Result<Option<String>> {
+/// A trace line may hold the bytes of a system call after a tab. A difference in those bytes can be harmless, for
+/// example if a program writes uninitialized memory. In that case, the text also shows the first line that differs
+/// before the tab.
+fn diff_traces(first: &Path, second: &Path) -> std::io::Result<Option<String>> {
     if !first.exists() || !second.exists() {
         return Ok(Some("  no trace was written\n".to_owned()));
     }
     let mut a = BufReader::new(File::open(first)?).lines();
     let mut b = BufReader::new(File::open(second)?).lines();
-    let mut before = VecDeque::<String>::new();
+    let mut preceding = VecDeque::<String>::new();
     let mut text = None::<String>;
     for number in 1u64.. {
         let lines = match (a.next().transpose()?, b.next().transpose()?) {
             (None, None) => break,
             (a, b) => [a, b].map(|line| line.unwrap_or_else(|| "the end of the trace".to_owned())),
         };
-        let has_effect = lines[0].split('\t').next() != lines[1].split('\t').next();
-        if has_effect || text.is_none() && lines[0] != lines[1] {
+        let call_differs = lines[0].split('\t').next() != lines[1].split('\t').next();
+        if call_differs || (text.is_none() && lines[0] != lines[1]) {
             let title = if text.is_none() { "first differing event" } else { "first that differs in more than bytes" };
-            let context: String = before.drain(..).map(|line| format!("      {}\n", around(&line, 0))).collect();
+            let context: String = preceding.drain(..).map(|line| format!("      {}\n", excerpt(&line, 0))).collect();
             let column = lines[0].bytes().zip(lines[1].bytes()).take_while(|(a, b)| a == b).count();
-            let [a, b] = lines.each_ref().map(|line| around(line, column));
-            *text.get_or_insert_default() += &*format!("  {title}: {number}\n{context}    < {a}\n    > {b}\n");
+            let [a, b] = lines.each_ref().map(|line| excerpt(line, column));
+            text.get_or_insert_default().push_str(&format!("  {title}: {number}\n{context}    < {a}\n    > {b}\n"));
         } else {
-            before.extend(lines.into_iter().next());
-            before.drain(..before.len().saturating_sub(CONTEXT));
+            let [line, _] = lines;
+            preceding.push_back(line);
+            if preceding.len() > CONTEXT_LINES {
+                preceding.pop_front();
+            }
         }
-        if has_effect {
+        if call_differs {
             break;
         }
     }
     Ok(text)
 }
 
-/// Shortens a line of a trace: of the bytes behind its tab, only those near `column` stay.
-fn around(line: &str, column: usize) -> String {
-    const NEAR: usize = 60;
+/// Shortens a trace line for display. Of the system call's bytes, which follow a tab, it keeps only those near the byte
+/// offset `column`.
+fn excerpt(line: &str, column: usize) -> String {
+    /// The number of bytes to keep on each side of the column.
+    const RADIUS: usize = 60;
+
     let Some((call, bytes)) = line.split_once('\t') else { return line.to_owned() };
     let column = column.saturating_sub(call.len() + 1);
-    let [from, to] = [column.saturating_sub(NEAR), column + NEAR].map(|at| bytes.floor_char_boundary(at));
+    let [from, to] = [column.saturating_sub(RADIUS), column + RADIUS].map(|at| bytes.floor_char_boundary(at));
     let dots = |is_cut: bool| if is_cut { "…" } else { "" };
     format!("{call}  \"{}{}{}\"", dots(from > 0), &bytes[from..to], dots(to < bytes.len()))
 }
@@ -209,15 +235,15 @@ mod tests {
 
     #[test]
     fn the_first_difference_is_shown_with_the_lines_before_it() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let directory = tempfile::tempdir().expect("a temporary folder");
         let write = |name: &str, text: &str| {
-            let path = folder.path().join(name);
+            let path = directory.path().join(name);
             std::fs::write(&path, text).expect("the folder is writable");
             path
         };
         let a = write("a", "x\ny\nz\n");
         let b = write("b", "x\ny\nw\n");
-        let found = |a: &Path, b: &Path| compare(a, b).expect("both files exist").unwrap_or_default();
+        let found = |a: &Path, b: &Path| diff_traces(a, b).expect("both files exist").unwrap_or_default();
         let text = found(&a, &b);
         assert_eq!(text, "  first differing event: 3\n      x\n      y\n    < z\n    > w\n");
         let short = write("c", "x\n");

@@ -1,26 +1,26 @@
-//! Exit statuses of the program. Scripts may rely on them.
+//! The program's exit statuses. Scripts may rely on them.
 //!
-//! clap itself exits with 2 if a flag is wrong. Status 101 means that cargo could not build the
-//! program.
+//! clap itself exits with 2 on a bad option. Status 101 means that cargo could not build the program.
 
 /// Every run passed, or a replayed plan gave the recorded outcome.
 pub const PASSED: u8 = 0;
 /// A checker found a violation.
 pub const VIOLATION: u8 = 1;
-/// Wrong usage, a file that cannot be read, or a failure that cannot be kept.
+/// A usage error, a file that cannot be read, or a failure that cannot be saved.
 pub const USAGE: u8 = 2;
-/// A result that proves nothing: runs that are unarmed or have no verdict. [`VIOLATION`] takes precedence.
+/// The result is inconclusive: runs tested too little or reached no verdict, or Reenact itself failed. [`VIOLATION`]
+/// takes precedence.
 pub const VOID: u8 = 3;
 /// Nothing ran.
 pub const NOTHING: u8 = 4;
-/// A replayed plan gave another outcome than the recorded one.
+/// The outcome of a replayed plan differs from the recorded one.
 pub const NOT_AS_RECORDED: u8 = 5;
-/// `git bisect run` skips this build.
+/// Tells `git bisect run` to skip this build, because the run proves nothing.
 pub const BISECT_SKIP: u8 = 125;
 /// The user or a scheduler stopped the program.
 pub const INTERRUPTED: u8 = 130;
 
-/// The statuses that all commands share, for the help text.
+/// The text at the end of the top-level `--help`, which lists the exit statuses that all commands share.
 pub const HELP: &str = "\
 Exit status:
   0    no violation
@@ -31,7 +31,7 @@ Exit status:
   130  interrupted
 Commands that use other statuses explain them in their own help.";
 
-/// Returns the status that comes later in `precedence`.
+/// Returns the more important of two statuses. `precedence` lists statuses from the least to the most important.
 pub fn worse(precedence: &[u8], one: u8, other: u8) -> u8 {
     let rank = |status: u8| precedence.iter().position(|known| *known == status);
     if rank(other) > rank(one) { other } else { one }

@@ -1,7 +1,8 @@
-//! `explain`: finds the time after which a run always fails.
+//! The `explain` command: finds the point in a run after which its failure is inevitable.
 //!
-//! The command runs the plan again many times. Each run is the same up to some time, and draws other random numbers
-//! from then on. If that time is before the decisive events, few of these runs fail. If it is after them, all do.
+//! The command reruns the plan many times. Each rerun matches the original up to a *branch time*, and uses different
+//! random numbers from then on. If that time is before the decisive events, few reruns fail. If it is after them, all
+//! do.
 
 use std::{collections::BTreeMap, ops::ControlFlow, path::PathBuf};
 
@@ -14,7 +15,7 @@ use crate::{
             self, progress,
             text::{continued, inline},
         },
-        report::{self, others},
+        report::{self, comparison_runs},
         run::PoolArgs,
         worker::Job,
     },
@@ -23,10 +24,14 @@ use crate::{
     run::{Redraw, RunOptions},
 };
 
-/// The most points in time from which the command tries other random numbers.
-const MOMENTS_MAX: usize = 40;
+/// The maximum number of points in simulated time at which `explain` branches off reruns with different random numbers.
+const BRANCH_TIMES_MAX: usize = 40;
 
-const HELP: &str = "\
+/// The maximum length of an event's description in the table of failure rates, in characters.
+const EVENT_WIDTH: usize = 90;
+
+/// The text below the options in `explain --help`, which lists the exit statuses.
+const AFTER_HELP: &str = "\
 Exit status:
   0    the report was written
   2    usage error, or a plan that cannot be read
@@ -35,7 +40,7 @@ Exit status:
 
 /// Arguments of `explain`.
 #[derive(clap::Args)]
-#[command(after_help = HELP)]
+#[command(after_help = AFTER_HELP)]
 pub struct Args {
     /// A plan that fails
     #[arg(value_name = "PLAN.toml")]
@@ -50,14 +55,18 @@ pub struct Args {
     pool: PoolArgs,
 }
 
-/// Runs the plan many times, prints how often it still fails, and writes the page.
+/// Runs the `explain` command: prints how often the plan still fails when rerun from each point in time, and writes the
+/// HTML report.
 pub fn explain(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let plan = input::any_plan_file(systems, &args.file)?;
     let out = args.out.clone().unwrap_or_else(|| args.file.with_extension("html"));
     input::out_file("--out", &out)?;
     interrupt::listen()?;
+
     let pool = args.pool.pool(plan.system, false);
-    let Some((result, history)) = others::run(&pool, &plan)? else { return Ok(exit::INTERRUPTED) };
+    let Some((result, history)) = comparison_runs::run_with_history(&pool, &plan)? else {
+        return Ok(exit::INTERRUPTED);
+    };
     if !result.verdict.class.is_violation() {
         output::print(&format!(
             "{}: {}\nOnly a plan that fails can be explained.\n",
@@ -66,30 +75,37 @@ pub fn explain(systems: Systems, args: Args) -> anyhow::Result<u8> {
         ));
         return Ok(exit::VOID);
     }
-    let curve = curve(&pool, &plan, &result, &history, args.runs)?;
-    let mut others = others::others(&pool, &plan, &result, &history, None)?;
+
+    let curve = measure_failure_rates(&pool, &plan, &result, &history, args.runs)?;
+    let mut comparisons = comparison_runs::run_all(&pool, &plan, &result, &history, None)?;
     if interrupt::happened() {
         return Ok(exit::INTERRUPTED);
     }
-    output::print(&format!("{}\n\n{}", continued(&plan.system.sentence(&result), ""), text(&curve, &history)));
-    others.curve = curve;
+
+    output::print(&format!(
+        "{}\n\n{}",
+        continued(&plan.system.sentence(&result), ""),
+        format_failure_rates(&curve, &history)
+    ));
+    comparisons.curve = curve;
     let blame = blame::find(&pool, &plan, &result.verdict, &[])?;
-    report::write(&out, &args.file, &plan, &result, &history, &others, blame.as_ref())?;
+    report::write(&out, &args.file, &plan, &result, &history, &comparisons, blame.as_ref())?;
     output::print(&format!("Page: {}\n", out.display()));
     Ok(exit::PASSED)
 }
 
-/// Counts, for each event that matters, how often the plan still fails in the same way if the run draws other random
-/// numbers after that event.
-fn curve(
+/// Measures the failure rate over time. For each branch time, reruns the plan `runs` times with different random
+/// numbers from that time on, and counts the reruns with the same fingerprint as `failing`.
+fn measure_failure_rates(
     pool: &Pool,
     plan: &AnyPlan,
     failing: &RunResult,
     history: &RunHistory,
     runs: u64,
 ) -> anyhow::Result<Vec<Share>> {
-    let times = moments(history);
+    let times = branch_times(history);
     let bar = progress::bar(times.len() as u64 * runs);
+    // Each branch time gets `runs` consecutive job numbers.
     let jobs = (0..times.len() as u64 * runs).map(|number| {
         let redraw = Some(Redraw { at_ns: times[(number / runs) as usize], seed: number % runs + 1 });
         Job { options: RunOptions { redraw, ..RunOptions::default() }, ..Job::new(number, plan) }
@@ -107,22 +123,25 @@ fn curve(
     Ok(shares.into_values().filter(|share| share.runs > 0).collect())
 }
 
-/// Returns the time at which the steps begin, and the times right after the events that matter.
-fn moments(history: &RunHistory) -> Vec<u64> {
-    let mut times: Vec<u64> = history.moments.iter().filter(|moment| moment.matters).map(|m| m.time_ns + 1).collect();
+/// Chooses the simulated times at which reruns switch to different random numbers: the start of the plan's steps, and
+/// the instant after each event that is relevant to the failure. The result is sorted.
+fn branch_times(history: &RunHistory) -> Vec<u64> {
+    let relevant = history.moments.iter().filter(|event| event.matters);
+    let mut times: Vec<u64> = relevant.map(|event| event.time_ns + 1).collect();
     times.retain(|time| *time > history.began_ns && *time <= history.ended_ns);
     times.push(history.began_ns);
     times.sort_unstable();
     times.dedup();
-    // The last events are the most interesting ones.
-    let extra = times.len().saturating_sub(MOMENTS_MAX);
+
+    // If there are too many, keep the start and the last events, which are the most interesting ones.
+    let extra = times.len().saturating_sub(BRANCH_TIMES_MAX);
     times.drain(1..=extra);
     times
 }
 
-/// Returns the curve as text: for each point in time, the share of runs that fail, and the last event that matters
-/// before it.
-fn text(curve: &[Share], history: &RunHistory) -> String {
+/// Formats the failure rates for the terminal: one line per branch time, with the percentage of failing reruns and the
+/// last relevant event before it. The last line says from when on every rerun failed.
+fn format_failure_rates(curve: &[Share], history: &RunHistory) -> String {
     let seconds = |time_ns: u64| {
         let millis = time_ns.saturating_sub(history.began_ns) / 1_000_000;
         format!("{:>4}.{:03}s", millis / 1_000, millis % 1_000)
@@ -137,13 +156,14 @@ fn text(curve: &[Share], history: &RunHistory) -> String {
             (Some(moment), None) => moment.text.clone(),
             (None, _) => String::new(),
         };
-        let event: String = inline(&event).chars().take(90).collect();
+        let event: String = inline(&event).chars().take(EVENT_WIDTH).collect();
         text.push_str(&format!("  {:>3}%  {}  {event}\n", failed * 100 / runs, seconds(*time_ns)));
     }
-    let is_certain = |share: &Share| share.failed == share.runs;
-    let certain = curve.len() - curve.iter().rev().take_while(|share| is_certain(share)).count();
-    match curve.get(certain) {
-        Some(share) if certain > 0 => {
+
+    let always_failing = curve.iter().rev().take_while(|share| share.failed == share.runs).count();
+    let first_certain = curve.len() - always_failing;
+    match curve.get(first_certain) {
+        Some(share) if first_certain > 0 => {
             text.push_str(&format!("From {} on, every run failed.\n", seconds(share.time_ns).trim()));
         }
         Some(_) => text.push_str("Every run failed: the plan alone decides, and chance has no part in it.\n"),

@@ -1,31 +1,39 @@
-//! The statistics behind "is it fixed?", for `confirm` and for the corpus.
+//! The statistics that decide whether a failure is fixed, for `confirm` and for the corpus.
 //!
-//! Suppose that a failure came with k of N seeds, and then with none of M further ones. If nothing has changed, each of
-//! the k failures was as likely to come with any of the N + M seeds. So the chance that all came early is at most
-//! (N / (N + M))^k. That holds for every rate of the failure, and also if the N seeds end with the k-th failure.
+//! Suppose that a failure occurred with k of N seeds, and then with none of M further seeds. If nothing changed, each
+//! of the k failures was equally likely to occur with any of the N + M seeds. So the probability that all of them fell
+//! among the first N is at most (N / (N + M))^k. This bound holds for every failure rate, and also if the first phase
+//! stops at the k-th failure.
+// RENAME-FILE fix_confidence
 
-/// The greatest chance of luck at which `confirm` says `fixed`, and `prune` removes the last plan of a cause.
+// RENAME FIXED -> FIXED_THRESHOLD
+/// The highest probability that passes are mere luck at which `confirm` reports `fixed`, and `corpus prune` removes the
+/// last plan of a failure's cause.
 pub const FIXED: f64 = 1.0 / 128.0;
 
-/// The greatest chance of luck at which a corpus calls a failure resolved. The next campaign can take that back.
+// RENAME RESOLVED -> RESOLVED_THRESHOLD
+/// The highest probability that passes are mere luck at which a corpus marks a failure as resolved. The next campaign
+/// can reverse that.
 pub const RESOLVED: f64 = 0.05;
 
-/// The chance that a bug passes all seeds although it has the rate that `ruled_out` names. That gives 95% confidence.
-const MISSED: f64 = 0.05;
+/// The significance level for the upper bound on the remaining failure rate: a bug with that rate would pass all seeds
+/// with this probability. It gives 95% confidence.
+const SIGNIFICANCE: f64 = 0.05;
 
-/// How often one cause of a failure was seen, and for how long it has stayed away.
+/// How often one cause of a failure occurred, and how many seeds passed afterwards.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize)]
 pub struct Sightings {
-    /// The number of seeds that have failed.
+    /// The number of seeds that failed.
     pub failures: u64,
-    /// The number of seeds that ran in order to get these failures, including the failing ones.
+    /// The number of seeds that ran to produce these failures, including the failing ones.
     pub seeds: u64,
-    /// The number of later seeds that have passed.
+    /// The number of later seeds that passed.
     pub passes: u64,
 }
 
 impl Sightings {
-    /// Returns an upper bound of the chance that the passes are mere luck, and the failure is as frequent as before.
+    /// Returns an upper bound on the probability that the passes are mere luck, and the failure is as frequent as
+    /// before.
     pub fn luck(self) -> f64 {
         let share = self.seeds.max(1) as f64 / (self.seeds.max(1) + self.passes) as f64;
         share.powi(i32::try_from(self.failures).unwrap_or(i32::MAX))
@@ -33,13 +41,17 @@ impl Sightings {
 
     /// Returns a clause that says how likely the passes are without a fix.
     pub fn luck_in_words(self) -> String {
-        const SHOWN_MAX: f64 = 1e6;
-        format!("without a fix, the chance of that is at most 1 in {}", (1.0 / self.luck()).min(SHOWN_MAX) as u64)
+        /// Odds beyond one in a million are printed as one in a million.
+        const ODDS_MAX: f64 = 1e6;
+
+        format!("without a fix, the chance of that is at most 1 in {}", (1.0 / self.luck()).min(ODDS_MAX) as u64)
     }
 
-    /// Says which rate of failure the passes rule out. A fix may only have made the bug rarer.
+    // RENAME ruled_out -> ruled_out_rate_in_words
+    /// Returns a clause that states the failure rate which the passes rule out with 95% confidence. Reports include it
+    /// because a fix may only have made the bug rarer.
     pub fn ruled_out(self) -> String {
-        let rate = 1.0 - MISSED.powf(1.0 / self.passes.max(1) as f64);
+        let rate = 1.0 - SIGNIFICANCE.powf(1.0 / self.passes.max(1) as f64);
         match (1.0 / rate) as u64 {
             0 | 1 => "there are too few passes to estimate a failure rate".to_owned(),
             one_in => {
@@ -67,7 +79,7 @@ mod tests {
 
     /// Sums the binomial distribution of the sightings, for rates from 1 in 10,000 to nearly 1.
     #[test]
-    fn no_rate_of_an_unfixed_bug_beats_the_stated_error() {
+    fn an_unfixed_bug_is_rarely_called_resolved_at_any_failure_rate() {
         for (seeds, passes) in [(20, 4), (20, 20), (20, 400), (200, 100), (200, 4000)] {
             for rate in (0..90).map(|step| 1e-4 * 1.1_f64.powi(step)) {
                 let mut chance = (1.0 - rate).powi(seeds);

@@ -1,4 +1,4 @@
-//! The options with which a user says where the search should look, and for what.
+//! The options `--focus`, which tells the search where to look, and `--until`, which tells it which failure to stop at.
 
 use std::sync::Arc;
 
@@ -13,15 +13,16 @@ use crate::{
     event::wildcard,
 };
 
-/// A focus is refused if this many random plans do not include one that suits it.
-const PLANS_TRIED: usize = 2_000;
+/// The number of random plans to generate when validating `--focus`. If none of them contains all the requested kinds
+/// of steps, the option is rejected.
+const VALIDATION_PLANS: usize = 2_000;
 
 /// The words of `--focus`.
 #[derive(clap::Args, Clone, Default)]
 pub(super) struct Focus {
     /// Focuses the search on an admin command, a situation, a fault type, or the files and functions whose names
     /// contain this text; for the store, runs only random plans with this kind of step; repeatable
-    #[arg(long = "focus", value_name = "WORD", value_parser = text)]
+    #[arg(long = "focus", value_name = "WORD", value_parser = parse_pattern)]
     words: Vec<String>,
 }
 
@@ -29,17 +30,20 @@ pub(super) struct Focus {
 #[derive(clap::Args, Clone, Default)]
 pub(super) struct Until {
     /// Stops at the first new failure whose report contains this text; `*` matches any text
-    #[arg(long = "until", value_name = "TEXT", value_parser = text)]
+    #[arg(long = "until", value_name = "TEXT", value_parser = parse_pattern)]
     text: Option<String>,
 }
 
-fn text(given: &str) -> Result<String, String> {
+/// Parses the value of `--focus` or `--until`. Trims it, and rejects a value that is empty or only `*`, which would
+/// match everything.
+fn parse_pattern(given: &str) -> Result<String, String> {
     let text = given.trim();
     if text.trim_matches('*').is_empty() { Err("this text matches everything".to_owned()) } else { Ok(text.to_owned()) }
 }
 
 impl Focus {
-    /// The words in a fixed order, so that their order on the command line changes no plan.
+    /// Returns the `--focus` words sorted and deduplicated, so that their order on the command line does not affect the
+    /// plans.
     pub(super) fn words(&self) -> Vec<String> {
         let mut words = self.words.clone();
         words.sort();
@@ -48,38 +52,68 @@ impl Focus {
     }
 }
 
-/// Returns a planner for a system without a system file. For each seed, it draws random plans until one has all these
-/// kinds of steps. So its plans keep every rule of the system's generator.
-pub(super) fn on_steps(system: &'static AnySystem, kinds: &[String], named: &[&str]) -> Result<AnyPlanner, Refused> {
-    if let Some(other) = named.iter().find(|name| **name != system.swarm()) {
+/// Implements `--focus` for a system without a system file, where the words name kinds of steps.
+///
+/// For each seed, the returned planner generates random plans until one contains all of `kinds`. Filtering, unlike
+/// editing, keeps every rule of the system's generator. `scenarios` are those on the command line; only the scenario
+/// for random plans is allowed.
+pub(super) fn step_filtering_planner(
+    system: &'static AnySystem,
+    kinds: &[String],
+    scenarios: &[&str],
+) -> Result<AnyPlanner, Refused> {
+    if let Some(other) = scenarios.iter().find(|name| **name != system.swarm()) {
         return Err(Refused(format!("`--focus` chooses among random plans; leave out the scenario `{other}`")));
     }
     let kinds: Vec<String> = kinds.iter().map(|kind| system.typed.step_name(kind).to_owned()).collect();
     let kinds = input::names("kind of step", &kinds, system.steps.iter().map(|kind| kind.name))?;
-    let all = kinds.join("` and `");
-    let refused = Refused(format!("--focus: hardly any random plan has `{all}`; write a plan, and use `fuzz --plan`"));
-    let search = move |seed: u64, options: &GenerateOptions, tries: usize| {
-        let mut seeds = Seed::new(seed).split("focus").stream();
-        let draw = || system.typed.generate(system, (system.swarm(), None, seeds.next_u64()), options);
-        let suits = |plan: &AnyPlan| kinds.iter().all(|kind| plan.body.steps.contains(&kind.as_str()));
-        std::iter::repeat_with(draw).take(tries).find(suits).map(|plan| AnyPlan { seed, ..plan })
-    };
-    search(0, &GenerateOptions::default(), PLANS_TRIED).ok_or(refused)?;
-    Ok(Arc::new(move |_, seed, options| Ok(search(seed, options, usize::MAX).expect("some plans suit the focus"))))
+
+    if find_plan_with_steps(system, &kinds, 0, &GenerateOptions::default(), VALIDATION_PLANS).is_none() {
+        let listed = kinds.join("` and `");
+        let problem = format!("--focus: hardly any random plan has `{listed}`; write a plan, and use `fuzz --plan`");
+        return Err(Refused(problem));
+    }
+    Ok(Arc::new(move |_, seed, options| {
+        Ok(find_plan_with_steps(system, &kinds, seed, options, usize::MAX).expect("some plans suit the focus"))
+    }))
+}
+
+/// Generates up to `tries` random plans from `seed`, and returns the first that contains a step of each of `kinds`. The
+/// returned plan has `seed` as its seed.
+fn find_plan_with_steps(
+    system: &'static AnySystem,
+    kinds: &[String],
+    seed: u64,
+    options: &GenerateOptions,
+    tries: usize,
+) -> Option<AnyPlan> {
+    let mut seeds = Seed::new(seed).split("focus").stream();
+    for _ in 0..tries {
+        let plan = system.typed.generate(system, (system.swarm(), None, seeds.next_u64()), options);
+        if kinds.iter().all(|kind| plan.body.steps.contains(&kind.as_str())) {
+            return Some(AnyPlan { seed, ..plan });
+        }
+    }
+    None
 }
 
 impl Until {
-    /// Whether a run has shown the failure that the user is looking for. A failure that matches an entry of `known`
-    /// never counts, because the command would then pass without its other runs.
+    /// Whether this run is a violation whose report contains the `--until` text, so that the search should stop. A
+    /// failure that matches an entry of `known` never counts, because the command would then pass without doing its
+    /// other runs.
     pub(super) fn is_reached(&self, known: &[known::KnownEntry], plan: &AnyPlan, done: &Done) -> bool {
-        let Some(text) = self.text.as_ref().filter(|_| done.result.verdict.class.is_violation()) else { return false };
+        let Some(text) = &self.text else { return false };
+        if !done.result.verdict.class.is_violation() {
+            return false;
+        }
         let reports = [any_failure::summary(plan, &done.result, &done.stderr), any_failure::blamed_report(plan, done)];
         reports.iter().any(|report| wildcard::find(&unwrapped(text), &unwrapped(report)).is_some())
             && !known::accepts(known, plan, &done.result)
     }
 }
 
-/// A text on one line, without the marks of continued lines.
+/// Undoes a report's line wrapping, so that `--until` matches across line breaks: collapses whitespace, and drops the
+/// `|` continuation markers.
 fn unwrapped(text: &str) -> String {
     text.split_whitespace().filter(|word| *word != BAR.trim()).collect::<Vec<_>>().join(" ")
 }

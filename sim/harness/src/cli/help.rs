@@ -1,8 +1,10 @@
-//! Lists the commands in groups for `--help`, with the first steps first. clap can group options, but no commands.
+//! Lists the commands in `--help` under headings, starting with those that a new user needs.
+//!
+//! clap can group options but not subcommands, so this module renders the list itself.
 
 use clap::Command;
 
-/// The headings, each with its commands. A program may lack some of these.
+/// The headings of the command list in `--help`, each with its commands. Commands that a program lacks are skipped.
 const GROUPS: [(&str, &[&str]); 5] = [
     ("First steps", &["init", "test", "run", "doctor"]),
     ("After a failure", &["replay", "shrink", "enter", "explain", "report", "open", "confirm"]),
@@ -11,24 +13,31 @@ const GROUPS: [(&str, &[&str]); 5] = [
     ("Measure and check", &["check", "determinism", "compare"]),
 ];
 
-/// The commands that serve the development of Reenact. The help leaves them out, and the reference lists them apart.
+/// The commands for developing Reenact itself. `--help` hides them, and `reference` lists them in a separate section.
 pub(super) const DEVELOPER_COMMANDS: [&str; 2] = ["defects", "bench"];
 
-/// The options that serve the development of Reenact, each with its command and its id.
+/// The options for developing Reenact itself, as pairs of command name and clap id. `--help` hides them, and
+/// `reference` lists them in a separate section.
 pub(super) const DEVELOPER_OPTIONS: [(&str, &str); 2] = [("fuzz", "baseline"), ("fuzz", "update_baseline")];
 
-/// The heading of the commands that a system adds, and that no group names.
-const OTHERS: &str = "Other commands";
+/// The `--help` heading for a program's custom commands that are in none of the [`GROUPS`].
+const UNGROUPED_HEADING: &str = "Other commands";
 
-/// The help of clap, with the text of `before_help` in the place of its list of commands.
-const TEMPLATE: &str = "{about-with-newline}\n{usage-heading} {usage}\n\n{before-help}Options:\n{options}{after-help}";
+/// The clap template for the top-level help. It shows `before_help`, which holds the grouped commands, in place of
+/// clap's flat list.
+const HELP_TEMPLATE: &str =
+    "{about-with-newline}\n{usage-heading} {usage}\n\n{before-help}Options:\n{options}{after-help}";
 
+/// Replaces the flat command list in the program's `--help` with a grouped one, and hides the developer commands and
+/// options.
 pub(super) fn with_groups(program: Command) -> Command {
     let program = program.mut_subcommands(hide_developer_parts);
-    let list = grouped(&program);
-    program.before_help(list).help_template(TEMPLATE)
+    let list = grouped_command_list(&program);
+    program.before_help(list).help_template(HELP_TEMPLATE)
 }
 
+/// Hides a subcommand from `--help` if it is one of the [`DEVELOPER_COMMANDS`]. Otherwise hides its
+/// [`DEVELOPER_OPTIONS`].
 fn hide_developer_parts(command: Command) -> Command {
     let name = command.get_name().to_owned();
     if DEVELOPER_COMMANDS.contains(&&*name) {
@@ -38,7 +47,8 @@ fn hide_developer_parts(command: Command) -> Command {
         .mut_args(|arg| if DEVELOPER_OPTIONS.contains(&(&name, arg.get_id().as_str())) { arg.hide(true) } else { arg })
 }
 
-fn grouped(program: &Command) -> String {
+/// Renders the visible subcommands under their headings, each with its one-line description.
+fn grouped_command_list(program: &Command) -> String {
     let shown: Vec<&Command> = program.get_subcommands().filter(|command| !command.is_hide_set()).collect();
     let width = shown.iter().map(|command| command.get_name().len()).max().unwrap_or(0);
     let line = |name: &str| {
@@ -46,9 +56,10 @@ fn grouped(program: &Command) -> String {
         Some(format!("  {name:width$}  {}\n", about.map(ToString::to_string).unwrap_or_default()))
     };
     let has_group = |name: &str| GROUPS.iter().any(|(_, names)| names.contains(&name));
-    let others: Vec<&str> = shown.iter().map(|command| command.get_name()).filter(|name| !has_group(name)).collect();
+    let ungrouped: Vec<&str> = shown.iter().map(|command| command.get_name()).filter(|name| !has_group(name)).collect();
+
     let mut text = String::new();
-    for (heading, names) in GROUPS.into_iter().chain([(OTHERS, &others[..])]) {
+    for (heading, names) in GROUPS.into_iter().chain([(UNGROUPED_HEADING, &ungrouped[..])]) {
         let lines: String = names.iter().filter_map(|name| line(name)).collect();
         if !lines.is_empty() {
             text += &format!("{heading}:\n{lines}\n");
@@ -62,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_visible_command_stands_once_and_first_steps_come_first() {
+    fn each_visible_command_is_listed_once_and_first_steps_come_first() {
         let commands = ["mine", "shrink", "run"].map(|name| Command::new(name).about("Does {it}"));
         let program = Command::new("p").subcommands(commands).subcommand(Command::new("worker").hide(true));
         let help = with_groups(program).render_help().to_string();

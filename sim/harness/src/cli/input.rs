@@ -1,109 +1,125 @@
-//! Input of the user: plan files, output paths, and names on the command line.
+//! Reads and validates the user's input: plan files, output paths, and names on the command line.
 //!
-//! Commands check all input before the first run starts.
+//! Commands validate all input before the first run starts, so that a typo does not waste a long search.
 
 use std::path::{Path, PathBuf};
 
 use crate::{
     any::{AnyPlan, AnySystem, Systems},
-    cli::{output, seeds::Seeds},
+    cli::{called, output, seeds::Seeds, tested::Tested},
     plan::{Place, Plan, PlanError, Remark, Vocabulary, error::nearest, text_of, vocabulary},
     renamed::Renamed,
     scenario::{self, GenerateOptions, Scenario},
     system::System,
 };
 
-/// Input that a command cannot use. The program exits with status 2.
+/// An error in the user's input, with the message to print. The program exits with status 2.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct Refused(pub String);
 
-/// Checks that the file which the option `flag` names can be written.
+/// Checks that an output file can be written or created. `flag` is the option that named it, for the error message.
 pub fn out_file(flag: &str, path: &Path) -> Result<(), Refused> {
     if path.is_dir() {
         return Err(Refused(format!("{flag}: {} is a directory; name a file in it", path.display())));
     }
     if path.exists() {
-        return writable(flag, path);
+        return check_writable(flag, path);
     }
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    if !folder.is_dir() {
-        return Err(Refused(format!("{flag}: the directory {} does not exist; create it first", folder.display())));
+    let directory = path.parent().filter(|directory| !directory.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    if !directory.is_dir() {
+        return Err(Refused(format!("{flag}: the directory {} does not exist; create it first", directory.display())));
     }
-    writable(flag, folder)
+    check_writable(flag, directory)
 }
 
-/// Checks that the directory which the option `flag` names can be written or created.
+/// Checks that an output directory can be written or created. `flag` is the option that named it, for the error
+/// message.
 pub fn out_folder(flag: &str, path: &Path) -> Result<(), Refused> {
-    let existing = path.ancestors().find(|folder| folder.exists()).unwrap_or(Path::new("."));
+    let existing = path.ancestors().find(|directory| directory.exists()).unwrap_or(Path::new("."));
     if !existing.is_dir() {
         return Err(Refused(format!("{flag}: {} is not a directory; name another one", existing.display())));
     }
-    writable(flag, existing)
+    check_writable(flag, existing)
 }
 
-fn writable(flag: &str, path: &Path) -> Result<(), Refused> {
+/// Checks that this process may write to an existing file or directory. `flag` is the option that named it, for the
+/// error message.
+fn check_writable(flag: &str, path: &Path) -> Result<(), Refused> {
     rustix::fs::access(path, rustix::fs::Access::WRITE_OK)
         .map_err(|error| Refused(format!("{flag}: cannot write to {}: {error}; name another path", path.display())))
 }
 
-/// Whether two paths lead to one file or directory.
+/// Whether two paths resolve to the same existing file or directory.
 pub fn is_same(one: &Path, other: &Path) -> bool {
     matches!((one.canonicalize(), other.canonicalize()), (Ok(one), Ok(other)) if one == other)
 }
 
-/// Reads a plan from a file. Prints a hint for each old name in it.
+/// Reads a plan of system `S` from a file. Prints hints about outdated names in it, and warnings about likely mistakes.
 pub fn plan_file<S: System>(path: &Path, vocabulary: &Vocabulary) -> Result<Plan<S>, Refused> {
     read_plan(path, |text| {
         let plan = Plan::<S>::parse(text, vocabulary)?;
-        Ok(Read { old_names: Plan::<S>::old_names(text), remarks: plan.review(text)?, plan })
+        Ok(ParsedPlan { old_names: Plan::<S>::old_names(text), remarks: plan.review(text)?, plan })
     })
 }
 
-/// Reads a plan of any of the systems from a file. Prints a hint for each old name in it.
+/// Reads a plan file that may belong to any of the program's systems. Prints hints about outdated names in it, and
+/// warnings about likely mistakes.
 pub(crate) fn any_plan_file(systems: Systems, path: &Path) -> Result<AnyPlan, Refused> {
-    read_plan(path, |text| {
+    let plan = read_plan(path, |text| {
         let plan = systems.parse(text)?;
         let typed = &plan.system.typed;
-        Ok(Read { old_names: typed.old_names(text), remarks: typed.review(&plan, text)?, plan })
-    })
-    .map_err(|refused| match super::tested::Tested::read(systems, path) {
+        Ok(ParsedPlan { old_names: typed.old_names(text), remarks: typed.review(&plan, text)?, plan })
+    });
+    plan.map_err(|error| clarify_plan_error(systems, path, error))
+}
+
+/// Replaces the `error` from reading a plan with a more helpful one if the file is really a system file, or is a plan
+/// for installed programs that this build cannot run.
+fn clarify_plan_error(systems: Systems, path: &Path, error: Refused) -> Refused {
+    match Tested::read(systems, path) {
         Ok(Some(tested)) if path.is_file() => {
-            let (file, word) = (path.display(), super::called::word(path));
+            let file = path.display();
+            let word = called::word(path);
             Refused(format!("{file} is a system file, not a plan; `{} run {word}` tests it", tested.system.command))
         }
-        // A program without installed programs says why it reads no system file. That also holds for their plans.
-        Err(reason) if has_foreign_system_file(systems, path) => reason,
-        _ => refused,
-    })
+        // A build that cannot run installed programs says why it rejects system files. The same reason applies to their
+        // plans.
+        Err(reason) if embeds_unsupported_system_file(systems, path) => reason,
+        _ => error,
+    }
 }
 
-/// The files that some arguments name. A directory stands for the plans in it and below it, and must have one.
+/// Expands command-line arguments into plan files. A directory is searched recursively, and must contain at least one
+/// plan.
 pub(crate) fn plan_files(arguments: &[PathBuf]) -> Result<Vec<PathBuf>, Refused> {
-    let mut all = Vec::new();
+    let mut files = Vec::new();
     for path in arguments {
-        let own = if path.is_dir() { plans_in(path)? } else { vec![path.clone()] };
-        if own.is_empty() {
+        let found = if path.is_dir() { plans_in(path)? } else { vec![path.clone()] };
+        if found.is_empty() {
             return Err(Refused(format!("cannot read the plan {}: this directory has no plan", path.display())));
         }
-        all.extend(own);
+        files.extend(found);
     }
-    Ok(all)
+    Ok(files)
 }
 
-/// The plans in a directory and below it.
-pub(super) fn plans_in(folder: &Path) -> Result<Vec<PathBuf>, Refused> {
-    let cannot = |error| Refused(format!("cannot read the directory {}: {error}", folder.display()));
-    let entries = std::fs::read_dir(folder).map_err(cannot)?.map(|entry| entry.map(|entry| entry.path()));
-    let (mut paths, mut plans) = (entries.collect::<Result<Vec<_>, _>>().map_err(cannot)?, Vec::new());
+/// Finds the `.toml` plan files in a directory and its subdirectories, sorted by path. Does not follow symbolic links
+/// to directories.
+pub(super) fn plans_in(directory: &Path) -> Result<Vec<PathBuf>, Refused> {
+    let unreadable = |error| Refused(format!("cannot read the directory {}: {error}", directory.display()));
+    let mut paths = Vec::new();
+    for entry in std::fs::read_dir(directory).map_err(unreadable)? {
+        paths.push(entry.map_err(unreadable)?.path());
+    }
     paths.sort();
+
+    let mut plans = Vec::new();
     for path in paths {
-        // A damaged plan must be refused, not left out. So only a file that is clearly no plan is left out.
-        let is_other = |text: String| !crate::plan::is_plan(&text) && !text.contains("scenario") && text.contains('[');
         if path.is_dir() && !path.is_symlink() {
             plans.extend(plans_in(&path)?);
-        } else if path.extension().is_some_and(|ending| ending.eq_ignore_ascii_case("toml"))
-            && !std::fs::read_to_string(&path).is_ok_and(is_other)
+        } else if path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("toml"))
+            && !std::fs::read_to_string(&path).is_ok_and(|text| is_clearly_not_a_plan(&text))
         {
             plans.push(path);
         }
@@ -111,28 +127,42 @@ pub(super) fn plans_in(folder: &Path) -> Result<Vec<PathBuf>, Refused> {
     Ok(plans)
 }
 
-/// Whether a plan contains a system file, although no system of this program has such plans.
-fn has_foreign_system_file(systems: Systems, path: &Path) -> bool {
+/// Whether a TOML file found in a plan directory can safely be skipped. The test is conservative, because a damaged
+/// plan must be reported as an error rather than ignored.
+fn is_clearly_not_a_plan(text: &str) -> bool {
+    !crate::plan::is_plan(text) && !text.contains("scenario") && text.contains('[')
+}
+
+/// Whether the plan at `path` embeds a system file (the key `system`), although none of this program's systems supports
+/// that key.
+fn embeds_unsupported_system_file(systems: Systems, path: &Path) -> bool {
+    /// The plan key that holds an embedded system file.
     const KEY: &str = "system";
+
     let has_key = |text: &str| {
         crate::plan::read_file(text, "the plan", &Vocabulary::default(), |plan| Ok(plan.spot(KEY).is_some()))
     };
-    let is_read = systems.iter().any(|system| system.keys.contains(&KEY));
-    !is_read && std::fs::read_to_string(path).is_ok_and(|text| matches!(has_key(&text), Ok(true)))
+    let is_supported = systems.iter().any(|system| system.keys.contains(&KEY));
+    !is_supported && std::fs::read_to_string(path).is_ok_and(|text| matches!(has_key(&text), Ok(true)))
 }
 
-/// A plan from a file, with everything that the user should be told about it.
-struct Read<P> {
+/// A parsed plan, with the hints and warnings to print about its text.
+struct ParsedPlan<P> {
     plan: P,
+    /// Each use of a name that has since been renamed, with its position in the file.
     old_names: Vec<(Place, &'static Renamed)>,
+    /// Hints and likely mistakes that do not stop the plan from running.
     remarks: Vec<Remark>,
 }
 
-fn read_plan<P>(path: &Path, parse: impl FnOnce(&str) -> Result<Read<P>, PlanError>) -> Result<P, Refused> {
+/// Reads a plan file with `parse`, and prints its hints and warnings to standard error. Each outdated name is mentioned
+/// only once.
+fn read_plan<P>(path: &Path, parse: impl FnOnce(&str) -> Result<ParsedPlan<P>, PlanError>) -> Result<P, Refused> {
     let file = path.display().to_string();
     let bytes = std::fs::read(path).map_err(|error| Refused(format!("cannot read the plan {file}: {error}")))?;
     let refused = |error: PlanError| Refused(error.render(&file, &String::from_utf8_lossy(&bytes)));
-    let Read { plan, old_names, remarks } = text_of(&bytes).and_then(parse).map_err(refused)?;
+    let ParsedPlan { plan, old_names, remarks } = text_of(&bytes).and_then(parse).map_err(refused)?;
+
     let mut hinted = Vec::new();
     for (place, renamed) in old_names {
         if !hinted.contains(&renamed) {
@@ -149,12 +179,16 @@ fn read_plan<P>(path: &Path, parse: impl FnOnce(&str) -> Result<Read<P>, PlanErr
     Ok(plan)
 }
 
-/// Whether a file is a plan or a system file of one of the systems. It may have errors.
-pub(crate) fn is_about(systems: Systems, path: &Path) -> bool {
-    let Some(text) = path.is_file().then(|| std::fs::read_to_string(path).ok()).flatten() else { return false };
-    match crate::plan::is_plan(&text) {
-        true => matches!(systems.of_plan(&text), Ok(Some(_))),
-        false => !matches!(super::tested::Tested::read(systems, path), Ok(None)),
+/// Whether a file is a plan or a system file for one of `systems`, even if it contains errors.
+pub(crate) fn is_plan_or_system_file(systems: Systems, path: &Path) -> bool {
+    if !path.is_file() {
+        return false;
+    }
+    let Ok(text) = std::fs::read_to_string(path) else { return false };
+    if crate::plan::is_plan(&text) {
+        matches!(systems.of_plan(&text), Ok(Some(_)))
+    } else {
+        !matches!(Tested::read(systems, path), Ok(None))
     }
 }
 
@@ -164,47 +198,53 @@ pub fn scenario<S: System>(name: &str) -> Result<&'static Scenario<S>, Refused> 
         .ok_or_else(|| unknown("scenario", name, scenario::all::<S>().map(|scenario| scenario.name)))
 }
 
-/// The plans of these scenarios and seeds. Without names, all scenarios of the catalog.
+/// Generates a plan for each combination of scenario and seed. If `scenarios` is empty, uses the system's default
+/// scenarios.
 pub fn plans<S: System>(
     scenarios: &[String],
     seeds: &Seeds,
     options: &GenerateOptions,
 ) -> Result<Vec<Plan<S>>, Refused> {
-    let scenarios = match scenarios.is_empty() {
-        true => scenario::catalog::<S>(),
-        false => scenarios.iter().map(|name| scenario::<S>(name)).collect::<Result<_, _>>()?,
+    let scenarios = if scenarios.is_empty() {
+        scenario::catalog::<S>()
+    } else {
+        scenarios.iter().map(|name| scenario::<S>(name)).collect::<Result<_, _>>()?
     };
-    let of = |scenario: &'static Scenario<S>| seeds.iter().map(|seed| (scenario.generate)(seed, options));
-    Ok(scenarios.into_iter().flat_map(of).collect())
+    let generate = |scenario: &'static Scenario<S>| seeds.iter().map(|seed| (scenario.generate)(seed, options));
+    Ok(scenarios.into_iter().flat_map(generate).collect())
 }
 
-/// Checks the name of a fact that processes report.
+/// Checks that the processes of system `S` can report a fact (an event) with this name.
 pub fn fact<S: System>(name: &str) -> Result<(), Refused> {
     names("fact", &[name.to_owned()], S::facts().iter().map(|fact| fact.name)).map(drop)
 }
 
-/// Checks the ids of historic defects, and drops repeated ones.
+/// Checks that each id names a historic defect of system `S`, and returns the ids without duplicates.
 pub fn defects<S: System>(ids: &[String]) -> Result<Vec<String>, Refused> {
     names("defect", ids, vocabulary::defects::<S>().map(|defect| defect.id()))
 }
 
-/// Checks the ids of historic defects against a system without its type, and drops repeated ones.
+// RENAME defects_of -> validate_defects
+/// Checks that each id from `--defect` names a historic defect of `system`, and returns the ids without duplicates.
 pub(crate) fn defects_of(system: &AnySystem, ids: &[String]) -> Result<Vec<String>, Refused> {
     names("defect", ids, system.defects.iter().map(|defect| defect.id()))
 }
 
-/// Checks the names of checkers.
+/// Checks that each name is that of a checker of system `S`.
 pub fn checks<S: System>(checkers: &[String]) -> Result<(), Refused> {
     names("checker", checkers, S::checks().iter().map(|spec| spec.name)).map(drop)
 }
 
-/// Checks names of one kind, and drops repeated ones.
+// RENAME names -> validate_names
+/// Checks that each of `names` is among the `known` ones, and returns them without duplicates. `what` is their kind,
+/// such as "checker", for the error message.
 pub(crate) fn names<'a>(
     what: &str,
     names: &[String],
     known: impl Iterator<Item = &'a str>,
 ) -> Result<Vec<String>, Refused> {
-    let (known, mut distinct): (Vec<&str>, _) = (known.collect(), Vec::new());
+    let known: Vec<&str> = known.collect();
+    let mut distinct = Vec::new();
     for name in names {
         if !known.contains(&name.as_str()) {
             return Err(unknown(what, name, known.into_iter()));
@@ -216,11 +256,15 @@ pub(crate) fn names<'a>(
     Ok(distinct)
 }
 
-/// The error of a command that has found a failure, and cannot write its files.
+// RENAME not_kept -> save_error
+/// Converts an error from writing a failure's plan or report into one that suggests `--out`, and exits with status 2.
 pub(crate) fn not_kept(error: anyhow::Error) -> anyhow::Error {
     Refused(format!("cannot keep the failure: {error:#}; make room, or name another path with --out")).into()
 }
 
+// RENAME unknown -> unknown_name
+/// Builds the error for an unknown name on the command line. It suggests the closest of the `known` names, and lists
+/// them all. `what` is the kind of name, such as "scenario".
 pub(crate) fn unknown<'a>(what: &str, word: &str, known: impl Iterator<Item = &'a str>) -> Refused {
     let known: Vec<String> = known.map(str::to_owned).collect();
     if known.is_empty() {

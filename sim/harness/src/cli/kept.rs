@@ -1,8 +1,12 @@
-//! A kept plan as the test of a later build.
+//! Runs a saved plan as a regression test for a later build.
 //!
-//! `replay`, `confirm` and `fuzz` make a [`Kept`] of the plan. They pass an outcome through [`Kept::weigh`] before they
-//! count it as a test of the build, so a pass that lacks what the failure needed does not count. A `replay` that only
-//! compares a run with its recorded outcome skips that.
+//! A pass alone does not show that a bug is fixed: the step that triggered it may have had no effect this time, or the
+//! checker that caught it may be turned off. So a saved plan records the conditions of its failure, its *needs*.
+//!
+//! `replay`, `confirm` and `fuzz` wrap the plan in a [`RegressionPlan`], and pass each result through
+//! [`RegressionPlan::validate_pass`] before they count it. A `replay` that only compares a run with its recorded
+//! outcome skips that.
+// RENAME-FILE regression_plan
 
 use crate::{
     any::AnyPlan,
@@ -13,41 +17,56 @@ use crate::{
     verdict::{Class, Verdict},
 };
 
-/// The name that reports show instead of a checker if a run lacks something that the failure of its plan needed.
+/// The checker name in the verdict of a run that did not meet the conditions of its plan's recorded failure. No real
+/// checker has this name.
 pub const NEEDS_MET: &str = "needs-met";
 
-/// The number of further seeds that a plan gets if its steps miss their events with its own seed. That is common after
-/// a fix, which changes all timing.
+// RENAME FURTHER_SEEDS -> RETRY_SEEDS
+/// The maximum number of other seeds to try for a saved plan if, with its own seed, a step that the failure needed had
+/// no effect. That is common after a fix, which changes all timing.
 pub const FURTHER_SEEDS: usize = 5;
 
-/// The advice at the end of the detail of a run that passes, but lacks something that the failure of its plan needed.
-const REMEDY: &str =
+/// The advice that ends the verdict's message if a run passed without meeting the conditions of its plan's recorded
+/// failure.
+const UNMET_NEEDS_ADVICE: &str =
     "adapt the plan, or remove what the failure does not need from its steps or its `[recorded.needs]`";
 
-/// The advice if the system file has changed a setting that may hide the failure.
-const REMEDY_FOR_SETTINGS: &str = "if the change cannot hide the failure, make it in the `system` of the plan, too";
+/// The advice that ends the verdict's message if a pass does not count because the system file changed a setting that
+/// may hide the recorded failure.
+const CHANGED_SETTINGS_ADVICE: &str = "if the change cannot hide the failure, make it in the `system` of the plan, too";
 
-/// Whether `Kept::weigh` has found that a run may have had the failure of its plan, hidden by a new excuse or by an
-/// entry of `known`.
+/// Whether [`RegressionPlan::validate_pass`] found that this run may have hit the recorded bug without reporting it,
+/// for example because a checker was newly relaxed or an entry of `known` accepted the failure.
 pub fn may_hide_failure(result: &RunResult) -> bool {
     result.evidence.count(&Row::Hidden) > 0
 }
 
-/// A plan with the build to test, and the knowledge about its failure.
+// RENAME Kept -> RegressionPlan
+/// A saved plan that is ready to run on the build under test, together with its recorded failure and the conditions
+/// that a pass must meet.
 #[derive(Clone)]
 pub struct Kept {
-    /// The plan, without its recorded outcome.
+    /// The plan to run, without its recorded outcome.
     pub plan: AnyPlan,
-    /// The recorded outcome if that is a violation, with what it needed.
+    /// The recorded violation, and the conditions under which it occurred. If this is `None`, every pass counts.
     pub failure: Option<(RecordedFailure, Needs)>,
-    /// A sentence for each difference between the kept plan and this one.
+    /// A sentence for each difference between the saved plan and `plan`, if it was moved to another system file.
     pub differences: Vec<String>,
-    /// The changed settings that may hide the failure.
+    /// The settings that differ in the new system file, and that may hide the failure. If there are any, no pass
+    /// counts.
     pub changed_settings: Vec<Term>,
 }
 
+/// The reason why a run does not count as a test of a saved plan's failure.
+struct Rejection {
+    /// The message for the run's new verdict.
+    detail: String,
+    /// Whether the run may have hit the bug without reporting it, rather than merely missing it.
+    may_hide_failure: bool,
+}
+
 impl Kept {
-    /// Prepares a plan to run with the build that it pins.
+    /// Prepares a saved plan to run with the system file, images and releases that it was saved with.
     pub fn pinned(plan: &AnyPlan) -> Self {
         let failure = Some(plan.failure()).filter(|failure| failure.verdict.class.is_violation());
         let failure = failure.map(|failure| (failure, plan.recorded_needs()));
@@ -59,39 +78,49 @@ impl Kept {
         }
     }
 
-    /// Prepares a plan as a regression test for another build. Unlike `pinned`, it also gives needs to a plan without a
-    /// recorded outcome: those that the text of the plan shows.
-    fn of_regression(plan: &AnyPlan) -> Self {
-        let unrecorded = plan.recorded.is_none().then(|| (plan.failure(), plan.recorded_needs()));
-        let kept = Self::pinned(plan);
-        Self { failure: kept.failure.or(unrecorded), ..kept }
+    /// Prepares a saved plan as a regression test for another build. Unlike [`Self::pinned`], it also sets conditions
+    /// for a pass if the plan has no recorded outcome, by deriving them from the plan's text.
+    fn for_other_build(plan: &AnyPlan) -> Self {
+        let mut regression = Self::pinned(plan);
+        if plan.recorded.is_none() {
+            regression.failure = Some((plan.failure(), plan.recorded_needs()));
+        }
+        regression
     }
 
-    /// The plan with the present images, and with these directories of releases.
+    // RENAME renewed -> with_current_images
+    /// Prepares a saved plan to run with the current container images, and with the release directories in `paths`.
     pub fn renewed(plan: &AnyPlan, paths: &Paths) -> Result<Self, Refused> {
-        let kept = Self::of_regression(plan);
-        Ok(Self { plan: paths.renew(&kept.plan)?, ..kept })
+        let regression = Self::for_other_build(plan);
+        Ok(Self { plan: paths.renew(&regression.plan)?, ..regression })
     }
 
-    /// Prepares a plan to run with the setup of another system file. The error says why the plan does not suit that
-    /// file, for example because a step names something that the file lacks.
+    // RENAME moved -> with_system_file
+    /// Prepares a saved plan to run with another system file, given as the plan `setup`. The error says why the plan
+    /// does not suit that file, for example because a step names something that the file lacks.
     pub fn moved(plan: &AnyPlan, setup: &AnyPlan) -> Result<Self, String> {
-        let kept = Self::of_regression(plan);
+        let regression = Self::for_other_build(plan);
         let system = plan.system;
         if !setup.system.is(system) {
             return Err("it tests another kind of system".to_owned());
         }
-        let (moved, differences) = system.backend.moved(&kept.plan, setup);
+
+        let (moved, differences) = system.backend.moved(&regression.plan, setup);
+        // Parsing the moved plan checks its steps against the new system file.
         let plan = system.typed.parse(system, &moved.to_string()).map_err(|error| error.problem.to_string())?;
-        let changes =
-            |(failure, _): &(RecordedFailure, Needs)| system.backend.changed_settings(&kept.plan, &plan, failure);
-        let changed_settings = kept.failure.as_ref().map(changes).unwrap_or_default();
-        Ok(Self { plan, differences, changed_settings, ..kept })
+        let changed_settings = match &regression.failure {
+            Some((failure, _)) => system.backend.changed_settings(&regression.plan, &plan, failure),
+            None => Vec::new(),
+        };
+        Ok(Self { plan, differences, changed_settings, ..regression })
     }
 
-    /// Keeps only the needs that another failure of the plan has had, too. Plans of earlier releases record no needed
-    /// steps. Then those of `other` count, if `is_first` says that it is the first further failure.
-    pub fn narrow(&mut self, other: Needs, is_first: bool) {
+    /// Drops the conditions for a pass that another reproduction of the failure did without. `other` holds the
+    /// conditions of that reproduction.
+    ///
+    /// Plans from earlier releases record no needed steps. They adopt the steps of the first reproduction, which
+    /// `is_first` marks.
+    pub fn narrow_needs(&mut self, other: Needs, is_first: bool) {
         let Some((_, needs)) = &mut self.failure else { return };
         if is_first && needs.steps.is_empty() {
             needs.steps.clone_from(&other.steps);
@@ -99,84 +128,111 @@ impl Kept {
         needs.narrow(&other);
     }
 
-    /// Returns a line for each difference.
-    pub fn lines(&self) -> String {
+    /// Returns an indented line for each difference between the saved plan and the one that runs.
+    pub fn difference_lines(&self) -> String {
         self.differences.iter().map(|difference| format!("  {}\n", inline(difference))).collect()
     }
 
+    /// Returns a copy of the plan with another seed.
     pub fn with_seed(&self, seed: u64) -> AnyPlan {
         AnyPlan { seed, ..self.plan.clone() }
     }
 
-    /// Returns a line for each thing that a passing run does not show about the recorded failure.
+    /// Returns a line for each thing that a passing run does not show about the recorded failure. The text is empty if
+    /// the run did not pass, or there is no such failure.
     pub fn caveats(&self, result: &RunResult) -> String {
-        let counts = self.failure.is_some() && result.verdict.class == Class::Pass;
-        let all = if counts { self.plan.system.backend.caveats(&self.plan, result) } else { Vec::new() };
-        all.iter().map(|sentence| format!("{}\n", inline(sentence))).collect()
+        if self.failure.is_none() || result.verdict.class != Class::Pass {
+            return String::new();
+        }
+        let caveats = self.plan.system.backend.caveats(&self.plan, result);
+        caveats.iter().map(|sentence| format!("{}\n", inline(sentence))).collect()
     }
 
-    /// Returns the seeds from 1 on, without that of the plan.
+    /// Returns the seeds from 1 upwards, skipping the plan's own.
     pub fn other_seeds(&self) -> impl Iterator<Item = u64> + use<> {
-        let own = self.plan.seed;
-        (1..).filter(move |seed| *seed != own)
+        let own_seed = self.plan.seed;
+        (1..).filter(move |seed| *seed != own_seed)
     }
 
-    /// Whether a run has the recorded failure.
+    // RENAME is_repeated_by -> is_reproduced_by
+    /// Whether a run with this verdict reproduced the recorded failure.
     pub fn is_repeated_by(&self, verdict: &Verdict) -> bool {
         self.failure.as_ref().is_some_and(|(failure, _)| failure.verdict.is_failure_of(verdict))
     }
 
-    /// Whether a run is unarmed and a step that the failure needed did nothing, so that another seed may do better.
-    /// Call `weigh` on the outcome first.
+    // RENAME has_missed_a_step -> missed_needed_step
+    /// Whether a run is unarmed (proves nothing), and a step that the recorded failure needed had no effect in it.
+    /// Another seed may then do better. Call `validate_pass` on the result first.
     pub fn has_missed_a_step(&self, result: &RunResult) -> bool {
         let is_needed = |step: &usize| self.failure.as_ref().is_some_and(|(_, needs)| needs.steps.contains(step));
         result.verdict.class == Class::Unarmed && result.stats.idle_steps.iter().any(|idle| is_needed(&idle.step))
     }
 
-    /// Makes a run unarmed if it says nothing about the recorded failure. The detail then says what it lacked.
+    // RENAME weigh -> validate_pass
+    /// Changes a run's verdict to `unarmed` if it says nothing about whether the recorded failure is fixed. The new
+    /// verdict's message explains why.
+    ///
+    /// That applies to a pass that did not meet the failure's conditions, or in which `known` accepted the recorded
+    /// failure, and to a run that a different known failure ended early.
     pub fn weigh(&self, result: &mut RunResult) {
         let Some((failure, needs)) = &self.failure else { return };
-        let recorded = &failure.verdict;
-        let known = &self.plan.body.known_failures;
-        let passed_over = Row::Known(recorded.fingerprint.clone());
-        let (detail, may_be_hidden) = match result.verdict.class {
-            Class::Pass if result.evidence.count(&passed_over) > 0 => {
-                (format!("the run has its recorded failure, but `known` accepts it: {}", recorded.fingerprint), true)
-            }
-            Class::Pass => {
-                let excuses = self.new_excuses(failure, needs, result);
-                result.unmet_needs = self.plan.system.backend.unmet_needs(&self.plan, result, needs);
-                result.unmet_needs.extend(self.changed_settings.iter().cloned());
-                let lacks = [self.lacks(needs, result), excuses.clone()].concat().join("; ");
-                if lacks.is_empty() {
-                    return;
-                }
-                let remedy = if self.changed_settings.is_empty() { REMEDY } else { REMEDY_FOR_SETTINGS };
-                let detail =
-                    format!("the run passes, but proves nothing about the failure of its plan: {lacks}; {remedy}");
-                // A case may be skipped or retried in just those runs in which it would fail.
-                let lacks_case = result.cases.is_some() && !result.unmet_needs.is_empty();
-                (detail, !excuses.is_empty() || lacks_case)
-            }
-            _ if self.is_repeated_by(&result.verdict) => return,
-            _ if known::accepts(known, &self.plan, result) => {
-                let fingerprint = &result.verdict.fingerprint;
-                let detail = format!("a known failure has ended the run, and may hide the recorded one: {fingerprint}");
-                (detail, known::share_an_entry(known, &recorded.fingerprint, fingerprint))
-            }
-            _ => return,
+        let rejection = if result.verdict.class == Class::Pass {
+            self.check_pass(failure, needs, result)
+        } else {
+            self.check_other_failure(failure, result)
         };
-        // A run that misses a step is only a lost chance. But a run with a hidden failure may be the very one that has
-        // the bug, so the passes of other seeds do not make up for it.
-        if may_be_hidden {
+        let Some(Rejection { detail, may_hide_failure }) = rejection else { return };
+
+        // A run that misses a step is only a lost opportunity. But a run that may hide the failure could be the very
+        // one that hit the bug, so passes with other seeds do not make up for it.
+        if may_hide_failure {
             result.evidence.set(Row::Hidden, 1);
         }
         let Verdict { step, time_ns, trace, .. } = result.verdict;
         result.set_verdict(Verdict::new(Class::Unarmed, NEEDS_MET, detail, step, time_ns, trace));
     }
 
-    /// Returns a clause for each excuse that a run has, that the recorded failure did not have, and that could hide
-    /// that failure.
+    /// Returns why a passing run does not count as a test of the recorded failure, or `None` if it does. Also stores
+    /// the unmet conditions in `result.unmet_needs`.
+    fn check_pass(&self, failure: &RecordedFailure, needs: &Needs, result: &mut RunResult) -> Option<Rejection> {
+        let fingerprint = &failure.verdict.fingerprint;
+        if result.evidence.count(&Row::Known(fingerprint.clone())) > 0 {
+            let detail = format!("the run has its recorded failure, but `known` accepts it: {fingerprint}");
+            return Some(Rejection { detail, may_hide_failure: true });
+        }
+
+        let excuses = self.new_excuses(failure, needs, result);
+        let has_new_excuse = !excuses.is_empty();
+        result.unmet_needs = self.plan.system.backend.unmet_needs(&self.plan, result, needs);
+        result.unmet_needs.extend(self.changed_settings.iter().cloned());
+        let reasons = [self.unmet_conditions(needs, result), excuses].concat().join("; ");
+        if reasons.is_empty() {
+            return None;
+        }
+
+        let remedy = if self.changed_settings.is_empty() { UNMET_NEEDS_ADVICE } else { CHANGED_SETTINGS_ADVICE };
+        let detail = format!("the run passes, but proves nothing about the failure of its plan: {reasons}; {remedy}");
+        // A test case may be skipped or retried in exactly those runs in which it would fail.
+        let may_lack_test_case = result.cases.is_some() && !result.unmet_needs.is_empty();
+        Some(Rejection { detail, may_hide_failure: has_new_excuse || may_lack_test_case })
+    }
+
+    /// Rejects a run that ended in a known failure other than the recorded one, because it may have stopped before
+    /// reaching the bug. Returns `None` for any other run that did not pass.
+    fn check_other_failure(&self, failure: &RecordedFailure, result: &RunResult) -> Option<Rejection> {
+        let known = &self.plan.body.known_failures;
+        if self.is_repeated_by(&result.verdict) || !known::accepts(known, &self.plan, result) {
+            return None;
+        }
+        let fingerprint = &result.verdict.fingerprint;
+        Some(Rejection {
+            detail: format!("a known failure has ended the run, and may hide the recorded one: {fingerprint}"),
+            may_hide_failure: known::share_an_entry(known, &failure.verdict.fingerprint, fingerprint),
+        })
+    }
+
+    /// Describes each excuse (an event that relaxes a checker) that could hide the recorded failure, and that occurred
+    /// in this run but not in the recorded one.
     fn new_excuses(&self, failure: &RecordedFailure, needs: &Needs, result: &RunResult) -> Vec<String> {
         let system = self.plan.system;
         let new = result.evidence.excuses().filter(|excuse| !needs.excused.contains(excuse));
@@ -184,18 +240,25 @@ impl Kept {
         hiding.map(|excuse| format!("it newly excused {}", system.words(excuse))).collect()
     }
 
-    /// Returns a clause for each thing that a passing run lacks.
-    fn lacks(&self, needs: &Needs, result: &RunResult) -> Vec<String> {
-        let system = self.plan.system;
+    /// Describes each condition of the recorded failure that a passing run did not meet: a needed step that had no
+    /// effect or is missing, a checker that checked nothing, and the entries of `result.unmet_needs`.
+    fn unmet_conditions(&self, needs: &Needs, result: &RunResult) -> Vec<String> {
         let stats = &result.stats;
-        let idle = stats.idle_steps.iter().filter(|idle| needs.steps.contains(&idle.step));
-        let mut lacks: Vec<String> =
-            idle.map(|idle| format!("step {} (`{}`) did nothing: {}", idle.step, idle.kind, idle.why)).collect();
-        let missing = needs.steps.iter().filter(|step| **step > self.plan.body.steps.len());
-        lacks.extend(missing.map(|step| format!("the plan has no step {step}")));
-        let unreached = needs.check.iter().filter(|check| !stats.checks_reached.contains(check));
-        lacks.extend(unreached.map(|check| format!("`{check}` checked nothing")));
-        lacks.extend(result.unmet_needs.iter().map(|term| format!("it lacked {}", system.words(term))));
-        lacks
+        let mut clauses = Vec::new();
+        for idle in stats.idle_steps.iter().filter(|idle| needs.steps.contains(&idle.step)) {
+            clauses.push(format!("step {} (`{}`) did nothing: {}", idle.step, idle.kind, idle.why));
+        }
+        for step in needs.steps.iter().filter(|step| **step > self.plan.body.steps.len()) {
+            clauses.push(format!("the plan has no step {step}"));
+        }
+        if let Some(check) = &needs.check
+            && !stats.checks_reached.contains(check)
+        {
+            clauses.push(format!("`{check}` checked nothing"));
+        }
+        for term in &result.unmet_needs {
+            clauses.push(format!("it lacked {}", self.plan.system.words(term)));
+        }
+        clauses
     }
 }

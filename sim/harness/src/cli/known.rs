@@ -1,7 +1,7 @@
-//! The option `--known`, which lists known failures for a system without a system file.
+//! The option `--known`, which lists the failures to tolerate for a system that has no system file.
 //!
-//! The entry for a bug is its shrunk plan, with a comment that explains the cause. So no bug is accepted without a
-//! reproduction and an explanation.
+//! The entry for a bug is its shrunk plan, with a comment that explains the cause. So no single bug is accepted without
+//! a reproduction and an explanation.
 
 use std::path::{Path, PathBuf};
 
@@ -14,8 +14,8 @@ use crate::{
     verdict::Class,
 };
 
-/// Begins the comment that explains a known failure.
-const CAUSE: &str = "cause:";
+/// The prefix, in lower case, of the `# Cause:` comment that a plan must contain before `--known` accepts it.
+const CAUSE_PREFIX: &str = "cause:";
 
 /// The values of `--known`.
 #[derive(clap::Args, Clone, Default)]
@@ -27,7 +27,8 @@ pub(super) struct Known {
 }
 
 impl Known {
-    /// Reads the plans, and returns the entries.
+    /// Converts the values of `--known` (verdict classes, plan files and plan directories) into matchers for known
+    /// failures. Rejects the option for a system with a system file, which lists its known failures itself.
     pub(super) fn entries(&self, systems: Systems, system: &AnySystem) -> Result<Vec<KnownEntry>, Refused> {
         if system.needs_file && !self.known.is_empty() {
             return Err(Refused("--known: a system file lists its known failures in `known` of `[run]`".to_owned()));
@@ -43,17 +44,19 @@ impl Known {
                 let forms = "a saved plan, a directory of plans, or `liveness`, `crash` or `safety`";
                 return Err(Refused(format!("--known: there is no file `{value}`; name {forms}")));
             }
-            // A directory is empty when all bugs are fixed.
+            // An empty directory is fine: it means that all bugs are fixed.
             let files = if value.is_dir() { input::plans_in(value)? } else { vec![value.clone()] };
             for file in files {
-                entries.push(entry(systems, system, &file)?);
+                entries.push(read_entry(systems, system, &file)?);
             }
         }
         Ok(entries)
     }
 }
 
-fn entry(systems: Systems, system: &AnySystem, file: &Path) -> Result<KnownEntry, Refused> {
+/// Reads a saved plan, and returns a matcher for failures with its fingerprint and its kinds of steps. The plan must
+/// belong to `system`, record a violation, and contain a `# Cause:` comment.
+fn read_entry(systems: Systems, system: &AnySystem, file: &Path) -> Result<KnownEntry, Refused> {
     let refused = |why: &str| Refused(format!("--known: {} {why}", file.display()));
     let plan = input::any_plan_file(systems, file)?;
     if !plan.system.is(system) {
@@ -63,14 +66,14 @@ fn entry(systems: Systems, system: &AnySystem, file: &Path) -> Result<KnownEntry
         return Err(refused("records no failure; name the plan that `shrink` or `fuzz` saved"));
     };
     let text = std::fs::read_to_string(file).map_err(|error| refused(&format!("cannot be read: {error}")))?;
-    if !text.trim_start_matches('\u{feff}').lines().any(explains) {
+    if !text.trim_start_matches('\u{feff}').lines().any(is_cause_comment) {
         return Err(refused("does not explain its failure; add a comment that begins with `# Cause:`"));
     }
     Ok(KnownEntry::exact(&recorded.fingerprint, plan.kinds_of_steps()))
 }
 
-/// Whether a line is a comment that states a cause.
-fn explains(line: &str) -> bool {
+/// Whether a line of a plan is a `# Cause: …` comment with some text after the colon, ignoring case.
+fn is_cause_comment(line: &str) -> bool {
     let comment = line.trim_start().strip_prefix('#').unwrap_or_default().trim().to_lowercase();
-    comment.strip_prefix(CAUSE).is_some_and(|cause| !cause.is_empty())
+    comment.strip_prefix(CAUSE_PREFIX).is_some_and(|cause| !cause.is_empty())
 }

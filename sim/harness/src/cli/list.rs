@@ -1,4 +1,4 @@
-//! `list`: shows the tables of the system, such as its scenarios and checkers.
+//! The `list` command: prints one of a system's lists, such as its scenarios, checkers or steps.
 
 use std::path::PathBuf;
 
@@ -32,21 +32,24 @@ pub struct Args {
     json: bool,
 }
 
-/// Adds the names of the lists to the command, so that the help text shows them.
-pub fn with_names(command: clap::Command, systems: Systems) -> clap::Command {
+/// Sets the names of all systems' lists as the possible values of the `list` command's first argument, so that clap
+/// validates it and `--help` shows them.
+pub fn with_list_names(command: clap::Command, systems: Systems) -> clap::Command {
     let mut names = Vec::new();
     for list in systems.iter().flat_map(|system| system.typed.lists()) {
         if !names.contains(&list.name) {
             names.push(list.name);
         }
     }
-    // `mut_arg` would move the argument behind the system file.
+    // `mut_arg` would move this positional argument after the system file.
     command
         .mut_args(|arg| if arg.get_id() == "what" { arg.value_parser(PossibleValuesParser::new(&names)) } else { arg })
 }
 
-/// Prints one list.
+/// Runs the `list` command: prints the requested list for the system of the given file, or for every system that has
+/// such a list.
 pub fn list(systems: Systems, args: Args) -> anyhow::Result<u8> {
+    // Example commands contain a placeholder for the system file, which is replaced if the user named one.
     let mut file = SYSTEM_FILE.to_owned();
     let mut setup = None;
     let chosen: Vec<&AnySystem> = match &args.system {
@@ -57,44 +60,69 @@ pub fn list(systems: Systems, args: Args) -> anyhow::Result<u8> {
                 setup = tested.setup().cloned();
                 vec![tested.system]
             }
-            Err(refused) => vec![setup.insert(input::any_plan_file(systems, path).map_err(|_| refused)?).system],
+            Err(refused) => {
+                // The file may be a plan. If it is not that either, report why it is not a system file.
+                let plan = input::any_plan_file(systems, path).map_err(|_| refused)?;
+                let system = plan.system;
+                setup = Some(plan);
+                vec![system]
+            }
         },
     };
-    let mut lists: Vec<_> =
-        chosen.iter().filter_map(|system| Some((system.name, entries(system, &args.what)?))).collect();
+
+    let mut lists = Vec::new();
+    for system in chosen {
+        if let Some(entries) = entries(system, &args.what) {
+            lists.push(SystemList { system_name: system.name, entries });
+        }
+    }
     if lists.is_empty() {
         return Err(Refused(format!("the system of this file has no list `{}`; leave out the file", args.what)).into());
     }
+
+    // If the list depends on the system file, the backend computes and filters it.
     let pattern = args.matching.as_deref();
-    match setup.and_then(|setup| setup.system.backend.list(&setup, &args.what, pattern)) {
-        Some(entries) => lists[0].1 = entries.map_err(anyhow::Error::msg)?,
-        None => lists.iter_mut().for_each(|(_, entries)| {
-            entries.retain(|entry| pattern.is_none_or(|pattern| path_matches(pattern, &entry.name)));
-        }),
+    if let Some(entries) = setup.and_then(|setup| setup.system.backend.list(&setup, &args.what, pattern)) {
+        lists[0].entries = entries.map_err(anyhow::Error::msg)?;
+    } else if let Some(pattern) = pattern {
+        for list in &mut lists {
+            list.entries.retain(|entry| path_matches(pattern, &entry.name));
+        }
     }
-    for entry in lists.iter_mut().flat_map(|(_, entries)| entries) {
+    for entry in lists.iter_mut().flat_map(|list| &mut list.entries) {
         entry.line = entry.line.replace(SYSTEM_FILE, &file);
     }
+
     if args.json {
-        output::print(&format!("{}\n", serde_json::to_string_pretty(&lists[0].1)?));
+        output::print(&format!("{}\n", serde_json::to_string_pretty(&lists[0].entries)?));
         return Ok(exit::PASSED);
     }
-    lists.retain(|(_, entries)| !entries.is_empty());
-    for (name, entries) in &lists {
-        let title =
-            if lists.len() > 1 { format!("=== {} of the system `{name}` ===\n\n", args.what) } else { String::new() };
-        output::print(&(title + &entries.iter().map(show).collect::<String>()));
+    lists.retain(|list| !list.entries.is_empty());
+    for SystemList { system_name, entries } in &lists {
+        let mut text = String::new();
+        if lists.len() > 1 {
+            text += &format!("=== {} of the system `{system_name}` ===\n\n", args.what);
+        }
+        text.extend(entries.iter().map(format_entry));
+        output::print(&text);
     }
     Ok(exit::PASSED)
 }
 
-/// The rows of a list, if the system has it.
+/// The rows that one system contributes to the output of `list`.
+struct SystemList {
+    system_name: &'static str,
+    entries: Vec<Entry>,
+}
+
+/// Returns the rows of the list `name`, such as `steps`, or `None` if the system has no such list.
 pub fn entries(system: &AnySystem, name: &str) -> Option<Vec<Entry>> {
     system.typed.lists().into_iter().find(|list| list.name == name).map(|list| (list.entries)())
 }
 
-fn show(entry: &Entry) -> String {
-    // A list without lines to copy may have thousands of rows, so each row gets only one line.
+/// Formats one row for the terminal: its name, description, details and example line.
+fn format_entry(entry: &Entry) -> String {
+    // A list without examples may have thousands of rows, so each row gets only one line.
     if entry.line.is_empty() {
         return format!("{}\t{}\n", output::text::inline(&entry.name), output::text::inline(&entry.doc));
     }

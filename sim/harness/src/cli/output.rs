@@ -1,16 +1,17 @@
-//! Output: tables and reports for people, and files for CI servers.
+//! Everything that commands print or write: tables and reports for people, and files for CI servers.
 //!
 //! | module | contents |
 //! |---|---|
 //! | `progress` | progress bars |
-//! | `table` | the totals of `run` |
-//! | `brief` | the totals in a few lines, if the runs of a system file pass |
+//! | `table` | the table of totals that `run` prints |
+//! | `brief` | the short form of those totals, for a system file |
 //! | `coverage` | the totals of a campaign |
-//! | `any_failure`, `failure` | the report of a failure, without and with the type of its system |
-//! | `json` | failures and evidence in `--json` |
-//! | `text` | text of users as a part of the output |
+//! | `any_failure` | the text report of a failure |
+//! | `failure` | released wrappers around `any_failure` that take typed plans |
+//! | `json` | runs and their evidence in `--json` |
+//! | `text` | escapes untrusted text for terminals and CI logs |
 //! | `case` | a result as CI servers show it |
-//! | `server`, `junit`, `github` | JUnit files, and annotations on GitHub |
+//! | `server`, `junit`, `github` | JUnit files, and GitHub annotations |
 
 pub(crate) mod any_failure;
 pub(crate) mod brief;
@@ -27,12 +28,14 @@ pub mod text;
 
 use std::io::Write;
 
-/// The status that a shell reports for a program that wrote to a closed pipe.
+/// The exit status after standard output's pipe was closed. It is what a shell reports for a program killed by SIGPIPE
+/// (13).
 const PIPE_CLOSED: i32 = 128 + 13;
 
-/// Prints to standard output. If the pipe is closed, as by `| head`, the program ends silently. If
-/// the text cannot be written for another reason, such as a full disk, the program ends with an
-/// error.
+/// Prints text to standard output, and flushes it.
+///
+/// If the pipe is closed, as by `| head`, the program exits silently. If the write fails for another reason, such as a
+/// full disk, the program exits with an error.
 pub fn print(text: &str) {
     let mut out = anstream::stdout();
     if let Err(error) = out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
@@ -49,12 +52,13 @@ pub fn hint(text: &str) {
     print_error(&format!("hint: {text}"));
 }
 
-/// Prints lines to standard error. They are lost if it is closed.
+/// Prints lines to standard error, escaped like those of [`print_guarded`]. Write errors are ignored.
 pub(crate) fn print_error(lines: &str) {
     let _ = anstream::stderr().write_all(text::guarded(lines).as_bytes());
 }
 
-/// Prints lines that may contain text of users, such as a plan or the name of a file.
+/// Prints lines that may contain untrusted text, such as a plan or a file name, to standard output. They are escaped,
+/// so that neither a terminal nor a CI server interprets them as commands.
 pub(crate) fn print_guarded(lines: &str) {
     print(&text::guarded(lines));
 }

@@ -1,4 +1,4 @@
-//! `plan`: prints the plan of a seed.
+//! The `plan` command: prints the plan that a seed generates, without running it.
 
 use crate::{
     any::Systems,
@@ -35,7 +35,8 @@ pub struct Args {
     focus: Focus,
 }
 
-/// Prints the plan.
+/// Runs the `plan` command: prints the plan for `--seed`, or with `--failed-recording` the plan of the first recording
+/// run that has a new failure.
 pub fn plan(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let names: Vec<String> = [args.scenario].into_iter().chain(args.of_file).collect();
     let (tested, scenarios) = Tested::of_names(systems, &names, &args.paths)?;
@@ -43,13 +44,17 @@ pub fn plan(systems: Systems, args: Args) -> anyhow::Result<u8> {
     if scenarios.len() > 1 {
         return Err(input::Refused("a plan has one scenario; name only that".to_owned()).into());
     }
+
+    // clap requires `--failed-recording` if there is no seed.
     let Some(seed) = args.seed else {
-        let plan = tested.setup().and_then(|setup| tested.system.backend.failed_recording(setup));
-        let none =
-            || input::Refused("no recording run has a new failure; use --seed for the plan of a seed".to_owned());
-        output::print(&plan.ok_or_else(none)?.to_string());
+        let Some(plan) = tested.setup().and_then(|setup| tested.system.backend.failed_recording(setup)) else {
+            let problem = "no recording run has a new failure; use --seed for the plan of a seed";
+            return Err(input::Refused(problem.to_owned()).into());
+        };
+        output::print(&plan.to_string());
         return Ok(exit::PASSED);
     };
+
     let options = GenerateOptions { defects: input::defects_of(tested.system, &args.defect)? };
     let scenario = scenarios.first().copied().unwrap_or(tested.system.swarm());
     output::print(&tested.plan(scenario, seed, &options)?.to_string());

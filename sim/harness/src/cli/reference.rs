@@ -1,6 +1,7 @@
-//! `reference`: prints all commands, steps and keys of system files as Markdown.
+//! The hidden `reference` command: prints all commands, steps and system file keys as Markdown, to generate
+//! `docs/reference.md`.
 //!
-//! The manual has other pages for the keys, so they come last, and `docs/reference.md` ends before them.
+//! Other pages of the manual cover the keys. So they come last, and `docs/reference.md` ends before them.
 
 use clap::{Arg, Command};
 
@@ -14,101 +15,115 @@ use crate::{
     registry::Entry,
 };
 
-/// Prints the reference of a command line.
+/// Runs the `reference` command: prints the Markdown reference for the clap definition `program` and for the lists of
+/// `systems`.
 pub fn reference(systems: Systems, program: Command) -> u8 {
     let name = program.get_name().to_owned();
     let mut program = program.bin_name(&name);
     program.build();
+
     let mut text = format!("# Commands and steps\n\n`{name} reference` prints this page.\n\n## Commands\n");
-    text.push_str(&notes(&program));
-    let common: String = program.get_arguments().filter(|it| it.is_global_set()).map(argument).collect();
-    text.push_str(&format!("\n| option of all commands | meaning |\n|---|---|\n{common}"));
-    commands(&program, &mut text);
-    developer_parts(&program, &mut text);
+    text.push_str(&after_help_block(&program));
+    let global_rows: String = program.get_arguments().filter(|arg| arg.is_global_set()).map(argument_row).collect();
+    text.push_str(&format!("\n| option of all commands | meaning |\n|---|---|\n{global_rows}"));
+    append_subcommands(&program, &mut text);
+    append_developer_parts(&program, &mut text);
+
     for system in systems.iter() {
-        list_section(system, "steps", "Steps", &mut text);
+        append_list(system, "steps", "Steps", &mut text);
     }
     if systems.iter().any(|system| list::entries(system, "keys").is_some()) {
         text.push_str(&format!("\n## Keys of the system file\n\n`{name} list keys` prints them. "));
         text.push_str("[The system file](system-file.md) lists them with their rules.\n");
     }
     for system in systems.iter() {
-        list_section(system, "keys", "Keys of the system file", &mut text);
+        append_list(system, "keys", "Keys of the system file", &mut text);
     }
     output::print(&text);
     exit::PASSED
 }
 
-/// Appends a section with one of a system's lists, if it has that list.
-fn list_section(system: &'static AnySystem, list: &str, title: &str, text: &mut String) {
+/// Appends a Markdown section with a table of the system's list `list`, such as `steps`. Does nothing if the system has
+/// no such list.
+fn append_list(system: &'static AnySystem, list: &str, title: &str, text: &mut String) {
     let Some(entries) = list::entries(system, list) else { return };
-    let of = if system.name.is_empty() { String::new() } else { format!(": `{}`", system.name) };
-    text.push_str(&format!("\n## {title}{of}\n\n| name | meaning | details | example |\n|---|---|---|---|\n"));
-    text.extend(entries.iter().map(entry));
+    let suffix = if system.name.is_empty() { String::new() } else { format!(": `{}`", system.name) };
+    text.push_str(&format!("\n## {title}{suffix}\n\n| name | meaning | details | example |\n|---|---|---|---|\n"));
+    text.extend(entries.iter().map(entry_row));
 }
 
-/// Appends a section for each command below `parent`.
-fn commands(parent: &Command, text: &mut String) {
+/// Appends a Markdown section for each visible subcommand of `parent`, recursively.
+fn append_subcommands(parent: &Command, text: &mut String) {
     for command in parent.get_subcommands().filter(|command| !command.is_hide_set() && command.get_name() != "help") {
-        section(command, text);
+        append_command(command, text);
     }
 }
 
-fn section(command: &Command, text: &mut String) {
+/// Appends the Markdown section for one command: its usage, description, arguments and notes, followed by its
+/// subcommands.
+fn append_command(command: &Command, text: &mut String) {
     let usage = command.clone().render_usage().to_string();
     let about = command.get_about().map(ToString::to_string).unwrap_or_default();
     text.push_str(&format!("\n### `{}`\n\n{about}.\n", usage.trim_start_matches("Usage: ")));
-    let is_shown = |it: &&Arg| !it.is_hide_set() && !it.is_global_set() && it.get_id() != "help";
-    text.push_str(&table(command.get_arguments().filter(is_shown)));
-    text.push_str(&notes(command));
-    commands(command, text);
+    let is_shown = |arg: &&Arg| !arg.is_hide_set() && !arg.is_global_set() && arg.get_id() != "help";
+    text.push_str(&argument_table(command.get_arguments().filter(is_shown)));
+    text.push_str(&after_help_block(command));
+    append_subcommands(command, text);
 }
 
-/// Appends the commands and options that the help leaves out.
-fn developer_parts(program: &Command, text: &mut String) {
+/// Appends the Markdown section about the developer commands and options, which `--help` hides.
+fn append_developer_parts(program: &Command, text: &mut String) {
     text.push_str("\n## Commands and options that `--help` does not list\n\n");
     text.push_str("These mainly serve the development of Reenact itself. They are as stable as all others.\n");
     for command in program.get_subcommands() {
         let name = command.get_name();
         if DEVELOPER_COMMANDS.contains(&name) {
-            section(command, text);
+            append_command(command, text);
         }
-        let options =
-            table(command.get_arguments().filter(|it| DEVELOPER_OPTIONS.contains(&(name, it.get_id().as_str()))));
+        let options = argument_table(
+            command.get_arguments().filter(|arg| DEVELOPER_OPTIONS.contains(&(name, arg.get_id().as_str()))),
+        );
         if !options.is_empty() {
             text.push_str(&format!("\n### Further options of `{name}`\n{options}"));
         }
     }
 }
 
-fn table<'a>(arguments: impl Iterator<Item = &'a Arg>) -> String {
-    let rows: String = arguments.map(argument).collect();
+/// Returns a Markdown table of command-line arguments, or an empty string if there are none.
+fn argument_table<'a>(arguments: impl Iterator<Item = &'a Arg>) -> String {
+    let rows: String = arguments.map(argument_row).collect();
     if rows.is_empty() { rows } else { format!("\n| argument | meaning |\n|---|---|\n{rows}") }
 }
 
-fn argument(argument: &Arg) -> String {
+/// Returns the Markdown table row for a command-line argument: its syntax, help text, possible values and default.
+fn argument_row(argument: &Arg) -> String {
     let mut meaning = argument.get_help().map(ToString::to_string).unwrap_or_default();
     if argument.get_action().takes_values() {
         let values = argument.get_possible_values();
         let values: Vec<&str> = values.iter().map(|value| value.get_name()).collect();
-        meaning.extend((!values.is_empty()).then(|| format!(": {}", values.join(", "))));
+        if !values.is_empty() {
+            meaning.push_str(&format!(": {}", values.join(", ")));
+        }
         meaning.extend(argument.get_default_values().iter().map(|value| format!(" [default: {}]", value.display())));
     }
     let short = argument.get_short().map(|letter| format!("-{letter}, ")).unwrap_or_default();
-    row(&[format!("`{short}{argument}`"), meaning])
+    markdown_row(&[format!("`{short}{argument}`"), meaning])
 }
 
-/// The text below the options of a command.
-fn notes(command: &Command) -> String {
+/// Returns the text below the options in a command's `--help` as a Markdown code block, or an empty string if there is
+/// none.
+fn after_help_block(command: &Command) -> String {
     command.get_after_help().map(|notes| format!("\n```text\n{notes}\n```\n")).unwrap_or_default()
 }
 
-fn entry(entry: &Entry) -> String {
+/// Returns the Markdown table row for a step or a system file key: its name, description, details and example.
+fn entry_row(entry: &Entry) -> String {
     let details: Vec<String> = entry.details.iter().map(|(key, value)| format!("`{key}`: {value}")).collect();
-    row(&[format!("`{}`", entry.name), entry.doc.clone(), details.join("<br>"), format!("`{}`", entry.line)])
+    markdown_row(&[format!("`{}`", entry.name), entry.doc.clone(), details.join("<br>"), format!("`{}`", entry.line)])
 }
 
-fn row(cells: &[String]) -> String {
+/// Joins cells into a Markdown table row. Collapses whitespace and escapes `|`, so that no cell breaks the table.
+fn markdown_row(cells: &[String]) -> String {
     let cell = |text: &String| text.split_whitespace().collect::<Vec<_>>().join(" ").replace('|', "\\|");
     format!("| {} |\n", cells.iter().map(cell).collect::<Vec<_>>().join(" | "))
 }

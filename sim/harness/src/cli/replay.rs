@@ -1,4 +1,14 @@
-//! `replay`: runs plans from files, and compares the outcomes with the recorded ones.
+//! The `replay` command: runs plans from files.
+//!
+//! By default, it compares each outcome with the recorded one. With `--present`, it instead treats the plans as
+//! regression tests for the current build. With `--seeds`, it counts how many seeds fail.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `print` | the report of a single run |
+//! | `seeds` | the runs of one plan with several seeds |
+//! | `steps` | late and idle steps, and `--timeline` |
+//! | `filter` | the options `--only`, `--from` and `--until` |
 
 mod filter;
 mod print;
@@ -15,15 +25,19 @@ use std::{
 use serde_json::{Value, json};
 
 pub use self::filter::LogFilter;
-use self::{print::Replayed, seeds::Trial};
+use self::{print::ReplayedRun, seeds::SeedRuns};
 use crate::{
     any::{AnyPlan, AnySystem, Systems},
     cli::{
-        campaign::{self, interrupt, known, pool::Pool, proof::Proof},
+        campaign::{
+            self, interrupt, known,
+            pool::{Done, Pool},
+            proof::Proof,
+        },
+        current_build::CurrentBuildArgs,
         exit, input,
         kept::Kept,
         output::{self, progress, text::inline},
-        present::Present,
         run::PoolArgs,
         seeds::Seeds,
         worker::Job,
@@ -33,7 +47,8 @@ use crate::{
     verdict::Class,
 };
 
-const HELP: &str = "\
+/// The text below the options in `replay --help`, which lists the exit statuses of each mode.
+const AFTER_HELP: &str = "\
 Exit status:
   0    the outcome is the recorded one; or nothing was recorded and the run passed
   1    nothing was recorded, and a checker reported a violation that is not known
@@ -54,16 +69,16 @@ With --bisect, for `git bisect run`:
 
 After an interruption, the status is 130.";
 
-/// The time-out of a run that waits for a debugger: a year.
-const NEVER: Duration = Duration::from_secs(365 * 24 * 3600);
+/// The run timeout with `--stop-at`, where a run waits for a debugger. A year is effectively unlimited.
+const DEBUGGER_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 3600);
 
-/// Exit statuses from the least to the most important. The command returns the most important one.
+/// Exit statuses from the least to the most important. With several plans, `replay` returns the most important one.
 const PRECEDENCE: [u8; 6] =
     [exit::PASSED, exit::NOTHING, exit::BISECT_SKIP, exit::VOID, exit::VIOLATION, exit::NOT_AS_RECORDED];
 
 /// Arguments of `replay`.
 #[derive(clap::Args)]
-#[command(after_help = HELP)]
+#[command(after_help = AFTER_HELP)]
 pub struct Args {
     /// Plans to run, or directories of plans
     #[arg(required = true, value_name = "FILE.toml")]
@@ -72,9 +87,9 @@ pub struct Args {
     #[arg(long)]
     present: bool,
     #[command(flatten)]
-    build: Present,
+    build: CurrentBuildArgs,
     /// Shows the logs of the processes: a level such as `info`, or a filter such as `node=debug`
-    #[arg(long, value_name = "FILTER", value_parser = log_filter, group = "lines")]
+    #[arg(long, value_name = "FILTER", value_parser = parse_log_filter, group = "lines")]
     log: Option<String>,
     /// Shows the steps and the main facts of the whole run, even if it passes
     #[arg(long, group = "lines")]
@@ -111,52 +126,63 @@ pub struct Args {
 }
 
 impl Args {
+    /// Whether an option is given that only makes sense for a single run of a plan: `--log`, `--timeline`, `--record`,
+    /// `--stop-at` or `--bisect`.
     fn is_for_one_run(&self) -> bool {
         self.log.is_some() || self.timeline || self.record.is_some() || self.stop_at.is_some() || self.bisect
     }
 }
 
-/// Checks the levels of a filter. The system checks the rest, such as fields in brackets, because a dependency on
-/// `tracing-subscriber` would bring unoptimised code into this crate; see the profile `sim`.
-fn log_filter(text: &str) -> Result<String, String> {
+/// Validates the value of `--log` by checking its levels. The system under test checks the rest, such as fields in
+/// brackets, because depending on `tracing-subscriber` would pull unoptimised code into this crate; see the `sim`
+/// profile.
+fn parse_log_filter(text: &str) -> Result<String, String> {
+    /// The level names, which the error message lists, followed by the other spellings that a filter may use.
     const LEVELS: [&str; 13] = ["off", "error", "warn", "info", "debug", "trace", "", "0", "1", "2", "3", "4", "5"];
-    let behind_fields = text.rsplit(']').next().unwrap_or_default();
-    let mut levels = behind_fields.split(',').filter_map(|directive| Some(directive.split_once('=')?.1.trim()));
+    let after_fields = text.rsplit(']').next().unwrap_or_default();
+    let mut levels = after_fields.split(',').filter_map(|directive| Some(directive.split_once('=')?.1.trim()));
     match levels.find(|level| !LEVELS.iter().any(|known| known.eq_ignore_ascii_case(level))) {
         Some(level) => Err(format!("`{text}` is not a log filter: `{level}` is none of {}", LEVELS[..6].join(", "))),
         None => Ok(text.to_owned()),
     }
 }
 
-/// Replays all files. Nothing runs unless every file can be read.
+/// Runs the `replay` command, and returns its exit status. Nothing runs unless every plan file can be read.
 pub fn replay(systems: Systems, mut args: Args) -> anyhow::Result<u8> {
-    (args.files, args.present) = (input::plan_files(&args.files)?, args.present || args.build.is_named());
+    args.files = input::plan_files(&args.files)?;
+    // Naming a system file or a release implies `--present`.
+    args.present |= args.build.is_any_given();
     refuse_several_runs(&args)?;
-    let plans = args.files.iter().map(|file| input::any_plan_file(systems, file)).collect::<Result<Vec<_>, _>>()?;
-    let with_build = |plan| if args.present { args.build.of(systems, plan) } else { Ok(Kept::pinned(plan)) };
-    let mut kept = plans.iter().map(with_build).collect::<Result<Vec<_>, _>>()?;
-    refuse_unknown_machines(&args.filter.only, &kept)?;
+    let saved = args.files.iter().map(|file| input::any_plan_file(systems, file)).collect::<Result<Vec<_>, _>>()?;
+    let prepare = |plan| if args.present { args.build.apply_to(systems, plan) } else { Ok(Kept::pinned(plan)) };
+    let mut regressions = saved.iter().map(prepare).collect::<Result<Vec<_>, _>>()?;
+    refuse_unknown_machines(&args.filter.only, &regressions)?;
 
     if args.present {
-        args.build.give_hint(&kept);
+        args.build.hint_at_saved_settings(&regressions);
     }
     interrupt::listen()?;
+    // The plans may belong to different systems, so the pool uses the one with the longest run timeout.
     let system =
-        plans.iter().map(|plan| plan.system).max_by_key(|system| system.run_timeout).unwrap_or(systems.first());
+        saved.iter().map(|plan| plan.system).max_by_key(|system| system.run_timeout).unwrap_or(systems.first());
     let (status, entries) = match args.seeds {
-        Some(seeds) if seeds.count() > 1 || args.present && !args.is_for_one_run() => {
-            run_seeds(&args, system, &plans, &kept, seeds)?
+        Some(seeds) if seeds.count() > 1 || (args.present && !args.is_for_one_run()) => {
+            run_seeds(&args, system, &saved, &regressions, seeds)?
         }
         Some(seeds) => {
-            for kept in &mut kept {
-                kept.plan.seed = seeds.first;
-                // The user wants to see this one run, and asks nothing about the recorded failure.
-                kept.failure.take_if(|_| !args.present);
+            for regression in &mut regressions {
+                regression.plan.seed = seeds.first;
+                if !args.present {
+                    // The user wants to see this one run, and is not testing whether the recorded failure is fixed.
+                    regression.failure = None;
+                }
             }
-            run_once(&args, system, &kept, None)?
+            run_once(&args, system, &regressions, None)?
         }
-        None => run_once(&args, system, &kept, Some(&plans[..]).filter(|_| !args.present))?,
+        None if args.present => run_once(&args, system, &regressions, None)?,
+        None => run_once(&args, system, &regressions, Some(&saved))?,
     };
+
     let status = if interrupt::happened() { exit::INTERRUPTED } else { status };
     if args.json {
         output::print(&format!("{}\n", json!({ "plans": entries, "status": status })));
@@ -166,138 +192,191 @@ pub fn replay(systems: Systems, mut args: Args) -> anyhow::Result<u8> {
     Ok(status)
 }
 
-/// Returns the entry of one plan for `--json`. `differences` are those from its recorded outcome, if that was compared.
-fn entry(file: &Path, differences: Option<&[String]>, runs: Vec<Value>, proof: &Proof) -> Value {
+/// Returns the `replay --json` entry for one plan file. `differences` lists how the run differs from the recorded
+/// outcome, and is `None` if they were not compared.
+fn json_entry(file: &Path, differences: Option<&[String]>, runs: Vec<Value>, assessment: &Proof) -> Value {
     json!({
         "file": file.to_string_lossy(),
         "as_recorded": differences.map(<[String]>::is_empty),
         "differences": differences.unwrap_or_default(),
         "runs": runs,
-        "doubts": proof.doubt_kinds(),
-        "status": proof.status,
+        "doubts": assessment.doubt_kinds(),
+        "status": assessment.status,
     })
 }
 
-/// Runs each plan with several seeds. `plans` are the same plans as their files have them. Returns the exit
-/// status, and the entries for `--json`.
+/// Runs each of `regressions` with all `seeds`, and reports how many fail. `saved` holds the same plans as they were
+/// read from their files. Returns the exit status, and the entries for `--json`.
 fn run_seeds(
     args: &Args,
     system: &'static AnySystem,
-    plans: &[AnyPlan],
-    kept: &[Kept],
+    saved: &[AnyPlan],
+    regressions: &[Kept],
     seeds: Seeds,
 ) -> anyhow::Result<(u8, Vec<Value>)> {
     let mut entries = Vec::new();
-    let mut proofs = Vec::new();
-    for ((file, plan), kept) in args.files.iter().zip(plans).zip(kept).take_while(|_| !interrupt::happened()) {
-        let mut text = if plans.len() > 1 { format!("{}:\n", inline(&file.to_string_lossy())) } else { String::new() };
-        let outdated = system.typed.outdated(if args.present { &kept.plan } else { plan });
+    let mut assessments = Vec::new();
+    for ((file, plan), regression) in args.files.iter().zip(saved).zip(regressions) {
+        if interrupt::happened() {
+            break;
+        }
+        let mut text = if saved.len() > 1 { format!("{}:\n", inline(&file.to_string_lossy())) } else { String::new() };
+        let outdated = system.typed.outdated(if args.present { &regression.plan } else { plan });
         text.extend(outdated.iter().map(|sentence| format!("  {}\n", inline(sentence))));
         if !args.json {
-            output::print(&(text + &kept.lines()));
+            output::print(&(text + &regression.difference_lines()));
         }
-        let mut trial = Trial::new(kept, args.pool.pool(system, true).around(&kept.plan), args.json);
-        trial.run_seeds(seeds, args.present || kept.failure.is_some(), args.fail_fast)?;
-        trial.insist()?;
-        match args.json {
-            true => entries.push(entry(file, None, trial.take_json(), &trial.proof())),
-            false => trial.report(true)?,
+
+        let mut runs = SeedRuns::new(regression, args.pool.pool(system, true).around(&regression.plan), args.json);
+        let include_own_seed = args.present || regression.failure.is_some();
+        runs.run_seeds(seeds, include_own_seed, args.fail_fast)?;
+        runs.retry_missed_steps()?;
+
+        if args.json {
+            entries.push(json_entry(file, None, runs.take_json(), &runs.assess()));
+        } else {
+            runs.report(true)?;
         }
-        trial.warn_about_prefixes();
-        proofs.push(trial.proof());
+        runs.warn_about_prefixes();
+        assessments.push(runs.assess());
     }
-    Ok((Proof::together(&proofs), entries))
+    Ok((Proof::together(&assessments), entries))
 }
 
-/// Runs each plan once. With `as_in_files`, it compares the outcomes with those that these plans record. Returns the
-/// exit status, and the entries for `--json`.
+/// Runs each plan once, and reports each run. If `saved` is given, it runs those plans instead of the ones in
+/// `regressions`, and compares the outcomes with the recorded ones. Returns the exit status, and the entries for
+/// `--json`.
 fn run_once(
     args: &Args,
     system: &'static AnySystem,
-    kept: &[Kept],
-    as_in_files: Option<&[AnyPlan]>,
+    regressions: &[Kept],
+    saved: Option<&[AnyPlan]>,
 ) -> anyhow::Result<(u8, Vec<Value>)> {
-    let plans = as_in_files.map_or_else(|| kept.iter().map(|kept| kept.plan.clone()).collect(), <[_]>::to_vec);
+    let plans: Vec<AnyPlan> = match saved {
+        Some(saved) => saved.to_vec(),
+        None => regressions.iter().map(|regression| regression.plan.clone()).collect(),
+    };
+    let (pool, results) = run_plans(args, system, &plans)?;
+
+    let build = LazyCell::new(campaign::build);
+    // Comparisons and `--bisect` contribute to `worst`. The other plans are combined at the end, from `assessments`.
+    let mut worst = exit::PASSED;
+    let mut assessments = Vec::new();
+    let mut entries = Vec::new();
+    for (((file, plan), regression), done) in args.files.iter().zip(&plans).zip(regressions).zip(results) {
+        // An interruption leaves some plans without a result.
+        let Some(mut done) = done else { continue };
+        if plan.recorded.is_none() {
+            regression.weigh(&mut done.result);
+        }
+        let differences = plan.recorded.as_ref().map(|recorded| recorded.differences(&done.result.verdict, &build));
+        let replayed = ReplayedRun { file, plan, regression, differences: differences.as_deref() };
+        report_run(args, pool, &replayed, &mut done)?;
+
+        let class = done.result.verdict.class;
+        if let Some(differences) = replayed.differences
+            && !args.bisect
+        {
+            let status = status_for_comparison(class, differences);
+            worst = exit::worse(&PRECEDENCE, worst, status);
+            if args.json {
+                let runs = vec![seeds::as_json(plan, &done)];
+                entries.push(json_entry(file, Some(differences), runs, &Proof { status, doubts: Vec::new() }));
+            }
+            continue;
+        }
+
+        let mut runs = SeedRuns::new(regression, args.pool.pool(system, true).around(plan), args.json);
+        done.number = plan.seed;
+        runs.add(done);
+        if plan.recorded.is_none() && !args.is_for_one_run() {
+            let has_retried = runs.retry_missed_steps()?;
+            if has_retried && !args.json {
+                runs.report(false)?;
+            }
+        }
+
+        let mut assessment = runs.assess();
+        if args.bisect {
+            assessment.status = status_for_bisect(class.is_violation(), &assessment);
+        }
+        if args.json {
+            entries.push(json_entry(file, replayed.differences, runs.take_json(), &assessment));
+        }
+        if args.bisect {
+            worst = exit::worse(&PRECEDENCE, worst, assessment.status);
+        } else {
+            assessments.push(assessment);
+        }
+    }
+    Ok((exit::worse(&PRECEDENCE, worst, Proof::together(&assessments)), entries))
+}
+
+/// Runs each plan once, with the logging, recording and debugging options of `replay`. Returns the pool that it used,
+/// and the results in plan order. A result is `None` if the run was interrupted.
+fn run_plans(args: &Args, system: &'static AnySystem, plans: &[AnyPlan]) -> anyhow::Result<(Pool, Vec<Option<Done>>)> {
     let record = args.record.as_ref().map(std::path::absolute).transpose()?;
     let stop_at_ns = args.stop_at.map(|time| time.0);
     let options = RunOptions { log: args.log.clone(), record, stop_at_ns, ..RunOptions::default() };
-    let jobs = (0..).zip(&plans).map(|(number, plan)| Job { options: options.clone(), ..Job::new(number, plan) });
-    let mut results: Vec<_> = plans.iter().map(|_| None).collect();
-    // A confirmation would write the same log a second time.
+    let jobs = (0..).zip(plans).map(|(number, plan)| Job { options: options.clone(), ..Job::new(number, plan) });
+
+    // If the user watches the run, a failure is not rerun to confirm it, because that would print the same log again.
     let is_watched = args.log.is_some() || args.stop_at.is_some();
     let log_filter = Some(&*Box::leak(Box::new(args.filter.clone())));
     let pool = args.pool.pool(system, !is_watched).around(&plans[0]);
     let mut pool = Pool { forward_stderr: is_watched, log_filter, report: system.needs_file, ..pool };
     if args.stop_at.is_some() {
-        pool.run_timeout = NEVER;
+        pool.run_timeout = DEBUGGER_TIMEOUT;
     }
-    let bar = (!is_watched).then(|| progress::bar(plans.len() as u64));
+
+    let mut results: Vec<_> = plans.iter().map(|_| None).collect();
+    let bar = if is_watched { None } else { Some(progress::bar(plans.len() as u64)) };
     pool.run(jobs, |done| {
-        bar.iter().for_each(|bar| bar.inc(1));
+        if let Some(bar) = &bar {
+            bar.inc(1);
+        }
         let index = usize::try_from(done.number).expect("jobs have the numbers of the files");
         results[index] = Some(done);
         ControlFlow::Continue(())
     })?;
-    bar.iter().for_each(|bar| bar.finish_and_clear());
-    let build = LazyCell::new(campaign::build);
-    let mut worst = exit::PASSED;
-    let mut proofs = Vec::new();
-    let mut entries = Vec::new();
-    for (((file, plan), kept), done) in args.files.iter().zip(&plans).zip(kept).zip(results) {
-        // An interruption leaves some plans without a result.
-        let Some(mut done) = done else { continue };
-        if plan.recorded.is_none() {
-            kept.weigh(&mut done.result);
-        }
-        let verdict = &done.result.verdict;
-        let differences = plan.recorded.as_ref().map(|recorded| recorded.differences(verdict, &build));
-        let ran = Replayed { file, plan, kept, differences: differences.as_deref() };
-        if !args.json {
-            ran.print_headline(&done);
-        }
-        let known = &kept.plan.body.known_failures;
-        let accepted = known::accepts(known, &kept.plan, &done.result).then_some(&verdict.fingerprint);
-        known::warn_about_prefixes(known, done.result.evidence.known().chain(accepted));
-        if !args.bisect {
-            let calm = Pool { log_filter: None, run_timeout: args.pool.pool(system, false).run_timeout, ..pool };
-            let find = || campaign::blame::find(&calm, plan, verdict, &[]);
-            done.blame = progress::during("running the plan without its faults", find)?;
-        }
-        if args.timeline {
-            output::print(&steps::timeline(pool, plan, &args.filter, &args.region)?);
-        }
-        if !args.json {
-            ran.print_details(args, &done);
-        }
-        if let Some(differences) = ran.differences.filter(|_| !args.bisect) {
-            let status = status_of_comparison(verdict.class, differences);
-            worst = exit::worse(&PRECEDENCE, worst, status);
-            let proof = Proof { status, doubts: Vec::new() };
-            entries
-                .extend(args.json.then(|| entry(file, Some(differences), vec![seeds::as_json(plan, &done)], &proof)));
-            continue;
-        }
-        let is_violation = verdict.class.is_violation();
-        let mut trial = Trial::new(kept, args.pool.pool(system, true).around(plan), args.json);
-        done.number = plan.seed;
-        trial.add(done);
-        if plan.recorded.is_none() && !args.is_for_one_run() && trial.insist()? && !args.json {
-            trial.report(false)?;
-        }
-        let mut proof = trial.proof();
-        if args.bisect {
-            proof.status = status_for_bisect(is_violation, &proof);
-        }
-        entries.extend(args.json.then(|| entry(file, ran.differences, trial.take_json(), &proof)));
-        match args.bisect {
-            true => worst = exit::worse(&PRECEDENCE, worst, proof.status),
-            false => proofs.push(proof),
-        }
+    if let Some(bar) = &bar {
+        bar.finish_and_clear();
     }
-    Ok((exit::worse(&PRECEDENCE, worst, Proof::together(&proofs)), entries))
+    Ok((pool, results))
 }
 
-/// Refuses several plans or seeds with an option that is for one.
+/// Prints the report of one replayed run, unless `--json` is given.
+///
+/// It also does the extra runs that the report needs: for a violation, the control run (the same plan without faults),
+/// whose result it stores in `done`, and the run for `--timeline`.
+fn report_run(args: &Args, pool: Pool, replayed: &ReplayedRun<'_>, done: &mut Done) -> anyhow::Result<()> {
+    let ReplayedRun { plan, regression, .. } = *replayed;
+    let verdict = &done.result.verdict;
+    if !args.json {
+        replayed.print_headline(done);
+    }
+
+    let known = &regression.plan.body.known_failures;
+    let accepted = known::accepts(known, &regression.plan, &done.result).then_some(&verdict.fingerprint);
+    known::warn_about_prefixes(known, done.result.evidence.known().chain(accepted));
+
+    if !args.bisect {
+        // The control run never waits for a debugger, so it gets the ordinary timeout.
+        let run_timeout = args.pool.pool(pool.system, false).run_timeout;
+        let control_pool = Pool { log_filter: None, run_timeout, ..pool };
+        let run_control = || campaign::blame::find(&control_pool, plan, verdict, &[]);
+        done.blame = progress::during("running the plan without its faults", run_control)?;
+    }
+    if args.timeline {
+        output::print(&steps::timeline(pool, plan, &args.filter, &args.region)?);
+    }
+    if !args.json {
+        replayed.print_details(args, done);
+    }
+    Ok(())
+}
+
+/// Rejects several plans or seeds in combination with an option that supports only one, such as `--record`.
 fn refuse_several_runs(args: &Args) -> Result<(), input::Refused> {
     let several_files = args.files.len() > 1;
     let several_seeds = args.seeds.is_some_and(|seeds| seeds.count() > 1);
@@ -317,18 +396,20 @@ fn refuse_several_runs(args: &Args) -> Result<(), input::Refused> {
     }
 }
 
-/// Refuses a name of `--only` that would show nothing.
+/// Rejects an `--only` name that matches no machine in any of the plans, because it would filter out everything.
+/// `operator` and `plan` are always accepted.
 fn refuse_unknown_machines(names: &[String], plans: &[Kept]) -> Result<(), input::Refused> {
-    let of_plans = plans.iter().flat_map(|kept| &kept.plan.body.endpoints).map(String::as_str);
-    let known: Vec<&str> = of_plans.chain(["operator", "plan"]).collect();
-    match names.iter().find(|name| !known.iter().any(|machine| filter::is_called(machine, name))) {
+    let machines = plans.iter().flat_map(|regression| &regression.plan.body.endpoints).map(String::as_str);
+    let known: Vec<&str> = machines.chain(["operator", "plan"]).collect();
+    match names.iter().find(|name| !known.iter().any(|machine| filter::matches_machine(machine, name))) {
         Some(name) => Err(input::unknown("machine", name, known.into_iter())),
         None => Ok(()),
     }
 }
 
-/// The exit status of a plan with a recorded outcome, from which its run has these differences.
-fn status_of_comparison(class: Class, differences: &[String]) -> u8 {
+/// Returns the exit status for a run that was compared with its plan's recorded outcome. Reproducing a recorded
+/// violation counts as success.
+fn status_for_comparison(class: Class, differences: &[String]) -> u8 {
     match (class, differences) {
         (_, []) => exit::PASSED,
         (Class::Harness, _) => exit::VOID,
@@ -336,9 +417,10 @@ fn status_of_comparison(class: Class, differences: &[String]) -> u8 {
     }
 }
 
-/// The exit status for `git bisect run`. People bisect known failures, too.
-fn status_for_bisect(is_violation: bool, proof: &Proof) -> u8 {
-    match proof.status {
+/// Returns the exit status for `git bisect run`: bad for a violation, good for a conclusive pass, and skip otherwise. A
+/// known failure also counts as bad, because people bisect those too.
+fn status_for_bisect(is_violation: bool, assessment: &Proof) -> u8 {
+    match assessment.status {
         _ if is_violation => exit::VIOLATION,
         exit::PASSED => exit::PASSED,
         _ => exit::BISECT_SKIP,
@@ -352,16 +434,16 @@ mod tests {
     #[test]
     fn a_recorded_violation_that_repeats_is_a_success() {
         let differs = ["class".to_owned()];
-        assert_eq!(status_of_comparison(Class::Safety, &[]), exit::PASSED);
-        assert_eq!(status_of_comparison(Class::Pass, &differs), exit::NOT_AS_RECORDED);
-        assert_eq!(status_of_comparison(Class::Harness, &differs), exit::VOID);
+        assert_eq!(status_for_comparison(Class::Safety, &[]), exit::PASSED);
+        assert_eq!(status_for_comparison(Class::Pass, &differs), exit::NOT_AS_RECORDED);
+        assert_eq!(status_for_comparison(Class::Harness, &differs), exit::VOID);
     }
 
     #[test]
     fn bisect_skips_a_run_that_proves_nothing_but_no_known_failure() {
-        let proof = |status| Proof { status, doubts: Vec::new() };
-        assert_eq!(status_for_bisect(true, &proof(exit::VOID)), exit::VIOLATION);
-        assert_eq!(status_for_bisect(false, &proof(exit::PASSED)), exit::PASSED);
-        assert_eq!(status_for_bisect(false, &proof(exit::VOID)), exit::BISECT_SKIP);
+        let assessment = |status| Proof { status, doubts: Vec::new() };
+        assert_eq!(status_for_bisect(true, &assessment(exit::VOID)), exit::VIOLATION);
+        assert_eq!(status_for_bisect(false, &assessment(exit::PASSED)), exit::PASSED);
+        assert_eq!(status_for_bisect(false, &assessment(exit::VOID)), exit::BISECT_SKIP);
     }
 }

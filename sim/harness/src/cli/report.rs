@@ -1,12 +1,12 @@
-//! `report`: writes the page that explains the run of a plan, or the page of a corpus.
+//! The `report` command: writes an HTML report that explains the run of a plan, or one that summarizes a corpus.
 //!
 //! | module | contents |
 //! |---|---|
-//! | `corpus` | the page of a corpus |
-//! | `others` | runs that are nearly the same, to show which parts of a plan matter |
+//! | `corpus` | the HTML report of a corpus |
+//! | `comparison_runs` | variations of a failing run, which show the parts of its plan that matter |
 
+pub mod comparison_runs;
 mod corpus;
-pub mod others;
 
 use std::path::{Path, PathBuf};
 
@@ -26,7 +26,8 @@ use crate::{
     result::RunResult,
 };
 
-const HELP: &str = "\
+/// The text below the options in `report --help`, which lists the exit statuses.
+const AFTER_HELP: &str = "\
 Exit status:
   0    the report was written
   2    usage error, or a plan that cannot be read
@@ -35,7 +36,7 @@ Exit status:
 
 /// Arguments of `report`.
 #[derive(clap::Args)]
-#[command(after_help = HELP)]
+#[command(after_help = AFTER_HELP)]
 pub struct Args {
     /// A plan, or the directory of a corpus
     #[arg(value_name = "PLAN.toml|CORPUS")]
@@ -47,43 +48,50 @@ pub struct Args {
     pool: PoolArgs,
 }
 
-/// Writes the page of a plan or of a corpus.
+/// Runs the `report` command. A directory is read as a corpus. A plan is run, together with the variations that its
+/// report compares it with.
 pub fn report(systems: Systems, args: Args) -> anyhow::Result<u8> {
     if args.file.is_dir() {
         let out = args.out.unwrap_or_else(|| args.file.join(corpus::INDEX));
         input::out_file("--out", &out)?;
-        let (page, headline) = corpus::page(systems, &args.file)?;
+        let (page, headline) = corpus::render(systems, &args.file)?;
         keep::write(&out, &page)?;
         output::print(&format!("{headline}\nPage: {}\n", out.display()));
         return Ok(exit::PASSED);
     }
+
     let plan = input::any_plan_file(systems, &args.file)?;
     let out = args.out.clone().unwrap_or_else(|| args.file.with_extension("html"));
     input::out_file("--out", &out)?;
     interrupt::listen()?;
+
     let pool = args.pool.pool(plan.system, false);
-    let Some((result, history)) = others::run(&pool, &plan)? else { return Ok(exit::INTERRUPTED) };
-    let others = others::others(&pool, &plan, &result, &history, None)?;
+    let Some((result, history)) = comparison_runs::run_with_history(&pool, &plan)? else {
+        return Ok(exit::INTERRUPTED);
+    };
+    let comparisons = comparison_runs::run_all(&pool, &plan, &result, &history, None)?;
     let blame = blame::find(&pool, &plan, &result.verdict, &[])?;
     if interrupt::happened() {
         return Ok(exit::INTERRUPTED);
     }
-    write(&out, &args.file, &plan, &result, &history, &others, blame.as_ref())?;
+    write(&out, &args.file, &plan, &result, &history, &comparisons, blame.as_ref())?;
     output::print(&format!("{}\nPage: {}\n", text::continued(&plan.system.sentence(&result), ""), out.display()));
     Ok(exit::PASSED)
 }
 
-/// Writes the page of a run to `out`. `file` has the plan.
+// RENAME write -> write_html
+/// Renders the HTML report of one run, and writes it to `out`. `plan_file` is the path of the saved plan, for the
+/// commands that the report suggests.
 pub fn write(
     out: &Path,
-    file: &Path,
+    plan_file: &Path,
     plan: &AnyPlan,
     result: &RunResult,
     history: &RunHistory,
     others: &Others,
     blame: Option<&Blame>,
 ) -> anyhow::Result<()> {
-    let commands = any_failure::to_repeat(plan.system, file);
+    let commands = any_failure::to_repeat(plan.system, plan_file);
     let page = AnyPage { plan, result, history, build: &campaign::build(), commands: &commands, others, blame };
     keep::write(out, &page.html())
 }

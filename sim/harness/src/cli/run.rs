@@ -1,14 +1,15 @@
-//! `run`: makes plans from seeds, runs them, and keeps the plans that fail.
+//! The `run` command: generates plans from seeds, runs them, and saves the plans that fail.
 //!
-//! Runs finish in any order, but results appear in the order of the plans. The output is thus the
-//! same for any number of workers. The command keeps each failure as soon as it is known, so an
-//! interruption loses nothing.
+//! Runs finish in any order, but results are reported in plan order, so the output is the same for any number of
+//! workers. Each failure is saved as soon as it occurs, so an interruption loses nothing.
+//!
+//! The `test` command uses the same code, with a system that its command line describes.
 //!
 //! | module | contents |
 //! |---|---|
-//! | `summary` | what the runs have shown, and the exit status |
-//! | `cases` | the failing cases of a team's own test, each with its seeds and its cause |
-//! | `print` | the summary as text, as JSON, and for CI servers |
+//! | `summary` | the combined results, and the exit status |
+//! | `cases` | the failing cases of a user's test suite, each with its seeds and its cause |
+//! | `print` | prints the summary as text or JSON, and reports it to CI servers |
 
 mod cases;
 mod print;
@@ -43,15 +44,18 @@ use crate::{
         tested::{Paths, Tested},
     },
     plan::Nanos,
+    report::RunHistory,
     run::RunOptions,
     scenario::GenerateOptions,
     verdict::Class,
 };
 
-/// The command looks among this many jobs for a plan that needs no recording run, and begins with that one.
-const FIRST_AMONG: u64 = 200;
+/// The number of jobs that `run` searches for a plan that can be generated without a preliminary recording run. It
+/// starts with that plan, so that the first verdict comes soon.
+const FIRST_JOB_CANDIDATES: u64 = 200;
 
-const HELP: &str = "\
+/// The text below the options in `run --help`, which lists the exit statuses.
+const AFTER_HELP: &str = "\
 Exit status:
   0    every run passed, or ended in a known failure
   1    a run failed: a checker reported a violation that is not known
@@ -63,7 +67,7 @@ Exit status:
 
 /// Arguments of `run`.
 #[derive(clap::Args)]
-#[command(after_help = HELP)]
+#[command(after_help = AFTER_HELP)]
 pub struct Args {
     /// Scenarios to run, or a system file [default: all scenarios; `list scenarios` shows them]
     #[arg(value_name = "SCENARIO|SYSTEM.toml")]
@@ -113,12 +117,13 @@ pub struct PoolArgs {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     jobs: Option<u16>,
     /// Wall-clock timeout for each run [default: 2m; for installed programs, 10m]
-    #[arg(long, value_name = "TIME", value_parser = timeout)]
+    #[arg(long, value_name = "TIME", value_parser = parse_timeout)]
     run_timeout: Option<Nanos>,
 }
 
 impl PoolArgs {
-    /// The pool with these settings.
+    /// Returns the settings of a worker pool for `system`, with `--jobs` and `--run-timeout` applied. With `confirm`,
+    /// the pool reruns each failure in a fresh process.
     pub fn pool(&self, system: &'static AnySystem, confirm: bool) -> Pool {
         Pool {
             system,
@@ -137,12 +142,16 @@ impl PoolArgs {
     }
 }
 
-/// The number of processes for `--jobs`: by default one for each CPU.
-pub fn jobs(asked: Option<u16>) -> usize {
-    asked.map_or_else(|| std::thread::available_parallelism().map_or(1, usize::from), usize::from)
+/// Returns the number of worker processes: the value of `--jobs`, or by default one per CPU.
+pub fn jobs(requested: Option<u16>) -> usize {
+    match requested {
+        Some(count) => usize::from(count),
+        None => std::thread::available_parallelism().map_or(1, usize::from),
+    }
 }
 
-fn timeout(text: &str) -> Result<Nanos, String> {
+/// Parses the value of `--run-timeout`, a duration greater than zero.
+fn parse_timeout(text: &str) -> Result<Nanos, String> {
     match text.parse::<Nanos>() {
         Ok(Nanos::ZERO) => Err("the timeout must be more than zero".to_owned()),
         Ok(time) => Ok(time),
@@ -150,181 +159,226 @@ fn timeout(text: &str) -> Result<Nanos, String> {
     }
 }
 
-/// The kind of thing that the runs test.
+/// Whether `run` or `test` is testing a system under faults, or a user's test suite by itself. The two are summarized
+/// differently.
 #[derive(Clone, Copy)]
-pub(super) enum Target<'a> {
-    /// A system under faults.
+pub(super) enum RunKind<'a> {
+    /// A system under faults. It may have a user's test as its workload.
     System,
-    /// A team's own test that has no system.
-    LoneTest(&'a dyn Experiments),
+    /// A user's test suite that runs without any servers from a system file, with the extra runs that diagnose its
+    /// failures.
+    StandaloneTest(&'a dyn Experiments),
 }
 
-/// The runs that a command asks for. The number of a job determines its plan, so plans are made when they are needed.
+/// All the runs that one `run` or `test` command asks for: each combination of scenario and seed. A job's number
+/// determines its plan, so plans are generated only when they are needed.
 pub(super) struct Jobs<'a> {
     tested: &'a Tested,
     args: &'a Args,
-    target: Target<'a>,
+    kind: RunKind<'a>,
     scenarios: Vec<&'static str>,
     seeds: Seeds,
+    /// The options for generating plans, which hold the defects from `--defect`.
     generate: GenerateOptions,
+    /// The CI destinations to which the results are reported.
     server: Server,
 }
 
-/// Runs the plans and prints the results.
+/// Runs the `run` command: runs every scenario with every seed, prints the results, and returns the exit status.
 pub fn run(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let (tested, named) = Tested::of_names(systems, &args.scenarios, &args.paths)?;
     let tested = tested.with_focus(&args.focus, &named)?.with_known(systems, &args.known)?;
-    let jobs = Jobs::new(&tested, named, &args, Target::System)?;
+    let jobs = Jobs::new(&tested, named, &args, RunKind::System)?;
     jobs.announce();
     let status = report(&jobs, run_scenarios(&jobs)?)?;
     if status == exit::PASSED && !args.json && args.scenarios.is_empty() && args.defect.is_empty() {
-        output::print(&next_steps(systems, tested.system));
+        output::print(&try_next_hints(systems, tested.system));
     }
     Ok(status)
 }
 
-/// Runs all jobs, and returns what they have shown. It prints only progress.
+/// Runs all jobs, saves their failures, and returns the summary. It prints only progress, and leaves the results to
+/// [`report`].
 pub(super) fn run_scenarios(jobs: &Jobs<'_>) -> anyhow::Result<Summary> {
-    let first = jobs.first();
-    let has_no_seeds = matches!(jobs.target, Target::LoneTest(test) if test.baseline().prevents_seeds.is_some());
-    let results = if has_no_seeds { Results::default() } else { run_all(jobs, first)? };
+    let first = jobs.first_job();
+    let skips_seeds = matches!(jobs.kind, RunKind::StandaloneTest(test) if test.baseline().prevents_seeds.is_some());
+    let results = if skips_seeds { Results::default() } else { run_all(jobs, first)? };
+    // The summary needs only the setup, which every plan shares, including a failed recording run.
     let setup = jobs.plan(first).unwrap_or_else(|unplanned| unplanned.recording);
-    Ok(Summary::new(&setup, results, jobs.target, &jobs.args.out))
+    Ok(Summary::new(&setup, results, jobs.kind, &jobs.args.out))
 }
 
 impl<'a> Jobs<'a> {
-    /// Checks the arguments, and prepares the directory for failures. From now on, Ctrl-C ends the runs in order.
+    /// Validates the arguments, and prepares the output directory. `named` are the scenarios from the command line.
+    /// Also installs the signal handler, so that Ctrl-C stops the runs gracefully.
     pub(super) fn new(
         tested: &'a Tested,
         named: Vec<&'static str>,
         args: &'a Args,
-        target: Target<'a>,
+        kind: RunKind<'a>,
     ) -> anyhow::Result<Self> {
         let system = tested.system;
         let defects = input::defects_of(system, &args.defect)?;
         input::names("checker", &args.without_check, system.checks.iter().map(|check| check.name))?;
-        let scenarios = choose(tested, named, &defects)?;
+        let scenarios = choose_scenarios(tested, named, &defects)?;
         let seeds = args.seed.map_or(args.seeds, |seed| Seeds { first: seed, last: seed });
+
         let server = args.server.server()?;
         input::out_folder("--out", &args.out)?;
-        tested.setup().map_or(Ok(()), |setup| system.backend.prepare_out(setup, &args.out))?;
+        if let Some(setup) = tested.setup() {
+            system.backend.prepare_out(setup, &args.out)?;
+        }
         interrupt::listen()?;
-        Ok(Self { tested, args, target, scenarios, seeds, generate: GenerateOptions { defects }, server })
+        Ok(Self { tested, args, kind, scenarios, seeds, generate: GenerateOptions { defects }, server })
     }
 
-    /// Says how many runs a system gets.
+    /// Prints the size of the search, such as "2 scenarios × 20 seeds". Prints nothing with `--json`, or for a
+    /// standalone test.
     pub(super) fn announce(&self) {
-        if !self.args.json && matches!(self.target, Target::System) {
+        if !self.args.json && matches!(self.kind, RunKind::System) {
             let scenarios = counted(self.scenarios.len() as u64, "scenario");
             output::print(&format!("{scenarios} × {}\n", counted(self.seeds.count(), "seed")));
         }
     }
 
+    /// Returns the number of jobs: scenarios times seeds.
     fn total(&self) -> u64 {
         self.seeds.count().saturating_mul(self.scenarios.len() as u64)
     }
 
-    /// The scenario and the seed of a job.
-    fn wanted(&self, number: u64) -> (&'static str, u64) {
+    /// Maps a job number to its scenario and seed.
+    fn scenario_and_seed(&self, number: u64) -> (&'static str, u64) {
         let Self { scenarios, seeds, .. } = self;
-        let count = scenarios.len() as u64;
-        match self.tested.system.needs_file {
-            // Real programs are slow. Their scenarios take turns, so that an interrupted command has tested each.
-            true => (scenarios[(number % count) as usize], seeds.first + number / count),
-            false => (scenarios[(number / seeds.count()) as usize], seeds.first + number % seeds.count()),
+        let scenario_count = scenarios.len() as u64;
+        if self.tested.system.needs_file {
+            // Installed programs are slow. Their scenarios take turns, so that an interrupted command has tested each.
+            (scenarios[(number % scenario_count) as usize], seeds.first + number / scenario_count)
+        } else {
+            (scenarios[(number / seeds.count()) as usize], seeds.first + number % seeds.count())
         }
     }
 
+    /// Generates the plan for a job number. The error holds the recording run that failed, if generating the plan
+    /// needed one.
     fn plan(&self, number: u64) -> Planned {
-        let (scenario, seed) = self.wanted(number);
+        let (scenario, seed) = self.scenario_and_seed(number);
         self.tested.planned(scenario, seed, &self.generate)
     }
 
-    /// The job that runs first: one whose plan needs no recording run, so that the user soon has a verdict.
-    fn first(&self) -> u64 {
-        // `--fail-fast` names the lowest seed that fails, so it keeps the order.
-        let keeps_order = self.args.fail_fast || !self.tested.focus().is_empty();
-        let Some(setup) = self.tested.setup().filter(|_| !keeps_order) else { return 0 };
-        let wanted = Vec::from_iter((0..self.total().min(FIRST_AMONG)).map(|number| self.wanted(number)));
-        setup.system.backend.first_at_hand(setup, &wanted, &self.generate).unwrap_or(0) as u64
+    /// Returns the number of the job to run first. If possible, that is one whose plan needs no recording run, so that
+    /// the user soon sees a verdict.
+    fn first_job(&self) -> u64 {
+        // `--fail-fast` reports the lowest seed that fails, so it must keep the order.
+        if self.args.fail_fast || !self.tested.focus().is_empty() {
+            return 0;
+        }
+        let Some(setup) = self.tested.setup() else { return 0 };
+        let candidates: Vec<_> =
+            (0..self.total().min(FIRST_JOB_CANDIDATES)).map(|number| self.scenario_and_seed(number)).collect();
+        setup.system.backend.first_at_hand(setup, &candidates, &self.generate).unwrap_or(0) as u64
     }
 }
 
-/// Runs the plans of all jobs, beginning with the job `first`, and keeps each failure at once.
+/// The lowest-numbered job so far that failed with a given fingerprint. Only this one gets control runs after the
+/// search.
+struct FirstFailure {
+    number: u64,
+    /// The data for its HTML report. It is dropped for the other failures with this fingerprint.
+    history: Option<Box<RunHistory>>,
+}
+
+/// Runs all jobs, beginning with the job numbered `first`, and saves each failure immediately.
+///
+/// Afterwards, it examines the first failure of each new fingerprint: it tries the failing round by itself, and runs
+/// the plan without faults.
 fn run_all(jobs: &Jobs<'_>, first: u64) -> anyhow::Result<Results> {
     let Jobs { tested, args, .. } = *jobs;
+    let system = tested.system;
     let total = jobs.total();
     let options = RunOptions { without_checks: args.without_check.clone(), ..RunOptions::default() };
     let bar = progress::bar(total);
     let build = LazyCell::new(campaign::build);
-    let mut results = Results::default();
-    let system = tested.system;
     let pool = Pool { report: true, ..args.pool.pool(system, true) };
     let pool = tested.setup().map_or(pool, |setup| pool.around(setup));
     let runs = Runs { pool, options, plan_of: &|number| jobs.plan(number), tries_setup: system.needs_file };
-    // For each fingerprint, the first job so far, and the data of its page.
-    let mut firsts = BTreeMap::new();
+
+    let mut results = Results::default();
+    let mut first_failures = BTreeMap::<String, FirstFailure>::new();
     let mut cancellation = None;
-    let mut numbers = (first..total).take(1).chain((0..total).filter(|number| *number != first));
+    // The range is empty if there are no jobs at all.
+    let first_number = (first..total).take(1);
+    let mut numbers = first_number.chain((0..total).filter(|number| *number != first));
     results.has_failed_setup = runs.run(&mut numbers, &mut |plan, mut done| {
         let number = done.number;
+        let class = done.result.verdict.class;
         results.tally.add(&plan, &done.result);
         bar.inc(1);
         if number == first && system.needs_file && results.failures.is_empty() {
-            bar.set_message(format!("{}: {}", plan.title(), any_failure::label(done.result.verdict.class)));
+            bar.set_message(format!("{}: {}", plan.title(), any_failure::label(class)));
         }
         results.test_cases.add(&done.result);
         if jobs.server.wants_all() {
-            results.cases.insert(number, Case::any_quiet(&plan, &done.result));
+            results.ci_cases.insert(number, Case::any_quiet(&plan, &done.result));
         }
-        if args.json && done.result.verdict.class == Class::Unarmed {
+        if args.json && class == Class::Unarmed {
             results.unarmed.insert(number, json::run(&plan, &done.result));
         }
-        if !campaign::coverage::is_kept(done.result.verdict.class) {
+        if !campaign::coverage::is_kept(class) {
             return ControlFlow::Continue(());
         }
-        let kept = keep::keep(&args.out, &plan, &done, &build);
+
+        let files = keep::keep(&args.out, &plan, &done, &build);
         let history = done.history.take();
-        let failure = FailedRun { plan, done, kept };
+        let failure = FailedRun { plan, done, files };
         let fingerprint = &failure.done.result.verdict.fingerprint;
-        // Real programs are slow, and the report comes only after the last run.
-        if let Some(kept) = failure.kept.as_ref().ok().filter(|_| system.needs_file && !args.json)
-            && failure.done.result.verdict.class.is_violation()
+        // Installed programs are slow, and the report comes only after the last run. So announce a new failure now.
+        if system.needs_file
+            && !args.json
+            && let Ok(files) = &failure.files
+            && class.is_violation()
             && !failure.is_known()
-            && !firsts.contains_key(fingerprint)
+            && !first_failures.contains_key(fingerprint)
         {
-            let line = format!("failed with {}, saved as {}\n", text::inline(fingerprint), kept.plan.display());
+            let line = format!("failed with {}, saved as {}\n", text::inline(fingerprint), files.plan.display());
             bar.suspend(|| output::print_error(&line));
         }
-        if !failure.is_known() && firsts.get(fingerprint).is_none_or(|(first, _)| number < *first) {
-            firsts.insert(fingerprint.clone(), (number, history));
+        if !failure.is_known() && first_failures.get(fingerprint).is_none_or(|first| number < first.number) {
+            first_failures.insert(fingerprint.clone(), FirstFailure { number, history });
         }
-        let is_sought = args.until.is_reached(&failure.plan.body.known_failures, &failure.plan, &failure.done);
-        let stops = args.fail_fast && !failure.is_known() || is_sought;
+
+        let matches_until = args.until.is_reached(&failure.plan.body.known_failures, &failure.plan, &failure.done);
+        let stops = (args.fail_fast && !failure.is_known()) || matches_until;
         results.failures.insert(number, failure);
         bar.set_message(format!("{} failed", results.failures.len()));
+        // While this guard lives, it stops the recording runs that other threads do for further plans.
         cancellation = stops.then(interrupt::Cancellation::begin);
         if stops { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     })?;
     drop(cancellation);
+
+    // Runs finish in any order, so only now do we know the first failure of each fingerprint.
     bar.set_message("running the failures without their faults");
-    // Only now is it known which failure is the first of its kind.
-    for (number, history) in firsts.into_values() {
-        let FailedRun { plan, done, kept } = results.failures.get_mut(&number).expect("it is one of the failures");
+    for FirstFailure { number, history } in first_failures.into_values() {
+        let FailedRun { plan, done, files } = results.failures.get_mut(&number).expect("it is one of the failures");
         done.history = history;
-        let alone = campaign::round::alone(&pool, plan, done, &args.without_check)?;
-        let is_replaced = alone.map(|alone| (*plan, *done) = alone).is_some();
+        let single_round = campaign::round::alone(&pool, plan, done, &args.without_check)?;
+        let is_replaced = single_round.is_some();
+        if let Some((round_plan, round_done)) = single_round {
+            *plan = round_plan;
+            *done = round_done;
+        }
         done.blame = campaign::blame::find(&pool, plan, &done.result.verdict, &args.without_check)?;
         if is_replaced || done.blame.is_some() {
-            *kept = keep::keep(&args.out, plan, done, &build);
+            *files = keep::keep(&args.out, plan, done, &build);
         }
     }
     bar.finish_and_clear();
     Ok(results)
 }
 
-/// Commands to try after all scenarios have passed. A system without historic defects has none.
-fn next_steps(systems: Systems, system: &AnySystem) -> String {
+/// Returns the "Try next" suggestions that a bare `run` prints after all scenarios passed. They are empty for a system
+/// that re-enacts no historic defects.
+fn try_next_hints(systems: Systems, system: &AnySystem) -> String {
     let Some(history) = system.scenarios.iter().find_map(|(_, histories)| histories.first()) else {
         return String::new();
     };
@@ -335,24 +389,26 @@ fn next_steps(systems: Systems, system: &AnySystem) -> String {
     if systems.iter().any(|system| system.needs_file) {
         steps.push(("init".to_owned(), "list the system files for installed programs"));
     }
+
     let width = steps.iter().map(|(arguments, _)| arguments.len()).max().unwrap_or(0);
     let line =
         |(arguments, purpose): &(String, &str)| format!("  {} {arguments:width$}  # {purpose}\n", system.command);
     format!("\nTry next:\n{}", steps.iter().map(line).collect::<String>())
 }
 
-/// The scenarios to run: the named ones, or those that re-enact the defects, or all.
-fn choose(
+/// Selects the scenarios for `run`, without duplicates. These are `names` if the user gave any. Otherwise they are
+/// random plans with `--focus`, the scenarios that re-enact `defects`, or the default scenarios.
+fn choose_scenarios(
     tested: &Tested,
     mut names: Vec<&'static str>,
     defects: &[String],
 ) -> Result<Vec<&'static str>, input::Refused> {
     let system = tested.system;
-    // The focus takes the place of the scenarios of admin tables.
+    // With `--focus`, focused random plans replace the scenarios of the system file's admin tables.
     if names.is_empty() && !tested.focus().is_empty() {
         return Ok(vec![system.swarm()]);
     }
-    // A system without scenarios has only random plans.
+    // If the system's only scenario is its random plans, none is specific to a defect.
     if names.is_empty() && (defects.is_empty() || system.scenarios.len() == 1) {
         return Ok(tested.catalog());
     }

@@ -13,12 +13,12 @@ pub struct Seeds {
 }
 
 impl Seeds {
-    /// The seeds in order.
+    /// Returns the seeds in ascending order.
     pub fn iter(self) -> std::ops::RangeInclusive<u64> {
         self.first..=self.last
     }
 
-    /// The number of seeds.
+    /// Returns the number of seeds, or `u64::MAX` for the full range.
     pub fn count(self) -> u64 {
         (self.last - self.first).saturating_add(1)
     }
@@ -28,17 +28,21 @@ impl FromStr for Seeds {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let number = |text: &str| match text.bytes().all(|byte| byte.is_ascii_digit()) && !text.is_empty() {
-            true => text.parse::<u64>().map_err(|_| format!("`{text}` is more than {}", u64::MAX)),
-            false => Err(format!("`{text}` is not a decimal number; write `1..50`, which includes both ends")),
-        };
         let (first, last) = text.split_once("..").unwrap_or((text, text));
-        let seeds = Self { first: number(first)?, last: number(last)? };
+        let seeds = Self { first: parse_seed(first)?, last: parse_seed(last)? };
         if seeds.first > seeds.last {
             return Err(format!("the range ends before it begins; write `{}..{}`", seeds.last, seeds.first));
         }
         Ok(seeds)
     }
+}
+
+/// Parses one end of a seed range. Accepts only decimal digits, whereas `u64::from_str` also allows a leading `+`.
+fn parse_seed(text: &str) -> Result<u64, String> {
+    if text.is_empty() || !text.bytes().all(|byte| byte.is_ascii_digit()) {
+        return Err(format!("`{text}` is not a decimal number; write `1..50`, which includes both ends"));
+    }
+    text.parse().map_err(|_| format!("`{text}` is more than {}", u64::MAX))
 }
 
 #[cfg(test)]

@@ -1,11 +1,10 @@
-//! `shrink`: finds a smaller plan that fails in the same way.
+//! The `shrink` command: finds a smaller plan that fails in the same way. `fuzz` uses the same search.
 //!
-//! [`Search`](crate::shrink::Search) proposes plans, and worker processes run them. If several of them fail in the same
-//! way, the first in the order of the search counts. The result thus does not depend on the number
-//! of workers, unless the time runs out. The command writes every improvement at once, so an
-//! interrupted search keeps its best plan.
+//! [`Search`](crate::shrink::Search) proposes candidate plans, and workers run them. If several fail in the same way,
+//! the first in the search's order wins. The result therefore does not depend on the number of workers, unless time
+//! runs out. The command writes every improvement immediately, so an interrupted search keeps its best plan.
 
-mod frequent;
+mod failure_rate;
 
 use std::{
     collections::BTreeSet,
@@ -37,25 +36,28 @@ use crate::{
     verdict::Class,
 };
 
-const HELP: &str = "\
+/// The text below the options in `shrink --help`, which lists the exit statuses.
+const AFTER_HELP: &str = "\
 Exit status:
   0    the smallest plan that was found is written, or the plan passes
   2    usage error, a plan that cannot be read, or a result that cannot be written
   3    the plan does not fail in the same way twice, or does not fail because of the system
   130  interrupted; the smallest plan so far is written";
 
-/// The runs that a page compares with the failing one get half of the budget of the search, but at least this time.
-const PAGE_TIME_MIN: Duration = Duration::from_secs(20);
+/// The minimum time for the comparison runs in a shrunk plan's HTML report. They get half of the shrink budget if that
+/// is more, but never run past the pool's deadline.
+const REPORT_TIME_MIN: Duration = Duration::from_secs(20);
 
-/// The attempts that tie faults to events get the time that is left after the short cuts, divided by this number.
-const ANCHORS_SHARE: u32 = 5;
+/// The last phase of shrinking makes faults wait for an event instead of a time. The time left after the initial
+/// shortcuts is divided by this number, and that part is reserved for it.
+const ANCHORING_TIME_DIVISOR: u32 = 5;
 
-/// The name in place of a checker if an interruption or the end of the budget has stopped a run.
-const STOPPED: &str = "interrupted";
+/// The checker name in the placeholder verdict of a run that an interruption or the end of the budget stopped.
+const INTERRUPTED_CHECK: &str = "interrupted";
 
 /// Arguments of `shrink`.
 #[derive(clap::Args)]
-#[command(after_help = HELP)]
+#[command(after_help = AFTER_HELP)]
 pub struct Args {
     /// A plan that fails
     #[arg(value_name = "FILE.toml")]
@@ -70,7 +72,8 @@ pub struct Args {
     pool: PoolArgs,
 }
 
-/// Shrinks the plan, and prints the result.
+/// Runs the `shrink` command: reproduces the failure, searches for a smaller plan, and writes that plan and its HTML
+/// report.
 pub fn shrink(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let file = args.file.display();
     let plan = input::any_plan_file(systems, &args.file)?;
@@ -81,59 +84,72 @@ pub fn shrink(systems: Systems, args: Args) -> anyhow::Result<u8> {
         return Err(input::Refused(refused).into());
     }
     interrupt::listen()?;
+
     let began = Instant::now();
     let ends = began + args.budget.duration();
-    let mut runner =
+    let mut shrinker =
         Runner { pool: Pool { ends: Some(ends), ..args.pool.pool(plan.system, false).around(&plan) }, ends };
-    let (first, _) = progress::during("reproducing the failure", || runner.repeat(&plan))?;
+    let (first, _) = progress::during("reproducing the failure", || shrinker.reproduce(&plan))?;
     if interrupt::happened() {
         output::print(&format!("interrupted before the search began: {file}\n"));
         return Ok(exit::INTERRUPTED);
     }
-    if first.verdict.check == STOPPED {
+    if first.verdict.check == INTERRUPTED_CHECK {
         keep::write(&out, &plan.to_string()).map_err(input::not_kept)?;
         output::print("the time ran out after 0 attempts, and no step was removed; --budget gives more time\n");
         return Ok(exit::PASSED);
     }
-    // The result must repeat in a fresh process, which takes at most as long as the runs so far.
-    runner.ends -= (began.elapsed() * 5 / 4).min(ends.saturating_duration_since(Instant::now()) / 2);
+
+    // Reserve time to verify the result in a fresh process. That takes at most as long as the runs so far, so reserve
+    // that plus a quarter, but no more than half of the remaining time.
+    shrinker.ends -= (began.elapsed() * 5 / 4).min(ends.saturating_duration_since(Instant::now()) / 2);
     if !first.verdict.class.is_violation() {
-        output::print(&format!("{}: {file}\n{}", first.verdict.class, why_not(plan.system, &first)));
+        output::print(&format!("{}: {file}\n{}", first.verdict.class, why_not_shrinkable(plan.system, &first)));
         return Ok(if first.verdict.class == Class::Pass { exit::PASSED } else { exit::VOID });
     }
-    let shrunk = runner.search(&plan, first, |best| keep::write(&out, &best.text()).map_err(input::not_kept))?;
-    keep::write(&out, &shrunk.text()).map_err(input::not_kept)?;
-    let page =
-        progress::during("writing the HTML report", || shrunk.write_page(&runner.pool, &out, args.budget.duration()))?;
-    let Shrunk { plan: small, result, attempts, is_done, .. } = &shrunk;
-    let before = plan.body.steps.len();
-    let after = small.body.steps.len();
-    let attempts = counted(*attempts, "attempt");
-    let left = format!("{after} of {} left after {attempts}", counted(before as u64, "step"));
-    let progress = match (interrupt::happened(), *is_done) {
-        (true, _) => format!("{left}; interrupted, so a smaller plan may exist"),
-        (false, false) if after == before => {
-            format!("the time ran out after {attempts}, and no step was removed; --budget gives more time")
-        }
-        (false, false) => format!("{left}; the time ran out, so a smaller plan may exist"),
-        (false, true) => left,
-    };
-    let losses = any_failure::explained(small, result, Depth::Until(ends));
+
+    let save = |best: &Shrunk| keep::write(&out, &best.text()).map_err(input::not_kept);
+    let shrunk = shrinker.search(&plan, first, save)?;
+    save(&shrunk)?;
+    let page = progress::during("writing the HTML report", || {
+        shrunk.write_page(&shrinker.pool, &out, args.budget.duration())
+    })?;
+
+    let Shrunk { plan: smallest, result, .. } = &shrunk;
+    let progress = progress_line(&shrunk, plan.body.steps.len());
+    let explanation = any_failure::explained(smallest, result, Depth::Until(ends));
     output::print_guarded(&format!(
-        "{small}\n{}. {}\n{losses}{progress}\nReproduce: {} replay {}\n{page}",
+        "{smallest}\n{}. {}\n{explanation}{progress}\nReproduce: {} replay {}\n{page}",
         any_failure::outcome(result.verdict.class, &result.verdict.check),
         text::continued(&plan.system.sentence(result), ""),
         plan.system.command,
         called::word(&out)
     ));
     if plan.system.needs_file {
-        output::print(&known::advice(&result.verdict.fingerprint, &small.ingredients(result).unwrap_or_default()));
+        output::print(&known::advice(&result.verdict.fingerprint, &smallest.ingredients(result).unwrap_or_default()));
     }
     Ok(if interrupt::happened() { exit::INTERRUPTED } else { exit::PASSED })
 }
 
-/// Why a plan with this outcome cannot be shrunk.
-fn why_not(system: &AnySystem, result: &RunResult) -> String {
+/// Returns the line that says how many of the plan's `original_steps` are left, and whether the search stopped early.
+fn progress_line(shrunk: &Shrunk, original_steps: usize) -> String {
+    let steps = shrunk.plan.body.steps.len();
+    let attempts = counted(shrunk.attempts, "attempt");
+    let left = format!("{steps} of {} left after {attempts}", counted(original_steps as u64, "step"));
+    if interrupt::happened() {
+        format!("{left}; interrupted, so a smaller plan may exist")
+    } else if shrunk.is_done {
+        left
+    } else if steps == original_steps {
+        format!("the time ran out after {attempts}, and no step was removed; --budget gives more time")
+    } else {
+        format!("{left}; the time ran out, so a smaller plan may exist")
+    }
+}
+
+/// Explains why a plan whose run gave no violation cannot be shrunk: it is nondeterministic, reached no verdict, or
+/// does not fail.
+fn why_not_shrinkable(system: &AnySystem, result: &RunResult) -> String {
     let verdict = &result.verdict;
     match verdict.class {
         Class::Harness if verdict.check == pool::NOT_REPEATABLE => format!(
@@ -148,47 +164,53 @@ fn why_not(system: &AnySystem, result: &RunResult) -> String {
     }
 }
 
-/// The smallest plan so far, with its outcome.
+// RENAME Shrunk -> ShrunkPlan
+/// The smallest failing plan that shrinking has found so far, with its result.
 pub struct Shrunk {
     /// The plan, without `[recorded]`.
     pub plan: AnyPlan,
-    /// The outcome of its run.
+    /// The result of the plan's run.
     pub result: RunResult,
-    /// The data of its report, once the search has ended.
+    /// The data for the plan's HTML report. It is set only after the final plan was verified in a fresh process.
     pub history: Option<Box<RunHistory>>,
-    /// The number of plans that the search ran.
+    /// The number of candidate plans that the search tried.
     pub attempts: u64,
-    /// Whether the search tried every simplification. It stops early if the time runs out.
+    /// Whether the search tried every simplification, rather than being interrupted or running out of time.
     pub is_done: bool,
 }
 
 impl Shrunk {
-    /// Writes the page that explains the plan beside it, and returns the line that names the page.
-    pub fn write_page(&self, pool: &Pool, plan: &Path, budget: Duration) -> anyhow::Result<String> {
+    /// Writes the HTML report beside the shrunk plan's file, and returns the "Report:" line that names it. `budget` is
+    /// that of the search. Does nothing if the plan was not verified.
+    pub fn write_page(&self, pool: &Pool, plan_file: &Path, budget: Duration) -> anyhow::Result<String> {
         let Some(history) = &self.history else { return Ok(String::new()) };
-        let ends = Instant::now() + PAGE_TIME_MIN.max(budget / 2);
-        let ends = pool.ends.map_or(ends, |most| ends.min(most));
-        let others = report::others::others(pool, &self.plan, &self.result, history, Some(ends))?;
-        let lack = match Instant::now() < ends {
-            true => "",
-            false => {
-                "\n           The time ran out before the page had all runs that show what matters. `report` adds them."
-            }
+        let deadline = Instant::now() + REPORT_TIME_MIN.max(budget / 2);
+        let deadline = pool.ends.map_or(deadline, |pool_deadline| deadline.min(pool_deadline));
+        let comparisons = report::comparison_runs::run_all(pool, &self.plan, &self.result, history, Some(deadline))?;
+        let timeout_note = if Instant::now() < deadline {
+            ""
+        } else {
+            "\n           The time ran out before the page had all runs that show what matters. `report` adds them."
         };
-        let page = plan.with_extension("html");
+
+        let page = plan_file.with_extension("html");
         let blame = campaign::blame::find(pool, &self.plan, &self.result.verdict, &[])?;
-        report::write(&page, plan, &self.plan, &self.result, history, &others, blame.as_ref())?;
-        Ok(format!("Report:    {}{lack}\n", page.display()))
+        report::write(&page, plan_file, &self.plan, &self.result, history, &comparisons, blame.as_ref())?;
+        Ok(format!("Report:    {}{timeout_note}\n", page.display()))
     }
 
-    /// The text of the file: a comment that describes the failure, the plan, and the recorded
+    // RENAME text -> file_text
+    /// Returns the contents of the shrunk plan's file: a comment that describes the failure, the plan, and the recorded
     /// outcome.
     pub fn text(&self) -> String {
         let plan = self.plan.kept(&self.result, &campaign::build());
         format!("{}\n{plan}", comment(&self.description()))
     }
 
-    /// The property, the violation, the defects, and the timeline.
+    /// Returns the text of the comment at the top of a shrunk plan: the checker and its property, the violation, the
+    /// enabled defects, and the timeline.
+    ///
+    /// The plan reader recognizes a shrunk plan by this first line, `CLASS: CHECKER`.
     fn description(&self) -> String {
         let verdict = &self.result.verdict;
         let mut text = format!("{}: {}\n", verdict.class, verdict.check);
@@ -196,10 +218,10 @@ impl Shrunk {
             text.push_str(&format!("property: {} ({})\n", spec.property, spec.source));
         }
         text.push_str(&format!("{}\n", verdict.detail));
-        for defect in
-            self.plan.system.defects.iter().filter(|defect| self.plan.defects.iter().any(|id| id == defect.id()))
-        {
-            text.push_str(&format!("defect {}: {}\n", defect.id(), defect.doc().trim()));
+        for defect in &self.plan.system.defects {
+            if self.plan.defects.iter().any(|id| id == defect.id()) {
+                text.push_str(&format!("defect {}: {}\n", defect.id(), defect.doc().trim()));
+            }
         }
         if !self.result.timeline.is_empty() {
             text.push_str(&format!("\nTimeline since the first step:\n{}\n", self.result.timeline.join("\n")));
@@ -208,46 +230,68 @@ impl Shrunk {
     }
 }
 
-/// Runs plans until a point in real time.
+// RENAME Runner -> Shrinker
+/// Shrinks a failing plan by running candidate plans on a worker pool, until a wall-clock deadline.
 pub struct Runner {
-    /// The pool that runs the attempts. It need not repeat each failure, because the search repeats its result in a
-    /// fresh process.
+    /// The pool that runs the candidates. It need not confirm each failure, because the search verifies its final
+    /// result in a fresh process.
     pub pool: Pool,
-    /// When the search stops.
+    // RENAME ends -> deadline
+    /// The wall-clock time after which the search starts no more candidates.
     pub ends: Instant,
 }
 
+/// A smaller plan to try, after a description of the simplification for the progress bar.
+type Candidate = (String, AnyPlan);
+
+/// The outcome of running a batch of candidate plans during shrinking.
+struct BatchResult {
+    /// The index and the result of the first candidate that reproduced the failure.
+    reproduced: Option<(usize, RunResult)>,
+    /// The number of candidates up to and including that one, or the number that ran if there is none. Later candidates
+    /// may have run too, but counting them would depend on the number of workers.
+    attempts: u64,
+}
+
 impl Runner {
-    /// Runs a plan in two processes. If the outcomes differ, or if an interruption prevents the
-    /// run, the class is `harness`.
+    /// Runs a plan, and repeats a failure in a second process. Returns the result, and the data for its HTML report. If
+    /// the two runs differ, or the run is interrupted, the class is `harness`.
     pub fn run_confirmed(&self, plan: &AnyPlan) -> anyhow::Result<(RunResult, Option<Box<RunHistory>>)> {
         self.run_for_report(plan, true)
     }
 
-    /// Runs the plan to shrink. One run is enough if it has the recorded trace, which another process has computed.
-    fn repeat(&self, plan: &AnyPlan) -> anyhow::Result<(RunResult, Option<Box<RunHistory>>)> {
+    /// Reproduces the failure of the plan to shrink, and checks that it is deterministic. One run is enough if its
+    /// trace matches the recorded one, which another process computed.
+    fn reproduce(&self, plan: &AnyPlan) -> anyhow::Result<(RunResult, Option<Box<RunHistory>>)> {
         let Some(recorded) = &plan.recorded else { return self.run_confirmed(plan) };
         let (result, history) = self.run_for_report(plan, false)?;
-        let is_sure = result.verdict.trace == recorded.trace || !result.verdict.class.is_violation();
-        if is_sure { Ok((result, history)) } else { self.run_confirmed(plan) }
+        let needs_no_second_run = result.verdict.trace == recorded.trace || !result.verdict.class.is_violation();
+        if needs_no_second_run { Ok((result, history)) } else { self.run_confirmed(plan) }
     }
 
-    /// Runs a plan in a fresh process, and with `confirm` a failing one in two. Also returns the data of its report.
+    /// Runs a plan in a fresh process, and returns the result and the data for its HTML report. With `confirm`, a
+    /// failure is repeated in a second process.
     fn run_for_report(&self, plan: &AnyPlan, confirm: bool) -> anyhow::Result<(RunResult, Option<Box<RunHistory>>)> {
-        let mut confirmed = None;
+        let mut finished = None;
         let pool = Pool { confirm, report: true, jobs: 1, ..self.pool };
-        // An outcome may contain its plan, and the plans of the search have no record.
+        // A result may contain its plan. Drop the recorded outcome, as the candidates do, so that results stay
+        // comparable.
         let plan = AnyPlan { recorded: None, ..plan.clone() };
         let mut job = Job::new(0, &plan);
+        // With `confirm`, the pool collects the report's data in the second run.
         job.options.report = !confirm;
         pool.run(std::iter::once(job), |done| {
-            confirmed = Some((done.result, done.history));
+            finished = Some((done.result, done.history));
             ControlFlow::Continue(())
         })?;
-        Ok(confirmed.unwrap_or_else(|| (RunResult::harness(STOPPED, "the run was interrupted"), None)))
+        Ok(finished.unwrap_or_else(|| (RunResult::harness(INTERRUPTED_CHECK, "the run was interrupted"), None)))
     }
 
-    /// Searches from a plan whose outcome is `first`. `on_better` receives each improvement.
+    /// Shrinks `plan`, whose run gave the violation `first`. Calls `on_better` with each improvement, so that the
+    /// caller can save it.
+    ///
+    /// The search first tries the system's shortcuts, then the general simplifications, and last ties the faults to
+    /// events. It returns an error if the final plan gives a different trace in a fresh process.
     pub fn search(
         &self,
         plan: &AnyPlan,
@@ -264,54 +308,27 @@ impl Runner {
         let bar = progress::spinner();
         bar.set_message(format!("{} steps", plan.body.steps.len()));
         let backend = plan.system.backend;
+
         let mut rejected = BTreeSet::new();
         while self.adopt_first(backend.shortcuts(&best.plan, &best.result), &mut best, &mut rejected, &bar)? {
             on_better(&best)?;
         }
-        // The last attempts tie the faults to events, and must not lose their time to the tidying.
+
+        // Reserve time for tying the faults to events, because simplifying could use up all of it.
         let left = self.ends.saturating_duration_since(Instant::now());
-        let reserve = if plan.system.needs_file { left / ANCHORS_SHARE } else { Duration::ZERO };
-        let tidying = Self { pool: self.pool, ends: self.ends - reserve };
-        let mut search = plan.system.typed.search(&best.plan);
-        // The first plan that had as few steps as the best one.
-        let mut untidy = (best.plan.clone(), best.result.clone());
-        loop {
-            let attempts = search.attempts();
-            if attempts.is_empty() {
-                best.is_done = true;
-                break;
-            }
-            let (found, tried) = tidying.first_that_fails(&attempts, &best.result, &bar)?;
-            best.attempts += tried;
-            match found {
-                Some((position, result)) => {
-                    let (what, plan) = attempts.into_iter().nth(position).expect("the position is below the length");
-                    bar.set_message(format!("{} steps: {what}", plan.body.steps.len()));
-                    search.answer(Some(position));
-                    if plan.body.steps.len() < best.plan.body.steps.len() {
-                        untidy = (plan.clone(), result.clone());
-                    }
-                    (best.plan, best.result) = (plan, result);
-                    on_better(&best)?;
-                }
-                None if Instant::now() >= tidying.ends || interrupt::happened() => break,
-                None => search.answer(None),
-            }
-        }
-        bar.set_message("comparing failure rates");
-        // Without a system file, seeds are cheap for `confirm`, so the rate of failure does not matter.
-        let has_choice = plan.system.needs_file && untidy.0.to_string() != best.plan.to_string();
-        if has_choice && tidying.fails_more_often(&untidy.0, &best.plan, &best.result)? {
-            (best.plan, best.result) = untidy;
-        }
+        let reserve = if plan.system.needs_file { left / ANCHORING_TIME_DIVISOR } else { Duration::ZERO };
+        let simplifier = Self { pool: self.pool, ends: self.ends - reserve };
+        simplifier.simplify(&mut best, &mut on_better, &bar)?;
+
         self.adopt_first(backend.anchored(&best.plan, &best.result), &mut best, &mut rejected, &bar)?;
         bar.finish_and_clear();
         if interrupt::happened() {
             best.is_done = false;
             return Ok(best);
         }
-        // Every attempt ran once, in a worker that had run others before. The result must repeat in
-        // a fresh process.
+
+        // Each candidate ran only once, in a worker that had run others before. The result must also reproduce in a
+        // fresh process.
         match progress::during("verifying the smallest plan", || self.run_for_report(&best.plan, false))? {
             (result, history) if best.result.is_repeated_by(&result) => Ok(Shrunk { result, history, ..best }),
             _ if self.pool.is_over() => Ok(Shrunk { is_done: false, ..best }),
@@ -319,63 +336,129 @@ impl Runner {
         }
     }
 
-    /// Makes the first of these plans that fails in the same way the best one, and returns whether there is one.
-    /// `rejected` has the texts of the plans that have passed, which do not run again.
+    /// Applies the general simplifications to `best` until none is left or time runs out: fewer steps, shorter times
+    /// and default knobs. Calls `on_better` with each improvement.
+    ///
+    /// For a system file, it finally undoes the changes after the last removed step if they make the failure clearly
+    /// rarer.
+    fn simplify(
+        &self,
+        best: &mut Shrunk,
+        on_better: &mut dyn FnMut(&Shrunk) -> anyhow::Result<()>,
+        bar: &ProgressBar,
+    ) -> anyhow::Result<()> {
+        let system = best.plan.system;
+        let mut search = system.typed.search(&best.plan);
+        // The first plan that had as few steps as the best one, and its result.
+        let mut untidy_plan = best.plan.clone();
+        let mut untidy_result = best.result.clone();
+        loop {
+            let candidates = search.attempts();
+            if candidates.is_empty() {
+                best.is_done = true;
+                break;
+            }
+            let batch = self.run_batch(&candidates, &best.result, bar)?;
+            best.attempts += batch.attempts;
+            match batch.reproduced {
+                Some((position, result)) => {
+                    let (what, plan) = candidates.into_iter().nth(position).expect("the position is below the length");
+                    bar.set_message(format!("{} steps: {what}", plan.body.steps.len()));
+                    search.answer(Some(position));
+                    if plan.body.steps.len() < best.plan.body.steps.len() {
+                        untidy_plan = plan.clone();
+                        untidy_result = result.clone();
+                    }
+                    best.plan = plan;
+                    best.result = result;
+                    on_better(best)?;
+                }
+                None if Instant::now() >= self.ends || interrupt::happened() => break,
+                None => search.answer(None),
+            }
+        }
+
+        bar.set_message("comparing failure rates");
+        // Without a system file, `confirm` can run many seeds cheaply, so the failure rate does not matter.
+        let has_choice = system.needs_file && untidy_plan.to_string() != best.plan.to_string();
+        if has_choice && self.fails_more_often(&untidy_plan, &best.plan, &best.result)? {
+            best.plan = untidy_plan;
+            best.result = untidy_result;
+        }
+        Ok(())
+    }
+
+    /// Runs the candidates, and replaces `best` with the first that reproduces its failure. Returns whether one did.
+    ///
+    /// Skips duplicates, and candidates whose text is in `rejected`. On success, it adds the candidates before the
+    /// adopted one to `rejected`.
     fn adopt_first(
         &self,
-        mut plans: Vec<(String, AnyPlan)>,
+        mut candidates: Vec<Candidate>,
         best: &mut Shrunk,
         rejected: &mut BTreeSet<String>,
         bar: &ProgressBar,
     ) -> anyhow::Result<bool> {
-        let mut texts = BTreeSet::new();
-        plans.retain(|(_, plan)| {
+        let mut seen = BTreeSet::new();
+        candidates.retain(|(_, plan)| {
             let text = plan.to_string();
-            !rejected.contains(&text) && texts.insert(text)
+            !rejected.contains(&text) && seen.insert(text)
         });
-        let (found, tried) = self.first_that_fails(&plans, &best.result, bar)?;
-        best.attempts += tried;
-        let Some((position, result)) = found else { return Ok(false) };
-        rejected.extend(plans[..position].iter().map(|(_, plan)| plan.to_string()));
-        let (what, plan) = plans.swap_remove(position);
+
+        let batch = self.run_batch(&candidates, &best.result, bar)?;
+        best.attempts += batch.attempts;
+        let Some((position, result)) = batch.reproduced else { return Ok(false) };
+
+        rejected.extend(candidates[..position].iter().map(|(_, plan)| plan.to_string()));
+        let (what, plan) = candidates.swap_remove(position);
         bar.set_message(format!("{} steps: {what}", plan.body.steps.len()));
-        (best.plan, best.result) = (plan, result);
+        best.plan = plan;
+        best.result = result;
         Ok(true)
     }
 
-    /// The first attempt that fails like `wanted`, and the number of attempts up to it. Later ones may have run, too,
-    /// but that depends on the workers.
-    fn first_that_fails(
+    /// Runs the candidates in parallel until the deadline, and finds the first in list order that fails in the same way
+    /// as `wanted`.
+    fn run_batch(
         &self,
-        attempts: &[(String, AnyPlan)],
+        candidates: &[Candidate],
         wanted: &RunResult,
         bar: &ProgressBar,
-    ) -> anyhow::Result<(Option<(usize, RunResult)>, u64)> {
-        // After one attempt has failed, only those before it are of interest.
-        let limit = AtomicU64::new(attempts.len() as u64);
-        let jobs = (0..).zip(attempts).map_while(|(number, (_, plan))| {
-            let is_wanted = number < limit.load(Ordering::Relaxed) && Instant::now() < self.ends;
-            is_wanted.then(|| Job::new(number, plan))
-        });
-        let mut found = None;
-        let mut tried = 0;
-        Pool { ends: self.pool.ends.map(|_| self.ends), ..self.pool }.run(jobs, |done| {
-            tried += 1;
+    ) -> anyhow::Result<BatchResult> {
+        // Once a candidate reproduces the failure, only those before it can still win.
+        let limit = AtomicU64::new(candidates.len() as u64);
+        let jobs = (0..)
+            .zip(candidates)
+            .take_while(|(number, _)| *number < limit.load(Ordering::Relaxed) && Instant::now() < self.ends)
+            .map(|(number, (_, plan))| Job::new(number, plan));
+
+        let mut reproduced = None;
+        let mut finished = 0;
+        self.candidate_pool().run(jobs, |done| {
+            finished += 1;
             bar.inc(1);
             if is_same_failure(&done.result, wanted) && done.number < limit.load(Ordering::Relaxed) {
                 limit.store(done.number, Ordering::Relaxed);
-                found = Some((done.number as usize, done.result));
+                reproduced = Some((done.number as usize, done.result));
             }
             ControlFlow::Continue(())
         })?;
-        let tried = found.as_ref().map_or(tried, |(position, _)| *position as u64 + 1);
-        Ok((found, tried))
+        let attempts = reproduced.as_ref().map_or(finished, |(position, _)| *position as u64 + 1);
+        Ok(BatchResult { reproduced, attempts })
+    }
+
+    /// Returns the pool for running candidates. If the pool aborts runs at a deadline, that becomes the search's
+    /// deadline. Otherwise, runs in progress may finish.
+    fn candidate_pool(&self) -> Pool {
+        Pool { ends: self.pool.ends.map(|_| self.ends), ..self.pool }
     }
 }
 
-/// Whether a run fails like the wanted one. It must also reach every trigger if the wanted one
-/// does, because otherwise a regression test would prove nothing after the bug is fixed.
+/// Whether a candidate's run has the same verdict class and fingerprint as `wanted`. If `wanted` reached all its
+/// triggers (the events that a pass must reach), the candidate must too, or it would prove nothing as a regression test
+/// after the fix.
 fn is_same_failure(result: &RunResult, wanted: &RunResult) -> bool {
-    (result.verdict.class, &result.verdict.fingerprint) == (wanted.verdict.class, &wanted.verdict.fingerprint)
+    result.verdict.class == wanted.verdict.class
+        && result.verdict.fingerprint == wanted.verdict.fingerprint
         && (result.is_armed() || !wanted.is_armed())
 }

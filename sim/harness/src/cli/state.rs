@@ -1,4 +1,4 @@
-//! Reads the file `.state` of a failure and lays out its disks, for the command `open` of systems that have one.
+//! Restores the disks of a failed run from its `.state` file, for systems that have an `open` command.
 
 use std::{
     fs,
@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 
 use crate::cli::input::Refused;
 
-/// Reads the state that a run has left.
+/// Reads a `.state` file, the JSON snapshot that a failed run saved.
 pub fn read<T: DeserializeOwned>(path: &Path) -> Result<T, Refused> {
     let name = path.display();
     let text = fs::read_to_string(path).map_err(|error| Refused(format!("cannot read the state {name}: {error}")))?;
@@ -19,19 +19,23 @@ pub fn read<T: DeserializeOwned>(path: &Path) -> Result<T, Refused> {
     })
 }
 
-/// Writes the files of a disk into a new directory. Returns its absolute path.
-pub fn lay_out(disk: Image, folder: &Path) -> Result<PathBuf, Refused> {
-    lay_out_disk(disk, folder).map(|(folder, _)| folder)
+/// Writes the files of a simulated disk into a directory that must not exist yet. Returns the directory's absolute
+/// path.
+pub fn lay_out(disk: Image, directory: &Path) -> Result<PathBuf, Refused> {
+    lay_out_disk(disk, directory).map(|(directory, _)| directory)
 }
 
-/// Writes the files of a disk into a new directory. Returns its absolute path, and the disk with the inodes of the new
-/// files.
-pub fn lay_out_disk(disk: Image, folder: &Path) -> Result<(PathBuf, Disk), Refused> {
-    let name = folder.display();
-    if folder.exists() {
+/// Writes the files of a simulated disk into a directory that must not exist yet. Returns the directory's absolute
+/// path, and the disk model with the inode numbers of the new files.
+pub fn lay_out_disk(disk: Image, directory: &Path) -> Result<(PathBuf, Disk), Refused> {
+    let name = directory.display();
+    if directory.exists() {
         return Err(Refused(format!("{name} exists already; remove it, or name another directory with --out")));
     }
-    let written = fs::create_dir_all(folder).and_then(|()| Disk::from(disk).lay_out(folder));
-    let whole = written.and_then(|disk| Ok((fs::canonicalize(folder)?, disk)));
-    whole.map_err(|error| Refused(format!("cannot write to {name}: {error}")))
+
+    let unwritable = |error| Refused(format!("cannot write to {name}: {error}"));
+    fs::create_dir_all(directory).map_err(unwritable)?;
+    let disk = Disk::from(disk).lay_out(directory).map_err(unwritable)?;
+    let absolute = fs::canonicalize(directory).map_err(unwritable)?;
+    Ok((absolute, disk))
 }

@@ -1,6 +1,8 @@
-//! `run` for a system that the command line describes, such as a team's own test.
+//! Runs and reports a system that is described by command-line options rather than a file. `reenact test` is built on
+//! it.
 //!
-//! For a test without a system, one sentence takes the place of the table: the test passes, is flaky, or fails always.
+//! A *standalone test* is a user's test suite that runs without servers from a system file. Its result is one sentence
+//! instead of a table: the test passes, is flaky, or always fails.
 
 mod experiments;
 
@@ -14,7 +16,7 @@ use crate::{
         campaign::interrupt,
         input,
         output::{counted, server, text::inline},
-        run::{self, Jobs, PoolArgs, Target},
+        run::{self, Jobs, PoolArgs, RunKind},
         seeds::Seeds,
         tested::{Paths, Tested},
     },
@@ -24,11 +26,12 @@ use crate::{
     system::System,
 };
 
-/// The most seeds that the sentence names.
+/// The maximum number of failing seeds that a test's summary lists.
 const SEEDS_SHOWN: usize = 8;
 
-/// The fewest seeds that must fail before a test counts as failing always.
-const ALWAYS_MIN: usize = 10;
+/// The number of seeds that must all fail before a failure that occurs only in the simulation is blamed on the
+/// simulation. Fewer seeds could all have hit a real race.
+const BLAME_SIMULATION_SEEDS_MIN: usize = 10;
 
 /// The arguments for the runs of a test.
 #[derive(clap::Args)]
@@ -60,7 +63,8 @@ pub struct Args {
 }
 
 impl Args {
-    /// Refuses wrong arguments, and lets Ctrl-C end the runs in order. Returns the real time that one run may take.
+    /// Validates the output paths, and installs the signal handler so that Ctrl-C stops the runs gracefully. Returns
+    /// the wall-clock timeout for one run.
     #[doc(hidden)]
     pub fn prepare(&self, system: &'static AnySystem) -> anyhow::Result<Duration> {
         self.server.server()?;
@@ -70,7 +74,7 @@ impl Args {
     }
 }
 
-/// The reason why a test has failed with every seed.
+/// The diagnosis of a test that failed with every seed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Always {
@@ -78,24 +82,30 @@ pub enum Always {
     CanPass,
     /// The test fails without the simulation, too.
     Fails,
-    /// The simulation lacks something, which the text names.
+    /// The simulation lacks something that the test needs. The text names it.
     Lacks(String),
-    /// The test passes without the simulation, and nothing shows why.
+    /// The test passes without the simulation, and the reason is unknown.
     OnlySimulated,
-    /// The run without the simulation has no result, for this reason.
+    /// The run without the simulation gave no result. The text says why.
     Unknown(String),
 }
 
-/// The experiments of the released function [`run`], which has no baseline.
-struct Judge<S: System>(fn(&Plan<S>, &Outcome) -> Always, Baseline);
+/// Adapts the callback of the released [`run()`] function to [`Experiments`]. That function has no baseline runs, and
+/// does not search for delays.
+struct CallbackExperiments<S: System> {
+    /// Determines why the test failed with every seed, from the first failing run.
+    diagnose: fn(&Plan<S>, &Outcome) -> Always,
+    /// Always empty.
+    baseline: Baseline,
+}
 
-impl<S: System> Experiments for Judge<S> {
+impl<S: System> Experiments for CallbackExperiments<S> {
     fn baseline(&self) -> &Baseline {
-        &self.1
+        &self.baseline
     }
 
     fn always(&self, plan: &AnyPlan, result: &RunResult) -> Option<Always> {
-        Some(self.0(&plan.typed(), &result.clone().into()))
+        Some((self.diagnose)(&plan.typed(), &result.clone().into()))
     }
 
     fn delays(&self, _: &[&str], _: &[(&AnyPlan, &RunResult)]) -> BTreeMap<String, Nanos> {
@@ -103,19 +113,21 @@ impl<S: System> Experiments for Judge<S> {
     }
 }
 
-/// Runs the plans of a setup, and prints the results. A test without a system has a function `judge`, which finds out
-/// why it fails with every seed.
+/// Runs the plans for `setup` with each seed, prints the results, and returns the exit status.
+///
+/// For a standalone test, pass `diagnose`, which is called if every seed fails to determine why.
 pub fn run<S: System>(
     setup: S::Setup,
     args: Args,
-    judge: Option<fn(&Plan<S>, &Outcome) -> Always>,
+    diagnose: Option<fn(&Plan<S>, &Outcome) -> Always>,
 ) -> anyhow::Result<u8> {
-    let judge = judge.map(|judge| Judge(judge, Baseline::default()));
+    let experiments = diagnose.map(|diagnose| CallbackExperiments { diagnose, baseline: Baseline::default() });
     let setup = AnyPlan::of_setup::<S>(AnySystem::of::<S>(), setup);
-    run_setup(setup, args, judge.as_ref().map(|judge| judge as &dyn Experiments))
+    run_setup(setup, args, experiments.as_ref().map(|experiments| experiments as &dyn Experiments))
 }
 
-/// Runs the plans of a setup, and prints the results. Only a test without a system has `experiments`.
+/// Runs the plans for a type-erased `setup` with each seed, prints the results, and returns the exit status.
+/// `experiments` diagnoses the failures of a standalone test, and is `None` for a system under faults.
 #[doc(hidden)]
 pub fn run_setup(setup: AnyPlan, args: Args, experiments: Option<&dyn Experiments>) -> anyhow::Result<u8> {
     let Args { seed, seeds, pool, fail_fast, out, verbose, json, server } = args;
@@ -124,9 +136,9 @@ pub fn run_setup(setup: AnyPlan, args: Args, experiments: Option<&dyn Experiment
         defect: Vec::new(),
         without_check: Vec::new(),
         paths: Paths::default(),
-        focus: <_>::default(),
-        until: <_>::default(),
-        known: <_>::default(),
+        focus: Default::default(),
+        until: Default::default(),
+        known: Default::default(),
         seed,
         seeds,
         pool,
@@ -137,52 +149,58 @@ pub fn run_setup(setup: AnyPlan, args: Args, experiments: Option<&dyn Experiment
         server,
     };
     let tested = Tested::of_setup(setup);
-    let jobs = Jobs::new(&tested, Vec::new(), &args, experiments.map_or(Target::System, Target::LoneTest))?;
+    let jobs = Jobs::new(&tested, Vec::new(), &args, experiments.map_or(RunKind::System, RunKind::StandaloneTest))?;
     jobs.announce();
     run::report(&jobs, run::run_scenarios(&jobs)?)
 }
 
-/// The results of the runs of a test without a system.
-pub(super) struct Conclusion {
-    /// The seeds with which the test failed.
-    pub failed: Vec<u64>,
-    /// The number of seeds with which it passed.
+/// The overall result of a standalone test suite, from which `test` reports whether it passes, is flaky or always
+/// fails.
+pub(super) struct TestConclusion {
+    /// The seeds with which the test had a failure that is not known.
+    pub failed_seeds: Vec<u64>,
+    /// The number of seeds with which the test passed.
     pub passed: u64,
-    /// Why it failed with every seed, if it did.
+    /// The diagnosis if the test failed with every seed, or if the baseline showed that running seeds is pointless.
     pub always: Option<Always>,
     pub is_interrupted: bool,
-    /// The number of cases that the runs cannot check.
-    pub open_cases: u64,
-    /// Whether a case has failed only without the simulation.
+    /// The number of test cases that the seeds cannot check, because the simulation or its isolation from the host
+    /// breaks them.
+    pub unchecked_cases: u64,
+    /// Whether a test case failed only in the run without the simulation.
     pub fails_in_baseline: bool,
-    /// Whether a case has failed in some of the simulated runs before the seeds.
+    /// Whether a test case failed in some, but not all, of the simulated baseline runs that precede the seeds.
     pub fails_before_seeds: bool,
 }
 
-impl Conclusion {
-    /// Whether the failures say nothing about the test, because the simulation caused them. If only a few seeds ran,
-    /// they may all have met one real race.
+impl TestConclusion {
+    /// Whether the simulation caused the failures, so that they say nothing about the test. If only a few seeds ran,
+    /// they may all have hit one real race, so that is not enough.
     pub fn blames_simulation(&self) -> bool {
         match self.always {
             Some(Always::Lacks(_)) => true,
-            Some(Always::OnlySimulated) => self.failed.is_empty() || self.failed.len() >= ALWAYS_MIN,
+            Some(Always::OnlySimulated) => {
+                self.failed_seeds.is_empty() || self.failed_seeds.len() >= BLAME_SIMULATION_SEEDS_MIN
+            }
             _ => false,
         }
     }
 
-    /// Whether no failure is known, but the passes do not cover the whole test.
+    /// Whether the result is inconclusive: the simulation caused the failures, or nothing failed but some test cases
+    /// could not be checked.
     pub fn has_no_verdict(&self) -> bool {
-        self.blames_simulation() || self.failed.is_empty() && self.open_cases > 0 && !self.fails_before_seeds
+        self.blames_simulation()
+            || (self.failed_seeds.is_empty() && self.unchecked_cases > 0 && !self.fails_before_seeds)
     }
 
-    /// The conclusion as a word for `--json`.
+    /// Returns the value of `test_verdict` in `--json`, such as `passes` or `flaky`.
     pub fn verdict(&self) -> &'static str {
         match self.always {
-            _ if self.failed.is_empty() && self.is_interrupted => "interrupted",
-            _ if self.failed.is_empty() && self.fails_in_baseline => "fails-only-without-simulation",
+            _ if self.failed_seeds.is_empty() && self.is_interrupted => "interrupted",
+            _ if self.failed_seeds.is_empty() && self.fails_in_baseline => "fails-only-without-simulation",
             None if self.fails_before_seeds => "flaky",
-            None if self.failed.is_empty() && self.open_cases > 0 => "passes-in-part",
-            None if self.failed.is_empty() => "passes",
+            None if self.failed_seeds.is_empty() && self.unchecked_cases > 0 => "passes-in-part",
+            None if self.failed_seeds.is_empty() => "passes",
             None | Some(Always::CanPass) => "flaky",
             Some(Always::Fails) => "fails",
             Some(Always::OnlySimulated) => "fails-only-simulated",
@@ -191,32 +209,35 @@ impl Conclusion {
         }
     }
 
-    /// The conclusion for people.
+    /// Returns the result as one sentence for the terminal, such as "the test passes with 20 seeds".
     pub fn sentence(&self) -> String {
-        let Self { failed, always, open_cases, .. } = self;
-        let (count, passed) = (failed.len() as u64, counted(self.passed, "seed"));
-        let each = if count == 1 { format!("seed {}", failed[0]) } else { format!("all {count} seeds") };
+        let Self { failed_seeds, always, unchecked_cases, .. } = self;
+        let count = failed_seeds.len() as u64;
+        let passed = counted(self.passed, "seed");
+        let every_seed = if count == 1 { format!("seed {}", failed_seeds[0]) } else { format!("all {count} seeds") };
         match always {
             _ if count == 0 && self.is_interrupted => format!("no verdict yet: {passed} passed so far"),
             _ if count == 0 && self.fails_in_baseline => "the test fails without the simulation".to_owned(),
             None if count == 0 && self.fails_before_seeds => {
                 format!("the test is flaky: it passes with {passed}, but failed in a simulated run before them")
             }
-            None if count == 0 && *open_cases > 0 => {
-                format!("no verdict for {}; the rest passes with {passed}", counted(*open_cases, "case"))
+            None if count == 0 && *unchecked_cases > 0 => {
+                format!("no verdict for {}; the rest passes with {passed}", counted(*unchecked_cases, "case"))
             }
             None if count == 0 => format!("the test passes with {passed}"),
             None => {
-                let all = counted(count + self.passed, "seed");
-                format!("the test is flaky: it fails with {count} of {all} ({})", listed(failed))
+                let total = counted(count + self.passed, "seed");
+                format!("the test is flaky: it fails with {count} of {total} ({})", list_seeds(failed_seeds))
             }
             Some(Always::CanPass) => {
-                format!("the test is flaky: it fails with {each}, but passes in a run without delays")
+                format!("the test is flaky: it fails with {every_seed}, but passes in a run without delays")
             }
-            Some(Always::Fails) => format!("the test fails with {each}, without delays, and without the simulation"),
+            Some(Always::Fails) => {
+                format!("the test fails with {every_seed}, without delays, and without the simulation")
+            }
             Some(Always::OnlySimulated) if !self.blames_simulation() => {
                 format!(
-                    "the test fails with {each}, and passes without the simulation; more seeds show whether it is flaky"
+                    "the test fails with {every_seed}, and passes without the simulation; more seeds show whether it is flaky"
                 )
             }
             Some(Always::OnlySimulated) => {
@@ -224,14 +245,20 @@ impl Conclusion {
             }
             Some(Always::Lacks(cause)) => format!("no verdict: {}", inline(cause)),
             Some(Always::Unknown(why)) => {
-                format!("the test fails with {each}; the run without the simulation has no result: {}", inline(why))
+                format!(
+                    "the test fails with {every_seed}; the run without the simulation has no result: {}",
+                    inline(why)
+                )
             }
         }
     }
 }
 
-/// The first of some seeds, with commas between them.
-pub(super) fn listed(seeds: &[u64]) -> String {
-    let first = seeds.iter().take(SEEDS_SHOWN).map(u64::to_string);
-    Vec::from_iter(first.chain((seeds.len() > SEEDS_SHOWN).then(|| "…".to_owned()))).join(", ")
+/// Joins the first [`SEEDS_SHOWN`] seeds with commas, followed by "…" if there are more.
+pub(super) fn list_seeds(seeds: &[u64]) -> String {
+    let mut shown: Vec<String> = seeds.iter().take(SEEDS_SHOWN).map(u64::to_string).collect();
+    if seeds.len() > SEEDS_SHOWN {
+        shown.push("…".to_owned());
+    }
+    shown.join(", ")
 }

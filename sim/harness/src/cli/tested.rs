@@ -1,4 +1,7 @@
-//! The subject of a command: a system, and its system file if the command names one.
+//! Determines which system a command tests, and generates that system's plans.
+//!
+//! A command's positional arguments can be scenario names or a system file. This module tells them apart, and applies
+//! the options that affect plans: `--path`, `--upgrade-path`, `--focus` and `--known`.
 
 use std::path::{Path, PathBuf};
 
@@ -28,21 +31,21 @@ pub struct Paths {
 }
 
 impl Paths {
-    /// A plan with the present images, and with these directories.
+    /// Returns a copy of a saved plan that uses the current container images, and these release directories.
     pub(crate) fn renew(&self, plan: &AnyPlan) -> Result<AnyPlan, Refused> {
         plan.system.typed.renewed(plan, self.path.as_deref(), self.upgrade_path.as_deref()).map_err(Refused)
     }
 
-    /// Completes these directories with those of a plan, unless the system file `setup` names its own. Without them,
-    /// the plan would test another release.
-    pub(crate) fn or_those_of(&self, plan: &AnyPlan, setup: Option<&AnyPlan>) -> Self {
+    /// Fills in each directory that the command line omits from the saved `plan`, unless the new system file `setup`
+    /// names release directories itself. Otherwise, moving the plan to that file would silently test another release.
+    pub(crate) fn with_defaults_from(&self, plan: &AnyPlan, setup: Option<&AnyPlan>) -> Self {
         let releases = |plan: &AnyPlan| plan.system.backend.releases(plan);
-        let has_own = setup.is_some_and(|setup| releases(setup) != [None, None]);
-        let [path, upgrade_path] = if has_own { [None, None] } else { releases(plan) };
+        let names_releases = setup.is_some_and(|setup| releases(setup) != [None, None]);
+        let [path, upgrade_path] = if names_releases { [None, None] } else { releases(plan) };
         Self { path: self.path.clone().or(path), upgrade_path: self.upgrade_path.clone().or(upgrade_path) }
     }
 
-    /// A setup with the releases of these directories.
+    /// Returns `setup` with its releases replaced by those in these directories, if any are given.
     pub fn apply<T: Setup>(&self, setup: T) -> Result<T, Refused> {
         match (self.path.as_deref(), self.upgrade_path.as_deref()) {
             (None, None) => Ok(setup),
@@ -50,71 +53,88 @@ impl Paths {
         }
     }
 
-    /// The directories as text, which is empty without any.
+    // RENAME identity -> as_arguments
+    /// Formats the directories as command-line options, each with a leading space, such as ` --path DIR`. Returns an
+    /// empty string if there are none.
     pub(crate) fn identity(&self) -> String {
-        let folder = |(flag, path): (&str, &Option<PathBuf>)| Some(format!(" {flag} {}", path.as_ref()?.display()));
-        [("--path", &self.path), ("--upgrade-path", &self.upgrade_path)].into_iter().filter_map(folder).collect()
+        let mut text = String::new();
+        for (flag, path) in [("--path", &self.path), ("--upgrade-path", &self.upgrade_path)] {
+            if let Some(path) = path {
+                text += &format!(" {flag} {}", path.display());
+            }
+        }
+        text
     }
 }
 
-/// A system, with the system file that a command names.
+// RENAME Tested -> TestedSystem
+/// The system that a command tests, with its system file if there is one, and the options that shape its plans.
 #[derive(Clone)]
 pub struct Tested {
     pub system: &'static AnySystem,
-    /// A plan without steps that has the setup of the system file.
+    /// The parsed system file, as a plan without steps.
     pub setup: Option<AnyPlan>,
-    /// The scenarios that only this system file has.
-    own: Vec<&'static str>,
+    /// The scenarios that the system file adds to the system's built-in ones.
+    file_scenarios: Vec<&'static str>,
+    /// Generates the plans, if the system file or `--focus` provides a generator. Otherwise the scenario's own
+    /// generator is used.
     planner: Option<AnyPlanner>,
     /// The words of `--focus`.
     focus: Vec<String>,
-    /// The entries of `--known`.
+    /// The failures that `--known` tolerates. They are attached to every generated plan.
     known: Vec<KnownEntry>,
 }
 
 impl Tested {
-    /// A system without a system file.
+    // RENAME of_system -> without_file
+    /// Selects a system that has no system file, such as the built-in store.
     pub fn of_system(system: &'static AnySystem) -> Self {
-        Self { system, setup: None, own: Vec::new(), planner: None, focus: Vec::new(), known: Vec::new() }
+        Self { system, setup: None, file_scenarios: Vec::new(), planner: None, focus: Vec::new(), known: Vec::new() }
     }
 
+    // RENAME of_setup -> from_setup
+    /// Selects the system of `setup`, a plan without steps that represents a parsed system file.
     pub(super) fn of_setup(setup: AnyPlan) -> Self {
         let planner = setup.system.backend.planner(&setup, PlansFor::Failures);
-        // A command reads few files, and the names of other scenarios last as long as the program, too.
-        let own = setup.system.typed.scenarios(&setup).into_iter().map(|name| &*name.leak()).collect();
-        Self { system: setup.system, setup: Some(setup), own, planner, focus: Vec::new(), known: Vec::new() }
+        // Leak the names, so that they are `'static` like those of the built-in scenarios. A command reads few files.
+        let file_scenarios = setup.system.typed.scenarios(&setup).into_iter().map(|name| &*name.leak()).collect();
+        Self { system: setup.system, setup: Some(setup), file_scenarios, planner, focus: Vec::new(), known: Vec::new() }
     }
 
-    /// Applies `--known`. Call it after `with_paths`.
+    /// Reads the values of `--known`, so that generated plans tolerate those failures. Call it after
+    /// [`Self::with_paths`], which resets them.
     pub(super) fn with_known(self, systems: Systems, known: &Known) -> Result<Self, Refused> {
         Ok(Self { known: known.entries(systems, self.system)?, ..self })
     }
 
-    /// The entries of `--known`.
+    /// Returns the failures that `--known` tolerates.
     pub(super) fn known(&self) -> &[KnownEntry] {
         &self.known
     }
 
-    /// Applies `--focus` to a command that names these scenarios. Call it after `with_paths`.
+    /// Switches to a plan generator that concentrates on the `--focus` words, if there are any. `scenarios` are those
+    /// on the command line. Call it after [`Self::with_paths`], which resets the generator.
     pub(super) fn with_focus(self, focus: &Focus, scenarios: &[&str]) -> Result<Self, Refused> {
         let focus = focus.words();
         if focus.is_empty() {
             return Ok(self);
         }
         if !self.system.needs_file && self.setup.is_none() {
-            return Ok(Self { planner: Some(focus::on_steps(self.system, &focus, scenarios)?), focus, ..self });
+            let planner = focus::step_filtering_planner(self.system, &focus, scenarios)?;
+            return Ok(Self { planner: Some(planner), focus, ..self });
         }
         let planner = self.setup().and_then(|setup| self.system.backend.focused_planner(setup, &focus));
         let refused = || Refused("`--focus` needs a system file with servers and faults; name one".to_owned());
         Ok(Self { planner: Some(planner.ok_or_else(refused)?), focus, ..self })
     }
 
-    /// The words of `--focus`.
+    /// Returns the sorted words of `--focus`.
     pub(super) fn focus(&self) -> &[String] {
         &self.focus
     }
 
-    /// Switches to the planner for `compare`, which makes plans whose costs can be compared.
+    /// Switches to the plan generator for `compare`, whose plans have the same steps for both builds or system files,
+    /// so that their costs can be compared.
     pub(crate) fn for_costs(self) -> Self {
         Self { planner: self.setup().and_then(|setup| self.system.backend.planner(setup, PlansFor::Costs)), ..self }
     }
@@ -130,13 +150,15 @@ impl Tested {
         Ok(Self::of_setup(setup.map_err(Refused)?))
     }
 
-    /// Reads a system file. Returns `None` if no system recognises `name` as the name of a system file.
+    /// Reads a system file. Returns `None` if no system recognises `name` as a system file.
     pub fn read(systems: Systems, name: &Path) -> Result<Option<Self>, Refused> {
         let setup = systems.iter().find_map(|system| system.backend.read(system, name)).transpose()?;
         Ok(setup.map(Self::of_setup))
     }
 
-    /// The system of a system file, or the first system.
+    // RENAME of_file -> from_file
+    /// Selects the system that a system file describes, or the program's first system if there is no file. The latter
+    /// is an error if that system needs a file.
     pub fn of_file(systems: Systems, file: Option<&Path>) -> Result<Self, Refused> {
         match file {
             Some(file) => {
@@ -150,44 +172,57 @@ impl Tested {
         }
     }
 
-    /// Separates the system file among the arguments from the names of scenarios, and returns both. An argument that is
-    /// the name of a scenario is never read as a file.
+    // RENAME of_names -> from_arguments
+    /// Splits a command's positional arguments into at most one system file and scenario names. Returns the selected
+    /// system with `paths` applied, and the validated scenarios. An argument that names a scenario is never read as a
+    /// file.
     pub fn of_names(systems: Systems, names: &[String], paths: &Paths) -> Result<(Self, Vec<&'static str>), Refused> {
-        let is_scenario = |name: &str| systems.iter().flat_map(|system| &system.scenarios).any(|(own, _)| *own == name);
+        let is_built_in =
+            |name: &str| systems.iter().flat_map(|system| &system.scenarios).any(|(scenario, _)| *scenario == name);
         let mut tested = None::<Self>;
-        let mut others = Vec::new();
+        let mut scenario_names = Vec::new();
         for name in names {
-            let is_own = tested.as_ref().is_some_and(|tested| tested.own.contains(&&name[..]));
-            match if is_own || is_scenario(name) { None } else { Self::read(systems, Path::new(name))? } {
+            let is_from_file = tested.as_ref().is_some_and(|tested| tested.file_scenarios.contains(&name.as_str()));
+            let system_file =
+                if is_from_file || is_built_in(name) { None } else { Self::read(systems, Path::new(name))? };
+            match system_file {
                 Some(_) if tested.is_some() => {
                     return Err(Refused(format!("{name} is a second system file; name one for each command")));
                 }
-                Some(read) => tested = Some(read),
-                None => others.push(name),
+                Some(system_file) => tested = Some(system_file),
+                None => scenario_names.push(name),
             }
         }
-        let tested = tested.map_or_else(|| Self::of_file(systems, None), Ok)?.with_paths(paths)?;
-        let scenarios = others.into_iter().map(|name| tested.scenario(name)).collect::<Result<_, _>>()?;
+
+        let tested = match tested {
+            Some(tested) => tested,
+            None => Self::of_file(systems, None)?,
+        };
+        let tested = tested.with_paths(paths)?;
+        let scenarios = scenario_names.into_iter().map(|name| tested.scenario(name)).collect::<Result<_, _>>()?;
         Ok((tested, scenarios))
     }
 
-    /// Checks the name of a scenario.
+    /// Looks up a scenario by name, among those of the system file and the built-in ones. The error lists the valid
+    /// names.
     pub fn scenario(&self, name: &str) -> Result<&'static str, Refused> {
-        let known = || self.own.iter().copied().chain(self.system.scenarios.iter().map(|(name, _)| *name));
+        let known = || self.file_scenarios.iter().copied().chain(self.system.scenarios.iter().map(|(name, _)| *name));
         known().find(|known| *known == name).ok_or_else(|| input::unknown("scenario", name, known()))
     }
 
-    /// The scenarios that run without being named.
+    /// Returns the scenarios that run if the user names none: those of the system file, and the system's defaults.
     pub fn catalog(&self) -> Vec<&'static str> {
-        self.own.iter().copied().chain(self.system.catalog()).collect()
+        self.file_scenarios.iter().copied().chain(self.system.catalog()).collect()
     }
 
-    /// A plan without steps that has the setup of the system file.
+    /// Returns the parsed system file as a plan without steps, if there is one.
     pub fn setup(&self) -> Option<&AnyPlan> {
         self.setup.as_ref()
     }
 
-    /// The plan of a seed, or the recording run that has failed.
+    // RENAME planned -> try_plan
+    /// Generates the plan for a scenario and seed. That may need a recording run, which observes the system so that
+    /// faults can be aimed. If that run fails, the error holds its plan.
     pub fn planned(&self, scenario: &str, seed: u64, options: &GenerateOptions) -> Planned {
         let plan = match &self.planner {
             Some(plan) => plan(scenario, seed, options)?,
@@ -196,7 +231,8 @@ impl Tested {
         Ok(plan.with_known(&self.known))
     }
 
-    /// The plan of a seed. The error gives a command the status 3.
+    /// Generates the plan for a scenario and seed. If a recording run that it needs fails, the error makes the command
+    /// exit with status 3.
     pub fn plan(&self, scenario: &str, seed: u64, options: &GenerateOptions) -> anyhow::Result<AnyPlan> {
         self.planned(scenario, seed, options).map_err(|unplanned| {
             let why = continued(&unplanned.why, "  ");
@@ -204,7 +240,7 @@ impl Tested {
         })
     }
 
-    /// The plans of these scenarios and seeds. Without scenarios, those of the catalog.
+    /// Generates a plan for each combination of scenario and seed. If `scenarios` is empty, uses the default scenarios.
     pub fn plans(&self, scenarios: Vec<&str>, seeds: Seeds, options: &GenerateOptions) -> anyhow::Result<Vec<AnyPlan>> {
         let scenarios = if scenarios.is_empty() { self.catalog() } else { scenarios };
         scenarios.iter().flat_map(|name| seeds.iter().map(|seed| self.plan(name, seed, options))).collect()

@@ -1,9 +1,8 @@
 //! The worker process, in which plans run.
 //!
-//! It reads one job a line from standard input and writes one reply a line to standard output. It
-//! ends when its input ends, when its parent ends, and after any panic, because a panic may leave
-//! memory behind. Its address space is limited, so that a run which allocates without end harms no
-//! other process.
+//! A worker reads jobs from standard input and writes replies to standard output, as one line of JSON each. It exits
+//! when its input ends, when its parent exits, and after any panic, because a panic may leak memory. Its address space
+//! is limited, so that a run which allocates endlessly harms no other process.
 
 use std::{
     any::Any,
@@ -27,44 +26,47 @@ use crate::{
     run::RunOptions,
 };
 
-/// The time between two checks that the parent still exists.
-const PARENT_CHECK: Duration = Duration::from_millis(500);
+/// How often a worker checks that its parent process is still alive.
+const PARENT_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The limit of a worker's address space, in bytes. The largest plans take a small part of it.
 const ADDRESS_SPACE_MAX: u64 = 2 << 30;
 
-/// One run to do.
+/// The assumed size of a memory page in bytes, for converting the page counts in `/proc/self/statm`.
+const PAGE_BYTES: u64 = 4096;
+
+/// A request from the pool to a worker to run one plan.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Job {
-    /// The number of the job in its pool.
+    /// An id that the caller chooses, such as the seed. The reply repeats it.
     pub number: u64,
     /// The plan as text.
     pub plan: String,
-    /// How the run is observed.
+    /// The options for the run, such as logging or recording its trace.
     pub options: RunOptions,
-    /// The real time after which the run should end. The pool sets it.
+    /// The wall-clock time after which the run should stop itself. The pool sets it.
     #[serde(default)]
     pub limit: Option<Duration>,
 }
 
 impl Job {
-    /// The run of a plan with the default options.
+    /// Creates a job that runs `plan` with the default options.
     pub fn new(number: u64, plan: &AnyPlan) -> Self {
         Self { number, plan: plan.to_string(), options: RunOptions::default(), limit: None }
     }
 }
 
-/// The answer to a job.
+/// A worker's response to a [`Job`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Reply {
     /// The number of the job.
     pub number: u64,
-    /// The result of the run. The key is the one that the workers of all releases use, because `compare` starts them.
+    /// The result of the run. The JSON key must stay `outcome`, because `compare` starts workers of earlier releases.
     #[serde(rename = "outcome")]
     pub result: RunResult,
-    /// The memory that the worker holds after the run, in bytes.
+    /// The worker's resident memory after the run, in bytes. The pool replaces a worker that holds too much.
     pub resident_bytes: u64,
-    /// Whether the run panicked outside of any simulated process. The worker then ends.
+    /// Whether the run panicked outside of any simulated process. The worker then exits.
     pub panicked: bool,
 }
 
@@ -85,31 +87,34 @@ pub struct Args {
     program: Vec<OsString>,
 }
 
-/// Serves jobs until the input ends.
+/// Runs the hidden `worker` command: executes jobs from standard input until it is closed or a run panics. If the
+/// arguments name a program, executes that instead; see [`dependent_command`].
 pub fn serve(systems: Systems, args: Args) -> anyhow::Result<u8> {
     if let (Some(parent), [program, arguments @ ..]) = (args.parent, &args.program[..]) {
-        return execute_until_parent_ends(parent, program, arguments);
+        return exec_with_parent_death_signal(parent, program, arguments);
     }
+
     if args.leak_entropy {
-        systems.iter().for_each(|system| system.typed.leak_entropy());
+        for system in systems.iter() {
+            system.typed.leak_entropy();
+        }
     }
     end_with_parent(args.parent);
-    set_limit(Resource::As, ADDRESS_SPACE_MAX);
-    // Without core dumps: a night of aborts would fill the disk, and the plan repeats the failure.
-    set_limit(Resource::Core, 0);
+    set_soft_limit(Resource::As, ADDRESS_SPACE_MAX);
+    // Disable core dumps. A night of aborts would fill the disk, and the plan reproduces the failure anyway.
+    set_soft_limit(Resource::Core, 0);
+
     for line in std::io::stdin().lock().lines() {
         let job: Job = serde_json::from_str(&line?)?;
-        let caught = catch_unwind(AssertUnwindSafe(|| match systems.parse(&job.plan) {
-            Ok(plan) => {
-                misbehave(&plan.test_defects);
-                plan.system.backend.run(&plan, &job.options, job.limit)
-            }
-            Err(error) => RunResult::harness("plan", format!("the worker cannot read the plan: {error}")),
-        }));
+        let caught = catch_unwind(AssertUnwindSafe(|| run_job(systems, &job)));
         let panicked = caught.is_err();
         let result = caught.unwrap_or_else(|panic| {
-            RunResult::harness("run-panics", format!("the run panicked outside of any process: {}", message(&*panic)))
+            RunResult::harness(
+                "run-panics",
+                format!("the run panicked outside of any process: {}", panic_message(&*panic)),
+            )
         });
+
         let reply = Reply { number: job.number, result, resident_bytes: resident_bytes(), panicked };
         let mut out = std::io::stdout().lock();
         let line = if reply.result.state.is_some() { json_with_disks(&reply) } else { serde_json::to_string(&reply)? };
@@ -122,12 +127,24 @@ pub fn serve(systems: Systems, args: Args) -> anyhow::Result<u8> {
     Ok(exit::PASSED)
 }
 
-/// Whether this process is a worker.
+/// Parses a job's plan and runs it. A plan that does not parse gives a result without a verdict.
+fn run_job(systems: Systems, job: &Job) -> RunResult {
+    match systems.parse(&job.plan) {
+        Ok(plan) => {
+            inject_worker_defects(&plan.test_defects);
+            plan.system.backend.run(&plan, &job.options, job.limit)
+        }
+        Err(error) => RunResult::harness("plan", format!("the worker cannot read the plan: {error}")),
+    }
+}
+
+/// Whether this process was started with the `worker` command.
 pub fn is_worker() -> bool {
     std::env::args_os().nth(1).is_some_and(|command| command == "worker")
 }
 
-/// Ends this process when its parent ends, even in the middle of an endless run.
+// RENAME end_with_parent -> exit_with_parent
+/// Starts a thread that exits this process when its parent exits, even in the middle of an endless run.
 ///
 /// The parent passes its PID, because it may die before this process can ask the kernel for it. Earlier releases start
 /// workers without it.
@@ -135,21 +152,21 @@ pub fn end_with_parent(parent: Option<u32>) {
     let parent = parent.unwrap_or_else(parent_id);
     std::thread::spawn(move || {
         while parent_id() == parent {
-            std::thread::sleep(PARENT_CHECK);
+            std::thread::sleep(PARENT_CHECK_INTERVAL);
         }
         std::process::exit(i32::from(exit::VOID));
     });
 }
 
-/// Returns the option that tells a child of this process which PID to watch.
+/// Returns `--parent=PID` with this process's id, which tells a child to exit when this process does.
 pub fn parent_option() -> String {
     format!("--parent={}", std::process::id())
 }
 
-/// Returns a command for another program, which Linux kills when the thread that starts it ends.
+/// Returns a command that runs `program` such that Linux kills it when the thread that started it exits.
 ///
-/// Unlike a worker, such a program does not know which PID to watch. Asking for the signal between `fork` and `exec`
-/// would need `unsafe` code, so the command starts as a worker that asks for it and then executes the program.
+/// Unlike a worker, an arbitrary program does not watch its parent. Requesting the parent-death signal between `fork`
+/// and `exec` would need `unsafe` code, so the command starts a worker that requests it and then executes the program.
 #[doc(hidden)]
 pub fn dependent_command(program: &OsStr) -> Command {
     let mut command = Command::new("/proc/self/exe");
@@ -157,26 +174,28 @@ pub fn dependent_command(program: &OsStr) -> Command {
     command
 }
 
-/// The child's side of [`dependent_command`].
-fn execute_until_parent_ends(parent: u32, program: &OsStr, arguments: &[OsString]) -> anyhow::Result<u8> {
+/// Asks Linux to kill this process when `parent` exits, and then replaces it with `program`. This is the child's side
+/// of [`dependent_command`].
+fn exec_with_parent_death_signal(parent: u32, program: &OsStr, arguments: &[OsString]) -> anyhow::Result<u8> {
     set_parent_process_death_signal(Some(Signal::KILL))?;
-    // No signal comes if the parent died before that call.
+    // The signal is never sent if the parent died before that call.
     if parent_id() != parent {
         return Ok(exit::VOID);
     }
     Err(Command::new(program).args(arguments).exec()).with_context(|| format!("cannot start {}", program.display()))
 }
 
-/// Lowers a resource limit of this process.
-fn set_limit(resource: Resource, most: u64) {
+/// Sets a soft resource limit of this process to `limit`, or to the hard limit if that is lower. Ignores errors.
+fn set_soft_limit(resource: Resource, limit: u64) {
     let hard = getrlimit(resource).maximum;
-    let most = hard.map_or(most, |hard| hard.min(most));
+    let limit = hard.map_or(limit, |hard| hard.min(limit));
     // The limit only protects other processes, so the worker continues without it.
-    let _ = setrlimit(resource, Rlimit { current: Some(most), maximum: hard });
+    let _ = setrlimit(resource, Rlimit { current: Some(limit), maximum: hard });
 }
 
-/// Fails as [`WORKER_DEFECTS`](crate::run::WORKER_DEFECTS) say. Only tests switch them on.
-fn misbehave(test_defects: &[String]) {
+/// Makes the worker abort, hang, exhaust its memory or stack, or panic, if the plan enables one of the
+/// [`WORKER_DEFECTS`](crate::run::WORKER_DEFECTS). Tests use this to check how the pool copes.
+fn inject_worker_defects(test_defects: &[String]) {
     for defect in test_defects {
         match defect.as_str() {
             "worker-aborts" => std::process::abort(),
@@ -190,28 +209,28 @@ fn misbehave(test_defects: &[String]) {
                     held.push(std::hint::black_box(Vec::<u8>::with_capacity(64 << 20)));
                 }
             }
-            "worker-overflows-stack" => drop(std::hint::black_box(descend(1))),
+            "worker-overflows-stack" => drop(std::hint::black_box(overflow_stack(1))),
             "worker-panics" => panic!("injected: the worker panics"),
             _ => {}
         }
     }
 }
 
-/// Calls itself until the stack overflows.
-fn descend(depth: u64) -> u64 {
+/// Recurses until the stack overflows, for the test defect `worker-overflows-stack`. `depth` must not be 0.
+fn overflow_stack(depth: u64) -> u64 {
     let frame = std::hint::black_box([depth; 128]);
-    if depth == 0 { 0 } else { descend(depth + 1) + frame[1] }
+    if depth == 0 { 0 } else { overflow_stack(depth + 1) + frame[1] }
 }
 
-fn message(panic: &(dyn Any + Send)) -> &str {
+/// Extracts the message from a panic's payload.
+fn panic_message(panic: &(dyn Any + Send)) -> &str {
     let text = panic.downcast_ref::<&str>().copied();
     text.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("a panic without a message")
 }
 
-/// The memory of this process in bytes, or 0 if the kernel does not tell.
+/// Returns the resident memory of this process in bytes, or 0 if it cannot be read.
 fn resident_bytes() -> u64 {
-    let pages = std::fs::read_to_string("/proc/self/statm")
-        .ok()
-        .and_then(|text| text.split_whitespace().nth(1).and_then(|pages| pages.parse::<u64>().ok()));
-    pages.unwrap_or(0) * 4096
+    let Ok(statm) = std::fs::read_to_string("/proc/self/statm") else { return 0 };
+    let pages = statm.split_whitespace().nth(1).and_then(|field| field.parse::<u64>().ok());
+    pages.unwrap_or(0) * PAGE_BYTES
 }

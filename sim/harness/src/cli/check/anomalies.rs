@@ -1,24 +1,33 @@
-//! The page of the anomalies of a workload: the operations of each one, and a drawing of a cycle.
+//! The HTML report that `check --html` writes for a workload with anomalies, such as a transaction history.
+//!
+//! Each anomaly gets a section with the operations involved, and a drawing of its dependency cycle if it has one.
 
 use histories::workload::{Anomaly, Report};
 use maud::{Markup, html};
 
 use crate::report::{cycle, page::document};
 
-/// The page as HTML. `result` is the verdict in a few words.
-pub fn page(name: &str, result: &str, report: &Report) -> String {
+/// Renders the anomalies of the history file `name` as an HTML document. `result` is the verdict in a few words, such
+/// as "not serializable". The report must contain at least one anomaly.
+pub fn render(name: &str, result: &str, report: &Report) -> String {
     let page = html! {
         header {
             p.kicker { span.class { (result) } " " (name) }
             h1 { (report.anomalies[0].sentence) }
         }
-        main { @for (number, anomaly) in report.anomalies.iter().enumerate() { (section(number, report, anomaly)) } }
+        main {
+            @for (number, anomaly) in report.anomalies.iter().enumerate() {
+                (anomaly_section(number, report, anomaly))
+            }
+        }
         footer { "Reenact" }
     };
     document(&format!("{name}: {result}"), &page).into_string()
 }
 
-fn section(number: usize, report: &Report, anomaly: &Anomaly) -> Markup {
+/// Renders one anomaly: its description, the operations involved, and its dependency cycle. `number` makes the HTML id
+/// unique.
+fn anomaly_section(number: usize, report: &Report, anomaly: &Anomaly) -> Markup {
     let id = format!("anomaly-{number}");
     let sentences: Vec<String> = anomaly.cycle.iter().map(|edge| edge.sentence.clone()).collect();
     html! {

@@ -1,14 +1,14 @@
-//! Runs the checkers over a file of recorded events.
+//! Runs the system's checkers over a file of recorded events, for the `check` command.
 //!
-//! The checkers see each event as it is read; no file is held in memory. A file may come from another program. Its
-//! header lists the sources of its events, and a checker that needs another source checks nothing.
+//! Events are streamed to the checkers, so the file is never held in memory. It may come from another program. Its
+//! header lists the sources of its events, and a checker that needs a missing source checks nothing.
 
 use std::io::BufRead;
 
 use crate::{
     check::Checks,
     cli::{
-        check::{Args, one_line},
+        check::{Args, escape_controls},
         exit, input, output,
     },
     event::file::{FileError, Reader, VERSION},
@@ -16,10 +16,11 @@ use crate::{
     system::System,
 };
 
-/// Checks the events of the file `name`, and prints the result.
-pub fn judge<S: System>(name: &str, from: impl BufRead, args: &Args) -> anyhow::Result<u8> {
-    let refused = |error: FileError| input::Refused(format!("{name}: {}", one_line(error)));
-    let reader = Reader::<S, _>::new(from).map_err(refused)?;
+/// Feeds the events in `file` to the checkers, prints their violations, and returns the exit status. `name` is the file
+/// name to print.
+pub fn check_events<S: System>(name: &str, file: impl BufRead, args: &Args) -> anyhow::Result<u8> {
+    let refused = |error: FileError| input::Refused(format!("{name}: {}", escape_controls(error)));
+    let reader = Reader::<S, _>::new(file).map_err(refused)?;
     if reader.version() != VERSION {
         output::hint(&format!("{name} has version {} of the format; Reenact now writes {VERSION}", reader.version()));
     }
@@ -35,23 +36,34 @@ pub fn judge<S: System>(name: &str, from: impl BufRead, args: &Args) -> anyhow::
     let tallies = checks.tallies();
     let reached = tallies.iter().filter(|tally| tally.reached > 0).count();
     let mut text = format!("{name}: {events} events; {reached} of {} checkers had something to check\n", tallies.len());
-    for tally in tallies.iter().filter(|_| args.all) {
-        text.push_str(&format!("  {}: saw {} events, checked {} times\n", tally.check, tally.events, tally.reached));
+    if args.all {
+        for tally in tallies.iter() {
+            text.push_str(&format!(
+                "  {}: saw {} events, checked {} times\n",
+                tally.check, tally.events, tally.reached
+            ));
+        }
     }
     for violation in checks.violations() {
         let node = violation.node.and_then(|node| nodes.get(usize::from(node)));
-        let node = node.map(|node| format!(" at {}", one_line(node))).unwrap_or_default();
+        let node = node.map(|node| format!(" at {}", escape_controls(node))).unwrap_or_default();
         let seq = violation.seq.map_or_else(|| "end of the file".to_owned(), |seq| format!("event {seq}"));
-        let (class, time) = (violation.class, Nanos(violation.time_ns));
-        text.push_str(&format!("{class}: {}\n  {seq}, {time}{node}\n", one_line(violation)));
-        text.push_str(&format!("  fingerprint: {}\n", one_line(violation.fingerprint())));
+        let class = violation.class;
+        let time = Nanos(violation.time_ns);
+        text.push_str(&format!("{class}: {}\n  {seq}, {time}{node}\n", escape_controls(violation)));
+        text.push_str(&format!("  fingerprint: {}\n", escape_controls(violation.fingerprint())));
     }
     output::print(&text);
+
     let violations = checks.violations();
-    Ok(match violations.iter().any(|violation| violation.class.is_violation()) {
-        _ if events == 0 => exit::NOTHING,
-        true => exit::VIOLATION,
-        false if violations.is_empty() => exit::PASSED,
-        false => exit::VOID,
+    Ok(if events == 0 {
+        exit::NOTHING
+    } else if violations.iter().any(|violation| violation.class.is_violation()) {
+        exit::VIOLATION
+    } else if violations.is_empty() {
+        exit::PASSED
+    } else {
+        // The checkers reported something, but nothing that counts as a bug in the system.
+        exit::VOID
     })
 }

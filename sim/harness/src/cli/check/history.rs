@@ -1,4 +1,6 @@
-//! Checks a recorded history, and explains a violation.
+//! Checks a recorded history of client operations for the `check` command, and explains a violation.
+//!
+//! The `histories` crate does the checking. This module maps the options to its settings, and prints its result.
 
 use std::{io::BufRead, path::PathBuf};
 
@@ -17,14 +19,20 @@ use crate::cli::{
     output::{self, counted},
 };
 
+/// Anomalies that some systems allow, each with a hint about the option that accepts it.
+const ANOMALY_HINTS: [(&str, &str); 2] = [
+    ("unwritten-value", "Elle does not check such reads of registers. For the same, add --ignore-unwritten."),
+    ("negative-value", "If the bank allows that, add --negative-balances."),
+];
+
 /// Arguments for histories.
 #[derive(clap::Args)]
-// The group would have the same name as that of the command.
+// clap names a group after its type, so this one would clash with the `Args` of the command.
 #[group(skip)]
 pub struct Args {
     /// The isolation level to check, such as read-committed, snapshot-isolation, repeatable-read or serializable
     /// [default: strict-serializable]
-    #[arg(long, value_name = "NAME", value_parser = model)]
+    #[arg(long, value_name = "NAME", value_parser = parse_model)]
     model: Option<Level>,
     /// Ignores reads of register values that no transaction wrote, like Elle
     #[arg(long)]
@@ -51,15 +59,15 @@ pub struct Args {
 
 /// Parses the value of `--model`. It also accepts `linearizable`, which for a single object is the same as strict
 /// serializable.
-fn model(name: &str) -> Result<Level, String> {
+fn parse_model(name: &str) -> Result<Level, String> {
     if name == "linearizable" { Ok(Level::StrictSerializable) } else { name.parse() }
 }
 
 impl Args {
-    /// Checks the arguments for this number of files.
-    pub fn check(&self, files: usize) -> Result<(), input::Refused> {
+    /// Checks that `--html`, if given, names a writable file, and that there is only one history to report on.
+    pub fn validate(&self, file_count: usize) -> Result<(), input::Refused> {
         match &self.html {
-            Some(_) if files > 1 => {
+            Some(_) if file_count > 1 => {
                 Err(input::Refused("--html writes the page of one history; check the files one by one".to_owned()))
             }
             Some(out) => input::out_file("--html", out),
@@ -68,65 +76,83 @@ impl Args {
     }
 }
 
-/// Checks the history in the file `name`, and prints the result.
-pub fn judge(name: &str, from: impl BufRead, args: &Args) -> anyhow::Result<u8> {
-    let mut promise = Promise::default();
-    promise.ignores_unwritten = args.ignore_unwritten;
-    promise.allows_negative = args.negative_balances;
-    promise.delivers_once = args.no_redelivery;
-    let any =
-        reader::read_any(from, &promise, args.model).map_err(|error| input::Refused(format!("{name}: {error}")))?;
-    let kind = any.judged.as_ref().map(|(kind, _)| *kind);
-    // Only these kinds of history have a checker for a weaker guarantee.
-    let has_models = matches!(kind, Some(Kind::Transactions | Kind::Set | Kind::Counter));
-    if let Some(model) =
-        args.model.filter(|model| !has_models && (kind.is_some() || *model != Level::StrictSerializable))
+/// Reads and checks the history in `file`, prints the result, and returns the exit status. `name` is the file name to
+/// print.
+pub fn check_history(name: &str, file: impl BufRead, args: &Args) -> anyhow::Result<u8> {
+    let mut guarantees = Promise::default();
+    guarantees.ignores_unwritten = args.ignore_unwritten;
+    guarantees.allows_negative = args.negative_balances;
+    guarantees.delivers_once = args.no_redelivery;
+    let parsed =
+        reader::read_any(file, &guarantees, args.model).map_err(|error| input::Refused(format!("{name}: {error}")))?;
+
+    // The reader already checked every kind of history except registers and mutexes, for which `kind` is `None`.
+    let kind = parsed.judged.as_ref().map(|(kind, _)| *kind);
+    let supports = |model: Level| match kind {
+        // Only these kinds of history have a checker for a weaker guarantee.
+        Some(Kind::Transactions | Kind::Set | Kind::Counter) => true,
+        Some(_) => false,
+        None => model == Level::StrictSerializable,
+    };
+    if let Some(model) = args.model
+        && !supports(model)
     {
-        let kind = kind.map_or(if any.is_mutex { "mutex" } else { "register" }, Kind::as_str);
+        let kind = kind.map_or(if parsed.is_mutex { "mutex" } else { "register" }, Kind::as_str);
         let problem =
             format!("{name}: the history is that of a {kind}, which cannot be checked as {model}; leave out --model");
         return Err(input::Refused(problem).into());
     }
-    match &any.judged {
-        Some((kind, report)) => workload(name, *kind, report, &any.recorded, args),
-        None => registers(name, any.recorded, args),
+
+    match &parsed.judged {
+        Some((kind, report)) => report_workload(name, *kind, report, &parsed.recorded, args),
+        None => check_registers(name, parsed.recorded, args),
     }
 }
 
-fn workload(name: &str, kind: Kind, report: &Report, recorded: &Recorded, args: &Args) -> anyhow::Result<u8> {
-    let (noun, promise) = match kind {
+/// Prints the verdict and the anomalies of an already checked workload, such as transactions or a queue. Writes the
+/// HTML report if `--html` asks for it and there is an anomaly. Returns the exit status.
+fn report_workload(name: &str, kind: Kind, report: &Report, recorded: &Recorded, args: &Args) -> anyhow::Result<u8> {
+    let (noun, guarantee) = match kind {
         Kind::Transactions => ("transaction".to_owned(), args.model.unwrap_or_default().as_str()),
         _ => (format!("{} operation", kind.as_str()), "valid"),
     };
     let (status, result) = match (report.anomalies.is_empty(), report.judged) {
-        (false, _) => (exit::VIOLATION, format!("not {promise}")),
+        (false, _) => (exit::VIOLATION, format!("not {guarantee}")),
         (true, 0) => (exit::NOTHING, "nothing to check: no read has a result that depends on a write".to_owned()),
-        (true, _) => (exit::PASSED, promise.to_owned()),
+        (true, _) => (exit::PASSED, guarantee.to_owned()),
     };
+
     let sizes = vec![counted(report.operations as u64, &noun), counted(report.processes as u64, "client")];
-    let mut text = format!("{name}: {}: {result}\n", with_ignored(sizes, recorded));
+    let mut text = format!("{name}: {}: {result}\n", join_with_input_notes(sizes, recorded));
     text.extend(report.anomalies.iter().map(|anomaly| report.explain(anomaly)));
-    for (anomaly, hint) in [
-        ("unwritten-value", "Elle does not check such reads of registers. For the same, add --ignore-unwritten."),
-        ("negative-value", "If the bank allows that, add --negative-balances."),
-    ] {
-        text.extend(report.anomalies.iter().any(|found| found.name == anomaly).then(|| format!("  {hint}\n")));
+    for (anomaly, hint) in ANOMALY_HINTS {
+        if report.anomalies.iter().any(|found| found.name == anomaly) {
+            text.push_str(&format!("  {hint}\n"));
+        }
     }
     text.extend(report.gaps.iter().map(|gap| format!("  not checked: {gap}\n")));
-    if let Some(out) = args.html.as_ref().filter(|_| status == exit::VIOLATION) {
-        keep::write(out, &anomalies::page(name, &result, report))?;
+    if let Some(out) = &args.html
+        && status == exit::VIOLATION
+    {
+        keep::write(out, &anomalies::render(name, &result, report))?;
         text.push_str(&format!("Page: {}\n", out.display()));
     }
     output::print(&text);
     Ok(status)
 }
 
-fn registers(name: &str, mut recorded: Recorded, args: &Args) -> anyhow::Result<u8> {
+/// Checks that a history of registers or mutexes is linearizable, and prints the verdict. Writes the HTML report if
+/// `--html` asks for it and there is a violation. Returns the exit status.
+fn check_registers(name: &str, mut recorded: Recorded, args: &Args) -> anyhow::Result<u8> {
     let nil_read = Action::Read(Some(Value::Nil));
-    for operation in recorded.history.operations.iter_mut().filter(|it| args.ignore_nil_reads && it.action == nil_read)
-    {
-        operation.action = Action::Read(None);
+    if args.ignore_nil_reads {
+        for operation in &mut recorded.history.operations {
+            if operation.action == nil_read {
+                operation.action = Action::Read(None);
+            }
+        }
     }
+
     let history = &recorded.history;
     let settings = Settings { budget: args.max_states, initial: args.initial.clone() };
     let verdict = verdict::judge(history, &settings);
@@ -144,18 +170,21 @@ fn registers(name: &str, mut recorded: Recorded, args: &Args) -> anyhow::Result<
             (exit::VOID, format!("not decided{keys}: the search ended after {budget} states; raise --max-states"))
         }
     };
-    let mut text = format!("{name}: {}: {result}\n", contents(&recorded));
+
+    let mut text = format!("{name}: {}: {result}\n", describe_size(&recorded));
     if let Verdict::Violation(violation) = &verdict {
         text.push_str(&Explainer::new(history).violation(violation));
         if history.operations[violation.operation].action == nil_read {
             text.push_str("  Here, nil says that the key is absent. If it says nothing, add --ignore-nil-reads.\n");
         }
-        let last = history.operations[violation.operation].ended.map(|(end, _)| end.line);
-        if let Some(line) = recorded.unended.filter(|line| Some(*line) == last) {
+        let response_line = history.operations[violation.operation].ended.map(|(end, _)| end.line);
+        if let Some(line) = recorded.unended
+            && Some(line) == response_line
+        {
             text.push_str(&format!("  Line {line} has no line break. If its value is incomplete, remove the line.\n"));
         }
         if let Some(out) = &args.html {
-            keep::write(out, &page::page(name, history, violation))?;
+            keep::write(out, &page::render(name, history, violation))?;
             text.push_str(&format!("Page: {}\n", out.display()));
         }
     }
@@ -163,18 +192,21 @@ fn registers(name: &str, mut recorded: Recorded, args: &Args) -> anyhow::Result<
     Ok(status)
 }
 
-/// The size of the history, and the lines that are not part of it.
-fn contents(recorded: &Recorded) -> String {
+/// Describes the size of a register history for the result line, such as "12 operations, 3 clients", followed by notes
+/// about ignored lines.
+fn describe_size(recorded: &Recorded) -> String {
     let history = &recorded.history;
     let count = |count: usize, noun| counted(count as u64, noun);
     let mut parts = vec![count(history.operations.len(), "operation"), count(history.processes.len(), "client")];
     if history.keys.len() > 1 {
         parts.push(count(history.keys.len(), "key"));
     }
-    with_ignored(parts, recorded)
+    join_with_input_notes(parts, recorded)
 }
 
-fn with_ignored(mut parts: Vec<String>, recorded: &Recorded) -> String {
+/// Joins `parts` with commas, after appending notes about the input: the lines that the reader ignored, and a timestamp
+/// that is out of order.
+fn join_with_input_notes(mut parts: Vec<String>, recorded: &Recorded) -> String {
     let Recorded { history, nemesis, others, cut, .. } = recorded;
     if *nemesis > 0 {
         parts.push(format!("{} of the nemesis ignored", counted(*nemesis, "event")));

@@ -1,4 +1,7 @@
-//! The report of a failure: a short one for the terminal, and a long one for a file.
+//! The text report of a failed run: a short form for the terminal, and a full form for the `.txt` file beside the saved
+//! plan.
+//!
+//! These functions take type-erased plans. The `failure` module wraps some of them for callers with typed plans.
 
 use std::path::Path;
 
@@ -23,44 +26,58 @@ use crate::{
     verdict::Class,
 };
 
-/// The number of lines of a worker's standard error that a report shows.
+/// The number of lines from the end of a worker's standard error that a failure report shows.
 const STDERR_LINES: usize = 20;
 
-/// The width of a sentence.
-const WIDTH: usize = 98;
+/// The column at which a report wraps the sentence that describes a failure.
+const WRAP_WIDTH: usize = 98;
 
-/// The number of events that a short report shows.
-const EVENTS: usize = 10;
+/// The number of timeline entries or last events that the short report of a failure shows.
+const SHORT_REPORT_EVENTS: usize = 10;
 
-/// The report of a failed run. The first line says which run it was; see [`details`] for the rest.
+// RENAME report -> full_report
+/// Returns the full report of a failed run: a title that identifies the run, followed by [`full_report_body`].
 pub fn report(plan: &AnyPlan, result: &RunResult, stderr: &str) -> String {
-    let title = violation(plan, result).unwrap_or_else(|| format!("{}: {}", result.verdict.class, plan.title()));
+    let title = violation_title(plan, result).unwrap_or_else(|| format!("{}: {}", result.verdict.class, plan.title()));
     format!("{title}\n{}", details(plan, result, stderr))
 }
 
-/// Returns the long report of a failed run, together with the result of its plan without faults.
+// RENAME blamed_report -> full_report_with_control
+/// Returns the full report of a failed run, together with the result of its control run (the same plan without faults)
+/// if there was one.
 pub fn blamed_report(plan: &AnyPlan, done: &Done) -> String {
     blame::around(done.blame.as_ref(), &report(plan, &done.result, &done.stderr))
 }
 
-/// The short report of a failed run. The first line says which run it was.
+// RENAME summary -> short_report
+/// Returns the short report of a failed run for the terminal: a title that identifies the run, followed by
+/// [`short_report_body`].
 pub fn summary(plan: &AnyPlan, result: &RunResult, stderr: &str) -> String {
-    let title = violation(plan, result).unwrap_or_else(|| format!("{}: {}", label(result.verdict.class), plan.title()));
+    let title =
+        violation_title(plan, result).unwrap_or_else(|| format!("{}: {}", label(result.verdict.class), plan.title()));
     format!("{title}\n{}", short(plan.system, result, stderr))
 }
 
-/// Returns the first line of the report of a violation: what went wrong, and in which run.
-fn violation(plan: &AnyPlan, result: &RunResult) -> Option<String> {
+/// Returns the title of a violation's report, such as "safety violation with seed 7 (scenario faults)". Returns `None`
+/// if the verdict is not a violation.
+fn violation_title(plan: &AnyPlan, result: &RunResult) -> Option<String> {
     let verdict = &result.verdict;
+    if !verdict.class.is_violation() {
+        return None;
+    }
     let what = outcome(verdict.class, &verdict.check);
-    verdict.class.is_violation().then(|| match () {
-        () if plan.is_recording => format!("{what} in a recording run"),
-        () if verdict.check == CHECKER => format!("{what} with seed {}", plan.seed),
-        () => format!("{what} with seed {} (scenario {})", plan.seed, plan.scenario),
+    Some(if plan.is_recording {
+        format!("{what} in a recording run")
+    } else if verdict.check == CHECKER {
+        format!("{what} with seed {}", plan.seed)
+    } else {
+        format!("{what} with seed {} (scenario {})", plan.seed, plan.scenario)
     })
 }
 
-/// Says how a run ended, at the beginning of a headline. `check` is the checker of its verdict.
+// RENAME outcome -> outcome_label
+/// Returns the words that begin a headline about a run, such as "safety violation" or "test failed". `check` is the
+/// checker that gave the verdict.
 pub(crate) fn outcome(class: Class, check: &str) -> &'static str {
     match class {
         _ if class.is_violation() && check == CHECKER => "test failed",
@@ -70,98 +87,120 @@ pub(crate) fn outcome(class: Class, check: &str) -> &'static str {
     }
 }
 
-/// Returns the name of a class for people. `harness` becomes `no verdict`, because most such runs have a mistake in
-/// their set-up.
+// RENAME label -> class_label
+/// Returns the name of a verdict class for display. `harness` becomes "no verdict", because most such runs are caused
+/// by a setup mistake rather than by the harness.
 pub fn label(class: Class) -> &'static str {
     if class == Class::Harness { "no verdict" } else { class.as_str() }
 }
 
-/// The failure in one sentence, or the whole message of an error.
+/// Returns the indented description of a failed run: one wrapped sentence, or the whole error message if the run has no
+/// verdict.
 pub fn message(system: &AnySystem, result: &RunResult) -> String {
     let verdict = &result.verdict;
     match verdict.class {
         Class::Harness => format!("  {}: {}\n", inline(&verdict.check), continued(&verdict.detail, "  ")),
-        _ => format!("  {}\n", wrapped(&system.sentence(result)).join(&format!("\n  {BAR}"))),
+        _ => format!("  {}\n", wrap(&system.sentence(result)).join(&format!("\n  {BAR}"))),
     }
 }
 
-/// The message of a failure, and the last events that matter.
+// RENAME short -> short_report_body
+/// Returns the short report of a failed run without its title: the message, the events that led to it, the worker's and
+/// the test's output, the fingerprint, and the position in the trace.
 pub fn short(system: &AnySystem, result: &RunResult, stderr: &str) -> String {
     let verdict = &result.verdict;
     let mut text = message(system, result);
-    // A run without a timeline failed outside of the plan's steps. Its last events say more.
-    let (title, lines) = match result.timeline.is_empty() {
-        true => ("last events", result.last_events[result.last_events.len().saturating_sub(EVENTS)..].to_vec()),
-        false => ("timeline since the first step", timeline::shortened(&result.timeline, EVENTS)),
-    };
-    match result.story.as_ref().filter(|story| !story.lines.is_empty()) {
-        Some(story) => section(&mut text, &format!("what happened to {}", inline(&story.subject)), &story.lines),
-        None => section(&mut text, title, &lines),
+
+    if let Some(story) = &result.story
+        && !story.lines.is_empty()
+    {
+        append_section(&mut text, &format!("what happened to {}", inline(&story.subject)), &story.lines);
+    } else if result.timeline.is_empty() {
+        // A run without a timeline failed outside of the plan's steps, so its last events say more.
+        let start = result.last_events.len().saturating_sub(SHORT_REPORT_EVENTS);
+        append_section(&mut text, "last events", &result.last_events[start..]);
+    } else {
+        let lines = timeline::shortened(&result.timeline, SHORT_REPORT_EVENTS);
+        append_section(&mut text, "timeline since the first step", &lines);
     }
-    stderr_section(&mut text, stderr);
-    text.push_str(&test_output(system, result));
+
+    append_stderr(&mut text, stderr);
+    text.push_str(&test_output_section(system, result));
     if verdict.class.is_violation() {
         text.push_str(&format!("  fingerprint: {}\n", inline(&verdict.fingerprint)));
     }
     if verdict.step > 0 || verdict.class != Class::Harness {
-        text.push_str(&format!("  at: event {}, {}, trace {:016x}\n", verdict.step, time(result), verdict.trace));
+        text.push_str(&format!(
+            "  at: event {}, {}, trace {:016x}\n",
+            verdict.step,
+            verdict_time(result),
+            verdict.trace
+        ));
     }
     text
 }
 
-/// The time of the verdict. Like all times of a report, it counts from the first step of the plan.
-fn time(result: &RunResult) -> Nanos {
+/// Returns the simulated time of a run's verdict. Like all times in a report, it counts from the plan's first step.
+fn verdict_time(result: &RunResult) -> Nanos {
     Nanos(result.verdict.time_ns.saturating_sub(result.stats.began_ns))
 }
 
-/// The operations that a failure concerns.
+// RENAME concerned -> involved_operations
+/// Returns the report section that lists the client operations involved in a failure, or an empty string if there are
+/// none.
 pub fn concerned(done: &Done) -> String {
     let mut text = String::new();
-    section(&mut text, "the operations involved", &done.concerned);
+    append_section(&mut text, "the operations involved", &done.concerned);
     text
 }
 
-/// The output of the user's own test, if that has failed. The bar keeps CI servers from obeying its lines.
-fn test_output(system: &AnySystem, result: &RunResult) -> String {
-    let lines: Vec<String> = system.backend.output(result).iter().map(|line| format!("{BAR}{line}")).collect();
+/// Returns the report section with the output of the user's test, if that test failed. Each line is prefixed with `|`,
+/// so that CI servers do not interpret it as a command.
+fn test_output_section(system: &AnySystem, result: &RunResult) -> String {
+    let quote = |line: &String| format!("{BAR}{line}").trim_end().to_owned();
+    let lines: Vec<String> = system.backend.output(result).iter().map(quote).collect();
     let mut text = String::new();
-    section(&mut text, "the output of the test", &Vec::from_iter(lines.iter().map(|line| line.trim_end())));
+    append_section(&mut text, "the output of the test", &lines);
     text
 }
 
-fn stderr_section(text: &mut String, stderr: &str) {
+/// Appends a report section with the last lines of the worker's standard error, unless it is empty.
+fn append_stderr(text: &mut String, stderr: &str) {
     let lines: Vec<String> = stderr.lines().map(|line| format!("{BAR}{line}")).collect();
-    section(text, "standard error of the worker", &lines[lines.len().saturating_sub(STDERR_LINES)..]);
+    append_section(text, "standard error of the worker", &lines[lines.len().saturating_sub(STDERR_LINES)..]);
 }
 
-/// The text in lines of at most [`WIDTH`] characters, unless a word is longer.
-fn wrapped(text: &str) -> Vec<String> {
+/// Escapes control characters in the text, and wraps it at spaces into lines of at most [`WRAP_WIDTH`] characters. A
+/// longer word is not split.
+fn wrap(text: &str) -> Vec<String> {
     let mut lines = Vec::new();
     for line in text.lines().map(inline) {
-        let mut wrapped = String::new();
+        let mut current = String::new();
         for word in line.split(' ') {
-            if !wrapped.is_empty() && wrapped.chars().count() + word.chars().count() >= WIDTH {
-                lines.push(std::mem::take(&mut wrapped));
+            if !current.is_empty() && current.chars().count() + word.chars().count() >= WRAP_WIDTH {
+                lines.push(std::mem::take(&mut current));
             }
-            if !wrapped.is_empty() {
-                wrapped.push(' ');
+            if !current.is_empty() {
+                current.push(' ');
             }
-            wrapped.push_str(word);
+            current.push_str(word);
         }
-        lines.push(wrapped);
+        lines.push(current);
     }
     lines
 }
 
-/// Lines below a title, or nothing if there are none.
-fn section(text: &mut String, title: &str, lines: &[impl AsRef<str>]) {
-    for (i, line) in lines.iter().enumerate() {
-        let title = if i == 0 { format!("  {title}:\n") } else { String::new() };
-        text.push_str(&format!("{title}    {}\n", inline(line.as_ref())));
+/// Appends a title and the indented, escaped `lines` to a report. Appends nothing if there are no lines.
+fn append_section(text: &mut String, title: &str, lines: &[impl AsRef<str>]) {
+    for (index, line) in lines.iter().enumerate() {
+        let heading = if index == 0 { format!("  {title}:\n") } else { String::new() };
+        text.push_str(&format!("{heading}    {}\n", inline(line.as_ref())));
     }
 }
 
-/// Everything about a failed run except its scenario and seed.
+// RENAME details -> full_report_body
+/// Returns the full report of a failed run without its title: the checker, message, fingerprint, faults, the whole
+/// timeline, and the captured output.
 pub fn details(plan: &AnyPlan, result: &RunResult, stderr: &str) -> String {
     let verdict = &result.verdict;
     let mut text = String::new();
@@ -176,7 +215,7 @@ pub fn details(plan: &AnyPlan, result: &RunResult, stderr: &str) -> String {
     }
     row("detail", sentence::without_headline(&verdict.check, &verdict.fingerprint, &verdict.detail));
     row("fingerprint", &verdict.fingerprint);
-    row("at", &format!("event {}, {}, trace {:016x}", verdict.step, time(result), verdict.trace));
+    row("at", &format!("event {}, {}, trace {:016x}", verdict.step, verdict_time(result), verdict.trace));
     if !plan.defects.is_empty() {
         row("defects", &format!("{} (switched on)", plan.defects.join(", ")));
     }
@@ -189,94 +228,116 @@ pub fn details(plan: &AnyPlan, result: &RunResult, stderr: &str) -> String {
     let faults: Vec<String> = result.stats.faults_fired.iter().map(|(kind, n)| format!("{kind} {n}")).collect();
     row("faults", &faults.join(", "));
     row("help", "`list steps` and `list knobs` explain the steps and the knobs of the plan");
+
     if let Some(story) = &result.story {
-        section(&mut text, &format!("what happened to {}", inline(&story.subject)), &story.lines);
+        append_section(&mut text, &format!("what happened to {}", inline(&story.subject)), &story.lines);
     }
     let timeline = result.story.as_ref().map_or(&result.timeline, |story| &story.timeline);
-    section(&mut text, "timeline since the first step", timeline);
-    section(&mut text, "last events", &result.last_events);
-    stderr_section(&mut text, stderr);
-    text + &test_output(plan.system, result) + &script(plan, result)
+    append_section(&mut text, "timeline since the first step", timeline);
+    append_section(&mut text, "last events", &result.last_events);
+    append_stderr(&mut text, stderr);
+    text + &test_output_section(plan.system, result) + &script_section(plan, result)
 }
 
-/// The operations of a failing plan as a script.
-fn script(plan: &AnyPlan, result: &RunResult) -> String {
+/// Returns the report section with a shell script that repeats a violating plan's operations on a real server. It is
+/// empty if the run is not a violation, or the plan has no such operations.
+fn script_section(plan: &AnyPlan, result: &RunResult) -> String {
     let mut text = String::new();
     if result.verdict.class.is_violation() {
-        section(&mut text, "the operations as a script for a real server", &plan.system.backend.script(plan));
+        append_section(&mut text, "the operations as a script for a real server", &plan.system.backend.script(plan));
     }
     guarded(&text)
 }
 
-/// Reenact's own tests set this variable if they check only a verdict, which no explanation can change.
-const SKIP_EXPLANATIONS: &str = "REENACT_SKIP_EXPLANATIONS";
+/// The environment variable that skips the extra runs which search for a failure's cause. Reenact's own tests set it
+/// when they check only the verdict, which no explanation can change.
+const SKIP_EXPLANATIONS_VARIABLE: &str = "REENACT_SKIP_EXPLANATIONS";
 
-/// The system's own explanation of a failure. It can take many runs, so only reports that a person
-/// reads have it.
+/// Asks the system to explain a violation if that is cheap, and returns the text with the script that repeats the
+/// operations. Explaining can take many runs, so only reports that a person reads include it.
 pub fn explanation(plan: &AnyPlan, result: &RunResult) -> String {
-    if std::env::var_os(SKIP_EXPLANATIONS).is_some() {
-        return script(plan, result);
+    if std::env::var_os(SKIP_EXPLANATIONS_VARIABLE).is_some() {
+        return script_section(plan, result);
     }
     explained(plan, result, Depth::IfCheap)
 }
 
-/// The explanation of a failure, with as many runs as the user has asked for.
+// RENAME explained -> explanation_with_depth
+/// Asks the system to explain a violation, with as many extra runs as `depth` allows, and returns the text with the
+/// script that repeats the operations. Returns an empty string for other verdicts, and after an interruption.
 pub fn explained(plan: &AnyPlan, result: &RunResult, depth: Depth) -> String {
     if !result.verdict.class.is_violation() || interrupt::happened() {
         return String::new();
     }
     let lines = progress::during("searching for the cause", || plan.system.backend.explain(plan, result, depth));
-    lines.iter().map(|line| format!("  {}\n", inline(line))).collect::<String>() + &script(plan, result)
+    lines.iter().map(|line| format!("  {}\n", inline(line))).collect::<String>() + &script_section(plan, result)
 }
 
-/// Returns the system's own explanation of a failure, or only its script if the failure also occurs without faults.
+// RENAME blamed_explanation -> explanation_if_faults_matter
+/// Returns the system's explanation of a failure. If the same failure also occurs without faults, no fault can explain
+/// it, so this returns only the script that repeats the operations.
 pub fn blamed_explanation(plan: &AnyPlan, done: &Done) -> String {
     if done.blame.as_ref().is_some_and(Blame::fails_alike) {
-        script(plan, &done.result)
+        script_section(plan, &done.result)
     } else {
         explanation(plan, &done.result)
     }
 }
 
-/// The commands that repeat the run of a plan and make the plan smaller.
+// RENAME to_repeat -> replay_and_shrink_commands
+/// Returns the `replay` and `shrink` command lines for a saved plan, as the HTML report shows them.
 pub fn to_repeat(system: &AnySystem, plan: &Path) -> String {
     let command = &system.command;
     let plan = called::word(plan);
     format!("{command} replay {plan}\n{command} shrink {plan}\n")
 }
 
-/// Commands to copy. Only a violation can be shrunk.
-pub fn commands(system: &AnySystem, class: Class, kept: &FailureFiles) -> String {
+// RENAME commands -> follow_up_commands
+/// Returns the lines that end a failure report in the terminal: commands to replay, shrink and inspect the saved
+/// failure, and the paths of its reports.
+pub fn commands(system: &AnySystem, class: Class, files: &FailureFiles) -> String {
     let command = |title: &str, name: &str, file: &Path| {
         format!("{title:<10} {} {name} {}\n", system.command, inline(&called::word(file)))
     };
-    let mut text = command("Reproduce:", "replay", &kept.plan);
-    text.extend(class.is_violation().then(|| command("Shrink:", "shrink", &kept.plan)));
-    text.extend((system.backend.can_enter() && class.is_violation()).then(|| command("Look:", "enter", &kept.plan)));
-    let debug = |time| {
-        format!("{} --stop-at {time}    # prints the gdb command\n", command("Debug:", "replay", &kept.plan).trim_end())
-    };
-    text.extend(kept.hangs_at.map(debug));
-    text.extend(kept.state.as_ref().map(|state| command("Open:", "open", state)));
-    text.extend(kept.page.as_ref().map(|_| format!("Details:   {}\n", inline(&kept.report.to_string_lossy()))));
-    let report = kept.page.as_ref().unwrap_or(&kept.report);
+    let mut text = command("Reproduce:", "replay", &files.plan);
+    if class.is_violation() {
+        text += &command("Shrink:", "shrink", &files.plan);
+    }
+    if system.backend.can_enter() && class.is_violation() {
+        text += &command("Look:", "enter", &files.plan);
+    }
+    if let Some(time) = files.hangs_at {
+        let replay = command("Debug:", "replay", &files.plan);
+        text += &format!("{} --stop-at {time}    # prints the gdb command\n", replay.trim_end());
+    }
+    if let Some(state) = &files.state {
+        text += &command("Open:", "open", state);
+    }
+
+    // "Report" names the HTML report if there is one. The text report is then listed as "Details".
+    if files.page.is_some() {
+        text += &format!("Details:   {}\n", inline(&files.report.to_string_lossy()));
+    }
+    let report = files.page.as_ref().unwrap_or(&files.report);
     text + &format!("Report:    {}\n", inline(&report.to_string_lossy()))
 }
 
-/// The lines in which a system sums up runs.
+// RENAME summed_up -> summary_lines
+/// Formats the sentences in which a system summarizes what its runs checked: escapes and indents each one, and ends it
+/// with a newline.
 pub fn summed_up(lines: &[String], indent: &str) -> String {
     lines.iter().map(|line| format!("{indent}{}\n", continued(line, indent))).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{WIDTH, wrapped};
+    use super::{WRAP_WIDTH, wrap};
 
     #[test]
-    fn a_long_sentence_has_several_lines() {
+    fn a_long_sentence_is_wrapped_without_losing_words() {
         let text = format!("{} {}\nend", "word ".repeat(30).trim_end(), "x".repeat(200));
-        let lines = wrapped(&text);
+        let lines = wrap(&text);
         assert_eq!(lines.join(" "), text.replace('\n', " "));
-        assert!(lines.len() == 4 && lines[..2].iter().all(|line| line.len() < WIDTH), "{lines:?}");
+        assert!(lines.len() == 4 && lines[..2].iter().all(|line| line.len() < WRAP_WIDTH), "{lines:?}");
     }
 }

@@ -1,4 +1,5 @@
-//! The output of `run` if the runs of a system file pass: the result, and what they have left unchecked.
+//! The short summary that `run` prints for a system file without `--verbose`: the result, and what the runs left
+//! unchecked.
 
 use crate::{
     any::AnySystem,
@@ -11,54 +12,83 @@ use crate::{
     obligations::{self, Obligation, State},
 };
 
-/// The most unchecked things that get a line each.
+/// The maximum number of "not checked" lines in the short summary. The last one counts the rest.
 const GAPS_SHOWN: usize = 2;
-/// The most unmet obligations that the output names.
+
+/// The maximum number of items that the "not tested yet" line names. These are obligations: things that the system file
+/// declares, and that at least one run must exercise.
 const UNMET_SHOWN: usize = 3;
 
-pub(crate) fn lines(system: &AnySystem, tally: &Tally, obligations: &[Obligation]) -> String {
-    let evidence = &tally.totals.evidence;
-    let mut text = counts(tally);
-    text.extend(explored::sentence(&tally.totals.explored()).map(|sentence| sentence + "\n"));
-    let gap = |(row, _): (&Row, u64)| if let Row::Gap(gap) = row { Some(inline(&system.words(gap))) } else { None };
-    let mut gaps: Vec<String> = evidence.rows().filter_map(gap).collect();
-    gaps.sort();
-    for (number, gap) in (1..).zip(&gaps).take(GAPS_SHOWN) {
-        text += &format!(
-            "not checked: {gap}{}\n",
-            if number == GAPS_SHOWN { more(gaps.len(), number) } else { String::new() }
-        );
+/// Returns the short summary of runs that passed: their counts, the crash points that they hit, the things that they
+/// could not check, and the parts of the system file that no run exercised.
+pub(crate) fn passing_summary(system: &AnySystem, tally: &Tally, obligations: &[Obligation]) -> String {
+    let mut text = counts_line(tally);
+    if let Some(sentence) = explored::sentence(&tally.totals.explored()) {
+        text += &sentence;
+        text += "\n";
     }
-    let unmet = Vec::from_iter(obligations.iter().filter(|obligation| obligation.state != State::Met));
-    if !unmet.is_empty() {
-        let mut faults: Vec<String> = tally.total().faults.into_keys().collect();
-        // A full disk has tested nothing if no call has failed because of it.
-        faults.retain(|kind| unmet.iter().all(|obligation| obligation.term != Term::new(Term::FAULT, &[kind])));
-        text.extend((!faults.is_empty()).then(|| format!("faults injected: {}; ", inline(&faults.join(", ")))));
-        let subjects = Vec::from_iter(unmet.iter().map(|obligation| inline(&obligation.subject)));
-        text += &format!("not tested yet: {}; try more seeds\n", listed(&subjects));
+    text + &not_checked_lines(system, &tally.totals.evidence) + &not_tested_line(tally, obligations)
+}
+
+/// Returns a "not checked" line for each of the first [`GAPS_SHOWN`] things that the runs were unable to check, in
+/// alphabetical order.
+fn not_checked_lines(system: &AnySystem, evidence: &Evidence) -> String {
+    let mut gaps = Vec::new();
+    for (row, _) in evidence.rows() {
+        if let Row::Gap(gap) = row {
+            gaps.push(inline(&system.words(gap)));
+        }
+    }
+    gaps.sort();
+
+    let omitted = gaps.len().saturating_sub(GAPS_SHOWN);
+    let mut text = String::new();
+    for (number, gap) in (1..).zip(&gaps).take(GAPS_SHOWN) {
+        let suffix = if number == GAPS_SHOWN && omitted > 0 { format!("; and {omitted} more") } else { String::new() };
+        text += &format!("not checked: {gap}{suffix}\n");
     }
     text
 }
 
-/// Returns the line that counts the runs and their operations.
-pub(crate) fn counts(tally: &Tally) -> String {
-    let runs = counted(tally.total().drawn, "run");
-    let classes = coverage::classes(&tally.totals);
-    format!("{runs}: {classes}{}; `-v` shows more\n", operations(&tally.totals.evidence))
+/// Returns the line that names the parts of the system file which no run exercised, preceded by the kinds of faults
+/// that were injected. It is empty if all were exercised.
+fn not_tested_line(tally: &Tally, obligations: &[Obligation]) -> String {
+    let unmet: Vec<&Obligation> = obligations.iter().filter(|obligation| obligation.state != State::Met).collect();
+    if unmet.is_empty() {
+        return String::new();
+    }
+
+    let mut faults: Vec<String> = tally.total().faults.into_keys().collect();
+    // Leave out faults that tested nothing, such as a full disk that made no call fail.
+    faults.retain(|kind| unmet.iter().all(|obligation| obligation.term != Term::new(Term::FAULT, &[kind])));
+    let mut text = String::new();
+    if !faults.is_empty() {
+        text += &format!("faults injected: {}; ", inline(&faults.join(", ")));
+    }
+    let subjects: Vec<String> = unmet.iter().map(|obligation| inline(&obligation.subject)).collect();
+    text + &format!("not tested yet: {}; try more seeds\n", list_subjects(&subjects))
 }
 
-/// Says how many operations have succeeded. A pass with few of them has checked little.
-fn operations(evidence: &Evidence) -> String {
-    let counts = [Ending::Succeeded, Ending::Failed, Ending::Unknown].map(|end| evidence.count(&Row::Operations(end)));
-    match counts.iter().sum() {
+/// Returns the line that counts the runs by verdict, and says how many client operations succeeded.
+pub(crate) fn counts_line(tally: &Tally) -> String {
+    let runs = counted(tally.total().drawn, "run");
+    let classes = coverage::classes(&tally.totals);
+    format!("{runs}: {classes}{}; `-v` shows more\n", operations_clause(&tally.totals.evidence))
+}
+
+/// Returns a clause such as "; 90 of 100 operations succeeded", or an empty string if clients did nothing. It matters
+/// because a pass with few successful operations checked little.
+fn operations_clause(evidence: &Evidence) -> String {
+    let [succeeded, failed, unknown] =
+        [Ending::Succeeded, Ending::Failed, Ending::Unknown].map(|ending| evidence.count(&Row::Operations(ending)));
+    match succeeded + failed + unknown {
         0 => String::new(),
-        all => format!("; {} of {} succeeded", counts[0], counted(all, "operation")),
+        total => format!("; {succeeded} of {} succeeded", counted(total, "operation")),
     }
 }
 
-/// Lists the first subjects, as in "the faults `cut`, `kill` and 2 more".
-fn listed(subjects: &[String]) -> String {
+/// Names the first [`UNMET_SHOWN`] untested subjects and counts the rest, as in "the faults `cut`, `kill` and 2 more".
+fn list_subjects(subjects: &[String]) -> String {
     let names = obligations::joined(subjects.iter().take(UNMET_SHOWN).map(String::as_str));
     match subjects.len().saturating_sub(UNMET_SHOWN) {
         0 => names,
@@ -66,15 +96,11 @@ fn listed(subjects: &[String]) -> String {
     }
 }
 
-fn more(all: usize, shown: usize) -> String {
-    if all > shown { format!("; and {} more", all - shown) } else { String::new() }
-}
-
 #[cfg(test)]
 mod tests {
     #[test]
     fn neighbouring_faults_share_their_noun() {
-        let all = ["a role", "the fault `cut`", "the fault `kill`", "the fault `pause`"].map(str::to_owned);
-        assert_eq!(super::listed(&all), "a role, the faults `cut`, `kill` and 1 more");
+        let subjects = ["a role", "the fault `cut`", "the fault `kill`", "the fault `pause`"].map(str::to_owned);
+        assert_eq!(super::list_subjects(&subjects), "a role, the faults `cut`, `kill` and 1 more");
     }
 }

@@ -1,15 +1,15 @@
-//! One result as CI servers show it, for JUnit files, annotations and summaries.
+//! A result as CI servers show it. JUnit files, GitHub annotations and job summaries are all built from these cases.
 
 use super::{any_failure, text::inline};
 use crate::{any::AnyPlan, plan::Plan, result::RunResult, run::Outcome, system::System, verdict::Class};
 
-/// Begins the headline of a known failure.
-const KNOWN: &str = "known failure: ";
+/// The prefix of a known failure's headline. It is all that distinguishes such a case from an unarmed run.
+const KNOWN_PREFIX: &str = "known failure: ";
 
-/// One run, or one kind of failure in a campaign.
+/// One test case for a CI server: a run, or one kind of failure in a campaign.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Case {
-    /// The scenario.
+    /// The name of the test suite, usually the scenario.
     pub suite: String,
     /// The name of the case: the seed of a run, or the fingerprint of a failure.
     pub name: String,
@@ -23,12 +23,12 @@ pub struct Case {
     pub text: String,
     /// Commands to copy; empty for a pass.
     pub commands: String,
-    /// Simulated time of the run, in nanoseconds; 0 if the case is no run.
+    /// The simulated duration of the run, in nanoseconds; 0 if the case is not a run.
     pub simulated_ns: u64,
 }
 
 impl Case {
-    /// A case without texts.
+    /// Creates a case with an empty fingerprint, headline, report and commands.
     pub fn new(suite: &str, name: String, class: Class) -> Self {
         Self {
             suite: suite.to_owned(),
@@ -42,11 +42,13 @@ impl Case {
         }
     }
 
-    /// A run without a report.
+    /// Creates the case for a run, with its verdict class but without a failure report.
     pub fn quiet<S: System>(plan: &Plan<S>, outcome: &Outcome) -> Self {
         Self::any_quiet(&AnyPlan::of(plan), &outcome.clone().into())
     }
 
+    // RENAME any_quiet -> for_run
+    /// Creates the case for a run of a type-erased plan, with its verdict class but without a failure report.
     pub(crate) fn any_quiet(plan: &AnyPlan, result: &RunResult) -> Self {
         let mut name = if plan.is_recording { plan.title() } else { format!("seed {}", plan.seed) };
         if let Some(history) = &plan.history {
@@ -59,11 +61,14 @@ impl Case {
         Self { simulated_ns, ..Self::new(plan.row(), name, result.verdict.class) }
     }
 
-    /// A run that failed.
+    /// Creates the case for a failed run, with its full report. `commands` are the command lines that reproduce it.
     pub fn failed<S: System>(plan: &Plan<S>, outcome: &Outcome, stderr: &str, commands: String) -> Self {
         Self::any_failed(&AnyPlan::of(plan), &outcome.clone().into(), stderr, commands)
     }
 
+    // RENAME any_failed -> for_failed_run
+    /// Creates the case for a failed run of a type-erased plan, with its full report. `commands` are the command lines
+    /// that reproduce it.
     pub(crate) fn any_failed(plan: &AnyPlan, result: &RunResult, stderr: &str, commands: String) -> Self {
         let verdict = &result.verdict;
         let detail = verdict.detail.lines().next().unwrap_or_default();
@@ -76,21 +81,27 @@ impl Case {
         }
     }
 
-    /// A case that is no run, and says why the runs prove nothing.
+    // RENAME void -> inconclusive
+    /// Creates a case that stands for no single run, and that CI servers show as an error. `text` explains why the runs
+    /// prove nothing.
     pub(crate) fn void(suite: &str, name: &str, text: &str) -> Self {
-        let fingerprint = name.to_owned();
-        let headline = name.to_owned();
-        let text = text.to_owned();
-        Self { fingerprint, headline, text, ..Self::new(suite, name.to_owned(), Class::Harness) }
+        Self {
+            fingerprint: name.to_owned(),
+            headline: name.to_owned(),
+            text: text.to_owned(),
+            ..Self::new(suite, name.to_owned(), Class::Harness)
+        }
     }
 
-    /// The case of a failure that the team knows. Servers show it as skipped, like an unarmed run.
+    // RENAME known -> into_known
+    /// Marks this case as a known failure, which CI servers show as skipped, like an unarmed run.
     pub(crate) fn known(self) -> Self {
-        Self { class: Class::Unarmed, headline: format!("{KNOWN}{}", self.fingerprint), ..self }
+        Self { class: Class::Unarmed, headline: format!("{KNOWN_PREFIX}{}", self.fingerprint), ..self }
     }
 
+    /// Whether this case was marked as a known failure by [`Self::into_known`].
     pub(crate) fn is_known(&self) -> bool {
-        self.class == Class::Unarmed && self.headline.starts_with(KNOWN)
+        self.class == Class::Unarmed && self.headline.starts_with(KNOWN_PREFIX)
     }
 
     /// Whether CI servers show the case as failed.

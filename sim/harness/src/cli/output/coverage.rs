@@ -1,4 +1,4 @@
-//! The totals of a campaign: what it reached, and what it never reached.
+//! Formats the totals of a `fuzz` campaign, as text and as JSON: what its runs reached, and what they never reached.
 
 use std::collections::BTreeMap;
 
@@ -17,11 +17,13 @@ use crate::{
     verdict::Class,
 };
 
-/// The number of names in one line of unreached things.
+/// The maximum number of names in a "never reached" line of a campaign's totals. The rest are only counted.
 const NAMES_MAX: usize = 12;
 
-/// Returns the totals as text. `is_whole` says whether they are those of a whole search, so that a step, knob or fault
-/// that no run reached fails the campaign.
+/// Formats a campaign's totals as rows of names and values, followed by the `gaps` that no run reached.
+///
+/// `is_whole` is false if the totals cover only one shard. Only a whole campaign fails because of an unreached step,
+/// knob or fault.
 pub(crate) fn table(system: &AnySystem, totals: &Totals, gaps: &[Gap], is_whole: bool) -> String {
     let mut text = String::new();
     let mut row = |name: &str, value: String| text.push_str(&format!("{name:<22} {value}\n"));
@@ -30,23 +32,21 @@ pub(crate) fn table(system: &AnySystem, totals: &Totals, gaps: &[Gap], is_whole:
     row("trace steps", totals.steps.to_string());
     row("client operations", totals.operations.to_string());
     row("simulated time", format!("{}s", totals.simulated_ns / 1_000_000_000));
+
     let listed = |counts: &mut dyn Iterator<Item = (&String, &u64)>| {
-        let listed: Vec<String> = counts.map(|(name, count)| format!("{name} {count}")).collect();
-        if listed.is_empty() { "none".to_owned() } else { listed.join(", ") }
+        join_or_none(counts.map(|(name, count)| format!("{name} {count}")).collect())
     };
-    // The faults that took effect include steps and failpoints, which have lines of their own.
+    // `totals.faults` also includes steps and failpoints, which have their own rows.
     let is_simulator = |name: &str| !totals.steps_done.contains_key(name) && !totals.points_fired.contains_key(name);
     row("plan steps", listed(&mut totals.steps_done.iter()));
     row("simulator faults", listed(&mut totals.faults.iter().filter(|(name, _)| is_simulator(name))));
     row("failpoints fired", listed(&mut totals.points_fired.iter()));
-    let mut reached = (0, 0);
-    for site in &system.sites {
-        reached = (reached.0 + u64::from(totals.points_reached.contains_key(site.name())), reached.1 + 1);
-    }
-    row("failpoints passed", format!("{} of {}", reached.0, reached.1));
-    let asked = |(kind, asked): (&String, &Asked)| format!("{kind} {}/{}", asked.succeeded, asked.asked);
-    let asked: Vec<String> = totals.operations_by_kind.iter().map(asked).collect();
-    row("requests succeeded", if asked.is_empty() { "none".to_owned() } else { asked.join(", ") });
+    let sites_reached = system.sites.iter().filter(|site| totals.points_reached.contains_key(site.name())).count();
+    row("failpoints passed", format!("{sites_reached} of {}", system.sites.len()));
+
+    let success_ratio =
+        |(kind, requests): (&String, &Asked)| format!("{kind} {}/{}", requests.succeeded, requests.asked);
+    row("requests succeeded", join_or_none(totals.operations_by_kind.iter().map(success_ratio).collect()));
     row("facts reported", format!("{} kinds", totals.facts.len()));
     row("checkers used", format!("{} of {}", totals.checks.len(), system.checks.len()));
     if let Some(chance) = totals.states.chance_of_new(totals.runs) {
@@ -57,37 +57,46 @@ pub(crate) fn table(system: &AnySystem, totals: &Totals, gaps: &[Gap], is_whole:
     for name in totals.unarmed() {
         row("unarmed", format!("{name}: too few runs reached the trigger to prove anything"));
     }
-    text.push_str(&unreached(totals, gaps, is_whole));
+    text.push_str(&unreached_lines(totals, gaps, is_whole));
     text
 }
 
-/// The number of runs in each class.
+/// Joins items with commas, or returns "none" if there are no items.
+fn join_or_none(items: Vec<String>) -> String {
+    if items.is_empty() { "none".to_owned() } else { items.join(", ") }
+}
+
+// RENAME classes -> class_counts
+/// Lists the number of runs in each verdict class, as in "18 pass, 2 safety failures".
 pub(crate) fn classes(totals: &Totals) -> String {
     let names = Class::ALL.iter().map(|class| class.as_str()).chain([KNOWN, LACKING]);
-    let said = |name: &str, runs: u64| match Class::ALL.iter().find(|class| class.as_str() == name) {
+    let describe = |name: &str, runs: u64| match Class::ALL.iter().find(|class| class.as_str() == name) {
         Some(Class::Harness) => format!("{runs} without a verdict"),
         Some(class) if class.is_violation() => super::counted(runs, &format!("{name} failure")),
         _ => format!("{runs} {name}"),
     };
-    let counts = names.filter_map(|name| Some(said(name, *totals.classes.get(name)?)));
+    let counts = names.filter_map(|name| Some(describe(name, *totals.classes.get(name)?)));
     counts.collect::<Vec<_>>().join(", ")
 }
 
-fn unreached(totals: &Totals, gaps: &[Gap], is_whole: bool) -> String {
+/// Lists the steps, knobs, faults and other targets that no run of a campaign reached, separating those left out on
+/// purpose. If a step, knob or fault is missing without a reason, a last line says whether that fails the campaign.
+fn unreached_lines(totals: &Totals, gaps: &[Gap], is_whole: bool) -> String {
     let mut text = String::new();
     for target in Target::ALL {
         let mut row = |what: &str, value: &str| {
             text.push_str(&format!("{:<22} {value}\n", format!("{what}: {}", target.as_str())));
         };
-        let of_target = || gaps.iter().filter(|gap| gap.what == target);
-        let missed: Vec<&str> = of_target().filter(|gap| gap.reason.is_none()).map(|gap| gap.name.as_str()).collect();
+        let target_gaps = || gaps.iter().filter(|gap| gap.what == target);
+        let missed: Vec<&str> = target_gaps().filter(|gap| gap.reason.is_none()).map(|gap| gap.name.as_str()).collect();
         if !missed.is_empty() {
-            let more = missed.len().saturating_sub(NAMES_MAX);
-            let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-            row("never reached", &format!("{}{more}", missed[..missed.len().min(NAMES_MAX)].join(", ")));
+            let omitted = missed.len().saturating_sub(NAMES_MAX);
+            let suffix = if omitted > 0 { format!(" and {omitted} more") } else { String::new() };
+            row("never reached", &format!("{}{suffix}", missed[..missed.len() - omitted].join(", ")));
         }
+
         let mut by_reason = BTreeMap::<&str, Vec<&str>>::new();
-        for gap in of_target() {
+        for gap in target_gaps() {
             if let Some(reason) = gap.reason {
                 by_reason.entry(reason).or_default().push(&gap.name);
             }
@@ -96,25 +105,26 @@ fn unreached(totals: &Totals, gaps: &[Gap], is_whole: bool) -> String {
             row("left out", &format!("{}: {reason}", names.join(", ")));
         }
     }
-    let holes: Vec<&str> = gaps.iter().filter(|gap| gap.is_hole()).map(|gap| gap.name.as_str()).collect();
-    if !holes.is_empty() {
-        text.push_str(&match totals.runs >= RUNS_MIN {
-            _ if !is_whole => {
-                "A shard sees only a part of the search, so only the merged campaign fails because of this.\n"
-                    .to_owned()
-            }
-            true => format!(
-                "The campaign failed: {} runs never reached these steps, faults or knobs, and no reason is known: {}\n",
-                totals.runs,
-                holes.join(", ")
-            ),
-            false => format!("With fewer than {RUNS_MIN} runs, a campaign may miss something by chance.\n"),
-        });
+
+    let unexplained: Vec<&str> = gaps.iter().filter(|gap| gap.is_hole()).map(|gap| gap.name.as_str()).collect();
+    if unexplained.is_empty() {
+        return text;
+    }
+    if !is_whole {
+        text.push_str("A shard sees only a part of the search, so only the merged campaign fails because of this.\n");
+    } else if totals.runs >= RUNS_MIN {
+        text.push_str(&format!(
+            "The campaign failed: {} runs never reached these steps, faults or knobs, and no reason is known: {}\n",
+            totals.runs,
+            unexplained.join(", ")
+        ));
+    } else {
+        text.push_str(&format!("With fewer than {RUNS_MIN} runs, a campaign may miss something by chance.\n"));
     }
     text
 }
 
-/// The totals as JSON.
+/// Returns a campaign's totals, and the `gaps` that no run reached, for `--json`.
 pub fn as_json(totals: &Totals, gaps: &[Gap]) -> serde_json::Value {
     json!({
         "seeds": totals.runs,

@@ -1,4 +1,4 @@
-//! The reports of failures, for programs that know the type of their system. The module `any_failure` writes them.
+//! The released functions that format failure reports for typed plans. They erase the types, and call `any_failure`.
 
 use std::path::Path;
 
@@ -10,32 +10,33 @@ use crate::{
     system::System,
 };
 
-/// The report of a failed run. The first line says which run it was; see [`details`] for the rest.
+/// Returns the full report of a failed run: a title that identifies the run, followed by [`details`].
 pub fn report<S: System>(plan: &Plan<S>, outcome: &Outcome, stderr: &str) -> String {
     any_failure::report(&AnyPlan::of(plan), &outcome.clone().into(), stderr)
 }
 
-/// The short report of a failed run. The first line says which run it was.
+/// Returns the short report of a failed run: a title that identifies the run, followed by [`short`].
 pub fn summary<S: System>(plan: &Plan<S>, outcome: &Outcome, stderr: &str) -> String {
     any_failure::summary(&AnyPlan::of(plan), &outcome.clone().into(), stderr)
 }
 
-/// The failure in one sentence, and the last events that matter.
+/// Returns the short report of a failed run without its title: the message, the events that led to it, and the
+/// fingerprint.
 pub fn short<S: System>(outcome: &Outcome, stderr: &str) -> String {
     any_failure::short(AnySystem::of::<S>(), &outcome.clone().into(), stderr)
 }
 
-/// Everything about a failed run except its scenario and seed.
+/// Returns the full report of a failed run without the title that names its scenario and seed.
 pub fn details<S: System>(plan: &Plan<S>, outcome: &Outcome, stderr: &str) -> String {
     any_failure::details(&AnyPlan::of(plan), &outcome.clone().into(), stderr)
 }
 
-/// The system's own explanation of a failure.
+/// Asks the system to explain a violation, which may take further runs, and returns the text.
 pub fn explanation<S: System>(plan: &Plan<S>, outcome: &Outcome) -> String {
     any_failure::explanation(&AnyPlan::of(plan), &outcome.clone().into())
 }
 
-/// The commands that repeat the run of a plan and make the plan smaller.
+/// Returns the `replay` and `shrink` command lines for the plan saved at `plan`.
 pub fn to_repeat<S: System>(plan: &Path) -> String {
     any_failure::to_repeat(AnySystem::of::<S>(), plan)
 }

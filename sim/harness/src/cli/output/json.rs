@@ -1,6 +1,8 @@
-//! The parts of `--json` that several commands share: the failures and the evidence of runs.
+//! The parts of the `--json` output that several commands share: a run with its failures, and the evidence of what runs
+//! checked.
 //!
-//! These fields are a stable interface, so they are named here, apart from the form in which workers send them.
+//! These fields are a stable interface. So they are spelled out here, independent of the format in which workers send
+//! results.
 
 use std::collections::BTreeMap;
 
@@ -14,8 +16,12 @@ use crate::{
     result::RunResult,
 };
 
-/// Returns one run with its failures and its evidence.
+/// Returns the `--json` object for one run: its plan's scenario and seed, its verdict and failures, and what it did and
+/// checked.
 pub(crate) fn run(plan: &AnyPlan, result: &RunResult) -> Value {
+    // Suspects are positions in the plan, but users count steps from 1.
+    let suspects: Option<Vec<_>> =
+        result.story.as_ref().map(|story| story.suspects.iter().map(|position| position + 1).collect());
     json!({
         "scenario": plan.scenario,
         "seed": plan.seed.to_string(),
@@ -28,14 +34,15 @@ pub(crate) fn run(plan: &AnyPlan, result: &RunResult) -> Value {
         "failures": result.failures,
         "evidence": evidence(&result.evidence),
         "unmet_needs": result.unmet_needs,
-    "suspects": result.story.as_ref().map(|story| Vec::from_iter(story.suspects.iter().map(|position| position + 1))),
+        "suspects": suspects,
         "faults_fired": result.stats.faults_fired,
         "facts": result.stats.coverage.facts,
         "idle_steps": result.stats.idle_steps,
     })
 }
 
-/// Returns the evidence of one run, or the sum of several.
+/// Returns the `--json` object for the evidence of one or more runs: what they checked and left unchecked, their
+/// assertions, and their client operations.
 pub(crate) fn evidence(evidence: &Evidence) -> Value {
     let mut lists = BTreeMap::from(["met", "lacking", "against", "gaps", "excuses"].map(|name| (name, Vec::new())));
     let mut checked = BTreeMap::new();
@@ -48,14 +55,26 @@ pub(crate) fn evidence(evidence: &Evidence) -> Value {
             Row::Against(term, why) => add("against", json!({ "term": term, "why": why, "count": count })),
             Row::Gap(term) => add("gaps", json!({ "term": term, "count": count })),
             Row::Excuse(term) => add("excuses", json!({ "term": term, "count": count })),
-            Row::Checked(check) => drop(checked.insert(check, count)),
-            Row::Known(fingerprint) => drop(known.insert(fingerprint, count)),
-            // Operations and assertions follow below, and commands print the aims as `explored`. The rest is internal.
+            Row::Checked(check) => {
+                checked.insert(check, count);
+            }
+            Row::Known(fingerprint) => {
+                known.insert(fingerprint, count);
+            }
+            // Operations and assertions are added below, and commands print `Row::Aim` as `explored`. The other rows
+            // are internal.
             _ => {}
         }
     }
-    let assertions = properties::of_evidence(evidence).into_iter().map(|it| {
-        json!({ "name": it.name, "kind": it.kind, "is_needed": it.is_needed, "held": it.held, "failed": it.failed })
+
+    let assertions = properties::of_evidence(evidence).into_iter().map(|assertion| {
+        json!({
+            "name": assertion.name,
+            "kind": assertion.kind,
+            "is_needed": assertion.is_needed,
+            "held": assertion.held,
+            "failed": assertion.failed,
+        })
     });
     let operations = |ending| evidence.count(&Row::Operations(ending));
     let mut object = json!(lists);

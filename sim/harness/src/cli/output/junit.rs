@@ -1,5 +1,4 @@
-//! Results as a JUnit file, which every CI server reads: one suite for each scenario, one case for
-//! each run.
+//! Writes results as a JUnit XML file, which CI servers read. Each scenario is a test suite, and each run a test case.
 //!
 //! | outcome | element |
 //! |---|---|
@@ -7,11 +6,11 @@
 //! | run without a verdict | `error` |
 //! | unarmed run, or known failure | `skipped` |
 //!
-//! The type of a failure is its fingerprint, so that servers group equal failures. Many servers need the attribute
-//! `time`. It is the simulated time, because real time depends on the host.
+//! A failure's `type` is its fingerprint, so that servers group equal failures. Many servers require the `time`
+//! attribute. It holds the simulated time, because wall-clock time depends on the host.
 //!
-//! GitLab refuses files of more than 30 MB. So later failures lose their reports, and keep the commands
-//! that repeat them. Runs that passed appear only up to a number.
+//! GitLab rejects files over 30 MB. To stay below that, later failures omit their reports and keep only the commands
+//! that reproduce them, and the number of passing runs is capped.
 
 use std::{collections::BTreeMap, io, time::Duration};
 
@@ -20,14 +19,15 @@ use quick_junit::{NonSuccessKind, Report, TestCase, TestCaseStatus, TestSuite, X
 use super::case::Case;
 use crate::verdict::Class;
 
-/// The most bytes of all reports together.
+/// The total size allowed for the failure reports in one JUnit file. Later failures get only the commands that
+/// reproduce them.
 const REPORT_BYTES_MAX: usize = 16_000_000;
 
-/// The most passing runs that the file lists. Each takes about 130 bytes.
+/// The maximum number of passing runs that a JUnit file lists. Each takes about 130 bytes.
 const PASSES_MAX: usize = 50_000;
 
-/// The text of the file.
-pub fn text(cases: &[Case]) -> io::Result<String> {
+/// Renders the cases as a JUnit XML document, grouped into suites and within the size limits.
+pub fn render(cases: &[Case]) -> io::Result<String> {
     let mut suites = BTreeMap::<&str, Vec<&Case>>::new();
     let mut passes = 0;
     for case in cases {
@@ -36,26 +36,29 @@ pub fn text(cases: &[Case]) -> io::Result<String> {
             suites.entry(&case.suite).or_default().push(case);
         }
     }
+
     let mut report = Report::new("reenact");
-    report.set_time(suites.values().flatten().copied().map(time).sum());
+    report.set_time(suites.values().flatten().copied().map(duration).sum());
     let mut bytes_left = REPORT_BYTES_MAX;
     for (name, cases) in suites {
-        let mut suite = TestSuite::new(plain(name));
-        suite.set_time(cases.iter().copied().map(time).sum());
+        let mut suite = TestSuite::new(sanitize(name));
+        suite.set_time(cases.iter().copied().map(duration).sum());
         for case in cases {
-            let mut element = TestCase::new(plain(&case.name), status(case, &mut bytes_left));
-            element.set_classname(plain(&format!("reenact.{}", case.suite))).set_time(time(case));
+            let mut element = TestCase::new(sanitize(&case.name), case_status(case, &mut bytes_left));
+            element.set_classname(sanitize(&format!("reenact.{}", case.suite))).set_time(duration(case));
             suite.add_test_case(element);
         }
         report.add_test_suite(suite);
     }
+
     let text = report.to_string().map_err(io::Error::other)?;
-    // The library also counts skipped cases in the root element, where the schema of Jenkins refuses that attribute.
+    // `quick_junit` also counts skipped cases in the root element, where Jenkins's schema rejects that attribute.
     Ok(text.replacen(&format!(" skipped=\"{}\"", report.skipped), "", 1))
 }
 
-/// Returns the outcome of a run. `bytes_left` is the number of bytes that reports may still take.
-fn status(case: &Case, bytes_left: &mut usize) -> TestCaseStatus {
+/// Converts a case's verdict to its JUnit status. A failure includes its full report only if that fits into
+/// `bytes_left`, the remaining budget for reports, which this function reduces.
+fn case_status(case: &Case, bytes_left: &mut usize) -> TestCaseStatus {
     let kind = match case.class {
         Class::Pass => return TestCaseStatus::success(),
         Class::Unarmed => return skipped(&case.headline),
@@ -66,36 +69,39 @@ fn status(case: &Case, bytes_left: &mut usize) -> TestCaseStatus {
     let description = if size_in_file(&report) <= *bytes_left { &report } else { &case.commands };
     *bytes_left = bytes_left.saturating_sub(size_in_file(description));
     let mut status = TestCaseStatus::non_success(kind);
-    status.set_message(plain(&format!("{}: {}", case.class, case.headline)));
-    status.set_type(plain(&case.fingerprint)).set_description(plain(description));
+    status.set_message(sanitize(&format!("{}: {}", case.class, case.headline)));
+    status.set_type(sanitize(&case.fingerprint)).set_description(sanitize(description));
     status
 }
 
+/// Returns the JUnit status `skipped`, with `headline` as the reason. An empty headline gets the standard explanation
+/// of an unarmed run.
 fn skipped(headline: &str) -> TestCaseStatus {
     let reason = match headline {
         "" => "unarmed: the run never reached its trigger, so it proves nothing",
         reason => reason,
     };
     let mut status = TestCaseStatus::skipped();
-    status.set_message(plain(reason));
+    status.set_message(sanitize(reason));
     status
 }
 
-fn time(case: &Case) -> Duration {
+/// Returns the simulated duration of a case's run, for the JUnit `time` attribute.
+fn duration(case: &Case) -> Duration {
     Duration::from_nanos(case.simulated_ns)
 }
 
-/// Returns an upper bound of the bytes that a text takes after escaping.
+/// Returns an upper bound on the size of a text after XML escaping, in bytes.
 fn size_in_file(text: &str) -> usize {
     let size = |byte| if matches!(byte, b'<' | b'>' | b'&' | b'"' | b'\'' | b'\t') { "&quot;".len() } else { 1 };
     text.bytes().map(size).sum()
 }
 
-/// Prepares a user's text, so that the library drops none of its words.
+/// Removes or replaces the characters in untrusted text that `quick_junit` mishandles.
 ///
-/// The library reads text as a terminal does. It drops tabs, and after a stray ESC it can drop all that follows. It
+/// The library strips terminal escape sequences. It drops tabs, and after a stray ESC it can drop all that follows. It
 /// also keeps U+FFFE and U+FFFF, which XML does not allow.
-fn plain(text: &str) -> XmlString {
+fn sanitize(text: &str) -> XmlString {
     XmlString::new(text.replace(['\u{1b}', '\u{7f}', '\u{fffe}', '\u{ffff}'], "").replace('\t', "    "))
 }
 
@@ -106,21 +112,21 @@ mod tests {
     use super::*;
 
     fn case(number: usize, class: Class) -> Case {
-        let said = |text: String| if class == Class::Pass { String::new() } else { text };
+        let unless_pass = |text: String| if class == Class::Pass { String::new() } else { text };
         Case {
             suite: format!("scenario\u{0}-{}", number % 3),
             name: format!("seed \u{1b}{number}"),
             class,
-            fingerprint: said("some-check: <rule>\u{0} \"site\" & more".to_owned()),
-            headline: said(format!("some-check: key {number}\u{0}\u{1b}[31m broken ]]>")),
-            text: said("what\nhappened \u{8}\n".to_owned()),
-            commands: said("Reproduce: cargo reenact replay x.toml\n".to_owned()),
+            fingerprint: unless_pass("some-check: <rule>\u{0} \"site\" & more".to_owned()),
+            headline: unless_pass(format!("some-check: key {number}\u{0}\u{1b}[31m broken ]]>")),
+            text: unless_pass("what\nhappened \u{8}\n".to_owned()),
+            commands: unless_pass("Reproduce: cargo reenact replay x.toml\n".to_owned()),
             simulated_ns: 1_500_000_000,
         }
     }
 
-    /// The schema of Jenkins (`junit-10.xsd` of its xUnit plugin): element, parent, required
-    /// attributes, and optional attributes.
+    /// Jenkins's JUnit schema (`junit-10.xsd` in its xUnit plugin). Each row has an element, its parent, its required
+    /// attributes, and its optional attributes.
     const SCHEMA: &[(&str, &str, &[&str], &[&str])] = &[
         ("testsuites", "", &[], &["name", "time", "tests", "failures", "errors"]),
         ("testsuite", "testsuites", &["name", "tests", "failures", "errors"], &["skipped", "time", "timestamp"]),
@@ -130,18 +136,20 @@ mod tests {
         ("skipped", "testcase", &[], &["message", "type"]),
     ];
 
-    /// Checks the elements against the schema, and returns their attributes by name.
-    fn checked(text: &str) -> BTreeMap<String, Vec<BTreeMap<String, String>>> {
+    /// Checks the XML against [`SCHEMA`], and returns the attributes of every element, grouped by element name.
+    fn validate_schema(text: &str) -> BTreeMap<String, Vec<BTreeMap<String, String>>> {
         let is_allowed = |c: char| !c.is_control() || matches!(c, '\n' | '\t' | '\r');
-        let (mut reader, mut open, mut seen) =
-            (Reader::from_str(text), vec![String::new()], BTreeMap::<_, Vec<_>>::new());
+        let mut reader = Reader::from_str(text);
+        let mut open = vec![String::new()];
+        let mut seen = BTreeMap::<_, Vec<_>>::new();
         loop {
             let event = reader.read_event().expect("the file is well-formed");
             match &event {
                 Event::Start(tag) | Event::Empty(tag) => {
                     let name = String::from_utf8(tag.name().as_ref().to_vec()).expect("names are UTF-8");
                     let rule = SCHEMA.iter().find(|rule| rule.0 == name);
-                    let (_, parent, must, may) = rule.unwrap_or_else(|| panic!("`{name}` is not in the schema"));
+                    let (_, parent, required, optional) =
+                        rule.unwrap_or_else(|| panic!("`{name}` is not in the schema"));
                     assert_eq!(open.last().expect("the root has no parent"), parent, "the parent of `{name}`");
                     let attributes: BTreeMap<String, String> = tag
                         .attributes()
@@ -155,9 +163,12 @@ mod tests {
                         })
                         .collect();
                     for key in attributes.keys() {
-                        assert!(must.contains(&key.as_str()) || may.contains(&key.as_str()), "`{key}` of `{name}`");
+                        assert!(
+                            required.contains(&key.as_str()) || optional.contains(&key.as_str()),
+                            "`{key}` of `{name}`"
+                        );
                     }
-                    for key in *must {
+                    for key in *required {
                         assert!(attributes.contains_key(*key), "`{name}` lacks `{key}`");
                     }
                     seen.entry(name.clone()).or_default().push(attributes);
@@ -182,8 +193,8 @@ mod tests {
     fn a_file_of_a_thousand_failures_follows_the_schema() {
         let classes = [Class::Pass, Class::Safety, Class::Unarmed, Class::Harness, Class::Crash];
         let cases: Vec<Case> = (0..1_250).map(|i| case(i, classes[i % classes.len()])).collect();
-        let text = text(&cases).expect("any text is accepted");
-        let seen = checked(&text);
+        let text = render(&cases).expect("any text is accepted");
+        let seen = validate_schema(&text);
         let count = |name: &str| seen.get(name).map_or(0, Vec::len);
         assert_eq!((count("testsuite"), count("testcase")), (3, 1_250));
         assert_eq!((count("failure"), count("error"), count("skipped")), (500, 250, 250));
@@ -196,15 +207,16 @@ mod tests {
     #[test]
     fn the_words_of_a_report_survive_any_control_character() {
         let report = "a\u{1b}]b\u{1b}Pc\td\u{0}\u{ffff}\u{9d}e ]]> <f>\n".to_owned();
-        let text = text(&[Case { text: report, ..case(0, Class::Crash) }]).expect("any text is accepted");
-        assert_eq!(checked(&text)["failure"].len(), 1);
+        let text = render(&[Case { text: report, ..case(0, Class::Crash) }]).expect("any text is accepted");
+        assert_eq!(validate_schema(&text)["failure"].len(), 1);
         assert!(text.contains(">a]bPc    de ]]&gt; &lt;f&gt;\nReproduce: "), "{text}");
     }
 
     #[test]
     fn times_are_simulated_seconds() {
-        let seen =
-            checked(&text(&[case(0, Class::Pass), case(3, Class::Pass), case(1, Class::Crash)]).expect("a file"));
+        let seen = validate_schema(
+            &render(&[case(0, Class::Pass), case(3, Class::Pass), case(1, Class::Crash)]).expect("a file"),
+        );
         assert_eq!((&*seen["testsuites"][0]["time"], &*seen["testcase"][0]["time"]), ("4.500", "1.500"));
         assert_eq!(seen["testsuite"][0]["time"], "3.000");
     }
@@ -213,14 +225,14 @@ mod tests {
     fn a_file_stays_below_the_limit_of_gitlab() {
         let long = |number| Case { text: "<what> happened\n".repeat(20_000), ..case(number, Class::Safety) };
         let cases: Vec<Case> = (0..120).map(long).chain((0..200_000).map(|i| case(i, Class::Pass))).collect();
-        let text = text(&cases).expect("any text is accepted");
+        let text = render(&cases).expect("any text is accepted");
         assert!((15_000_000..30_000_000).contains(&text.len()), "{} bytes", text.len());
-        assert_eq!(checked(&text)["failure"].len(), 120, "each failure is in the file");
+        assert_eq!(validate_schema(&text)["failure"].len(), 120, "each failure is in the file");
         assert_eq!(text.matches("Reproduce: ").count(), 120, "with its commands");
     }
 
     #[test]
     fn a_file_without_cases_is_valid() {
-        assert_eq!(checked(&text(&[]).expect("an empty file is valid"))["testsuites"][0]["tests"], "0");
+        assert_eq!(validate_schema(&render(&[]).expect("an empty file is valid"))["testsuites"][0]["tests"], "0");
     }
 }

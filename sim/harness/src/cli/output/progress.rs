@@ -1,76 +1,95 @@
-//! Progress on standard error: a bar on a terminal, and a line now and then through a pipe.
+//! Shows progress on standard error: an animated bar on a terminal, and a periodic line otherwise, such as in a CI log.
 
 use std::{fmt, io::IsTerminal, thread, time::Duration};
 
-use indicatif::{ProgressBar, ProgressDrawTarget, ProgressState, ProgressStyle};
+use indicatif::{ProgressBar, ProgressDrawTarget, ProgressState, ProgressStyle, WeakProgressBar};
 
 use crate::{
     cli::{activity, output},
     plan::Nanos,
 };
 
-/// The default time between two lines of progress if standard error is no terminal.
-const LINE_EVERY: Duration = Duration::from_secs(30);
-/// The environment variable that sets another time between two lines of progress.
-const VARIABLE: &str = "REENACT_PROGRESS";
+/// The default interval between progress lines when standard error is not a terminal.
+const DEFAULT_LINE_INTERVAL: Duration = Duration::from_secs(30);
 
-/// The time between two drawings of a bar while no run ends.
-const TICK: Duration = Duration::from_millis(500);
+/// The environment variable that overrides the interval between progress lines when standard error is not a terminal. A
+/// zero duration turns them off.
+const LINE_INTERVAL_VARIABLE: &str = "REENACT_PROGRESS";
 
-/// A bar for a known number of runs.
+/// How often a progress bar on a terminal is redrawn while no run finishes.
+const REDRAW_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Starts a progress bar for a known number of runs.
 pub fn bar(runs: u64) -> ProgressBar {
-    new(Some(runs), "{bar:30} {pos}/{len} runs, {per_sec}, {eta} left  {msg} {activity}", true)
+    start(Some(runs), "{bar:30} {pos}/{len} runs, {per_sec}, {eta} left  {msg} {activity}", true)
 }
 
-/// A counter for an unknown number of runs.
+/// Starts a progress counter for an unknown number of runs.
 pub fn spinner() -> ProgressBar {
-    new(None, "{spinner} {pos} runs in {elapsed}, {per_sec}  {msg} {activity}", true)
+    start(None, "{spinner} {pos} runs in {elapsed}, {per_sec}  {msg} {activity}", true)
 }
 
-/// Says what the command does while `work` lasts.
+/// Shows `message` as the progress while `work` runs, and returns its result.
 #[doc(hidden)]
 pub fn during<T>(message: &str, work: impl FnOnce() -> T) -> T {
-    let bar = new(None, "{msg} {activity}", false);
+    let bar = start(None, "{msg} {activity}", false);
     bar.set_message(message.to_owned());
     let result = work();
     bar.finish_and_clear();
     result
 }
 
-fn new(runs: Option<u64>, template: &str, counts: bool) -> ProgressBar {
+/// Starts a progress display. On a terminal, it is drawn from the indicatif `template`. Otherwise, a thread prints a
+/// line periodically, which includes the number of runs if `shows_runs` is set.
+fn start(runs: Option<u64>, template: &str, shows_runs: bool) -> ProgressBar {
     let is_terminal = std::io::stderr().is_terminal();
     let target = if is_terminal { ProgressDrawTarget::stderr() } else { ProgressDrawTarget::hidden() };
+    let write_activity = |_: &ProgressState, out: &mut dyn fmt::Write| {
+        // Progress is optional, so a failed write is ignored.
+        let _ = out.write_str(&activity::recent());
+    };
     let style = ProgressStyle::with_template(template).expect("the template is valid");
-    // A terminal that takes no more text needs no progress.
-    let style = style
-        .with_key("activity", |_: &ProgressState, out: &mut dyn fmt::Write| _ = out.write_str(&activity::recent()));
-    let bar = ProgressBar::with_draw_target(runs, target).with_style(style);
+    let bar = ProgressBar::with_draw_target(runs, target).with_style(style.with_key("activity", write_activity));
+
     if is_terminal {
-        bar.enable_steady_tick(TICK);
+        bar.enable_steady_tick(REDRAW_INTERVAL);
+        return bar;
     }
-    let every = std::env::var(VARIABLE).ok().and_then(|text| text.parse().ok()).map_or(LINE_EVERY, Nanos::duration);
-    if !is_terminal && !every.is_zero() {
+    let interval = std::env::var(LINE_INTERVAL_VARIABLE)
+        .ok()
+        .and_then(|text| text.parse().ok())
+        .map_or(DEFAULT_LINE_INTERVAL, Nanos::duration);
+    if !interval.is_zero() {
         let weak = bar.downgrade();
-        thread::spawn(move || {
-            thread::sleep(every);
-            while let Some(text) = weak.upgrade().filter(|bar| !bar.is_finished()).map(|bar| line(&bar, counts)) {
-                output::print_error(&text);
-                thread::sleep(every);
-            }
-        });
+        thread::spawn(move || print_periodically(&weak, interval, shows_runs));
     }
     bar
 }
 
-fn line(bar: &ProgressBar, counts: bool) -> String {
-    let runs = match bar.length() {
-        Some(length) => format!("{} of {length} runs", bar.position()),
-        None => output::counted(bar.position(), "run"),
-    };
-    let parts = [counts.then_some(runs), Some(bar.message()), Some(activity::recent())];
-    format!(
-        "after {}s: {}\n",
-        bar.elapsed().as_secs(),
-        Vec::from_iter(parts.into_iter().flatten().filter(|part| !part.is_empty())).join(", ")
-    )
+/// Prints a progress line to standard error after each `interval`, until the bar is finished or dropped.
+fn print_periodically(bar: &WeakProgressBar, interval: Duration, shows_runs: bool) {
+    loop {
+        thread::sleep(interval);
+        let text = match bar.upgrade() {
+            Some(bar) if !bar.is_finished() => progress_line(&bar, shows_runs),
+            _ => return,
+        };
+        output::print_error(&text);
+    }
+}
+
+/// Formats a bar's state as one line for a log, such as "after 30s: 4 of 20 runs", followed by its message and the
+/// latest status message of a run.
+fn progress_line(bar: &ProgressBar, shows_runs: bool) -> String {
+    let mut parts = Vec::new();
+    if shows_runs {
+        parts.push(match bar.length() {
+            Some(length) => format!("{} of {length} runs", bar.position()),
+            None => output::counted(bar.position(), "run"),
+        });
+    }
+    parts.push(bar.message());
+    parts.push(activity::recent());
+    parts.retain(|part| !part.is_empty());
+    format!("after {}s: {}\n", bar.elapsed().as_secs(), parts.join(", "))
 }

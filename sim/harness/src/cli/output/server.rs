@@ -1,5 +1,5 @@
-//! Results for CI servers: a JUnit file if `--junit` names one, and annotations and a job summary
-//! if GitHub runs the job.
+//! Reports results to CI servers: a JUnit file if `--junit` names one, and annotations and a job summary under GitHub
+//! Actions.
 
 use std::path::PathBuf;
 
@@ -7,7 +7,7 @@ use super::{case::Case, github, junit};
 use crate::cli::{campaign::keep, input};
 
 /// Arguments for CI servers.
-// clap names a group after the type, and the commands have a group `Args` of their own.
+// clap names a group after its type, so this one would clash with the `Args` of the command.
 #[derive(clap::Args)]
 #[group(skip)]
 pub struct Args {
@@ -16,34 +16,39 @@ pub struct Args {
     junit: Option<PathBuf>,
 }
 
-/// The CI server of this job, if there is one.
+/// The destinations for CI results: an optional JUnit file, and the GitHub Actions job if there is one.
 pub struct Server {
     junit: Option<PathBuf>,
-    job: github::Job,
+    github_job: github::GithubJob,
 }
 
 impl Args {
-    /// Checks the arguments before the first run.
+    /// Checks that the JUnit file can be written, and detects GitHub Actions. Call it before the first run.
     pub fn server(&self) -> Result<Server, input::Refused> {
         if let Some(path) = &self.junit {
             input::out_file("--junit", path)?;
         }
-        Ok(Server { junit: self.junit.clone(), job: github::Job::of(|name| std::env::var(name).ok()) })
+        Ok(Server {
+            junit: self.junit.clone(),
+            github_job: github::GithubJob::from_environment(|name| std::env::var(name).ok()),
+        })
     }
 }
 
 impl Server {
-    /// Whether the server wants runs that passed, too.
+    /// Whether the caller must also collect cases for passing runs, because a JUnit file lists them.
     pub fn wants_all(&self) -> bool {
         self.junit.is_some()
     }
 
-    /// Reports all cases. `table` is the text of the totals.
+    /// Writes the JUnit file and reports to GitHub, where these apply. `table` is the text of the totals, for the job
+    /// summary.
     pub fn report(&self, title: &str, table: &str, cases: &[Case]) -> anyhow::Result<()> {
         self.report_with_runs(title, table, cases, Vec::new())
     }
 
-    /// Reports the cases of a test. The JUnit file also lists `runs`, which would only repeat the job's annotations.
+    /// Writes `cases` to the JUnit file and reports them to GitHub, where these apply. `runs` are further cases for the
+    /// JUnit file only, because on GitHub they would repeat the same annotations.
     pub(crate) fn report_with_runs(
         &self,
         title: &str,
@@ -52,9 +57,9 @@ impl Server {
         runs: Vec<Case>,
     ) -> anyhow::Result<()> {
         if let Some(path) = &self.junit {
-            let all: Vec<Case> = cases.iter().cloned().chain(runs).collect();
-            keep::write(path, &junit::text(&all)?)?;
+            let junit_cases: Vec<Case> = cases.iter().cloned().chain(runs).collect();
+            keep::write(path, &junit::render(&junit_cases)?)?;
         }
-        self.job.report(title, table, cases)
+        self.github_job.report(title, table, cases)
     }
 }

@@ -1,4 +1,4 @@
-//! The totals of `run`: one line for each scenario.
+//! The table of totals that `run` prints: one row per scenario, followed by notes about runs that proved nothing.
 
 use std::collections::BTreeMap;
 
@@ -15,28 +15,66 @@ use crate::{
     verdict::Class,
 };
 
-/// The columns after the name of the scenario.
+/// The headers of the totals table after the scenario's name. The first four match the counts from [`outcome_counts`].
 const COLUMNS: [&str; 6] = ["passed", "failed", "unarmed", "errors", "operations", "simulated"];
 
-/// The number of causes of one kind that are shown without `--verbose`.
+/// The maximum number of distinct reasons listed for unarmed runs, or for steps that did nothing, without `--verbose`.
 const CAUSES_SHOWN: usize = 5;
 
-/// The position of the column `operations`.
-const OPERATIONS: usize = 5;
+/// The index of the `operations` column in the totals table, counting the scenario's name as column 0.
+const OPERATIONS_COLUMN: usize = 5;
 
-/// Explains the columns `unarmed` and `errors`, if they have a run.
+/// The notes below the totals table that explain the columns `unarmed` and `errors`, in that order. Each appears only
+/// if its column counts a run.
 const LEGEND: [&str; 2] = [
     "An unarmed run proves nothing, because the faults or the events that it tests did not occur.\n",
     "`errors` counts the runs without a verdict. The usual cause is a mistake in the setup.\n",
 ];
 
-/// The totals by scenario. Histories follow if their runs failed or were unarmed, and with
-/// `is_verbose` always, together with the faults.
+/// Formats the totals of `run`: a table by scenario, the re-enacted upstream issues whose runs did not all pass, and
+/// the reasons why runs proved nothing.
+///
+/// With `is_verbose`, it lists all issues, the faults that took effect, and all steps that did nothing.
 pub fn tally(tally: &Tally, is_verbose: bool) -> String {
+    let mut text = scenario_table(tally);
+    let total = tally.total();
+    let [.., unarmed, errors] = outcome_counts(&total);
+    for (note, runs) in LEGEND.into_iter().zip([unarmed, errors]) {
+        if runs > 0 {
+            text.push_str(note);
+        }
+    }
+
+    text.push_str(&upstream_issue_lines(tally, is_verbose));
+    if is_verbose && !total.faults.is_empty() {
+        let faults: Vec<String> = total.faults.iter().map(|(kind, count)| format!("{kind} {count}")).collect();
+        text.push_str(&format!("\nfaults that took effect: {}\n", faults.join(", ")));
+    }
+
+    let has_too_many_unarmed = tally.unarmed().next().is_some();
+    if is_verbose || has_too_many_unarmed || !tally.disarming_steps.sorted().is_empty() {
+        text.push_str(&cause_list("runs that were unarmed", &tally.why_unarmed, is_verbose));
+    }
+    let idle = if is_verbose { &tally.idle_steps } else { &tally.disarming_steps };
+    let title = if is_verbose { "steps that did nothing (this is normal)" } else { "steps that did nothing" };
+    text.push_str(&cause_list(title, idle, is_verbose));
+    for (scenario, history) in tally.unarmed() {
+        let events = if history.is_empty() { String::new() } else { format!(", events of {history}") };
+        text.push_str(&format!("\nunarmed: {scenario}{events}: too many runs prove nothing\n"));
+    }
+
+    text.push_str(&format!("\n{}: {}\n", super::counted(total.drawn, "run"), super::coverage::classes(&tally.totals)));
+    text
+}
+
+/// Formats the table with one row per scenario: its runs by outcome, its client operations, and its simulated time. A
+/// column for known failures is added if there were any.
+fn scenario_table(tally: &Tally) -> String {
     let mut scenarios = BTreeMap::<&str, Row>::new();
     for ((scenario, _), row) in &tally.rows {
         scenarios.entry(scenario).or_default().add(row);
     }
+
     let mut table = Table::new();
     let has_known = !tally.totals.known.is_empty();
     table.load_preset(presets::NOTHING);
@@ -44,43 +82,30 @@ pub fn tally(tally: &Tally, is_verbose: bool) -> String {
     for column in 1..=COLUMNS.len() + usize::from(has_known) {
         table.column_mut(column).expect("the header has this column").set_cell_alignment(CellAlignment::Right);
     }
+
     for (scenario, row) in &scenarios {
-        let [passed, failed, unarmed, errors] = results(row);
-        let seconds = format!("{}s", row.simulated_ns / 1_000_000_000);
-        let numbers = [passed, failed, unarmed, errors, row.operations].map(|number| number.to_string());
-        let known = has_known.then(|| row.classes.get(KNOWN).unwrap_or(&0).to_string());
-        table.add_row([(*scenario).to_owned()].into_iter().chain(numbers).chain([seconds]).chain(known));
+        let mut cells = vec![(*scenario).to_owned()];
+        cells.extend(outcome_counts(row).map(|count| count.to_string()));
+        cells.push(row.operations.to_string());
+        cells.push(format!("{}s", row.simulated_ns / 1_000_000_000));
+        if has_known {
+            cells.push(row.classes.get(KNOWN).unwrap_or(&0).to_string());
+        }
+        table.add_row(cells);
     }
+
     // Some systems have no clients, so they report no operations.
-    if let Some(column) = table.column_mut(OPERATIONS).filter(|_| scenarios.values().all(|row| row.operations == 0)) {
+    if scenarios.values().all(|row| row.operations == 0)
+        && let Some(column) = table.column_mut(OPERATIONS_COLUMN)
+    {
         column.set_constraint(ColumnConstraint::Hidden);
     }
-    let mut text = format!("{}\n", table.trim_fmt());
-    let total = tally.total();
-    let [.., unarmed, errors] = results(&total);
-    text.extend(LEGEND.into_iter().zip([unarmed, errors]).filter(|(_, runs)| *runs > 0).map(|(line, _)| line));
-    text.push_str(&histories(tally, is_verbose));
-    if is_verbose && !total.faults.is_empty() {
-        let faults: Vec<String> = total.faults.iter().map(|(kind, count)| format!("{kind} {count}")).collect();
-        text.push_str(&format!("\nfaults that took effect: {}\n", faults.join(", ")));
-    }
-    let is_unarmed = tally.unarmed().next().is_some();
-    if is_verbose || is_unarmed || !tally.disarming_steps.sorted().is_empty() {
-        text.push_str(&causes("runs that were unarmed", &tally.why_unarmed, is_verbose));
-    }
-    let idle = if is_verbose { &tally.idle_steps } else { &tally.disarming_steps };
-    let title = if is_verbose { "steps that did nothing (this is normal)" } else { "steps that did nothing" };
-    text.push_str(&causes(title, idle, is_verbose));
-    for (scenario, history) in tally.unarmed() {
-        let events = if history.is_empty() { String::new() } else { format!(", events of {history}") };
-        text.push_str(&format!("\nunarmed: {scenario}{events}: too many runs prove nothing\n"));
-    }
-    text.push_str(&format!("\n{}: {}\n", super::counted(total.drawn, "run"), super::coverage::classes(&tally.totals)));
-    text
+    format!("{}\n", table.trim_fmt())
 }
 
-/// Causes below a title, or nothing if there are none.
-fn causes(title: &str, causes: &Causes, is_verbose: bool) -> String {
+/// Lists the reasons why runs or steps had no effect below `title`, most frequent first, each with its count and an
+/// example. Returns an empty string if there are none.
+fn cause_list(title: &str, causes: &Causes, is_verbose: bool) -> String {
     let causes = causes.sorted();
     if causes.is_empty() {
         return String::new();
@@ -96,17 +121,19 @@ fn causes(title: &str, causes: &Causes, is_verbose: bool) -> String {
     text
 }
 
-/// The numbers of runs that passed, failed, were unarmed, and gave no result.
-fn results(row: &Row) -> [u64; 4] {
+/// Counts a row's runs by outcome: passed, failed, unarmed (missed what they were meant to test), and without a
+/// verdict.
+fn outcome_counts(row: &Row) -> [u64; 4] {
     let errors = |class| matches!(class, Class::Harness | Class::Inconclusive);
     [row.count(Class::Pass), row.count_if(Class::is_violation), row.count(Class::Unarmed), row.count_if(errors)]
 }
 
-/// One line for each upstream issue whose events the runs re-enacted.
-fn histories(tally: &Tally, is_verbose: bool) -> String {
+/// Returns a line with the run counts for each upstream issue that the runs re-enacted. Without `is_verbose`, it skips
+/// issues whose runs all passed.
+fn upstream_issue_lines(tally: &Tally, is_verbose: bool) -> String {
     let mut text = String::new();
     for ((scenario, history), row) in tally.rows.iter().filter(|((_, history), _)| !history.is_empty()) {
-        let results = results(row);
+        let results = outcome_counts(row);
         if !is_verbose && results[1..].iter().all(|count| *count == 0) {
             continue;
         }
@@ -132,7 +159,7 @@ mod tests {
     };
 
     #[test]
-    fn a_scenario_has_one_line_and_histories_are_for_failures_and_verbose_output() {
+    fn a_scenario_has_one_row_and_passing_issues_appear_only_in_verbose_output() {
         let mut runs = Tally::default();
         for (history, class) in [
             (None, Class::Pass),

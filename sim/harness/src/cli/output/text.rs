@@ -1,29 +1,34 @@
-//! Text of users and of their programs, as a part of the output.
+//! Escapes untrusted text, from users and their programs, before it becomes part of the output.
 //!
-//! Terminals obey control characters. CI servers obey lines that begin with `::`, and `##[` anywhere in a line. So
-//! such text never begins a line, and its control characters are escaped.
+//! Terminals interpret control characters. CI servers interpret lines that begin with `::`, and `##[` anywhere in a
+//! line. So untrusted text never begins a line, and its control characters are escaped.
 
-/// Begins a line that continues a text.
+/// The prefix of a continuation line. It keeps untrusted text from beginning a line.
 pub const BAR: &str = "| ";
 
-/// The text as a part of one line.
+/// Escapes text for use within one line of output: line breaks, control characters other than tab, and the CI command
+/// marker `##[`.
 pub fn inline(text: &str) -> String {
     let mut line = String::with_capacity(text.len());
     for c in text.chars() {
-        match c != '\t' && c.is_control() || matches!(c, '\u{2028}' | '\u{2029}') {
-            true => line.extend(c.escape_default()),
-            false => line.push(c),
+        let is_unicode_line_break = matches!(c, '\u{2028}' | '\u{2029}');
+        if (c.is_control() && c != '\t') || is_unicode_line_break {
+            line.extend(c.escape_default());
+        } else {
+            line.push(c);
         }
     }
     line.replace("##[", r"##\[")
 }
 
-/// A text whose first line follows words of Reenact. Each further line begins with `indent` and [`BAR`].
+/// Escapes multi-line text that the caller appends to a line of its own. Each further line begins with `indent` and
+/// [`BAR`].
 pub fn continued(text: &str, indent: &str) -> String {
     text.trim_end().lines().map(inline).collect::<Vec<_>>().join(&format!("\n{indent}{BAR}"))
 }
 
-/// Lines that are meant for the output, but whose origin is unknown, such as those of a log or of a file.
+/// Escapes whole lines of unknown origin, such as a log or a file, and prefixes with [`BAR`] any line that a CI server
+/// would take for a `::` command.
 pub fn guarded(text: &str) -> String {
     let guard = |line: &str| if line.trim_start().starts_with("::") { BAR } else { "" };
     text.lines().map(|line| format!("{}{}\n", guard(line), inline(line))).collect()
@@ -34,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_text_begins_a_line_or_steers_a_terminal() {
+    fn escaped_text_contains_no_terminal_or_ci_commands() {
         assert_eq!(
             inline("a\r::b\n\u{1b}[31m\u{9b}\u{2028}\t##[c]ü"),
             "a\\r::b\\n\\u{1b}[31m\\u{9b}\\u{2028}\t##\\[c]ü"

@@ -1,4 +1,4 @@
-//! Prints the single run of a replayed plan for people.
+//! Prints the report of a single replayed run to the terminal.
 
 use std::path::Path;
 
@@ -16,20 +16,25 @@ use crate::{
     verdict::Class,
 };
 
-/// The most changed files that are named. Another version of the operating system changes all.
+/// The maximum number of changed files that `replay` lists. On another version of the operating system, all of them
+/// change.
 const CHANGES_SHOWN: usize = 20;
 
-/// A plan that has run once.
-pub(super) struct Replayed<'a> {
+/// A plan that `replay` ran once, with the context that its report needs.
+pub(super) struct ReplayedRun<'a> {
+    /// The file from which the plan was read.
     pub file: &'a Path,
+    /// The plan that ran. It has a recorded outcome only if the run is compared with it.
     pub plan: &'a AnyPlan,
-    pub kept: &'a Kept,
-    /// How the run differs from the recorded one, if the plan has a recorded outcome.
+    /// The same plan as a regression test, with the conditions of its recorded failure.
+    pub regression: &'a Kept,
+    /// How the run differs from the recorded outcome, or `None` if they were not compared.
     pub differences: Option<&'a [String]>,
 }
 
-impl Replayed<'_> {
-    /// Prints the class of the run, and whether it is the recorded one.
+impl ReplayedRun<'_> {
+    /// Prints the first line of the report: the run's outcome, whether it matches the recorded one, and the plan's file
+    /// name.
     pub fn print_headline(&self, done: &Done) {
         let comparison = match self.differences {
             None => "",
@@ -40,11 +45,12 @@ impl Replayed<'_> {
         output::print(&format!("{what}{comparison}: {}\n", inline(&self.file.to_string_lossy())));
     }
 
-    /// Prints the failure with its explanation, and what the run checked.
+    /// Prints the rest of the report: what changed since the plan was saved, the failure and its explanation, the steps
+    /// that were late or did nothing, and what the run checked.
     pub fn print_details(&self, args: &Args, done: &Done) {
-        let Self { plan, kept, .. } = *self;
+        let Self { plan, regression, .. } = *self;
         let verdict = &done.result.verdict;
-        let mut text = blame::lines(done.blame.as_ref()) + &kept.lines() + &self.changes();
+        let mut text = blame::lines(done.blame.as_ref()) + &regression.difference_lines() + &self.change_lines();
         text.push_str(&format!("  {:<12} {}, seed {}\n", "scenario:", plan.scenario, plan.seed));
         text.push_str(&match verdict.class {
             Class::Pass => format!("  {:<12} event {}, trace {:016x}\n", "at:", verdict.step, verdict.trace),
@@ -52,54 +58,60 @@ impl Replayed<'_> {
             _ => any_failure::short(plan.system, &done.result, if args.log.is_some() { "" } else { &done.stderr }),
         });
         text.push_str(&any_failure::concerned(done));
-        // The explanation can take many runs, so the failure comes first. These flags ask for one run only.
+
+        // These options ask for exactly one run, so they skip the explanation.
         if !args.bisect && args.log.is_none() && args.record.is_none() {
-            output::print(&std::mem::take(&mut text));
-            text = match args.smallest_loss {
-                true => any_failure::explained(plan, &done.result, Depth::Full),
-                false => any_failure::blamed_explanation(plan, done),
+            // The explanation can take many runs, so print the failure first.
+            output::print(&text);
+            text = if args.smallest_loss {
+                any_failure::explained(plan, &done.result, Depth::Full)
+            } else {
+                any_failure::blamed_explanation(plan, done)
             };
         }
+
         text.push_str(&steps::late_or_idle(plan, &done.result));
         let evidence = &done.result.evidence;
         let mut summary = plan.system.backend.summary(plan, &done.result.stats.coverage, evidence);
-        // A single plan leaves most obligations unmet, so only those that cannot be met are shown.
+        // A single plan exercises little of the system file, so show only the obligations that no run could meet.
         summary.extend(obligations::impossible(&obligations::of(plan.system, evidence)).map(Obligation::line));
         text.push_str(&any_failure::summed_up(&summary, "  "));
         if known::accepts(&plan.body.known_failures, plan, &done.result) {
             text.push_str("  this is a known failure, so it does not fail the command\n");
         }
-        output::print(&(text + &kept.caveats(&done.result)));
+        output::print(&(text + &regression.caveats(&done.result)));
     }
 
-    /// Returns the lines about all that has changed since the plan was saved.
-    fn changes(&self) -> String {
+    /// Describes what changed since the plan was saved: the outcome, outdated parts of the plan's setup, and the host
+    /// files that the run uses. If the inputs of a recorded violation changed, it suggests `confirm`.
+    fn change_lines(&self) -> String {
         let Self { file, plan, differences, .. } = *self;
-        let mut text = String::new();
-        for difference in differences.unwrap_or_default() {
-            text.push_str(&format!("  {}\n", inline(difference)));
-        }
+        let differences = differences.unwrap_or_default();
         let changed = plan.changed_files();
         let outdated = plan.system.typed.outdated(plan);
-        text.extend(outdated.iter().map(|sentence| format!("  {}\n", inline(sentence))));
-        for change in changed.iter().take(CHANGES_SHOWN) {
-            text.push_str(&format!("  {}\n", inline(change)));
-        }
+        let has_changed_inputs = !changed.is_empty() || !outdated.is_empty();
+        let indented = |sentence: &String| format!("  {}\n", inline(sentence));
+
+        let mut text: String = differences.iter().map(indented).collect();
+        text.extend(outdated.iter().map(indented));
+        text.extend(changed.iter().take(CHANGES_SHOWN).map(indented));
         if changed.len() > CHANGES_SHOWN {
             text.push_str(&format!("  … and {} more files of `[recorded.files]`\n", changed.len() - CHANGES_SHOWN));
         }
-        if differences.is_some_and(|all| !all.is_empty()) {
+
+        if !differences.is_empty() {
             let listing = plan.changed_listing();
-            text.extend(listing.iter().take(CHANGES_SHOWN).map(|it| format!("  {}\n", inline(it))));
-            if plan.system.needs_file && changed.len() + outdated.len() + listing.len() == 0 {
+            text.extend(listing.iter().take(CHANGES_SHOWN).map(indented));
+            if plan.system.needs_file && !has_changed_inputs && listing.is_empty() {
                 text.push_str("  no file that the run used has changed, but a new one can change a run, such as a cache of Python\n");
             }
         }
-        if plan.recorded.as_ref().is_some_and(|it| it.class.is_violation()) && changed.len() + outdated.len() > 0 {
+
+        if has_changed_inputs && plan.recorded.as_ref().is_some_and(|recorded| recorded.class.is_violation()) {
             text.push_str(&format!("  is it fixed? {} confirm {}\n", plan.system.command, inline(&called::word(file))));
-            text.extend(
-                outdated.is_empty().then_some("  for a definite answer, add --old with a copy of the old files\n"),
-            );
+            if outdated.is_empty() {
+                text.push_str("  for a definite answer, add --old with a copy of the old files\n");
+            }
         }
         text
     }

@@ -1,7 +1,7 @@
-//! `replay --seeds`: runs one plan with several seeds, and counts the failures.
+//! Runs one saved plan with several seeds and counts the failures, for `replay --seeds` and `replay --present`.
 //!
-//! A failure that depends on a race needs the right times. They change with the seed, and also with the versions
-//! of the programs that take part.
+//! A failure that depends on a race needs the right timing. That timing changes with the seed, and also with the
+//! versions of the programs involved, so a single run says little.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -28,38 +28,42 @@ use crate::{
     verdict::Class,
 };
 
-/// The runs of one plan.
-pub struct Trial<'a> {
-    kept: &'a Kept,
+/// The runs of one saved plan with different seeds, from which `replay` derives that plan's exit status.
+pub struct SeedRuns<'a> {
+    regression: &'a Kept,
     pool: Pool,
     totals: Totals,
+    /// The seeds that ran so far.
     seeds: BTreeSet<u64>,
-    /// The runs with a violation that is not known.
-    failed: Group,
-    /// The runs that prove nothing.
-    void: Group,
-    /// Each step that has done nothing, with the number of these runs.
-    idle: BTreeMap<usize, (u64, IdleStep)>,
-    /// Whether a run has lacked a step that the recorded failure needed.
-    has_missed_a_step: bool,
-    /// Each run by its seed, if the command prints JSON.
+    /// The runs with a violation that is not a known failure.
+    failed: RunGroup,
+    /// The runs that prove nothing, because they are unarmed or have no verdict.
+    inconclusive: RunGroup,
+    /// The steps that had no effect, by step number: the number of such runs, and the reason from the first of them.
+    idle_steps: BTreeMap<usize, (u64, IdleStep)>,
+    /// Whether a step that the recorded failure needed had no effect in some run.
+    missed_needed_step: bool,
+    /// The `--json` object of each run, by seed. `None` without `--json`.
     json: Option<BTreeMap<u64, serde_json::Value>>,
 }
 
-/// Returns one run of a plan for `--json`.
+/// Returns the `replay --json` object for one run, including the result of the same plan without faults.
 pub fn as_json(plan: &AnyPlan, done: &Done) -> serde_json::Value {
     let mut run = output::json::run(plan, &done.result);
     run["without_faults"] = serde_json::json!(done.blame);
     run
 }
 
+/// The seeds whose runs had the same kind of outcome, with one run as an example for the report.
 #[derive(Default)]
-struct Group {
+struct RunGroup {
     seeds: BTreeSet<u64>,
+    /// The run with the lowest seed, so that the report does not depend on the order in which runs finish.
     first: Option<Done>,
 }
 
-impl Group {
+impl RunGroup {
+    /// Adds a run whose job number is its seed, and keeps it as the example if that seed is the lowest so far.
     fn add(&mut self, done: Done) {
         self.seeds.insert(done.number);
         if self.seeds.first() == Some(&done.number) {
@@ -67,134 +71,155 @@ impl Group {
         }
     }
 
-    /// Returns a colon and the list of the seeds, or an empty text if there are none.
-    fn list(&self) -> String {
+    /// Returns the seeds as a suffix for a sentence, such as ": 2, 5", or an empty string if there are none.
+    fn seed_list(&self) -> String {
         let seeds: Vec<String> = self.seeds.iter().map(u64::to_string).collect();
         if seeds.is_empty() { String::new() } else { format!(": {}", seeds.join(", ")) }
     }
 }
 
-impl<'a> Trial<'a> {
-    /// Prepares the runs of a plan. With `keeps_json`, [`Trial::take_json`] returns each of them.
-    pub fn new(kept: &'a Kept, pool: Pool, keeps_json: bool) -> Self {
+impl<'a> SeedRuns<'a> {
+    /// Starts an empty set of runs for a saved plan. With `keeps_json`, it stores each run for [`Self::take_json`].
+    pub fn new(regression: &'a Kept, pool: Pool, keeps_json: bool) -> Self {
         Self {
-            kept,
+            regression,
             pool,
             totals: Totals::default(),
             seeds: BTreeSet::new(),
-            failed: Group::default(),
-            void: Group::default(),
-            idle: BTreeMap::new(),
-            has_missed_a_step: false,
+            failed: RunGroup::default(),
+            inconclusive: RunGroup::default(),
+            idle_steps: BTreeMap::new(),
+            missed_needed_step: false,
             json: keeps_json.then(BTreeMap::new),
         }
     }
 
-    /// Takes the runs so far as JSON, in the order of their seeds.
+    /// Removes and returns the `--json` objects of the runs so far, ordered by seed.
     pub fn take_json(&mut self) -> Vec<serde_json::Value> {
         self.json.take().unwrap_or_default().into_values().collect()
     }
 
-    /// Runs the plan with these seeds. With `with_own`, it also runs the plan's own seed, which is the only one that is
-    /// known to fail.
-    pub fn run_seeds(&mut self, seeds: Seeds, with_own: bool, fail_fast: bool) -> std::io::Result<()> {
-        let own = Some(self.kept.plan.seed).filter(|own| with_own && !(seeds.first..=seeds.last).contains(own));
-        let total = seeds.count().saturating_add(u64::from(own.is_some()));
-        let ends = |trial: &Self| fail_fast && !trial.failed.seeds.is_empty();
-        self.run(&mut own.into_iter().chain(seeds.iter()), total, &ends)
+    /// Runs the plan with each of `seeds`. With `include_own_seed`, it also runs the plan's own seed, the only one that
+    /// is known to fail. With `fail_fast`, it stops at the first new violation.
+    pub fn run_seeds(&mut self, seeds: Seeds, include_own_seed: bool, fail_fast: bool) -> std::io::Result<()> {
+        let own_seed = self.regression.plan.seed;
+        let extra_seed = (include_own_seed && !seeds.iter().contains(&own_seed)).then_some(own_seed);
+        let total = seeds.count().saturating_add(u64::from(extra_seed.is_some()));
+        let should_stop = |runs: &Self| fail_fast && !runs.failed.seeds.is_empty();
+        self.run(&mut extra_seed.into_iter().chain(seeds.iter()), total, &should_stop)
     }
 
-    /// Runs further seeds one by one, if all runs so far have missed a step. Returns whether it has run any.
-    pub fn insist(&mut self) -> std::io::Result<bool> {
-        let ends = |trial: &Self| trial.totals.runs > trial.void.seeds.len() as u64;
-        if ends(self) || !self.has_missed_a_step {
+    /// Tries a few more seeds, one at a time, if every run so far was inconclusive and a step that the recorded failure
+    /// needed had no effect. Stops at the first conclusive run. Returns whether there were any seeds to try.
+    pub fn retry_missed_steps(&mut self) -> std::io::Result<bool> {
+        if self.has_conclusive_run() || !self.missed_needed_step {
             return Ok(false);
         }
-        let unused = self.kept.other_seeds().filter(|seed| !self.seeds.contains(seed));
-        let seeds: Vec<u64> = unused.take(FURTHER_SEEDS.saturating_sub(self.seeds.len() - 1)).collect();
+
+        // Every seed after the first counts towards the limit, including those that the user asked for.
+        let retries_left = FURTHER_SEEDS.saturating_sub(self.seeds.len() - 1);
+        let unused = self.regression.other_seeds().filter(|seed| !self.seeds.contains(seed));
+        let seeds: Vec<u64> = unused.take(retries_left).collect();
         for seed in &seeds {
-            if !ends(self) && !self.pool.is_over() {
-                self.run(&mut std::iter::once(*seed), 1, &ends)?;
+            if !self.has_conclusive_run() && !self.pool.is_over() {
+                self.run(&mut std::iter::once(*seed), 1, &Self::has_conclusive_run)?;
             }
         }
         Ok(!seeds.is_empty())
     }
 
+    /// Whether some run gave a pass that counts, or a violation.
+    fn has_conclusive_run(&self) -> bool {
+        self.totals.runs > self.inconclusive.seeds.len() as u64
+    }
+
+    /// Runs the plan with each of `seeds`, validates and records the results, and stops early once `should_stop`
+    /// returns true. `total` is the length of the progress bar.
     fn run(
         &mut self,
         seeds: &mut (dyn Iterator<Item = u64> + Send),
         total: u64,
-        ends: &dyn Fn(&Self) -> bool,
+        should_stop: &dyn Fn(&Self) -> bool,
     ) -> std::io::Result<()> {
-        let kept = self.kept;
+        let regression = self.regression;
         let pool = self.pool;
         let bar = progress::bar(total);
-        pool.run(seeds.map(|seed| Job::new(seed, &kept.with_seed(seed))), |mut done| {
+        pool.run(seeds.map(|seed| Job::new(seed, &regression.with_seed(seed))), |mut done| {
             bar.inc(1);
-            kept.weigh(&mut done.result);
+            regression.weigh(&mut done.result);
             self.add(done);
-            if ends(self) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            if should_stop(self) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         })?;
         bar.finish_and_clear();
         Ok(())
     }
 
-    /// Warns about the known failures of the runs that only a prefix accepts.
+    /// Warns about each known failure in these runs that an entry of `known` matches only loosely, such as by a prefix
+    /// of a test case's name, because it may be a new bug.
     pub fn warn_about_prefixes(&self) {
-        known::warn_about_prefixes(&self.kept.plan.body.known_failures, self.totals.known.keys());
+        known::warn_about_prefixes(&self.regression.plan.body.known_failures, self.totals.known.keys());
     }
 
-    /// Adds a run that [`Kept::weigh`] has seen. Its number is its seed.
+    /// Records a finished run, whose job number must be its seed. A result that tests a fix must first go through
+    /// [`RegressionPlan::validate_pass`].
     pub fn add(&mut self, done: Done) {
-        let plan = &self.kept.plan;
+        let plan = &self.regression.plan;
         let ran = Ran::new(plan, &done.result, false, &plan.body.known_failures);
         self.totals.add(&ran);
         self.seeds.insert(done.number);
         if let Some(json) = &mut self.json {
-            json.insert(done.number, as_json(&self.kept.with_seed(done.number), &done));
+            json.insert(done.number, as_json(&self.regression.with_seed(done.number), &done));
         }
-        self.has_missed_a_step |= self.kept.has_missed_a_step(&done.result);
+        self.missed_needed_step |= self.regression.has_missed_a_step(&done.result);
         for step in &done.result.stats.idle_steps {
-            self.idle.entry(step.step).or_insert((0, step.clone())).0 += 1;
+            self.idle_steps.entry(step.step).or_insert((0, step.clone())).0 += 1;
         }
         if ran.class.is_void() {
-            self.void.add(done);
+            self.inconclusive.add(done);
         } else if ran.class.is_violation() && !ran.is_known {
             self.failed.add(done);
         }
     }
 
-    pub fn proof(&self) -> Proof {
-        Runs::new(self.kept.plan.system, &self.totals).proof()
+    /// Returns the exit status that these runs give, with any reasons why they are inconclusive.
+    pub fn assess(&self) -> Proof {
+        Runs::new(self.regression.plan.system, &self.totals).proof()
     }
 
-    /// Shows the failure with the lowest seed, and says how many seeds fail. If none has passed either, `shows_void`
-    /// says whether it shows a run that proves nothing.
-    pub fn report(&self, shows_void: bool) -> std::io::Result<()> {
-        let is_void = |done: &&Done| {
+    /// Prints the failure with the lowest seed, and how many seeds failed or proved nothing.
+    ///
+    /// If no seed failed and `show_inconclusive` is set, it prints the first inconclusive run instead, unless that run
+    /// was merely unarmed while other seeds passed.
+    pub fn report(&self, show_inconclusive: bool) -> std::io::Result<()> {
+        let is_worth_showing = |done: &&Done| {
             self.totals.count(Class::Pass) == 0
                 || may_hide_failure(&done.result)
                 || done.result.verdict.class != Class::Unarmed
         };
-        let void = self.void.first.as_ref().filter(|_| shows_void).filter(is_void);
-        if let Some(done) = self.failed.first.as_ref().or(void) {
-            let plan = self.kept.with_seed(done.number);
-            let found = campaign::blame::find(&self.pool, &plan, &done.result.verdict, &[])?;
-            output::print(&blame::around(found.as_ref(), &any_failure::summary(&plan, &done.result, &done.stderr)));
+        let inconclusive = self.inconclusive.first.as_ref().filter(|done| show_inconclusive && is_worth_showing(done));
+        if let Some(done) = self.failed.first.as_ref().or(inconclusive) {
+            let plan = self.regression.with_seed(done.number);
+            let control = campaign::blame::find(&self.pool, &plan, &done.result.verdict, &[])?;
+            output::print(&blame::around(control.as_ref(), &any_failure::summary(&plan, &done.result, &done.stderr)));
         }
+
         let runs = self.totals.runs;
         let mut text = String::new();
-        for (_, it) in self.idle.values().filter(|(idle_runs, _)| *idle_runs == runs) {
-            text += &format!("step {} (`{}`) did nothing with any seed: {}\n", it.step, it.kind, inline(&it.why));
+        for (_, idle) in self.idle_steps.values().filter(|(idle_runs, _)| *idle_runs == runs) {
+            text += &format!("step {} (`{}`) did nothing with any seed: {}\n", idle.step, idle.kind, inline(&idle.why));
         }
-        text += &format!("{} of {runs} seeds fail{}\n", self.failed.seeds.len(), self.failed.list());
-        if !self.void.seeds.is_empty() {
-            text += &format!("{} of {runs} seeds prove nothing{}\n", self.void.seeds.len(), self.void.list());
+        text += &format!("{} of {runs} seeds fail{}\n", self.failed.seeds.len(), self.failed.seed_list());
+        if !self.inconclusive.seeds.is_empty() {
+            text += &format!(
+                "{} of {runs} seeds prove nothing{}\n",
+                self.inconclusive.seeds.len(),
+                self.inconclusive.seed_list()
+            );
         }
         for (fingerprint, known) in &self.totals.known {
             text += &format!("{known} of {runs} seeds have the known failure {}\n", inline(fingerprint));
         }
-        output::print(&(text + &self.proof().lines()));
+        output::print(&(text + &self.assess().lines()));
         Ok(())
     }
 }

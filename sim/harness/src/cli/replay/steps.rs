@@ -1,4 +1,5 @@
-//! Shows what became of the steps of a replayed plan.
+//! Shows what happened to the steps of a replayed plan: which were late or had no effect, and the output of
+//! `--timeline`.
 
 use std::ops::ControlFlow;
 
@@ -13,7 +14,7 @@ use crate::{
     run::RunOptions,
 };
 
-/// Returns a line for each step that took effect late or never.
+/// Returns a line for each step of the plan that took effect late or not at all.
 pub(super) fn late_or_idle(plan: &AnyPlan, result: &RunResult) -> String {
     let mut text = String::new();
     for (row, late_ms) in result.evidence.rows() {
@@ -29,7 +30,8 @@ pub(super) fn late_or_idle(plan: &AnyPlan, result: &RunResult) -> String {
     text
 }
 
-/// Runs the plan once more, and returns the lines of its timeline that pass the filters.
+/// Reruns the plan to record its whole timeline for `--timeline`, and returns the lines that pass `filter` and concern
+/// one of the store's `regions`, if any are given.
 pub(super) fn timeline(pool: Pool, plan: &AnyPlan, filter: &LogFilter, regions: &[u64]) -> anyhow::Result<String> {
     let log = Some(if regions.is_empty() { MAIN_FACTS } else { RARE_FACTS }.to_owned());
     let job = Job { options: RunOptions { log, ..RunOptions::default() }, ..Job::new(0, plan) };
@@ -38,11 +40,10 @@ pub(super) fn timeline(pool: Pool, plan: &AnyPlan, filter: &LogFilter, regions: 
         lines = done.result.timeline;
         ControlFlow::Continue(())
     })?;
+
     let mut text = "  timeline:\n".to_owned();
     for region in regions {
-        let names =
-            |line: &String| [",", ":"].iter().any(|end| format!("{line},").contains(&format!("region {region}{end}")));
-        if !lines.iter().any(names) {
+        if !lines.iter().any(|line| mentions_region(line, *region)) {
             text.push_str(&format!(
                 "    no fact names region {region}; without --region, the first lines give the ids\n"
             ));
@@ -51,4 +52,10 @@ pub(super) fn timeline(pool: Pool, plan: &AnyPlan, filter: &LogFilter, regions: 
     lines.retain(|line| filter.shows_in_timeline(line, regions, &plan.body.endpoints));
     text.extend(lines.iter().map(|line| format!("    {}\n", line.replace(char::is_control, " "))));
     Ok(text)
+}
+
+/// Whether a timeline line contains `region ID`, followed by a comma, a colon or the end of the line.
+fn mentions_region(line: &str, region: u64) -> bool {
+    let terminated = format!("{line},");
+    [",", ":"].iter().any(|end| terminated.contains(&format!("region {region}{end}")))
 }

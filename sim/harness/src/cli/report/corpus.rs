@@ -1,4 +1,4 @@
-//! The page of a corpus: the failures of all campaigns, and what the current one covered.
+//! The HTML report of a corpus: the failures of all its campaigns, and what the current campaign covered.
 
 use std::path::Path;
 
@@ -21,28 +21,34 @@ use crate::{
     report::page::{document, without_faults},
 };
 
-/// The name of the page in the directory of the corpus.
+/// The default file name of a corpus's HTML report, within the corpus directory.
 pub const INDEX: &str = "index.html";
 
-/// The name of the page that explains a shrunk plan.
+/// The file name of the HTML report for a shrunk plan, within a failure's directory in the corpus.
 const SHRUNK_PAGE: &str = "shrunk.html";
 
-/// The page as HTML, and a line that sums it up.
-pub fn page(systems: Systems, dir: &Path) -> anyhow::Result<(String, String)> {
+/// Reads the corpus in `dir`, and renders its HTML report. Returns the HTML, and a one-line headline for the terminal.
+pub fn render(systems: Systems, dir: &Path) -> anyhow::Result<(String, String)> {
     let folder = Folder::open(systems, dir)?;
     let mut reader = Reader::read_only();
     let overview = Overview::of(&folder, &mut reader)?;
     let earlier = folder.summaries(&mut reader)?;
+
     let seeds = overview.summary.as_ref().map_or(0, |summary| summary.seeds);
-    let mut headline = match overview.failures.is_empty() {
-        true => format!("No failure in {}", counted(seeds, "seed")),
-        false => format!("{} after {}", overview.counts(), counted(seeds, "seed")),
+    let mut headline = if overview.failures.is_empty() {
+        format!("No failure in {}", counted(seeds, "seed"))
+    } else {
+        format!("{} after {}", overview.counts(), counted(seeds, "seed"))
     };
-    let all = overview.summary.as_ref().map_or_else(Vec::new, |summary| summary.totals.obligations(overview.system));
-    let impossible = obligations::impossible(&all).count() as u64;
-    headline.extend((impossible > 0).then(|| format!("; {} cannot be met", counted(impossible, "obligation"))));
+    let declared =
+        overview.summary.as_ref().map_or_else(Vec::new, |summary| summary.totals.obligations(overview.system));
+    let impossible = obligations::impossible(&declared).count() as u64;
+    if impossible > 0 {
+        headline += &format!("; {} cannot be met", counted(impossible, "obligation"));
+    }
+
     let system = overview.system;
-    let of_status = |status| overview.failures.iter().filter(move |sorted| sorted.status == status);
+    let with_status = |status| overview.failures.iter().filter(move |sorted| sorted.status == status);
     let page = html! {
         header {
             p.kicker { "Failures in " (dir.display()) }
@@ -50,27 +56,28 @@ pub fn page(systems: Systems, dir: &Path) -> anyhow::Result<(String, String)> {
         }
         main {
             @for status in Status::ALL {
-                @if of_status(status).next().is_some() {
+                @if with_status(status).next().is_some() {
                     section aria-labelledby=(status.as_str()) {
-                        h2 #(status.as_str()) { (title(status)) }
-                        @for sorted in of_status(status) { (failure(system, sorted)) }
+                        h2 #(status.as_str()) { (status_heading(status)) }
+                        @for sorted in with_status(status) { (failure_article(system, sorted)) }
                     }
                 }
             }
             @for note in &reader.notes { p.note { (note) } }
             @if let Some(summary) = &overview.summary {
-                (declared(&all))
-                @for explored in summary.totals.explored() { (aimed(&explored)) }
-                (properties(summary))
-                (covered(system, summary))
+                (obligations_section(&declared))
+                @for explored in summary.totals.explored() { (targets_section(&explored)) }
+                (assertions_section(summary))
+                (coverage_section(system, summary))
             }
-            (trend(&earlier, overview.summary.as_ref()))
+            (campaigns_section(&earlier, overview.summary.as_ref()))
         }
     };
     Ok((document(&format!("Reenact: {headline}"), &page).into_string(), headline))
 }
 
-fn title(status: Status) -> &'static str {
+/// Returns the section heading for the corpus's failures with this status.
+fn status_heading(status: Status) -> &'static str {
     match status {
         Status::New => "New: this campaign found them first",
         Status::Ongoing => "Ongoing: earlier campaigns found them, and they still exist",
@@ -80,12 +87,15 @@ fn title(status: Status) -> &'static str {
     }
 }
 
-fn failure(system: &AnySystem, Sorted { failure, count, status, sightings }: &Sorted) -> Markup {
+/// Renders one failure of the corpus: its message, how often it occurred, its fingerprint and cause, the steps of its
+/// plan, and the command that reproduces it.
+fn failure_article(system: &AnySystem, Sorted { failure, count, status, sightings }: &Sorted) -> Markup {
     let record = &failure.record;
     let page = [SHRUNK_PAGE, PAGE].into_iter().find(|name| failure.folder.join(name).exists());
     let plan = failure.plans().next().map(|(_, plan)| plan);
     let steps = plan.map_or_else(Vec::new, |plan| plan.system.typed.steps(plan));
     let system = plan.map_or(system, |plan| plan.system);
+    let ruled_out_rate = sightings.ruled_out();
     html! {
         article {
             h3 {
@@ -105,25 +115,26 @@ fn failure(system: &AnySystem, Sorted { failure, count, status, sightings }: &So
             @if let Some(cause) = record.cause.as_ref().filter(|cause| !cause.is_empty()) {
                 p.note { "it needs: " code { (cause.join(", ")) } }
             }
-            @if *status == Status::Resolved { p.note { (sightings.luck_in_words()) "; " (sightings.ruled_out()) } }
+            @if *status == Status::Resolved { p.note { (sightings.luck_in_words()) "; " (ruled_out_rate) } }
             @if !steps.is_empty() { pre { (steps.join("\n")) } }
             pre.commands { code { (failure.reproduce().trim_start_matches("Reproduce: ")) } }
         }
     }
 }
 
-/// The obligations of the system file, if there are any.
-fn declared(all: &[Obligation]) -> Markup {
+/// Renders a table of the obligations (things that the system file declares and some run must exercise), each with
+/// whether the campaign met it. Renders nothing if there are none.
+fn obligations_section(obligations: &[Obligation]) -> Markup {
     html! {
-        @if !all.is_empty() {
+        @if !obligations.is_empty() {
             section aria-labelledby="obligations" {
                 h2 #obligations { "Obligations" }
                 table {
                     thead { tr { @for name in ["subject", "state", "evidence"] { th scope="col" { (name) } } } }
                     tbody {
-                        @for own in all {
-                            @let evidence = own.why.clone().unwrap_or_else(|| counted(own.runs_met, "run"));
-                            tr { td { (own.subject) } td { (own.state.in_words()) } td { (evidence) } }
+                        @for obligation in obligations {
+                            @let evidence = obligation.why.clone().unwrap_or_else(|| counted(obligation.runs_met, "run"));
+                            tr { td { (obligation.subject) } td { (obligation.state.in_words()) } td { (evidence) } }
                         }
                     }
                 }
@@ -132,8 +143,9 @@ fn declared(all: &[Obligation]) -> Markup {
     }
 }
 
-/// The crash points or the pairs, by situation.
-fn aimed(explored: &Explored) -> Markup {
+/// Renders a table of one kind of target at which the campaign aimed faults, such as crash points. For each situation,
+/// it lists the targets that were hit, those that never occurred, and the number not yet tried.
+fn targets_section(explored: &Explored) -> Markup {
     let id = explored.kind.replace(' ', "-");
     html! {
         section aria-labelledby=(id) {
@@ -142,13 +154,17 @@ fn aimed(explored: &Explored) -> Markup {
             table {
                 thead { tr { @for name in ["situation", explored.kind, "hits"] { th scope="col" { (name) } } } }
                 tbody {
-                    @for (name, own) in &explored.situations {
-                        @for (subject, ways) in &own.hit {
+                    @for (name, situation) in &explored.situations {
+                        @for (subject, ways) in &situation.hit {
                             @let ways = ways.iter().map(|(way, hits)| format!("{way} {}", counted(*hits, "time")));
                             tr { td { (name) } td { (subject) } td { (ways.collect::<Vec<_>>().join("; ")) } }
                         }
-                        @for subject in &own.never_came { tr { td { (name) } td { (subject) } td { "awaited in vain" } } }
-                        @if own.untried() > 0 { tr { td { (name) } td { (own.untried()) " more" } td { "not tried" } } }
+                        @for subject in &situation.never_came {
+                            tr { td { (name) } td { (subject) } td { "awaited in vain" } }
+                        }
+                        @if situation.untried() > 0 {
+                            tr { td { (name) } td { (situation.untried()) " more" } td { "not tried" } }
+                        }
                     }
                 }
             }
@@ -156,23 +172,30 @@ fn aimed(explored: &Explored) -> Markup {
     }
 }
 
-/// The properties that the programs have declared, if there are any.
-fn properties(summary: &Summary) -> Markup {
-    let all = crate::properties::of_evidence(&summary.totals.evidence);
+/// Renders a table of the assertions that the programs under test declared, each with its result over the campaign.
+/// Renders nothing if there are none.
+fn assertions_section(summary: &Summary) -> Markup {
+    let assertions = crate::properties::of_evidence(&summary.totals.evidence);
     html! {
-        @if !all.is_empty() {
+        @if !assertions.is_empty() {
             section aria-labelledby="properties" {
                 h2 #properties { "Assertions of the programs" }
                 table {
                     thead { tr { @for name in ["kind", "message", "result"] { th scope="col" { (name) } } } }
-                    tbody { @for own in &all { tr { td { (own.kind) } td { (own.name) } td { (own.result()) } } } }
+                    tbody {
+                        @for assertion in &assertions {
+                            tr { td { (assertion.kind) } td { (assertion.name) } td { (assertion.result()) } }
+                        }
+                    }
                 }
             }
         }
     }
 }
 
-fn covered(system: &AnySystem, summary: &Summary) -> Markup {
+/// Renders the coverage section for one campaign: the distinct states that it reached, its totals, and for random plans
+/// what it never reached.
+fn coverage_section(system: &AnySystem, summary: &Summary) -> Markup {
     let totals = &summary.totals;
     let is_random = summary.campaign.expects_everything(system);
     let gaps =
@@ -191,43 +214,56 @@ fn covered(system: &AnySystem, summary: &Summary) -> Markup {
     }
 }
 
-/// The size of the chart, and the width of a bar.
-const CHART: (usize, usize, usize) = (600, 90, 28);
+/// The width of the bar chart of failures per campaign, in SVG units.
+const CHART_WIDTH: usize = 600;
 
-/// A bar for each of the last campaigns, as high as its kinds of failures.
-fn chart(campaigns: &[&Summary]) -> Markup {
-    let (width, height, bar) = CHART;
-    let last = &campaigns[campaigns.len().saturating_sub(width / bar)..];
-    let most = last.iter().map(|summary| summary.failures.len()).max().unwrap_or(0).max(1);
+/// The height of the bar chart of failures per campaign, including its labels, in SVG units.
+const CHART_HEIGHT: usize = 90;
+
+/// The horizontal space for one campaign's bar in the chart of failures, in SVG units.
+const BAR_WIDTH: usize = 28;
+
+/// The space for a number above each bar of the chart of failures, and again below it, in SVG units.
+const LABEL_HEIGHT: usize = 16;
+
+/// Draws an SVG bar chart of the number of distinct failures in each campaign, for as many of the latest campaigns as
+/// fit.
+fn failures_chart(campaigns: &[&Summary]) -> Markup {
+    let latest = &campaigns[campaigns.len().saturating_sub(CHART_WIDTH / BAR_WIDTH)..];
+    let kinds_max = latest.iter().map(|summary| summary.failures.len()).max().unwrap_or(0).max(1);
+    let view_box = format!("0 0 {CHART_WIDTH} {CHART_HEIGHT}");
     html! {
-        svg.trend viewBox=(format!("0 0 {width} {height}")) role="img" aria-label="Kinds of failures in each campaign" {
-            @for (position, summary) in last.iter().enumerate() {
-                @let (kinds, number) = (summary.failures.len(), summary.campaign.number);
-                // The numbers need 16 units above and below the bar.
-                @let high = (height - 32) * kinds / most;
-                rect x=(position * bar + 2) y=(height - 16 - high) width=(bar - 4) height=(high) {}
-                text x=(position * bar + bar / 2) y=(height - 20 - high) { (kinds) }
-                text.soft x=(position * bar + bar / 2) y=(height - 3) { (number) }
+        svg.trend viewBox=(view_box) role="img" aria-label="Kinds of failures in each campaign" {
+            @for (position, summary) in latest.iter().enumerate() {
+                @let kinds = summary.failures.len();
+                @let height = (CHART_HEIGHT - 2 * LABEL_HEIGHT) * kinds / kinds_max;
+                @let top = CHART_HEIGHT - LABEL_HEIGHT - height;
+                @let left = position * BAR_WIDTH;
+                rect x=(left + 2) y=(top) width=(BAR_WIDTH - 4) height=(height) {}
+                text x=(left + BAR_WIDTH / 2) y=(top - 4) { (kinds) }
+                text.soft x=(left + BAR_WIDTH / 2) y=(CHART_HEIGHT - 3) { (summary.campaign.number) }
             }
         }
     }
 }
 
-fn trend(earlier: &[Summary], now: Option<&Summary>) -> Markup {
-    let all: Vec<&Summary> = earlier.iter().chain(now).collect();
+/// Renders the section that compares all campaigns of the corpus: a table of their builds, seeds, failures and states,
+/// and a chart if there are several.
+fn campaigns_section(earlier: &[Summary], current: Option<&Summary>) -> Markup {
+    let campaigns: Vec<&Summary> = earlier.iter().chain(current).collect();
     html! {
         section aria-labelledby="trend" {
             h2 #trend { "All campaigns" }
-            @if all.len() > 1 {
+            @if campaigns.len() > 1 {
                 p.note { "Kinds of failures in each campaign:" }
-                (chart(&all))
+                (failures_chart(&campaigns))
             }
             table {
                 thead { tr {
                     @for name in ["campaign", "build", "seeds", "kinds of failures", "states"] { th scope="col" { (name) } }
                 } }
                 tbody {
-                    @for Summary { campaign, seeds, failures, totals, .. } in all {
+                    @for Summary { campaign, seeds, failures, totals, .. } in campaigns {
                         tr {
                             td { (campaign.number) } td { (campaign.identity.build) } td { (seeds) }
                             td { (failures.len()) } td { (totals.states.distinct()) }

@@ -1,4 +1,5 @@
-//! Lists the cases of a test without a system: the failing ones by their cause, and all of them for a CI server.
+//! Lists the cases of a standalone test suite (one without servers from a system file): the failing ones grouped by
+//! cause for the terminal and `--json`, and all of them for CI servers.
 
 use std::{collections::BTreeMap, path::Path};
 
@@ -23,22 +24,27 @@ use crate::{
     verdict::Class,
 };
 
-/// The most cases of one cause that the terminal shows, and the most of those with their output.
-const SHOWN: usize = 20;
-const WITH_OUTPUT: usize = 3;
+/// The maximum number of failing test cases that the terminal lists for each cause. The rest are only counted.
+const CASES_SHOWN: usize = 20;
 
-/// The suite of the cases in a JUnit file.
+/// The number of failing test cases for each cause whose output the terminal also shows.
+const CASES_WITH_OUTPUT: usize = 3;
+
+/// The JUnit suite name for the cases of a user's test.
 const SUITE: &str = "test";
 
-/// The latest outcome that each case has had in any run, in the order of [`CaseOutcome`].
+/// The worst outcome that each case of a user's test had in any run, by case name. Outcomes rank in the order of
+/// [`CaseOutcome`], from skipped to failed.
 #[derive(Default)]
-pub struct Outcomes(BTreeMap<String, CaseOutcome>);
+pub struct WorstOutcomes(BTreeMap<String, CaseOutcome>);
 
-impl Outcomes {
+impl WorstOutcomes {
+    /// Whether no run reported any test case.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
+    /// Merges in the outcomes of the test cases that one run reported, keeping the worse outcome for each case.
     pub fn add(&mut self, result: &RunResult) {
         for case in result.cases.iter().flatten() {
             let outcome = self.0.entry(case.name.clone()).or_insert(case.outcome);
@@ -47,77 +53,102 @@ impl Outcomes {
     }
 }
 
-/// The failing cases, sorted by their cause.
+/// The distinct failures of a standalone test suite, sorted by [`Cause`].
 #[derive(Default)]
-pub struct Listing(Vec<Entry>);
+pub struct FailingCases(Vec<FailingCase>);
 
-struct Entry {
+/// One distinct failure (by fingerprint) of a standalone test suite, with what the report says about it.
+struct FailingCase {
     finding: Finding,
-    /// The seeds with which it failed.
+    /// The seeds with which it occurred. Empty if only the baseline runs before the seeds found it.
     seeds: Vec<u64>,
-    /// The shortest delay that is known to cause it.
+    /// The shortest thread stall that is known to cause it.
     delay: Option<Nanos>,
-    /// The report of a run with this failure, and the commands that repeat that run.
+    /// The report of a run with this failure, or the test's output if only the baseline found it.
     report: String,
+    /// The commands that reproduce the failure. Empty if no plan was saved.
     commands: String,
 }
 
-impl Listing {
-    /// Sorts the failures of the seeds, and adds the findings of the baseline, whose plans it keeps in `out`. `runs` is
-    /// the number of seeds with a verdict.
+impl FailingCases {
+    /// Groups the test failures in the `failed` runs by fingerprint, and determines each one's cause, which may take
+    /// further runs with shorter delays. `runs` is the number of seeds that passed or had a new failure.
+    ///
+    /// Also adds the failures that only the baseline runs found, and saves their plans in `out`.
     pub fn new(failed: &[&FailedRun], runs: u64, experiments: &dyn Experiments, out: &Path) -> Self {
-        let mut all = BTreeMap::<&str, Entry>::new();
+        let mut by_fingerprint = BTreeMap::<&str, FailingCase>::new();
         for run @ FailedRun { plan, done, .. } in failed.iter().copied() {
-            let is_new = |it: &&Failure| it.check == CHECKER && !may_accept(&plan.body.known_failures, &it.fingerprint);
-            for failure in done.result.failures.iter().filter(is_new) {
-                all.entry(&failure.fingerprint).or_insert_with(|| Entry::of_run(failure, run)).seeds.push(plan.seed);
+            for failure in &done.result.failures {
+                if failure.check == CHECKER && !may_accept(&plan.body.known_failures, &failure.fingerprint) {
+                    let entry = by_fingerprint.entry(&failure.fingerprint);
+                    entry.or_insert_with(|| FailingCase::from_run(failure, run)).seeds.push(plan.seed);
+                }
             }
         }
+
         let baseline = experiments.baseline();
-        let is_always =
-            |entry: &Entry| baseline.always.contains(&entry.finding.fingerprint) && entry.seeds.len() as u64 == runs;
-        let flaky = Vec::from_iter(all.iter().filter(|(_, entry)| !is_always(entry)).map(|(it, _)| *it));
-        let delays = experiments.delays(&flaky, &Vec::from_iter(failed.iter().map(|it| (&it.plan, &it.done.result))));
-        for (fingerprint, entry) in &mut all {
+        let always_fails = |entry: &FailingCase| {
+            baseline.always.contains(&entry.finding.fingerprint) && entry.seeds.len() as u64 == runs
+        };
+        let flaky: Vec<&str> = by_fingerprint
+            .iter()
+            .filter(|(_, entry)| !always_fails(entry))
+            .map(|(fingerprint, _)| *fingerprint)
+            .collect();
+        let failed_runs: Vec<_> = failed.iter().map(|run| (&run.plan, &run.done.result)).collect();
+        let delays = experiments.delays(&flaky, &failed_runs);
+        for (fingerprint, entry) in &mut by_fingerprint {
             entry.delay = entry.delay.or(delays.get(*fingerprint).copied());
             entry.finding.cause = match entry.delay {
-                _ if is_always(entry) => Cause::Always,
+                _ if always_fails(entry) => Cause::Always,
                 Some(delay) if delay > RACE_MAX => Cause::Timing,
                 _ => Cause::Race,
             };
         }
-        let of_baseline = baseline.findings.iter().filter(|finding| !all.contains_key(&*finding.fingerprint));
-        let mut entries = Vec::from_iter(of_baseline.map(|finding| Entry::of_baseline(finding, out)));
-        entries.extend(all.into_values());
+
+        let baseline_only =
+            baseline.findings.iter().filter(|finding| !by_fingerprint.contains_key(&*finding.fingerprint));
+        let mut entries: Vec<_> = baseline_only.map(|finding| FailingCase::from_baseline(finding, out)).collect();
+        entries.extend(by_fingerprint.into_values());
         entries.sort_by_key(|entry| entry.finding.cause);
         Self(entries)
     }
 
-    /// The number of failures with one of these causes.
+    /// Returns the number of distinct failures that have one of these causes.
     pub fn count(&self, causes: &[Cause]) -> u64 {
         self.0.iter().filter(|entry| causes.contains(&entry.finding.cause)).count() as u64
     }
 
-    /// The list for people.
+    /// Formats the failures for the terminal, under a heading for each cause.
     pub fn lines(&self) -> String {
         let mut text = String::new();
         for group in self.0.chunk_by(|one, next| one.finding.cause == next.finding.cause) {
             text += &format!("{}:\n", group[0].finding.cause.heading());
-            for (position, entry) in group.iter().take(SHOWN).enumerate() {
-                text += &format!("  {}\n", inline(&entry.line()));
-                let output = entry.finding.output.iter().filter(|_| position < WITH_OUTPUT);
-                text.extend(output.map(|line| format!("    {}\n", format!("{BAR}{}", inline(line)).trim_end())));
+            for (position, entry) in group.iter().take(CASES_SHOWN).enumerate() {
+                text += &format!("  {}\n", inline(&entry.headline()));
+                if position < CASES_WITH_OUTPUT {
+                    for line in &entry.finding.output {
+                        let quoted = format!("{BAR}{}", inline(line));
+                        text += &format!("    {}\n", quoted.trim_end());
+                    }
+                }
             }
-            text.extend((group.len() > SHOWN).then(|| format!("  … and {} more\n", group.len() - SHOWN)));
-            let first = group.iter().find(|entry| entry.seeds.is_empty() && !entry.commands.is_empty());
-            text.extend(first.and_then(|entry| entry.commands.lines().next()).map(|line| format!("  {line}\n")));
+            if group.len() > CASES_SHOWN {
+                text += &format!("  … and {} more\n", group.len() - CASES_SHOWN);
+            }
+
+            // The failures of seeds get their own reports. For those of the baseline, show one replay command here.
+            let from_baseline = group.iter().find(|entry| entry.seeds.is_empty() && !entry.commands.is_empty());
+            if let Some(line) = from_baseline.and_then(|entry| entry.commands.lines().next()) {
+                text += &format!("  {line}\n");
+            }
         }
         text
     }
 
-    /// The list for `--json`.
+    /// Returns the failures as the `test_cases` array of `--json`.
     pub fn as_json(&self) -> Value {
-        let entry = |Entry { finding, seeds, delay, .. }: &Entry| {
+        let entry = |FailingCase { finding, seeds, delay, .. }: &FailingCase| {
             json!({
                 "name": finding.case,
                 "fingerprint": finding.fingerprint,
@@ -130,49 +161,55 @@ impl Listing {
         self.0.iter().map(entry).collect()
     }
 
-    /// Returns an entry for each case, and one for each failure outside of any case.
-    pub fn for_server(&self, outcomes: &Outcomes) -> Vec<Case> {
-        let quiet = |(name, outcome): (&String, &CaseOutcome)| {
+    /// Returns a CI result for each test case in `outcomes`, and for each failure that is not among them, sorted by
+    /// name.
+    pub fn ci_cases(&self, outcomes: &WorstOutcomes) -> Vec<Case> {
+        let mut cases = BTreeMap::new();
+        for (name, outcome) in &outcomes.0 {
             let skipped =
                 |why: &str| Case { headline: why.to_owned(), ..Case::new(SUITE, name.clone(), Class::Unarmed) };
             let case = match outcome {
                 CaseOutcome::Skipped => skipped("the runner has skipped it"),
+                // If the failure is a new one, the loop below replaces this result.
                 CaseOutcome::Failed => Case { fingerprint: name.clone(), ..skipped("") }.known(),
                 _ => Case::new(SUITE, name.clone(), Class::Pass),
             };
-            (name.clone(), case)
-        };
-        let mut all: BTreeMap<String, Case> = outcomes.0.iter().map(quiet).collect();
-        // If a case fails in several ways, the most certain cause counts.
+            cases.insert(name.clone(), case);
+        }
+
+        // If a case fails in several ways, the most certain cause wins. It sorts first, so it is inserted last.
         for entry in self.0.iter().rev() {
             let Finding { case, fingerprint, cause, .. } = &entry.finding;
             let name = case.as_ref().unwrap_or(fingerprint);
             let case = Case {
                 fingerprint: inline(fingerprint),
-                headline: inline(&entry.line()),
+                headline: inline(&entry.headline()),
                 text: entry.report.clone(),
                 commands: entry.commands.clone(),
-                ..Case::new(SUITE, name.clone(), if cause.is_of_test() { Class::Safety } else { Class::Harness })
+                ..Case::new(SUITE, name.clone(), if cause.is_real_failure() { Class::Safety } else { Class::Harness })
             };
-            all.insert(name.clone(), case);
+            cases.insert(name.clone(), case);
         }
-        all.into_values().collect()
+        cases.into_values().collect()
     }
 
-    /// Returns only the entries that no seed stands for.
-    pub fn of_baseline_for_server(&self) -> Vec<Case> {
-        let is_own = |case: &Case| {
-            self.0.iter().any(|it| it.seeds.is_empty() && inline(&it.finding.fingerprint) == case.fingerprint)
+    /// Returns CI results only for the failures that the baseline runs found and no seed reproduced.
+    pub fn baseline_ci_cases(&self) -> Vec<Case> {
+        let is_baseline_only = |case: &Case| {
+            self.0.iter().any(|entry| entry.seeds.is_empty() && inline(&entry.finding.fingerprint) == case.fingerprint)
         };
-        self.for_server(&Outcomes::default()).into_iter().filter(is_own).collect()
+        self.ci_cases(&WorstOutcomes::default()).into_iter().filter(is_baseline_only).collect()
     }
 }
 
-impl Entry {
-    fn of_run(failure: &Failure, FailedRun { plan, done, kept }: &FailedRun) -> Self {
-        let commands = kept.as_ref().map(|kept| any_failure::commands(plan.system, Class::Safety, kept));
-        let is_first = failure.fingerprint == done.result.verdict.fingerprint;
-        let needs_no_delay = is_first && done.blame.as_ref().is_some_and(|blame| blame.fails_alike());
+impl FailingCase {
+    /// Creates the entry for a test failure from the first run that had it. The caller adds the seeds and sets the
+    /// cause.
+    fn from_run(failure: &Failure, FailedRun { plan, done, files }: &FailedRun) -> Self {
+        let commands = files.as_ref().map(|files| any_failure::commands(plan.system, Class::Safety, files));
+        // The control run, which has no faults or delays, was compared only with the run's verdict.
+        let is_verdict = failure.fingerprint == done.result.verdict.fingerprint;
+        let needs_no_delay = is_verdict && done.blame.as_ref().is_some_and(|blame| blame.fails_alike());
         Self {
             finding: Finding::of(failure, Cause::Race),
             seeds: Vec::new(),
@@ -182,10 +219,12 @@ impl Entry {
         }
     }
 
-    fn of_baseline(finding: &Finding, out: &Path) -> Self {
+    /// Creates the entry for a failure that only the baseline runs found. If a simulated run showed it, saves that
+    /// run's plan in `out`.
+    fn from_baseline(finding: &Finding, out: &Path) -> Self {
         let commands = finding.run.as_deref().and_then(|(plan, result)| {
-            let kept = keep::keep(out, plan, &Done::new(0, result.clone(), String::new()), &campaign::build()).ok()?;
-            Some(any_failure::commands(plan.system, result.verdict.class, &kept))
+            let files = keep::keep(out, plan, &Done::new(0, result.clone(), String::new()), &campaign::build()).ok()?;
+            Some(any_failure::commands(plan.system, result.verdict.class, &files))
         });
         let report = finding.output.iter().map(|line| format!("{BAR}{}\n", inline(line))).collect();
         Self {
@@ -197,19 +236,23 @@ impl Entry {
         }
     }
 
-    fn line(&self) -> String {
+    /// Describes the failure in one line: what failed, the delay that it needs, its seeds, and the explanation if there
+    /// is one.
+    fn headline(&self) -> String {
         let Finding { what, why, cause, .. } = &self.finding;
         let seeds = match &self.seeds[..] {
             _ if *cause == Cause::Always => String::new(),
             [] => String::new(),
             [seed] => format!(" (seed {seed})"),
-            all => format!(" (seeds {})", test::listed(all)),
+            seeds => format!(" (seeds {})", test::list_seeds(seeds)),
         };
-        let delay = match self.delay.filter(|_| *cause != Cause::Always) {
+        let delay = match self.delay {
+            _ if *cause == Cause::Always => String::new(),
             None => String::new(),
             Some(Nanos::ZERO) => " even without delays".to_owned(),
             Some(delay) => format!(" if threads stall for up to {delay}"),
         };
-        format!("{what}{delay}{seeds}{}", why.iter().map(|why| format!("; {why}")).collect::<String>())
+        let explanation = why.as_ref().map(|why| format!("; {why}")).unwrap_or_default();
+        format!("{what}{delay}{seeds}{explanation}")
     }
 }

@@ -1,11 +1,11 @@
-//! Prints the summary of `run` or `test`: as text or as JSON, and for a CI server.
+//! Prints the summary of `run` or `test` as text or JSON, and reports it to CI servers.
 
 use std::collections::BTreeMap;
 
 use serde_json::json;
 
 use super::{
-    Jobs, Target,
+    Jobs, RunKind,
     summary::{FailedRun, Summary},
 };
 use crate::{
@@ -14,7 +14,7 @@ use crate::{
         campaign::{interrupt, known, planned::SETUP_FAILED, proof::Doubt, tally::Tally},
         exit, input,
         output::{self, any_failure, brief, case::Case, counted, table, text},
-        test::Conclusion,
+        test::TestConclusion,
     },
     evidence::{Evidence, Row, released},
     report::blame,
@@ -23,89 +23,112 @@ use crate::{
     verdict::Class,
 };
 
-/// The number of failures that are shown in full. All are kept.
-const SHOWN: usize = 3;
+/// The number of distinct failures that the terminal shows with a report and an explanation. Later ones get a short
+/// entry, but all are saved.
+const FAILURES_IN_FULL: usize = 3;
 
-/// Advice if no run tested anything.
-const SILENT: &str = "\
+/// The advice printed when no process reported any event and no checker had anything to check, so that the runs tested
+/// nothing.
+const NOTHING_CHECKED_ADVICE: &str = "\
 no process reported a fact, and no checker had anything to check, so the runs prove nothing
 remedy: report facts with `Env::emit`, and write a checker for them
 ";
 
-/// Prints a summary in all forms that the arguments ask for, and returns the exit status.
+/// Prints the summary as text or JSON, reports it to CI servers, and returns the exit status. Returns an error if a
+/// failure could not be saved.
 pub(in crate::cli) fn report(jobs: &Jobs<'_>, summary: Summary) -> anyhow::Result<u8> {
-    let table = totals(jobs, &summary);
+    let table = totals_text(jobs, &summary);
     if jobs.args.json {
         output::print(&format!("{}\n", as_json(jobs, &summary)));
     } else {
         print_text(jobs, &summary, &table);
     }
-    known::warn_about_prefixes(&summary.known_entries, known_met(jobs, &summary).keys());
-    let (cases, further_runs) = cases(jobs, &summary);
-    // The explanation of a failure can take long, so the user may have interrupted it.
+    known::warn_about_prefixes(&summary.known_entries, known_failure_counts(jobs, &summary).keys());
+
+    let CiCases { reported, junit_only } = ci_cases(jobs, &summary);
+    // Explaining a failure can take long, so the user may have interrupted after the status was computed.
     let is_interrupted = interrupt::happened() && summary.status != exit::USAGE;
-    let reported = jobs.server.report_with_runs("Reenact", &table, &cases, further_runs);
-    match summary.results.failures.into_values().find_map(|failure| failure.kept.err()) {
-        Some(error) => Err(input::not_kept(error)),
-        None => reported.map(|()| if is_interrupted { exit::INTERRUPTED } else { summary.status }),
+    let ci_result = jobs.server.report_with_runs("Reenact", &table, &reported, junit_only);
+
+    // An unsaved failure is more important than an error from the CI report.
+    if let Some(error) = summary.results.failures.into_values().find_map(|failure| failure.files.err()) {
+        return Err(input::not_kept(error));
     }
+    ci_result?;
+    Ok(if is_interrupted { exit::INTERRUPTED } else { summary.status })
 }
 
+/// Prints the new failures and the totals to the terminal. `table` is the long form of the totals. For a system file
+/// that passes or fails, a short form replaces it unless `--verbose` is given.
 fn print_text(jobs: &Jobs<'_>, summary: &Summary, table: &str) {
-    let Summary { results, proof, status, .. } = summary;
+    let Summary { results, assessment, status, .. } = summary;
     let system = jobs.tested.system;
-    let is_of_system = matches!(jobs.target, Target::System);
-    let has_file = is_of_system && system.needs_file;
-    if has_file && *status == exit::PASSED && !jobs.args.verbose {
-        return output::print(
-            &(brief::lines(system, &results.tally, &summary.obligations) + &known_lines(jobs, summary)),
-        );
+    let tests_system = matches!(jobs.kind, RunKind::System);
+    let has_system_file = tests_system && system.needs_file;
+    if has_system_file && *status == exit::PASSED && !jobs.args.verbose {
+        let brief = brief::passing_summary(system, &results.tally, &summary.obligations);
+        output::print(&(brief + &tolerated_failure_lines(jobs, summary)));
+        return;
     }
+
     let failures = results.failures.values().filter(|failure| !failure.is_known()).collect();
-    if has_file && *status == exit::VIOLATION {
-        show(failures, has_file);
-        let short = || brief::counts(&results.tally) + &known_lines(jobs, summary);
-        output::print(&format!("\n{}", if jobs.args.verbose { table.to_owned() } else { short() }));
+    if has_system_file && *status == exit::VIOLATION {
+        print_failures(failures, has_system_file);
+        let totals = if jobs.args.verbose {
+            table.to_owned()
+        } else {
+            brief::counts_line(&results.tally) + &tolerated_failure_lines(jobs, summary)
+        };
+        output::print(&format!("\n{totals}"));
     } else {
-        output::print(&format!("{}{table}", if is_of_system { "\n" } else { "" }));
-        if proof.doubts.contains(&Doubt::Silent) && *status == exit::VOID {
-            output::print(SILENT);
+        output::print(&format!("{}{table}", if tests_system { "\n" } else { "" }));
+        if assessment.doubts.contains(&Doubt::Silent) && *status == exit::VOID {
+            output::print(NOTHING_CHECKED_ADVICE);
         }
-        show(failures, has_file);
+        print_failures(failures, has_system_file);
     }
+
     if interrupt::happened() {
         let finished = results.tally.total().drawn;
         output::print(&format!("interrupted after {finished} of {}\n", counted(jobs.total(), "run")));
     }
 }
 
-/// The totals as text. For a test without a system, one sentence takes the place of the table.
-fn totals(jobs: &Jobs<'_>, summary: &Summary) -> String {
+/// Returns the long form of the totals, for the terminal and the GitHub job summary. For a standalone test, one
+/// sentence and its failing cases replace the scenario table, unless `--verbose` is given.
+fn totals_text(jobs: &Jobs<'_>, summary: &Summary) -> String {
     let mut text = String::new();
     if summary.test.is_none() || jobs.args.verbose {
         text += &table::tally(&summary.results.tally, jobs.args.verbose);
-        text += &any_failure::summed_up(&summary.lines, "");
+        text += &any_failure::summed_up(&summary.checked_lines, "");
     }
-    text.extend(summary.test.as_ref().map(|test| test.sentence() + "\n"));
-    text += &summary.listing.lines();
-    text.extend(notes(jobs).iter().map(|note| format!("{}\n", text::inline(note))));
-    text += &known_lines(jobs, summary);
-    let never_held = summary.proof.doubts.iter().filter(|doubt| matches!(doubt, Doubt::NeverHeld(_)));
+    if let Some(test) = &summary.test {
+        text += &test.sentence();
+        text += "\n";
+    }
+    text += &summary.failing_cases.lines();
+    text.extend(baseline_notes(jobs).iter().map(|note| format!("{}\n", text::inline(note))));
+    text += &tolerated_failure_lines(jobs, summary);
+    let never_held = summary.assessment.doubts.iter().filter(|doubt| matches!(doubt, Doubt::NeverHeld(_)));
     text.extend(never_held.map(|doubt| format!("{}\n", doubt.line())));
-    text.extend((summary.results.has_failed_setup && jobs.total() > 1).then(|| format!("{SETUP_FAILED}\n")));
+    if summary.results.has_failed_setup && jobs.total() > 1 {
+        text += &format!("{SETUP_FAILED}\n");
+    }
     text
 }
 
-/// The sentences that say what the runs of a test without a system have seen, and what they have left out.
-fn notes<'a>(jobs: &Jobs<'a>) -> &'a [String] {
-    match jobs.target {
-        Target::LoneTest(experiments) => &experiments.baseline().notes,
-        Target::System => &[],
+/// Returns the remarks from a standalone test's baseline runs, such as how many cases ran and were skipped. A system
+/// under faults has none.
+fn baseline_notes<'a>(jobs: &Jobs<'a>) -> &'a [String] {
+    match jobs.kind {
+        RunKind::StandaloneTest(experiments) => &experiments.baseline().notes,
+        RunKind::System => &[],
     }
 }
 
-/// The lines about failures that do not count: those of cases that passed on a retry, and the known ones.
-fn known_lines(jobs: &Jobs<'_>, summary: &Summary) -> String {
+/// Returns the lines about failures that do not fail the command: test cases that passed on a retry, and known
+/// failures. Also lists the `known` entries that no run matched.
+fn tolerated_failure_lines(jobs: &Jobs<'_>, summary: &Summary) -> String {
     let totals = &summary.results.tally.totals;
     let mut lines = String::new();
     for (row, runs) in totals.evidence.rows() {
@@ -115,21 +138,26 @@ fn known_lines(jobs: &Jobs<'_>, summary: &Summary) -> String {
             lines += &format!("passed only on a retry: {} ({})\n", text::inline(excuse.name(0)), counted(runs, "run"));
         }
     }
-    lines + &known::lines(&summary.known_entries, &known_met(jobs, summary), totals.count(Class::Pass), totals.failed())
+
+    let known_counts = known_failure_counts(jobs, summary);
+    lines + &known::lines(&summary.known_entries, &known_counts, totals.count(Class::Pass), totals.failed())
 }
 
-/// The number of runs with each known failure. Some show only in the comparison with the baseline.
-fn known_met(jobs: &Jobs<'_>, summary: &Summary) -> BTreeMap<String, u64> {
-    let mut met = summary.results.tally.totals.known.clone();
-    if let Target::LoneTest(experiments) = jobs.target {
-        experiments.baseline().known.iter().for_each(|fingerprint| _ = met.entry(fingerprint.clone()).or_insert(1));
+/// Returns the number of runs that hit each known failure, by fingerprint. A failure that only a standalone test's
+/// baseline runs hit counts as one run.
+fn known_failure_counts(jobs: &Jobs<'_>, summary: &Summary) -> BTreeMap<String, u64> {
+    let mut counts = summary.results.tally.totals.known.clone();
+    if let RunKind::StandaloneTest(experiments) = jobs.kind {
+        for fingerprint in &experiments.baseline().known {
+            counts.entry(fingerprint.clone()).or_insert(1);
+        }
     }
-    met
+    counts
 }
 
-/// Shows the first failure of each fingerprint. Violations come before runs without a verdict. `has_file` says whether
-/// the user has a system file in which to accept one.
-fn show(mut failures: Vec<&FailedRun>, has_file: bool) {
+/// Prints the first failure of each fingerprint, with the commands that reproduce it. Violations come before runs
+/// without a verdict. With `has_system_file`, it also says how to accept a violation as a known failure.
+fn print_failures(mut failures: Vec<&FailedRun>, has_system_file: bool) {
     failures.sort_by_key(|failure| !failure.done.result.verdict.class.is_violation());
     let mut groups: Vec<(&FailedRun, usize)> = Vec::new();
     for failure in failures {
@@ -139,117 +167,151 @@ fn show(mut failures: Vec<&FailedRun>, has_file: bool) {
             None => groups.push((failure, 1)),
         }
     }
-    for (position, (failure @ FailedRun { plan, done, .. }, count)) in groups.into_iter().enumerate() {
-        let result = &done.result;
-        let class = done.result.verdict.class;
-        let mut text = match position < SHOWN {
-            true => any_failure::summary(plan, result, &done.stderr) + &any_failure::concerned(done),
-            false if class.is_violation() => {
-                let what = any_failure::outcome(class, &result.verdict.check);
-                format!("{what}: {}\n", text::inline(&result.verdict.fingerprint))
-            }
-            false => format!(
-                "{}: seed {}\n{}",
-                any_failure::label(class),
-                plan.seed,
-                any_failure::message(plan.system, result)
-            ),
-        };
-        // The explanation can take many runs, so the failure comes first.
-        output::print(&format!("\n{}", blame::around(done.blame.as_ref(), &text)));
-        text = if position < SHOWN { any_failure::blamed_explanation(plan, done) } else { String::new() };
-        text.extend((count > 1).then(|| format!("{count} runs failed the same way.\n")));
-        let not_kept = || text::guarded(&format!("This failure could not be saved. Its plan:\n\n{plan}\n"));
-        text.push_str(&commands(failure).unwrap_or_else(not_kept));
-        if class.is_violation() && has_file {
-            let is_vague = plan.ingredients(result).is_some_and(|all| !all.is_empty());
-            text += &if is_vague {
-                known::SHRINK_FIRST.to_owned()
-            } else {
-                known::advice(&result.verdict.fingerprint, &[])
-            };
-        }
-        output::print(&text);
+
+    for (position, (failure, count)) in groups.into_iter().enumerate() {
+        print_failure(failure, count, position < FAILURES_IN_FULL, has_system_file);
     }
 }
 
-/// Commands that repeat a failure, if it could be kept.
-fn commands(FailedRun { plan, done, kept }: &FailedRun) -> Option<String> {
-    Some(any_failure::commands(plan.system, done.result.verdict.class, kept.as_ref().ok()?))
+/// Prints one failure that `count` runs had, followed by its commands. `in_full` adds the report and the explanation,
+/// and `has_system_file` the advice on accepting it as a known failure.
+fn print_failure(failure: &FailedRun, count: usize, in_full: bool, has_system_file: bool) {
+    let FailedRun { plan, done, .. } = failure;
+    let result = &done.result;
+    let class = result.verdict.class;
+    let report = if in_full {
+        any_failure::summary(plan, result, &done.stderr) + &any_failure::concerned(done)
+    } else if class.is_violation() {
+        let what = any_failure::outcome(class, &result.verdict.check);
+        format!("{what}: {}\n", text::inline(&result.verdict.fingerprint))
+    } else {
+        format!("{}: seed {}\n{}", any_failure::label(class), plan.seed, any_failure::message(plan.system, result))
+    };
+    // The explanation can take many runs, so print the failure first.
+    output::print(&format!("\n{}", blame::around(done.blame.as_ref(), &report)));
+
+    let mut text = if in_full { any_failure::blamed_explanation(plan, done) } else { String::new() };
+    if count > 1 {
+        text += &format!("{count} runs failed the same way.\n");
+    }
+    text += &match saved_failure_commands(failure) {
+        Some(commands) => commands,
+        None => text::guarded(&format!("This failure could not be saved. Its plan:\n\n{plan}\n")),
+    };
+    if class.is_violation() && has_system_file {
+        // If the plan has several possible causes, the fingerprint alone would also accept other bugs.
+        let needs_cause = plan.ingredients(result).is_some_and(|candidates| !candidates.is_empty());
+        if needs_cause {
+            text += known::SHRINK_FIRST;
+        } else {
+            text += &known::advice(&result.verdict.fingerprint, &[]);
+        }
+    }
+    output::print(&text);
 }
 
-/// Returns the runs and the doubts as a CI server shows them. If the runner of a test reports its cases, they take the
-/// place of the runs that have a verdict, and those runs are returned separately.
-fn cases(jobs: &Jobs<'_>, summary: &Summary) -> (Vec<Case>, Vec<Case>) {
-    let Summary { results, listing, .. } = summary;
-    let by_case = matches!(jobs.target, Target::LoneTest(_)) && !results.test_cases.is_empty();
-    let mut runs = results.cases.clone();
+/// Returns the commands that replay and shrink a failed run, or `None` if its plan could not be saved.
+fn saved_failure_commands(FailedRun { plan, done, files }: &FailedRun) -> Option<String> {
+    let files = files.as_ref().ok()?;
+    Some(any_failure::commands(plan.system, done.result.verdict.class, files))
+}
+
+/// The results of `run` or `test` as test cases for CI servers.
+struct CiCases {
+    /// The cases for both the JUnit file and GitHub.
+    reported: Vec<Case>,
+    /// The runs that a test suite's own cases already cover. On GitHub, they would only repeat annotations.
+    junit_only: Vec<Case>,
+}
+
+/// Converts the runs, and the reasons why they are inconclusive, to CI test cases. If a standalone test's runner
+/// reported its own cases, those replace the runs, except for runs that failed for a reason other than the test.
+fn ci_cases(jobs: &Jobs<'_>, summary: &Summary) -> CiCases {
+    let Summary { results, failing_cases, .. } = summary;
+    let mut runs = results.ci_cases.clone();
     for (number, failure @ FailedRun { plan, done, .. }) in &results.failures {
-        let mut case = Case::any_failed(plan, &done.result, &done.stderr, commands(failure).unwrap_or_default());
+        let mut case =
+            Case::any_failed(plan, &done.result, &done.stderr, saved_failure_commands(failure).unwrap_or_default());
         case.text = any_failure::blamed_report(plan, done);
-        if summary.test.as_ref().is_some_and(Conclusion::blames_simulation) {
+        if summary.test.as_ref().is_some_and(TestConclusion::blames_simulation) {
             case.class = Class::Harness;
         }
         runs.insert(*number, if failure.is_known() { case.known() } else { case });
     }
-    let is_outside_of_cases =
-        |number: &u64| results.failures.get(number).is_some_and(|failure| failure.done.result.verdict.check != CHECKER);
-    let (shown, replaced): (BTreeMap<_, _>, BTreeMap<_, _>) =
-        runs.into_iter().partition(|(number, _)| !by_case || is_outside_of_cases(number));
-    let of_test = if by_case { listing.for_server(&results.test_cases) } else { listing.of_baseline_for_server() };
-    let has_runs = results.tally.total().drawn > 0 || of_test.is_empty();
-    let cases = shown.into_values().chain(of_test).chain(summary.proof.cases().filter(|_| has_runs)).collect();
-    (cases, replaced.into_values().collect())
+
+    let by_test_case = matches!(jobs.kind, RunKind::StandaloneTest(_)) && !results.test_cases.is_empty();
+    let mut reported = Vec::new();
+    let mut junit_only = Vec::new();
+    for (number, case) in runs {
+        let failed_outside_test =
+            results.failures.get(&number).is_some_and(|failure| failure.done.result.verdict.check != CHECKER);
+        if by_test_case && !failed_outside_test {
+            junit_only.push(case);
+        } else {
+            reported.push(case);
+        }
+    }
+
+    let test_cases =
+        if by_test_case { failing_cases.ci_cases(&results.test_cases) } else { failing_cases.baseline_ci_cases() };
+    let has_only_baseline = results.tally.total().drawn == 0 && !test_cases.is_empty();
+    reported.extend(test_cases);
+    if !has_only_baseline {
+        reported.extend(summary.assessment.cases());
+    }
+    CiCases { reported, junit_only }
 }
 
+/// Returns the object that `run --json` and `test --json` print.
 fn as_json(jobs: &Jobs<'_>, summary: &Summary) -> serde_json::Value {
     let Summary { results, test, .. } = summary;
     let totals = &results.tally.totals;
     let (known, new): (Vec<_>, Vec<_>) = results.failures.values().partition(|failure| failure.is_known());
     json!({
         "runs": results.tally.total().drawn,
-        "rows": rows(&results.tally),
-        "failures": Vec::from_iter(new.into_iter().map(failed_run_as_json)),
-        "known": Vec::from_iter(known.into_iter().map(failed_run_as_json)),
-        "unarmed": Vec::from_iter(results.unarmed.values()),
-        "known_not_met": known::unmet(&summary.known_entries, &known_met(jobs, summary)),
+        "rows": rows_as_json(&results.tally),
+        "failures": new.into_iter().map(failed_run_as_json).collect::<Vec<_>>(),
+        "known": known.into_iter().map(failed_run_as_json).collect::<Vec<_>>(),
+        "unarmed": results.unarmed.values().collect::<Vec<_>>(),
+        "known_not_met": known::unmet(&summary.known_entries, &known_failure_counts(jobs, summary)),
         "setup_failed": results.has_failed_setup,
         "evidence": output::json::evidence(&totals.evidence),
         "facts": totals.facts,
         "obligations": summary.obligations,
         "explored": summary.explored,
-        "summary": summary.lines,
-        "test": test.as_ref().map(Conclusion::sentence),
-        "test_verdict": test.as_ref().map(Conclusion::verdict),
-        "test_cases": summary.listing.as_json(),
-        "test_notes": notes(jobs),
-        "doubts": summary.proof.doubt_kinds(),
+        "summary": summary.checked_lines,
+        "test": test.as_ref().map(TestConclusion::sentence),
+        "test_verdict": test.as_ref().map(TestConclusion::verdict),
+        "test_cases": summary.failing_cases.as_json(),
+        "test_notes": baseline_notes(jobs),
+        "doubts": summary.assessment.doubt_kinds(),
         "status": summary.status,
     })
 }
 
-fn failed_run_as_json(FailedRun { plan, done, kept }: &FailedRun) -> serde_json::Value {
-    let kept = kept.as_ref().ok();
-    // The released field `outcome` has the evidence as sentences among the counts of failpoints.
+/// Returns the `--json` object for a failed run: the fields of any run, plus its control run and the paths of its saved
+/// files. If saving failed, `not-kept` holds the text of the plan.
+fn failed_run_as_json(FailedRun { plan, done, files }: &FailedRun) -> serde_json::Value {
+    let files = files.as_ref().ok();
+    // For compatibility, the field `outcome` carries the evidence as sentences among the failpoint counts.
     let mut outcome = Outcome::from(RunResult { evidence: Evidence::default(), ..done.result.clone() });
     outcome.stats.coverage.points_reached.extend(released::marks(plan.system, &done.result.evidence, |_| true));
+
     let mut object = output::json::run(plan, &done.result);
-    let further = [
-        ("history", json!(plan.history)),
-        ("defects", json!(plan.defects)),
-        ("armed", json!(done.result.is_armed())),
-        ("outcome", json!(outcome)),
-        ("without_faults", json!(done.blame)),
-        ("plan", json!(kept.map(|kept| &kept.plan))),
-        ("report", json!(kept.map(|kept| &kept.report))),
-        ("page", json!(kept.and_then(|kept| kept.page.as_ref()))),
-        ("not-kept", json!(kept.is_none().then(|| plan.to_string()))),
-    ];
-    further.into_iter().for_each(|(key, value)| object[key] = value);
+    object["history"] = json!(plan.history);
+    object["defects"] = json!(plan.defects);
+    object["armed"] = json!(done.result.is_armed());
+    object["outcome"] = json!(outcome);
+    object["without_faults"] = json!(done.blame);
+    object["plan"] = json!(files.map(|files| &files.plan));
+    object["report"] = json!(files.map(|files| &files.report));
+    object["page"] = json!(files.and_then(|files| files.page.as_ref()));
+    object["not-kept"] = json!(files.is_none().then(|| plan.to_string()));
     object
 }
 
-fn rows(tally: &Tally) -> Vec<serde_json::Value> {
+/// Returns the `rows` array of `--json`: the totals for each scenario and re-enacted upstream issue.
+fn rows_as_json(tally: &Tally) -> Vec<serde_json::Value> {
     let rows = tally.rows.iter().map(|((scenario, history), row)| {
         json!({
             "scenario": scenario,

@@ -1,10 +1,10 @@
-//! The results of the runs of `run` or `test`, and the exit status that follows from them.
+//! Combines the results of all runs of `run` or `test`, and derives the exit status from them.
 
 use std::{collections::BTreeMap, path::Path};
 
 use super::{
-    Target,
-    cases::{Listing, Outcomes},
+    RunKind,
+    cases::{FailingCases, WorstOutcomes},
 };
 use crate::{
     any::AnyPlan,
@@ -17,120 +17,139 @@ use crate::{
         },
         exit,
         output::{case::Case, progress},
-        test::{Always, Cause, Conclusion, Experiments},
+        test::{Always, Cause, Experiments, TestConclusion},
     },
     explored::{self, Explored},
     obligations::{self, Obligation},
     verdict::Class,
 };
 
-/// The conclusion from all runs of a command.
+/// Everything that `run` or `test` reports after the last run, including its exit status.
 pub(in crate::cli) struct Summary {
     pub(super) results: Results,
-    pub(super) proof: Proof,
+    /// The status that the seeds' runs give by themselves, with any reasons why they are inconclusive.
+    pub(super) assessment: Proof,
+    /// The things that the system file declares and some run must exercise, each with whether one did.
     pub(super) obligations: Vec<Obligation>,
+    /// The crash points and other targets at which the runs aimed faults, and which of them were hit.
     pub(super) explored: Vec<Explored>,
-    /// The lines that say what the runs checked.
-    pub(super) lines: Vec<String>,
-    /// The entries of `known` in the system file.
+    /// The sentences that say what the runs checked.
+    pub(super) checked_lines: Vec<String>,
+    /// The known failures to tolerate, from the system file or from `--known`.
     pub(super) known_entries: Vec<known::KnownEntry>,
-    /// The conclusion about a test without a system.
-    pub(super) test: Option<Conclusion>,
-    /// The failing cases of such a test.
-    pub(super) listing: Listing,
+    /// Whether a standalone test passes, is flaky or always fails. `None` for a system, or if that is undecided.
+    pub(super) test: Option<TestConclusion>,
+    /// The failures of a standalone test. Empty for a system.
+    pub(super) failing_cases: FailingCases,
+    /// The command's exit status, which also accounts for unsaved failures, interruptions and a test's baseline runs.
     pub(super) status: u8,
 }
 
-/// The results of all runs, by the numbers of their jobs.
+/// The results that `run` or `test` collects while its jobs finish. The maps are keyed by job number, so their order
+/// does not depend on the workers.
 #[derive(Default)]
 pub(super) struct Results {
     pub tally: Tally,
+    /// The runs with a violation, known or not, and the runs without a verdict.
     pub failures: BTreeMap<u64, FailedRun>,
-    /// The runs that proved nothing, if the command prints JSON.
+    /// The `--json` objects of the unarmed runs, which missed what they were meant to test. Empty without `--json`.
     pub unarmed: BTreeMap<u64, serde_json::Value>,
-    /// All runs, if a CI server wants them.
-    pub cases: BTreeMap<u64, Case>,
-    /// The cases of a team's own test.
-    pub test_cases: Outcomes,
-    /// Whether a failed set-up has ended the runs.
+    /// A CI test case for every run. Empty without `--junit`.
+    pub ci_cases: BTreeMap<u64, Case>,
+    /// The worst outcome of each case of a user's test suite.
+    pub test_cases: WorstOutcomes,
+    /// Whether the setup failed in the first run, so that the other seeds were not tried.
     pub has_failed_setup: bool,
 }
 
-/// A run that failed.
+/// A run that ended in a violation or without a verdict, with its plan and its saved files.
 pub(super) struct FailedRun {
     pub plan: AnyPlan,
     pub done: Done,
-    /// The files of the failure, or why they could not be written.
-    pub kept: anyhow::Result<keep::FailureFiles>,
+    /// The paths of the saved plan and reports, or the error from writing them.
+    pub files: anyhow::Result<keep::FailureFiles>,
 }
 
 impl Summary {
-    /// Concludes from the results. `setup` is one of the plans, and `out` the directory for failures.
-    pub(super) fn new(setup: &AnyPlan, results: Results, target: Target<'_>, out: &Path) -> Self {
+    /// Derives the summary and the exit status from the results. `setup` is any of the plans, and `out` is the
+    /// directory for failures. For a standalone test, this may do further runs to diagnose its failures.
+    pub(super) fn new(setup: &AnyPlan, results: Results, kind: RunKind<'_>, out: &Path) -> Self {
         let system = setup.system;
         let totals = &results.tally.totals;
-        let proof = proof::Runs::new(system, totals).proof();
-        let (test, listing) = match target {
-            Target::LoneTest(experiments) => conclude_test(&results, experiments, out),
-            Target::System => (None, Listing::default()),
+        let assessment = proof::Runs::new(system, totals).proof();
+        let (test, failing_cases) = match kind {
+            RunKind::StandaloneTest(experiments) => conclude_test(&results, experiments, out),
+            RunKind::System => (None, FailingCases::default()),
         };
-        let status = if results.failures.values().any(|failure| failure.kept.is_err()) {
+
+        let status = if results.failures.values().any(|failure| failure.files.is_err()) {
             exit::USAGE
         } else if interrupt::happened() {
             exit::INTERRUPTED
-        } else if listing.count(&[Cause::OnlyBaseline]) > 0 {
+        } else if failing_cases.count(&[Cause::OnlyBaseline]) > 0 {
             exit::VIOLATION
-        } else if test.as_ref().is_some_and(Conclusion::has_no_verdict) {
+        } else if test.as_ref().is_some_and(TestConclusion::has_no_verdict) {
             exit::VOID
-        } else if matches!(target, Target::LoneTest(experiments) if experiments.baseline().has_race()) {
+        } else if matches!(kind, RunKind::StandaloneTest(experiments) if experiments.baseline().has_race()) {
             exit::VIOLATION
         } else {
-            proof.status
+            assessment.status
         };
+
         let obligations = totals.obligations(system);
         let explored = totals.explored();
-        let of_system = system.backend.summary(setup, &totals.coverage(), &totals.evidence);
-        let lines = [of_system, explored::lines(&explored), obligations::lines(&obligations)].concat();
+        let system_lines = system.backend.summary(setup, &totals.coverage(), &totals.evidence);
+        let checked_lines = [system_lines, explored::lines(&explored), obligations::lines(&obligations)].concat();
         let known_entries = setup.body.known_failures.clone();
-        Self { results, proof, obligations, explored, lines, known_entries, test, listing, status }
+        Self { results, assessment, obligations, explored, checked_lines, known_entries, test, failing_cases, status }
     }
 }
 
 impl FailedRun {
+    /// Whether the user listed this failure as known, so that it does not fail the command.
     pub fn is_known(&self) -> bool {
         known::accepts(&self.plan.body.known_failures, &self.plan, &self.done.result)
     }
 }
 
-/// Concludes about a test without a system. There is no conclusion if no run failed, and some have no verdict.
-fn conclude_test(results: &Results, experiments: &dyn Experiments, out: &Path) -> (Option<Conclusion>, Listing) {
+/// Decides whether a standalone test passes, is flaky or always fails, and lists its failing cases. There is no
+/// conclusion if no seed had a new failure, but not all of them passed either.
+fn conclude_test(
+    results: &Results,
+    experiments: &dyn Experiments,
+    out: &Path,
+) -> (Option<TestConclusion>, FailingCases) {
     let is_new = |failure: &&FailedRun| failure.done.result.verdict.class.is_violation() && !failure.is_known();
-    let failed = Vec::from_iter(results.failures.values().filter(is_new));
+    let failed: Vec<&FailedRun> = results.failures.values().filter(is_new).collect();
     let passed = results.tally.totals.count(Class::Pass);
-    let listing = progress::during("searching for the smallest delays", || {
-        Listing::new(&failed, passed + failed.len() as u64, experiments, out)
+    let failing_cases = progress::during("searching for the smallest delays", || {
+        FailingCases::new(&failed, passed + failed.len() as u64, experiments, out)
     });
+
     let is_interrupted = interrupt::happened();
-    let prevented = experiments.baseline().prevents_seeds.clone();
-    let is_open = failed.is_empty() && !is_interrupted && (passed == 0 || passed < results.tally.total().drawn);
-    if is_open && prevented.is_none() {
-        return (None, listing);
+    let reason_to_skip_seeds = experiments.baseline().prevents_seeds.clone();
+    let all_passed = passed > 0 && passed >= results.tally.total().drawn;
+    if failed.is_empty() && !all_passed && !is_interrupted && reason_to_skip_seeds.is_none() {
+        return (None, failing_cases);
     }
-    let always = match failed.first().filter(|_| passed == 0) {
-        _ if listing.count(&[Cause::Always]) > 0 => Some(Always::Fails),
-        Some(first) => {
-            progress::during("running the test without delays", || experiments.always(&first.plan, &first.done.result))
-        }
-        None => prevented,
+
+    let always = if failing_cases.count(&[Cause::Always]) > 0 {
+        Some(Always::Fails)
+    } else if passed == 0
+        && let Some(first) = failed.first()
+    {
+        progress::during("running the test without delays", || experiments.always(&first.plan, &first.done.result))
+    } else {
+        reason_to_skip_seeds
     };
-    let conclusion = Conclusion {
-        failed: failed.iter().map(|failure| failure.plan.seed).collect(),
+    let conclusion = TestConclusion {
+        failed_seeds: failed.iter().map(|failure| failure.plan.seed).collect(),
         passed,
         always,
         is_interrupted,
-        open_cases: listing.count(&[Cause::OnlySimulated, Cause::Isolation]),
-        fails_in_baseline: listing.count(&[Cause::OnlyBaseline]) > 0,
+        unchecked_cases: failing_cases.count(&[Cause::OnlySimulated, Cause::Isolation]),
+        fails_in_baseline: failing_cases.count(&[Cause::OnlyBaseline]) > 0,
         fails_before_seeds: experiments.baseline().has_race(),
     };
-    (Some(conclusion), listing)
+    (Some(conclusion), failing_cases)
 }

@@ -1,4 +1,9 @@
-//! The further runs that explain the results of a test without a system, and what they have found.
+//! The interface to the extra runs that diagnose the failures of a standalone test suite, and the types for their
+//! results.
+//!
+//! The `installed` crate does these runs. Before the seeds, it establishes a *baseline* by comparing simulated runs
+//! without delays against one run outside the simulation. After the seeds, it searches for the shortest delay that
+//! causes each failure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,105 +12,125 @@ use serde::Serialize;
 use super::Always;
 use crate::{any::AnyPlan, failure::Failure, plan::Nanos, result::RunResult};
 
-/// A failure that needs no longer delay than this is a race.
+// RENAME RACE_MAX -> RACE_DELAY_MAX
+/// A test failure that needs a thread to stall for at most this long is reported as a race. One that needs a longer
+/// stall is reported as a timing assumption.
 pub const RACE_MAX: Nanos = Nanos::millis(1);
 
-/// The further runs of a test.
+/// The extra runs that diagnose the failures of a standalone test suite.
 pub trait Experiments: Sync {
-    /// The comparison of the simulation with a run without it. It comes before the seeds.
+    /// Returns the result of comparing the simulation with a run outside it, which was done before the seeds.
     fn baseline(&self) -> &Baseline;
 
-    /// Says why a test has failed with every seed, if there is one reason. The arguments are those of the first run.
+    // RENAME always -> diagnose_constant_failure
+    /// Determines why the test failed with every seed, if there is a single reason. The arguments describe the first
+    /// failing run.
     fn always(&self, plan: &AnyPlan, result: &RunResult) -> Option<Always>;
 
-    /// Returns the smallest delay that it finds for each of these fingerprints. `runs` are the seeds that have failed.
+    // RENAME delays -> smallest_delays
+    /// Searches for the shortest thread stall that causes each of these failures, and returns the ones found by
+    /// fingerprint. `runs` are the failing runs of the seeds.
     fn delays(&self, fingerprints: &[&str], runs: &[(&AnyPlan, &RunResult)]) -> BTreeMap<String, Nanos>;
 }
 
-/// The result of comparing runs without delays with one run without the simulation.
+/// The result of comparing simulated runs of a test, without injected delays, against one run outside the simulation.
 #[derive(Default)]
 #[non_exhaustive]
 pub struct Baseline {
-    /// The failures that no seed will report.
+    /// The failures that the comparison found, and that the seeds may not report.
     pub findings: Vec<Finding>,
-    /// The fingerprints that all of these runs have.
+    // RENAME always -> always_failing
+    /// The fingerprints of the failures that occurred in every baseline run, including the one outside the simulation.
     pub always: BTreeSet<String>,
-    /// The fingerprints of the findings that an entry of `known` accepts.
+    /// The fingerprints of the failures that the comparison found, but that the user listed as known.
     pub known: Vec<String>,
-    /// Sentences that say what the runs have seen, and what they leave out.
+    /// Remarks for the summary, such as how many test cases ran and were skipped.
     pub notes: Vec<String>,
-    /// The reason why seeds would tell nothing.
+    // RENAME prevents_seeds -> reason_to_skip_seeds
+    /// Set if running the seeds would check nothing, for example because no test case passes in the simulation.
     pub prevents_seeds: Option<Always>,
 }
 
-/// A case that fails, or a failure outside of any case.
+/// A failing test case, or a failure of the test suite outside any case, with its diagnosis.
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct Finding {
-    /// The cause.
+    /// The category under which the summary lists the failure.
     pub cause: Cause,
-    /// The full name of the case.
+    /// The full name of the test case, or `None` for a failure outside any case.
     pub case: Option<String>,
     /// The fingerprint, which an entry of `known` can match.
     pub fingerprint: String,
-    /// The observation, such as "`a` fails".
+    /// The observed failure, such as "`a` fails".
     pub what: String,
-    /// A clause that explains it.
+    /// A clause that explains the failure, if the reason is known.
     pub why: Option<String>,
-    /// The lines of the test's output that belong to it.
+    /// The lines of the test's output that belong to the failure.
     pub output: Vec<String>,
-    /// A run that shows it.
+    /// A simulated run that shows the failure, so that its plan can be saved.
     pub run: Option<Box<(AnyPlan, RunResult)>>,
 }
 
-/// The cause of a failure.
+/// The diagnosis of a test failure. The summary lists failures in the order of these variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Cause {
-    /// It occurs in every run.
+    /// The failure occurs in every run, also outside the simulation.
     Always,
-    /// It needs no long delay.
+    /// The failure occurs in some runs, and is not known to need a thread stall longer than [`RACE_DELAY_MAX`].
     Race,
-    /// It needs a long delay.
+    /// The failure needs a longer thread stall, so it is a timing assumption that a busy host can break.
     Timing,
-    /// It has occurred only without the simulation.
+    /// The failure occurred only in the run outside the simulation.
     OnlyBaseline,
-    /// It occurs in each simulated run without delays, but not without the simulation.
+    /// The failure occurs in every simulated run without delays, but not outside the simulation.
     OnlySimulated,
-    /// The test needs something of the host that no run can reach.
+    /// The test needs something on the host that Reenact's isolation hides from it.
     Isolation,
 }
 
 impl Baseline {
-    /// Whether a case has failed in some of the simulated runs, and passed in others.
+    /// Whether a test case failed in some of the simulated baseline runs, and passed in others.
     pub(crate) fn has_race(&self) -> bool {
         self.findings.iter().any(|finding| finding.cause == Cause::Race)
     }
 }
 
 impl Finding {
-    /// A finding without an explanation.
+    /// Creates a finding without an explanation, output or run.
     pub fn new(cause: Cause, case: Option<&str>, fingerprint: &str, what: String) -> Self {
-        let (case, fingerprint) = (case.map(str::to_owned), fingerprint.to_owned());
-        Self { cause, case, fingerprint, what, why: None, output: Vec::new(), run: None }
+        Self {
+            cause,
+            case: case.map(str::to_owned),
+            fingerprint: fingerprint.to_owned(),
+            what,
+            why: None,
+            output: Vec::new(),
+            run: None,
+        }
     }
 
-    /// The finding for a failure of a run. The message of a case begins with its name.
+    // RENAME of -> from_failure
+    /// Creates the finding for a failure that a simulated run reported. If it belongs to a test case, the description
+    /// begins with that case's name.
     pub fn of(failure: &Failure, cause: Cause) -> Self {
         let case = failure.about.subject.as_ref().map(|subject| &*subject.name);
-        let what = case.zip(failure.about.rule.as_ref()).map(|(name, rule)| format!("`{name}` {rule}"));
-        Self::new(cause, case, &failure.fingerprint, what.unwrap_or_else(|| failure.message.clone()))
+        let what = match (case, &failure.about.rule) {
+            (Some(name), Some(rule)) => format!("`{name}` {rule}"),
+            _ => failure.message.clone(),
+        };
+        Self::new(cause, case, &failure.fingerprint, what)
     }
 }
 
 impl Cause {
-    /// Whether the test or its code is at fault.
-    pub(crate) fn is_of_test(self) -> bool {
+    /// Whether the test or the code under test is at fault, rather than the simulation or its isolation.
+    pub(crate) fn is_real_failure(self) -> bool {
         !matches!(self, Self::OnlySimulated | Self::Isolation)
     }
 
-    /// The line above the failures with this cause.
+    /// Returns the heading under which the terminal lists the failures with this cause.
     pub(crate) fn heading(self) -> &'static str {
         match self {
             Self::Always => "failures in every run, also without the simulation",

@@ -1,0 +1,75 @@
+//! Chooses between two shrunk plans with equally many steps, by how many seeds reproduce the failure.
+//!
+//! Shorter times and default knobs make a plan easier to read, but they can narrow the bug's timing window. `confirm`
+//! would then need more seeds.
+
+use std::{
+    ops::{ControlFlow, Range},
+    sync::atomic::{AtomicBool, Ordering},
+    time::Instant,
+};
+
+use super::{Runner, is_same_failure};
+use crate::{any::AnyPlan, cli::worker::Job, result::RunResult};
+
+/// The number of extra seeds with which each of two shrunk plans runs, to compare their failure rates.
+const SAMPLE_SEEDS: usize = 10;
+
+/// If the more readable plan fails with this many of the extra seeds, shrinking keeps it without running the other
+/// plan.
+const FAILURES_ENOUGH: usize = SAMPLE_SEEDS / 2;
+
+/// The less readable plan replaces the more readable one only if it fails with at least this many more seeds. A smaller
+/// lead is often luck.
+const LEAD_MIN: usize = 2;
+
+impl Runner {
+    /// Whether the plan `untidy` reproduces the failure `wanted` with clearly more seeds than its simplified version
+    /// `tidy`. Returns false if time runs out first.
+    pub(super) fn fails_more_often(
+        &self,
+        untidy: &AnyPlan,
+        tidy: &AnyPlan,
+        wanted: &RunResult,
+    ) -> std::io::Result<bool> {
+        // Each plan was chosen because it fails with its own seed, so those seeds do not count.
+        let seeds: Vec<u64> =
+            (1..).filter(|seed| ![untidy.seed, tidy.seed].contains(seed)).take(SAMPLE_SEEDS).collect();
+        let tidy_failures = match self.count_failures(tidy, &seeds, wanted, 0..FAILURES_ENOUGH)? {
+            Some(count) if count < FAILURES_ENOUGH => count,
+            _ => return Ok(false),
+        };
+        let enough = tidy_failures + LEAD_MIN;
+        let untidy_failures = self.count_failures(untidy, &seeds, wanted, enough..enough)?;
+        Ok(untidy_failures.is_some_and(|count| count >= enough))
+    }
+
+    /// Counts the seeds with which a plan reproduces the failure `wanted`.
+    ///
+    /// The exact count matters only within `relevant`, so no more seeds start once it has reached the end of that
+    /// range, or cannot reach its start. Returns `None` if time runs out before that.
+    fn count_failures(
+        &self,
+        plan: &AnyPlan,
+        seeds: &[u64],
+        wanted: &RunResult,
+        relevant: Range<usize>,
+    ) -> std::io::Result<Option<usize>> {
+        let is_decided = AtomicBool::new(false);
+        let needed = seeds.iter().take_while(|_| Instant::now() < self.ends && !is_decided.load(Ordering::Relaxed));
+        let jobs = needed.map(|seed| Job::new(*seed, &AnyPlan { seed: *seed, ..plan.clone() }));
+
+        let mut left = seeds.len();
+        let mut failures = 0;
+        self.candidate_pool().run(jobs, |done| {
+            left -= 1;
+            failures += usize::from(is_same_failure(&done.result, wanted));
+            let is_outside = failures >= relevant.end || failures + left < relevant.start;
+            if is_outside || left == 0 {
+                is_decided.store(true, Ordering::Relaxed);
+            }
+            ControlFlow::Continue(())
+        })?;
+        Ok(is_decided.into_inner().then_some(failures))
+    }
+}
