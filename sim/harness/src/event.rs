@@ -1,8 +1,8 @@
-//! Events are all that a checker sees of a run.
+//! Events: the only view that checkers have of a run.
 //!
-//! Events have three sources. Processes report facts about themselves. The simulator reports what really happened to
-//! processes, clocks and disks; if it disagrees with a process, checkers trust the simulator. Clients report their
-//! requests and the answers. A run can save its events to a file, and checkers can check that file later ([`file`]).
+//! Events come from three sources. Processes report *facts* about themselves. The simulator reports what really
+//! happened to processes, clocks and disks; if it disagrees with a process, checkers trust the simulator. Clients
+//! report their requests and the responses. A run can save its events to a [`file`], so that they can be checked later.
 
 mod facts;
 pub mod file;
@@ -22,26 +22,31 @@ pub use simulator::{Exit, FileLeft, SimulatorEvent, file_events, path_matches};
 
 use crate::system::System;
 
-/// Identifies a process by its position in [`Header::nodes`].
+/// Identifies a process by its index in [`Header::nodes`].
 pub type NodeId = u16;
 
-/// One event of a run.
+/// Returns whether the process with this name is a client, such as `client-1`, rather than a server under test.
+pub(crate) fn is_client(process_name: &str) -> bool {
+    process_name.starts_with("client-")
+}
+
+/// One event in a run: what happened, when, and to which process.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, bound = "")]
 pub struct Event<S: System> {
-    /// The sequence number. It increases from event to event.
+    /// The sequence number, which increases with each event.
     pub seq: u64,
-    /// True time since the run began. The clocks of processes may differ from it.
+    /// The true simulated time since the run began. A process's own clock may differ from it.
     pub time_ns: u64,
-    /// The process that the event concerns, or 0 if it concerns none.
+    /// The process that the event is about, or 0 if it is about no particular process.
     pub node: NodeId,
-    /// The incarnation of that process, counted from 1; 0 before its first start.
+    /// The process's incarnation: 0 before its first start, 1 after it, 2 after a restart, and so on.
     pub incarnation: u32,
-    /// The content.
+    /// The thing that happened.
     pub body: Body<S>,
 }
 
-/// The content of an event, by source.
+/// The content of an event, with one variant for each source.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", bound = "")]
 pub enum Body<S: System> {
@@ -53,13 +58,13 @@ pub enum Body<S: System> {
     Client(S::ClientEvent),
 }
 
-/// Shared text in an event, such as a path.
+/// An immutable string in an event, such as a path. It is reference-counted, so cloning an event does not copy it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Text(Arc<str>);
 
 impl Text {
-    /// The text.
+    /// Returns the text as a string slice.
     #[inline]
     pub fn as_str(&self) -> &str {
         &self.0

@@ -1,23 +1,23 @@
-//! A plan: everything that a run depends on, as a value and as TOML text.
+//! Plans: all inputs to one run, as a Rust value and as TOML text.
 //!
-//! Scenarios, reproductions and regressions are all plans. A run is a function of its plan. The
-//! `[recorded]` table says what happened when the plan was kept; it never affects a run. Parsing a
-//! printed plan gives an equal plan.
+//! Generated tests, reproductions and regression tests are all plans, and a run depends on nothing but its plan. A
+//! saved plan also has a `[recorded]` table with the result of the run that saved it. That table never affects a run.
+//! Printing a plan and parsing it again gives an equal plan.
 //!
 //! | module | contents |
 //! |---|---|
 //! | `action` | the table of step kinds: [`actions!`](crate::actions) |
-//! | `knobs` | the table of knobs: [`knobs!`](crate::knobs) |
+//! | `knobs` | the table of knobs, which are a plan's settings: [`knobs!`](crate::knobs) |
 //! | `kernel` | the version of the simulated kernel |
-//! | `name` | names that the parser checks: [`checked_names!`](crate::checked_names) |
-//! | `step` | when a step takes effect |
+//! | `name` | names that the parser validates: [`checked_names!`](crate::checked_names) |
+//! | `step` | steps, and when they take effect |
 //! | `quantity` | times, sizes and ratios |
 //! | `vocabulary` | the names that a plan may use |
-//! | `field`, `parse`, `print`, `error` | the text form |
+//! | `field`, `parse`, `print`, `error`, `spaces` | the text format |
+//! | `recorded`, `recorded_failure`, `needs`, `files` | the `[recorded]` table and its subtables |
 //! | `review` | mistakes and hints that the parser does not report |
-//! | `old_names` | reads the names of earlier versions |
+//! | `old_names` | support for the names that earlier releases used |
 
-mod about;
 pub mod action;
 pub mod error;
 pub mod field;
@@ -31,13 +31,14 @@ mod parse;
 mod print;
 pub mod quantity;
 pub mod recorded;
+mod recorded_failure;
 mod review;
 mod spaces;
 pub mod step;
 pub mod vocabulary;
 
 #[doc(hidden)]
-pub use self::about::RecordedFailure;
+pub use self::recorded_failure::RecordedFailure;
 pub use self::{
     action::{Action, Kind, KindField},
     error::{Place, PlanError, Problem},
@@ -56,39 +57,40 @@ pub use self::{kernel::Kernels, needs::Needs};
 pub(crate) use self::{parse::text_of, print::comment, review::Remark};
 use crate::system::{Setup as _, System};
 
-/// The version of the text form.
+/// The version of the plan format. A plan states it in its `reenact` key.
 pub const FORMAT: i64 = 1;
 
-/// The key with the name of the system that a plan tests.
+// RENAME TESTS -> SYSTEM_NAME_KEY
+/// The plan key that names the system under test, so that a binary with several systems can pick the right one.
 pub(crate) const TESTS: &str = "tests";
 
-/// Everything that a run depends on.
+/// All inputs to one run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan<S: System> {
-    /// The scenario that made the plan.
+    /// The name of the scenario that generated the plan.
     pub scenario: String,
     /// The upstream issue that the plan re-enacts, if there is one.
     pub history: Option<String>,
-    /// The root of every random stream of the run.
+    /// The seed from which all random streams of the run are derived.
     pub seed: u64,
-    /// Historic defects that are switched on.
+    /// The historic bugs to enable in the system under test.
     pub defects: Vec<String>,
-    /// Defects that only tests switch on.
+    /// The defects to enable that exist only for Reenact's own tests.
     pub test_defects: Vec<String>,
-    /// The sections that only this system has.
+    /// The plan's system-specific sections.
     pub setup: S::Setup,
-    /// Settings that differ from their defaults.
+    /// The settings that the plan overrides.
     pub knobs: Knobs,
-    /// Events that the run must reach to prove anything.
+    /// The events that the run must reach to count as a pass.
     pub trigger: Vec<String>,
-    /// The steps that happen to the system.
+    /// The faults to inject and the commands to run.
     pub steps: Vec<Step<S::Action>>,
-    /// The outcome when the plan was kept.
+    /// The result of the run that saved this plan, if there was one.
     pub recorded: Option<Recorded>,
 }
 
 impl<S: System> Plan<S> {
-    /// A plan without steps, defects and knobs.
+    /// Creates a plan without steps or defects, with default knobs and the newest simulated kernel.
     pub fn new(scenario: &str, seed: u64, setup: S::Setup) -> Self {
         Self {
             scenario: scenario.to_owned(),

@@ -1,8 +1,7 @@
-//! The kinds of steps of a system, as one table.
+//! Defines the kinds of steps that a system supports, from one table.
 //!
-//! [`actions!`](crate::actions) makes an enum from the table, with its parser, its printer and the
-//! rows that `list steps` shows. A field without a default must be written in a plan. The printer
-//! leaves out a field that has its default.
+//! [`actions!`](crate::actions) turns the table into an enum, along with its parser, its printer and the rows that
+//! `list steps` shows. A field without a default is required. The printer omits fields that have their default value.
 
 use std::fmt;
 
@@ -13,30 +12,32 @@ use super::{
     vocabulary::Draw,
 };
 
-/// The action of a step. [`actions!`](crate::actions) implements this trait.
+/// The thing that a step does, such as crashing a node. [`actions!`](crate::actions) implements this trait.
 pub trait Action: Clone + fmt::Debug + PartialEq + Eq + Send + Sync + 'static {
-    /// Every kind of step.
+    /// All kinds of steps that the system supports.
     const KINDS: &'static [Kind];
 
-    /// The name of the kind, which is the value of `do` in a plan.
+    /// Returns the name of this action's kind, which is the value of `do` in a plan.
     fn kind(&self) -> &'static str;
 
-    /// Reads the fields of a kind from the table.
+    /// Parses an action of the given kind from the keys of its step.
     fn read(kind: &Kind, fields: &Fields<'_, '_>) -> Result<Self, PlanError>;
 
     /// Appends `, key = value` for each field that differs from its default.
     fn write(&self, out: &mut String);
 
-    /// For each field that differs from its default: the key, and the action with the default.
+    /// Returns variants of this action for shrinking. Each one resets one field to its default, and is paired with
+    /// that field's key.
     fn plainer(&self) -> Vec<(&'static str, Self)>;
 
-    /// The action with a simpler value in one field, each with a description.
+    /// Returns variants of this action for shrinking. Each one simplifies the value of one field, and is paired with a
+    /// description of the change.
     fn simpler(&self) -> Vec<(String, Self)>;
 
-    /// Calls `change` with each duration, always in the same order.
+    /// Calls `change` on every field that is a duration, always in the same order.
     fn each_time(&mut self, change: &mut dyn FnMut(&mut Nanos));
 
-    /// Draws an action of this kind with random fields.
+    /// Generates an action of the given kind with random field values.
     fn draw(kind: &Kind, draw: &mut Draw<'_>) -> Self;
 }
 
@@ -45,28 +46,28 @@ pub trait Action: Clone + fmt::Debug + PartialEq + Eq + Send + Sync + 'static {
 pub struct Kind {
     /// The value of `do` in a plan.
     pub name: &'static str,
-    /// The effect of the step.
+    /// A description of what the step does.
     pub doc: &'static str,
-    /// A line to copy.
+    /// An example step that users can copy into a plan.
     pub example: &'static str,
-    /// The fields, in the order of printing.
+    /// The step's fields, in the order in which they are printed.
     pub fields: &'static [KindField],
 }
 
-/// One field of a kind of step.
+/// One field of a step kind, as `list steps` shows it.
 #[derive(Clone, Copy, Debug)]
 pub struct KindField {
-    /// The key.
+    /// The field's key in a plan.
     pub name: &'static str,
-    /// The values that the field takes.
+    /// A short description of the field's type, such as `time`.
     pub unit: &'static str,
-    /// The meaning.
+    /// A description of the field.
     pub doc: &'static str,
-    /// The default as TOML, empty for an absent value. A field without a default is required.
+    /// Returns the default value as TOML, or an empty string if the default is `None`. Required fields have no default.
     pub default: Option<fn() -> String>,
 }
 
-/// Appends `, key = value`.
+/// Appends `, key = value` to a step that is being printed.
 #[doc(hidden)]
 pub fn write_field(key: &str, value: &impl Field, out: &mut String) {
     out.push_str(", ");
@@ -75,7 +76,7 @@ pub fn write_field(key: &str, value: &impl Field, out: &mut String) {
     value.write(out);
 }
 
-/// Reads one field of an action.
+/// Parses one field of an action for `actions!`. The field is required unless a default is given.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! read_action_field {
@@ -87,7 +88,7 @@ macro_rules! read_action_field {
     };
 }
 
-/// The default of a field as text.
+/// Expands to the value of `KindField::default` for `actions!`: a function that prints the default, if one is given.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! action_field_default {
@@ -96,14 +97,15 @@ macro_rules! action_field_default {
     };
     ($type:ty, $default:expr) => {
         Some(|| {
-            let (default, mut text): ($type, String) = ($default, String::new());
+            let default: $type = $default;
+            let mut text = String::new();
             $crate::plan::Field::write(&default, &mut text);
             text
         })
     };
 }
 
-/// Writes one field of an action unless it has its default.
+/// Prints one field of an action for `actions!`, unless the field has its default value.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! write_action_field {
@@ -118,7 +120,10 @@ macro_rules! write_action_field {
     };
 }
 
-/// Makes the enum of a system's actions from a table of step kinds.
+/// Defines a system's `Action` enum from a table of step kinds.
+///
+/// Each row gives the variant, its name in plans, an example step and the fields. Each field gives its Rust name, its
+/// key in plans, its type and optionally a default. `list steps` shows the doc comments to users.
 ///
 /// ```
 /// use harness::plan::{Nanos, Node};
@@ -203,12 +208,12 @@ macro_rules! actions {
             fn simpler(&self) -> Vec<(String, Self)> {
                 let mut simpler = Vec::new();
                 match self { $(Self::$variant { $($field,)* } => {
-                    $(for (what, value) in $crate::plan::Field::simpler($field) {
+                    $(for (description, value) in $crate::plan::Field::simpler($field) {
                         let mut action = self.clone();
                         if let Self::$variant { $field, .. } = &mut action {
                             *$field = value;
                         }
-                        simpler.push((what, action));
+                        simpler.push((description, action));
                     })*
                 })* }
                 simpler

@@ -1,24 +1,24 @@
-//! Errors in the text of a plan, each with its place.
+//! Parse errors for plans, with their line and column.
 //!
-//! An error points at the wrong word. If the word should be from a list, the error shows the list
-//! and the nearest word of it. A plan with several errors reports the first one.
+//! An error points at the offending word. If that word must come from a fixed list, the message shows the list and
+//! suggests the closest match. Only the first error in a plan is reported.
 
 use std::fmt;
 
-/// A place in a text.
+/// A line and column in a text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Place {
-    /// The line, from 1.
+    /// The line number, starting at 1.
     pub line: usize,
-    /// The column, from 1, in characters.
+    /// The column in characters, starting at 1.
     pub column: usize,
 }
 
 impl Place {
-    /// The place of the byte at `offset`, or the end of the text.
+    /// Converts a byte offset to a line and column. An offset past the end gives the end of the text.
     pub fn of(text: &str, offset: usize) -> Self {
         let before = &text[..text.floor_char_boundary(offset)];
-        let line_start = before.rfind('\n').map_or(0, |at| at + 1);
+        let line_start = before.rfind('\n').map_or(0, |newline| newline + 1);
         Self { line: before.matches('\n').count() + 1, column: before[line_start..].chars().count() + 1 }
     }
 }
@@ -29,92 +29,94 @@ impl fmt::Display for Place {
     }
 }
 
-/// Why a text is not a plan.
+/// An error in the text of a plan, and where it is.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{place}: {problem}")]
 pub struct PlanError {
-    /// The beginning of the wrong word.
+    /// The start of the offending word.
     pub place: Place,
-    /// The length of the wrong word up to its first line break, in characters.
+    /// The number of characters to underline: the length of the offending word, up to its first line break.
     pub width: usize,
-    /// The problem.
+    /// The reason why the text was rejected.
     pub problem: Problem,
 }
 
 impl PlanError {
-    /// An error about the bytes `span` of `text`.
+    /// Creates an error that points at the byte range `span` of `text`.
     pub fn at(text: &str, span: std::ops::Range<usize>, problem: Problem) -> Self {
         let word = text.get(span.clone()).unwrap_or("");
         let width = word.lines().next().unwrap_or("").chars().count().max(1);
         Self { place: Place::of(text, span.start), width, problem }
     }
 
-    /// The error for people: `file:line:column: problem`, and the line with the word underlined.
+    /// Formats the error like a compiler: `file:line:column: problem`, then the line with the word underlined.
     pub fn render(&self, file: &str, text: &str) -> String {
         let Place { line, column } = self.place;
-        let shown = text.lines().nth(line - 1).filter(|shown| !shown.trim().is_empty());
-        let Some(shown) = shown else { return format!("{file}:{self}") };
-        let (number, indent) = (line.to_string(), " ".repeat(line.to_string().len()));
-        // Tabs stay tabs, so that the mark is below the word for any width of tabs.
-        let before: String = shown.chars().take(column - 1).map(|c| if c == '\t' { c } else { ' ' }).collect();
-        let mark = "^".repeat(self.width);
-        format!("{file}:{self}\n{indent} |\n{number} | {shown}\n{indent} | {before}{mark}")
+        let source_line = text.lines().nth(line - 1).filter(|source_line| !source_line.trim().is_empty());
+        let Some(source_line) = source_line else { return format!("{file}:{self}") };
+
+        let number = line.to_string();
+        let gutter = " ".repeat(number.len());
+        // Keep the tabs, so that the underline is aligned for any tab width.
+        let padding: String = source_line.chars().take(column - 1).map(|c| if c == '\t' { c } else { ' ' }).collect();
+        let underline = "^".repeat(self.width);
+        format!("{file}:{self}\n{gutter} |\n{number} | {source_line}\n{gutter} | {padding}{underline}")
     }
 }
 
-/// A problem of a plan.
+/// The ways in which the text of a plan can be invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Problem {
-    /// The bytes are not text.
+    /// The file is not valid UTF-8, or contains a NUL byte.
     #[error("the file is not text: a plan is a TOML file in UTF-8")]
     NotText,
-    /// The plan has only white space and comments.
+    /// The plan contains only whitespace and comments.
     #[error("the plan is empty: its first line should be `reenact = 1`")]
     Empty,
-    /// The text is not TOML.
+    /// The text is not valid TOML.
     #[error("this is not TOML: {0}")]
     Syntax(String),
-    /// The plan has another version.
+    /// The plan uses a format version that this build does not support.
     #[error("this build reads plans of version 1, not {0}: write `reenact = 1`")]
     Version(String),
-    /// The word is not in its list.
-    #[error("unknown {what} `{word}`{}{}", .inside.as_ref().map(|i| format!(" in {i}")).unwrap_or_default(), expected(.word, .allowed))]
+    /// A key or name is not among those allowed at its position.
+    #[error("unknown {what} `{word}`{}{}", .inside.as_ref().map(|i| format!(" in {i}")).unwrap_or_default(), suggest_alternatives(.word, .allowed))]
     Unknown {
-        /// The kind of name that the word should be: `key`, `fact`, `node`.
+        /// The kind of name that was expected, such as `key`, `fact` or `node`.
         what: &'static str,
-        /// The table around the word, with an article: "a `crash` step".
+        /// The enclosing table, with an article: "a `crash` step".
         inside: Option<String>,
-        /// The word.
+        /// The unknown word.
         word: String,
-        /// The words that are allowed in this place.
+        /// The words that would have been accepted.
         allowed: Vec<String>,
     },
     /// A required key is missing.
     #[error("{what} needs `{key}`{}", .example.map(|line| format!(", as in `{line}`")).unwrap_or_default())]
     Missing {
-        /// The table without the key: "the plan", "a `crash` step".
+        /// The table that lacks the key, with an article: "the plan", "a `crash` step".
         what: String,
-        /// The key.
+        /// The missing key.
         key: &'static str,
-        /// A line that has the key.
+        /// An example line that uses the key.
         example: Option<&'static str>,
     },
     /// The value has the wrong type.
     #[error("`{key}` should be {expected}, not {found}")]
     Type {
-        /// The key.
+        /// The value's key.
         key: String,
-        /// The right type, with an article.
+        /// The expected type, with an article.
         expected: String,
-        /// The type of the value, with an article.
+        /// The actual type, with an article.
         found: &'static str,
     },
     /// The value has the right type but is not allowed.
     #[error("`{key}` is {value}: {why}")]
     Value {
-        /// The key.
+        /// The value's key.
         key: String,
-        /// The value as the plan has it.
+        /// The value as written in the plan.
         value: String,
         /// Why it is not allowed.
         why: String,
@@ -124,37 +126,45 @@ pub enum Problem {
     Conflict(String),
 }
 
-/// The end of the message for an unknown word.
-fn expected(word: &str, allowed: &[String]) -> String {
+/// Returns the end of the message for an unknown word: the closest match, if there is one, and all allowed words.
+fn suggest_alternatives(word: &str, allowed: &[String]) -> String {
     let hint = nearest(word, allowed).map(|near| format!(", did you mean `{near}`?")).unwrap_or_default();
     match allowed {
         [] => "; none is allowed here".to_owned(),
-        many if hint.is_empty() => format!("; allowed: {}", many.join(", ")),
-        many => format!("{hint} Allowed: {}", many.join(", ")),
+        _ if hint.is_empty() => format!("; allowed: {}", allowed.join(", ")),
+        _ => format!("{hint} Allowed: {}", allowed.join(", ")),
     }
 }
 
-/// The word of the list that is most similar: at most a third of its letters differ, or one.
+/// Returns the allowed word that is most similar to `word`, for a "did you mean" hint. A candidate counts only if it
+/// differs by a single edit, or in at most a third of its letters.
 pub fn nearest<'a>(word: &str, allowed: &'a [String]) -> Option<&'a str> {
     allowed
         .iter()
-        .map(|candidate| (distance(word, candidate), candidate.as_str()))
+        .map(|candidate| (edit_distance(word, candidate), candidate.as_str()))
         .filter(|(distance, candidate)| *distance <= (candidate.len().max(word.len()) / 3).max(1))
         .min_by_key(|(distance, _)| *distance)
         .map(|(_, candidate)| candidate)
 }
 
-/// The number of typing errors between two words: a letter too many, too few, replaced, or two
-/// letters exchanged. It counts bytes, because names are ASCII.
-fn distance(a: &str, b: &str) -> usize {
-    let (a, b) = (a.as_bytes(), b.as_bytes());
+/// Returns the number of typos that separate two words. Inserting, deleting or replacing a letter counts as one, and
+/// so does swapping two adjacent letters. It compares bytes, because names are ASCII.
+fn edit_distance(a: &str, b: &str) -> usize {
+    let a = a.as_bytes();
+    let b = b.as_bytes();
+
+    // `rows[i][j]` is the distance between `a[..i]` and `b[..j]`.
     let mut rows: Vec<Vec<usize>> = vec![(0..=b.len()).collect()];
     for i in 1..=a.len() {
         let mut row = vec![i];
         for j in 1..=b.len() {
-            let other = rows[i - 1][j - 1] + usize::from(a[i - 1] != b[j - 1]);
-            let mut best = other.min(rows[i - 1][j] + 1).min(row[j - 1] + 1);
-            if i > 1 && j > 1 && a[i - 1] == b[j - 2] && a[i - 2] == b[j - 1] {
+            let by_replacing = rows[i - 1][j - 1] + usize::from(a[i - 1] != b[j - 1]);
+            let by_deleting = rows[i - 1][j] + 1;
+            let by_inserting = row[j - 1] + 1;
+            let mut best = by_replacing.min(by_deleting).min(by_inserting);
+
+            let is_swap = i > 1 && j > 1 && a[i - 1] == b[j - 2] && a[i - 2] == b[j - 1];
+            if is_swap {
                 best = best.min(rows[i - 2][j - 2] + 1);
             }
             row.push(best);
@@ -169,14 +179,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_place_counts_characters_from_one() {
+    fn lines_and_columns_count_characters_from_one() {
         assert_eq!(Place::of("ab\nçd", 0), Place { line: 1, column: 1 });
         assert_eq!(Place::of("ab\nçd", 5), Place { line: 2, column: 2 });
         assert_eq!(Place::of("ab", 99), Place { line: 1, column: 3 });
     }
 
     #[test]
-    fn the_nearest_word_is_found_despite_typing_errors() {
+    fn nearest_suggests_a_word_despite_typos() {
         let words: Vec<String> = ["crash", "clock", "compact"].map(String::from).into();
         assert_eq!(nearest("crsh", &words), Some("crash"));
         assert_eq!(nearest("compcat", &words), Some("compact"));

@@ -1,8 +1,8 @@
-//! Reads one value of a plan from its place in the text, and writes it back.
+//! Parses and prints the individual values of a plan.
 //!
-//! Every type that can follow a key implements [`Field`]. A [`Spot`] is a value with its position,
-//! so that an error can point at the word. [`Fields`] holds the keys of one table. serde is not
-//! used here, because its errors know the position of a table but not of a word in it.
+//! Every type that can be the value of a key implements [`Field`]. A [`Spot`] is a TOML value with its position in the
+//! text, and [`Fields`] is a TOML table. This module does not use serde, because serde's errors can point at a table,
+//! but not at the offending word in it.
 
 use std::fmt::Write as _;
 
@@ -17,36 +17,36 @@ use super::{
     vocabulary::{Draw, Vocabulary},
 };
 
-/// The text, for positions in errors, and the names that are allowed.
+/// The context for parsing any value in a plan: the source text, for error positions, and the names that are valid.
 pub struct Context<'a> {
     /// The text of the plan.
     pub text: &'a str,
     /// The names that a plan may use.
     pub vocabulary: &'a Vocabulary,
-    /// The plan's processes.
+    /// The names of the plan's processes.
     pub nodes: Vec<String>,
-    /// The plan's processes and clients.
+    /// The names of the plan's processes and clients.
     pub endpoints: Vec<String>,
 }
 
-/// A key and its value, at their place in the text.
+/// A key and its unparsed TOML value, with the value's position in the text.
 #[derive(Clone, Copy)]
 pub struct Spot<'a, 'i> {
-    /// The key.
+    /// The key. For an array item, this is the key of the array.
     pub key: &'a str,
-    /// The value.
+    /// The value and its byte range.
     pub value: &'a Spanned<DeValue<'i>>,
-    /// The text and the names that are allowed.
+    /// The source text and the names that are valid.
     pub context: &'a Context<'a>,
 }
 
 impl<'a, 'i> Spot<'a, 'i> {
-    /// An error about this value.
+    /// Creates an error that points at this value.
     pub fn error(&self, problem: Problem) -> PlanError {
         PlanError::at(self.context.text, self.value.span(), problem)
     }
 
-    /// Returns the error that this value has another type than `expected`, which comes with its article.
+    /// Creates an error that says that this value has the wrong type. `expected` includes an article: "a string".
     pub fn wrong_type(&self, expected: impl Into<String>) -> PlanError {
         let found = match self.value.get_ref() {
             DeValue::String(_) => "a string",
@@ -60,18 +60,18 @@ impl<'a, 'i> Spot<'a, 'i> {
         self.error(Problem::Type { key: self.key.to_owned(), expected: expected.into(), found })
     }
 
-    /// Returns the error that this value makes no sense, because of `why`.
+    /// Creates an error that says that this value has the right type, but is invalid for the reason `why`.
     pub fn wrong_value(&self, why: impl Into<String>) -> PlanError {
         let value = self.context.text.get(self.value.span()).unwrap_or("").to_owned();
         self.error(Problem::Value { key: self.key.to_owned(), value, why: why.into() })
     }
 
-    /// Returns the error that `word` is none of the `allowed` names. `what` is their kind, such as `fact`.
+    /// Creates an error that says that `word` is not one of the `allowed` names. `what` is their kind, such as `fact`.
     pub fn unknown(&self, what: &'static str, word: &str, allowed: Vec<String>) -> PlanError {
         self.error(Problem::Unknown { what, inside: None, word: word.to_owned(), allowed })
     }
 
-    /// The text of a string.
+    /// Returns the value as a string. For any other type, the error says that it should be `expected`.
     pub fn text(&self, expected: &str) -> Result<&'a str, PlanError> {
         match self.value.get_ref() {
             DeValue::String(text) => Ok(text),
@@ -79,7 +79,7 @@ impl<'a, 'i> Spot<'a, 'i> {
         }
     }
 
-    /// A string that is one of `allowed`.
+    /// Returns the value as a string, which must be one of `allowed`. `what` names their kind in errors.
     pub fn word<S: AsRef<str>>(&self, what: &'static str, allowed: &[S]) -> Result<&'a str, PlanError> {
         let word = self.text(&format!("the name of a {what}"))?;
         if allowed.iter().any(|name| name.as_ref() == word) {
@@ -88,21 +88,21 @@ impl<'a, 'i> Spot<'a, 'i> {
         Err(self.unknown(what, word, allowed.iter().map(|name| name.as_ref().to_owned()).collect()))
     }
 
-    /// A string of the vocabulary's closed list for `what`.
+    /// Returns the value as a string, which must be in the vocabulary's list named `what`, such as `failpoint site`.
     pub fn listed(&self, what: &'static str) -> Result<&'a str, PlanError> {
         self.word(what, self.context.vocabulary.words(what))
     }
 
-    /// The items of an array.
+    /// Returns the items of an array. For any other type, the error says that it should be `expected`.
     pub fn items(&self, expected: &str) -> Result<impl Iterator<Item = Spot<'a, 'i>> + use<'a, 'i>, PlanError> {
-        let (key, context) = (self.key, self.context);
+        let Self { key, context, .. } = *self;
         match self.value.get_ref() {
             DeValue::Array(items) => Ok(items.iter().map(move |value| Spot { key, value, context })),
             _ => Err(self.wrong_type(expected)),
         }
     }
 
-    /// The keys of a table. `inside` says what the table is, with its article.
+    /// Returns the value as a table. `inside` names the table in errors, with an article: "a step".
     pub fn fields(&self, inside: impl Into<String>) -> Result<Fields<'a, 'i>, PlanError> {
         match self.value.get_ref() {
             DeValue::Table(table) => {
@@ -112,7 +112,7 @@ impl<'a, 'i> Spot<'a, 'i> {
         }
     }
 
-    /// An integer of any radix.
+    /// Returns the value as an integer, which may be written in any radix that TOML supports.
     pub fn integer(&self) -> Result<i64, PlanError> {
         match self.value.get_ref() {
             DeValue::Integer(integer) => i64::from_str_radix(integer.as_str(), integer.radix())
@@ -121,70 +121,73 @@ impl<'a, 'i> Spot<'a, 'i> {
         }
     }
 
-    fn quantity<T: std::str::FromStr<Err = QuantityError>>(&self, what: &str) -> Result<T, PlanError> {
-        self.text(what)?.parse().map_err(|error: QuantityError| self.wrong_value(error.to_string()))
+    /// Parses a string as a time, size or ratio. For any other type, the error says that it should be `expected`.
+    fn quantity<T: std::str::FromStr<Err = QuantityError>>(&self, expected: &str) -> Result<T, PlanError> {
+        self.text(expected)?.parse().map_err(|error: QuantityError| self.wrong_value(error.to_string()))
     }
 }
 
-/// The keys of one table and what it is, for errors.
+/// An unparsed TOML table of a plan, with the position and the description that its errors use.
 pub struct Fields<'a, 'i> {
-    /// The table.
+    /// The table's keys and values.
     pub table: &'a DeTable<'i>,
     /// The byte offset at which the table begins in the text.
     pub start: usize,
-    /// The kind of table, with its article: "a step".
+    /// The table's name in errors, with an article: "a step".
     pub inside: String,
-    /// The text and the names that are allowed.
+    /// The source text and the names that are valid.
     pub context: &'a Context<'a>,
 }
 
 impl<'a, 'i> Fields<'a, 'i> {
-    /// Refuses the first key that is not one of `allowed`.
+    /// Checks that the table has no keys other than `allowed`. The error points at the first unknown key.
     pub fn only(&self, allowed: &[&str]) -> Result<(), PlanError> {
-        let Some(stray) = self.table.keys().find(|key| !allowed.contains(&key.get_ref().as_ref())) else {
+        let Some(unknown) = self.table.keys().find(|key| !allowed.contains(&key.get_ref().as_ref())) else {
             return Ok(());
         };
-        Err(self.key_error(stray, "key", allowed.iter().map(|key| (*key).to_owned()).collect()))
+        Err(self.key_error(unknown, "key", allowed.iter().map(|key| (*key).to_owned()).collect()))
     }
 
-    /// An error about a key.
+    /// Creates an error that says that `key` is not one of the `allowed` keys. `what` is their kind, such as `knob`.
     pub fn key_error(
         &self,
         key: &Spanned<std::borrow::Cow<'_, str>>,
         what: &'static str,
         allowed: Vec<String>,
     ) -> PlanError {
-        let (inside, word) = (Some(self.inside.clone()), key.get_ref().to_string());
+        let inside = Some(self.inside.clone());
+        let word = key.get_ref().to_string();
         PlanError::at(self.context.text, key.span(), Problem::Unknown { what, inside, word, allowed })
     }
 
-    /// Returns the error that `key` contradicts another key of the table.
+    /// Creates an error that says that `key` conflicts with the table's other keys. The message is the table's name,
+    /// followed by `why`.
     pub fn conflict(&self, key: &Spanned<std::borrow::Cow<'_, str>>, why: &str) -> PlanError {
         PlanError::at(self.context.text, key.span(), Problem::Conflict(format!("{} {why}", self.inside)))
     }
 
-    /// An error about the table as a whole.
+    /// Creates an error that points at the start of the table.
     pub fn error(&self, problem: Problem) -> PlanError {
         PlanError::at(self.context.text, self.start..self.start + 1, problem)
     }
 
-    /// All keys and their values, in the order of the text.
+    /// Returns all keys and their values, in the order in which they appear in the text.
     pub fn spots(&self) -> impl Iterator<Item = (&'a Spanned<std::borrow::Cow<'i, str>>, Spot<'a, 'i>)> + use<'a, 'i> {
-        let (table, context) = (self.table, self.context);
+        let Self { table, context, .. } = *self;
         table.iter().map(move |(key, value)| (key, Spot { key: key.get_ref(), value, context }))
     }
 
-    /// The value of a key, if the table has the key.
+    /// Returns the unparsed value of `key`, or `None` if the key is absent.
     pub fn spot(&self, key: &str) -> Option<Spot<'a, 'i>> {
         self.spots().map(|(_, spot)| spot).find(|spot| spot.key == key)
     }
 
-    /// Reads a key that may be absent.
+    /// Parses the value of `key`, or returns `None` if the key is absent.
     pub fn optional<T: Field>(&self, key: &str) -> Result<Option<T>, PlanError> {
         self.spot(key).map(|spot| T::read(&spot)).transpose()
     }
 
-    /// Reads a key that must be there; `example` is a line that has it.
+    /// Parses the value of `key`. If the key is absent, the error shows `example`, a line that uses it.
     pub fn required<T: Field>(&self, key: &'static str, example: Option<&'static str>) -> Result<T, PlanError> {
         match self.spot(key) {
             Some(spot) => T::read(&spot),
@@ -193,30 +196,30 @@ impl<'a, 'i> Fields<'a, 'i> {
     }
 }
 
-/// A type that can follow a key of a plan.
+/// A type that can be the value of a key in a plan.
 pub trait Field: Sized {
-    /// The values that the type takes, as lists show them.
+    /// A short description of the type for the `list` command, such as `time` or `true|false`.
     const UNIT: &'static str;
 
-    /// Reads a value, or returns the error for it.
+    /// Parses and validates a value.
     fn read(spot: &Spot<'_, '_>) -> Result<Self, PlanError>;
 
-    /// Appends the value as TOML that `read` reads back. Only a long list may have several lines.
+    /// Appends the value as TOML that `read` can parse. Only a long list may span several lines.
     fn write(&self, out: &mut String);
 
-    /// Calls `change` if the value is a duration.
+    /// Calls `change` on the value if it is a duration.
     fn each_time(&mut self, _change: &mut dyn FnMut(&mut Nanos)) {}
 
-    /// Simpler values, each with a description, for shrinking.
+    /// Returns simpler values for shrinking to try, each with a description of the change.
     fn simpler(&self) -> Vec<(String, Self)> {
         Vec::new()
     }
 
-    /// Draws a random value, for generated plans and tests.
+    /// Generates a random value, for random plans and property tests.
     fn draw(draw: &mut Draw<'_>) -> Self;
 }
 
-/// Returns a string as TOML, always on one line.
+/// Returns `text` as a quoted, single-line TOML string.
 #[doc(hidden)]
 pub fn quoted(text: &str) -> String {
     let mut out = String::new();
@@ -224,7 +227,7 @@ pub fn quoted(text: &str) -> String {
     out
 }
 
-/// Appends a string as TOML, always on one line.
+/// Appends `text` as a quoted, single-line TOML string.
 pub fn quote(text: &str, out: &mut String) {
     out.push('"');
     for c in text.chars() {
@@ -241,7 +244,7 @@ pub fn quote(text: &str, out: &mut String) {
     out.push('"');
 }
 
-/// Appends a list with `, ` between its items.
+/// Appends `items` as a single-line TOML array, using `write` to print each item.
 pub fn write_list<T>(items: &[T], out: &mut String, write: impl Fn(&T, &mut String)) {
     out.push('[');
     for (i, item) in items.iter().enumerate() {
@@ -253,8 +256,10 @@ pub fn write_list<T>(items: &[T], out: &mut String, write: impl Fn(&T, &mut Stri
     out.push(']');
 }
 
+/// Implements [`Field`] for a quantity that plans write as a string, such as `"1.5s"`. The arguments are the type, its
+/// `UNIT`, its description in type errors, a generator of random values, and optionally one more method.
 macro_rules! quantity_field {
-    ($type:ty, $unit:literal, $expected:literal, |$draw:ident| $any:expr $(, $more:item)?) => {
+    ($type:ty, $unit:literal, $expected:literal, |$draw:ident| $random:expr $(, $method:item)?) => {
         impl Field for $type {
             const UNIT: &'static str = $unit;
 
@@ -266,10 +271,10 @@ macro_rules! quantity_field {
                 write!(out, "\"{self}\"").expect("a String takes every write");
             }
 
-            $($more)?
+            $($method)?
 
             fn draw($draw: &mut Draw<'_>) -> Self {
-                $any
+                $random
             }
         }
     };
@@ -318,7 +323,8 @@ impl Field for i64 {
     }
 
     fn draw(draw: &mut Draw<'_>) -> Self {
-        draw.number(i64::MAX as u64) as i64 * if draw.stream.ratio(1, 2) { 1 } else { -1 }
+        let magnitude = draw.number(i64::MAX as u64) as i64;
+        if draw.stream.ratio(1, 2) { magnitude } else { -magnitude }
     }
 }
 
@@ -353,13 +359,16 @@ impl Field for String {
     }
 
     fn draw(draw: &mut Draw<'_>) -> Self {
-        const LETTERS: &[char] = &['a', 'b', '0', ' ', '"', '\'', '\\', '\n', '\t', '#', '=', 'é', '\u{1}', '\u{2028}'];
+        /// A few ordinary characters, and many that are special in TOML or need escaping.
+        const ALPHABET: &[char] =
+            &['a', 'b', '0', ' ', '"', '\'', '\\', '\n', '\t', '#', '=', 'é', '\u{1}', '\u{2028}'];
+
         let length = draw.stream.below(13);
-        (0..length).filter_map(|_| draw.stream.pick(LETTERS).copied()).collect()
+        (0..length).filter_map(|_| draw.stream.pick(ALPHABET).copied()).collect()
     }
 }
 
-/// An absent key is `None`. The printer leaves out defaults, so it never writes `None`.
+/// `None` stands for an absent key. The printer omits fields that have their default, so it never has to write `None`.
 impl<T: Field + std::fmt::Debug + 'static> Field for Option<T> {
     const UNIT: &'static str = T::UNIT;
 
@@ -380,6 +389,6 @@ impl<T: Field + std::fmt::Debug + 'static> Field for Option<T> {
     }
 
     fn draw(draw: &mut Draw<'_>) -> Self {
-        draw.stream.ratio(1, 2).then(|| T::draw(draw))
+        if draw.stream.ratio(1, 2) { Some(T::draw(draw)) } else { None }
     }
 }

@@ -1,7 +1,8 @@
-//! The table `[recorded.files]` of a plan: hashes of the files that its run has used.
+//! A saved plan's `[recorded.files]` table: hashes of the host files that its run used.
 //!
-//! A run of real programs repeats only with the same files, so `replay` names those that have changed. A name such as
-//! `folder/*.py` stands for all files of a directory with this ending, and `folder/**` for all that lies below it.
+//! A run of real programs repeats only if those files are unchanged, so `replay` tells the user which ones differ. An
+//! entry may also cover several files: `dir/*.py` stands for all files in a directory with that extension, and `dir/**`
+//! for the whole directory tree.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,60 +21,76 @@ use super::{
     parse::read_file,
 };
 
-/// A file of at most this size may be a password. Its hash gets only four digits, because a whole hash would confirm a
-/// guess.
+/// A file of up to this many bytes may hold a password, so only a short prefix of its hash is saved. The full hash
+/// would let a reader of the plan verify a guess.
 const SECRET_BYTES_MAX: u64 = 64;
 
-/// The entry with a short hash of each name beside the system file. Python lists that directory for its imports, so a
-/// file can change a run that never opens it.
-const LISTING: &str = ".";
+/// The number of hex digits that are saved of the hash of a file that may hold a password.
+const SECRET_HASH_DIGITS: usize = 4;
 
-/// The files that runs have used: the hash of each file's contents, by its name.
+/// The key of the special `[recorded.files]` entry that holds a short hash of each file name in the system file's
+/// directory. Python lists that directory to resolve imports, so a file there can change a run that never opens it.
+const DIRECTORY_LISTING_KEY: &str = ".";
+
+/// The size of the buffer through which a file is read for hashing.
+const READ_BUFFER_BYTES: usize = 1 << 16;
+
+/// The host files that one or more runs used, as a map from each file's name to the hash of its contents.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct UsedFiles(BTreeMap<String, String>);
 
-/// Returns the path on this host of the file with a name.
+// RENAME Place -> PathResolver
+/// A function that converts a file name, as a plan or corpus records it, to the file's path on this host.
 pub(crate) type Place<'a> = &'a dyn Fn(&str) -> PathBuf;
 
 impl UsedFiles {
-    /// The hashes that the files have now.
-    pub fn of(names: Vec<String>, place: Place<'_>) -> Self {
-        let kept = |name: String| {
-            let (path, mut hash) = (place(&name), hash(&place(&name)).ok()?);
-            if path.metadata().is_ok_and(|file| file.len() <= SECRET_BYTES_MAX) && path.is_file() {
-                hash.truncate(4);
+    // RENAME of -> hash_files
+    /// Hashes the current contents of the named files. Files that cannot be read are skipped.
+    pub fn of(names: Vec<String>, resolve: Place<'_>) -> Self {
+        let mut hashes = BTreeMap::new();
+        for name in names {
+            let path = resolve(&name);
+            let Ok(mut hash) = hash_contents(&path) else { continue };
+
+            let may_be_secret = path.metadata().is_ok_and(|file| file.len() <= SECRET_BYTES_MAX) && path.is_file();
+            if may_be_secret {
+                hash.truncate(SECRET_HASH_DIGITS);
             }
-            Some((name, hash))
-        };
-        Self(names.into_iter().filter_map(kept).collect())
+            hashes.insert(name, hash);
+        }
+        Self(hashes)
     }
 
-    /// Adds the present hashes of the names that are new. Returns whether there are any.
-    pub fn add(&mut self, mut names: Vec<String>, place: Place<'_>) -> bool {
+    /// Hashes and adds those of the named files that have no entry yet. Returns whether it added any.
+    pub fn add(&mut self, mut names: Vec<String>, resolve: Place<'_>) -> bool {
         names.retain(|name| !self.0.contains_key(name));
-        let new = Self::of(names, place);
+        let new = Self::of(names, resolve);
         self.merge(&new);
         !new.0.is_empty()
     }
 
-    /// Adds the files of other runs.
+    /// Adds the files that other runs used. If both sides list a file, the hash in `other` wins.
     pub fn merge(&mut self, other: &Self) {
         self.0.extend(other.0.clone());
     }
 
-    /// Whether other runs have used one of these files with other contents.
+    /// Returns whether `self` and `other` record different hashes for the same file.
     pub fn contradicts(&self, other: &Self) -> bool {
-        self.0.iter().any(|(name, hash)| other.0.get(name).is_some_and(|theirs| theirs != hash))
+        self.0.iter().any(|(name, hash)| other.0.get(name).is_some_and(|other_hash| other_hash != hash))
     }
 
-    /// Adds the names beside the system file, if there is one.
+    /// Also records which file names exist in the system file's directory. Does nothing if `names` is empty, as it is
+    /// when there is no system file.
     pub fn with_listing(mut self, names: &[String]) -> Self {
-        let hashes: Vec<String> = names.iter().map(|name| hash_of_name(name)).collect();
-        self.0.extend((!names.is_empty()).then(|| (LISTING.to_owned(), hashes.join(" "))));
+        if !names.is_empty() {
+            let hashes: Vec<String> = names.iter().map(|name| hash_name(name)).collect();
+            self.0.insert(DIRECTORY_LISTING_KEY.to_owned(), hashes.join(" "));
+        }
         self
     }
 
-    /// The table in the text of a plan, if it has one.
+    // RENAME of_plan -> from_plan_text
+    /// Reads only the `[recorded.files]` table from a plan's text. The result is empty if there is no such table.
     pub fn of_plan(text: &str) -> Result<Self, PlanError> {
         read_file(text, "the plan", &Vocabulary::default(), |plan| match plan.spot("recorded") {
             Some(recorded) => Self::read(&recorded.fields("[recorded]")?),
@@ -81,15 +98,18 @@ impl UsedFiles {
         })
     }
 
+    /// Reads the `files` subtable of the given `[recorded]` table. The result is empty if there is none.
     pub(super) fn read(recorded: &Fields<'_, '_>) -> Result<Self, PlanError> {
         let Some(spot) = recorded.spot("files") else { return Ok(Self::default()) };
-        let files = spot.fields("[recorded.files]")?;
-        let entries =
-            files.spots().map(|(name, hash)| Ok((name.get_ref().to_string(), hash.text("a hash")?.to_owned())));
-        entries.collect::<Result<_, _>>().map(Self)
+
+        let mut hashes = BTreeMap::new();
+        for (name, hash) in spot.fields("[recorded.files]")?.spots() {
+            hashes.insert(name.get_ref().to_string(), hash.text("a hash")?.to_owned());
+        }
+        Ok(Self(hashes))
     }
 
-    /// Appends the table to a plan that ends with `[recorded]`.
+    /// Appends the `[recorded.files]` table to plan text that ends with `[recorded]`, unless there are no files.
     pub fn write(&self, out: &mut String) {
         if !self.0.is_empty() {
             out.push_str("\n[recorded.files] # hashes of the files that the run used\n");
@@ -100,76 +120,117 @@ impl UsedFiles {
         }
     }
 
-    /// A sentence for each file that is not as recorded.
-    pub fn changes(&self, place: Place<'_>) -> Vec<String> {
-        self.changes_since("the plan was kept", place)
+    /// Returns a message for each recorded file that changed or became unreadable after the plan was saved.
+    pub fn changes(&self, resolve: Place<'_>) -> Vec<String> {
+        self.changes_since("the plan was kept", resolve)
     }
 
-    /// Returns a sentence for each file whose hash has changed. `moment` completes the words "has changed since".
-    pub fn changes_since(&self, moment: &str, place: Place<'_>) -> Vec<String> {
-        let change = |(name, recorded): (&String, &String)| match hash(&place(name)) {
-            Ok(now) if now.starts_with(recorded) => None,
-            Ok(_) => Some(format!("{name} has changed since {moment}")),
-            Err(error) => Some(format!("{name} cannot be read any more: {error}")),
-        };
-        self.0.iter().filter(|(name, _)| *name != LISTING).filter_map(change).collect()
+    /// Returns a message for each recorded file that changed or became unreadable. `occasion` says when the hashes
+    /// were recorded, and completes the phrase "has changed since".
+    pub fn changes_since(&self, occasion: &str, resolve: Place<'_>) -> Vec<String> {
+        let mut messages = Vec::new();
+        for (name, recorded) in &self.0 {
+            if name == DIRECTORY_LISTING_KEY {
+                continue;
+            }
+            match hash_contents(&resolve(name)) {
+                // For a small file, only a prefix of the hash was recorded.
+                Ok(current) if current.starts_with(recorded) => {}
+                Ok(_) => messages.push(format!("{name} has changed since {occasion}")),
+                Err(error) => messages.push(format!("{name} cannot be read any more: {error}")),
+            }
+        }
+        messages
     }
 
-    /// A sentence for each of these names that is new, and one if others are gone.
+    // RENAME changes_of_listing -> listing_changes
+    /// Compares `names`, the current contents of the system file's directory, with the recorded listing.
+    ///
+    /// Returns a message for each new file, and a single one if any files are missing. Missing files cannot be named,
+    /// because only the hashes of their names were recorded.
     pub fn changes_of_listing(&self, names: &[String]) -> Vec<String> {
-        let Some(recorded) = self.0.get(LISTING) else { return Vec::new() };
-        let recorded: BTreeSet<String> = recorded.split(' ').map(str::to_owned).collect();
-        let new = names.iter().filter(|name| !recorded.contains(&hash_of_name(name)));
-        let new = new.map(|name| format!("{name} is new"));
-        let lacks_one = !recorded.is_subset(&names.iter().map(|name| hash_of_name(name)).collect());
-        let all = new.chain(lacks_one.then(|| "a file is missing".to_owned()));
-        all.map(|change| format!("{change} beside the system file, and programs can list that directory")).collect()
+        let Some(listing) = self.0.get(DIRECTORY_LISTING_KEY) else { return Vec::new() };
+        let recorded: BTreeSet<String> = listing.split(' ').map(str::to_owned).collect();
+        let current: BTreeSet<String> = names.iter().map(|name| hash_name(name)).collect();
+
+        let new_names = names.iter().filter(|name| !recorded.contains(&hash_name(name)));
+        let mut changes: Vec<String> = new_names.map(|name| format!("{name} is new")).collect();
+        if !recorded.is_subset(&current) {
+            changes.push("a file is missing".to_owned());
+        }
+
+        changes
+            .iter()
+            .map(|change| format!("{change} beside the system file, and programs can list that directory"))
+            .collect()
     }
 }
 
-fn hash_of_name(name: &str) -> String {
+/// Returns a four-digit hash of a file's name (not of its contents), for the recorded directory listing.
+fn hash_name(name: &str) -> String {
     format!("{:04x}", xxh3_64(name.as_bytes()) as u16)
 }
 
-fn hash(path: &Path) -> io::Result<String> {
-    let mut hash = Xxh3::new();
+/// Returns the hex hash of a file's contents. `path` may also be a pattern: `dir/*.ext` covers the names and contents
+/// of the directory's files with that extension, and `dir/**` covers the whole tree.
+fn hash_contents(path: &Path) -> io::Result<String> {
+    let mut hasher = Xxh3::new();
     match (path.parent(), path.file_stem()) {
-        (Some(folder), Some(stem)) if stem == "**" => add_tree(&mut hash, folder)?,
-        (Some(folder), Some(stem)) if stem == "*" => {
-            let all = fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect::<io::Result<BTreeSet<_>>>()?;
-            for file in all.iter().filter(|file| file.extension() == path.extension() && file.is_file()) {
-                hash.update(file.file_name().unwrap_or_default().as_encoded_bytes());
-                add(&mut hash, file)?;
+        (Some(directory), Some(stem)) if stem == "**" => feed_tree(&mut hasher, directory)?,
+        (Some(directory), Some(stem)) if stem == "*" => {
+            for file in sorted_entries(directory)? {
+                if file.extension() == path.extension() && file.is_file() {
+                    hasher.update(file.file_name().unwrap_or_default().as_encoded_bytes());
+                    feed_file(&mut hasher, &file)?;
+                }
             }
         }
-        _ => add(&mut hash, path)?,
+        _ => feed_file(&mut hasher, path)?,
     }
-    Ok(format!("{:016x}", hash.digest()))
+    Ok(format!("{:016x}", hasher.digest()))
 }
 
-fn add_tree(hash: &mut Xxh3, folder: &Path) -> io::Result<()> {
-    let all = fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect::<io::Result<BTreeSet<_>>>()?;
-    for path in all {
-        hash.update(path.file_name().unwrap_or_default().as_encoded_bytes());
-        match path.symlink_metadata()?.file_type() {
-            kind if kind.is_dir() => add_tree(hash, &path)?,
-            kind if kind.is_symlink() => hash.update(fs::read_link(&path)?.as_os_str().as_encoded_bytes()),
-            kind if kind.is_file() => add(hash, &path)?,
-            _ => {}
+/// Returns the paths of a directory's entries in sorted order, so that hashes don't depend on the file system's order.
+fn sorted_entries(directory: &Path) -> io::Result<BTreeSet<PathBuf>> {
+    fs::read_dir(directory)?.map(|entry| Ok(entry?.path())).collect()
+}
+
+/// Feeds a directory tree to `hasher`: all names, file contents and symlink targets. Symlinks are not followed.
+fn feed_tree(hasher: &mut Xxh3, directory: &Path) -> io::Result<()> {
+    for path in sorted_entries(directory)? {
+        hasher.update(path.file_name().unwrap_or_default().as_encoded_bytes());
+
+        let file_type = path.symlink_metadata()?.file_type();
+        if file_type.is_dir() {
+            feed_tree(hasher, &path)?;
+        } else if file_type.is_symlink() {
+            hasher.update(fs::read_link(&path)?.as_os_str().as_encoded_bytes());
+        } else if file_type.is_file() {
+            feed_file(hasher, &path)?;
         }
-        hash.update(&[0]);
+        hasher.update(&[0]);
     }
     Ok(())
 }
 
-fn add(hash: &mut Xxh3, path: &Path) -> io::Result<()> {
-    // A plan may name a pipe or a device, or a file of `/proc` without an end.
-    let length = Some(path.metadata()?).filter(fs::Metadata::is_file).ok_or(io::Error::other("it is no file"))?.len();
-    let (mut file, mut buffer) = (File::open(path)?.take(length), vec![0; 1 << 16]);
-    while let count @ 1.. = file.read(&mut buffer)? {
-        hash.update(&buffer[..count]);
+/// Feeds the contents of a regular file to `hasher`. Fails for any other type of file.
+fn feed_file(hasher: &mut Xxh3, path: &Path) -> io::Result<()> {
+    // A plan may name a pipe, a device or an endless file in `/proc`. So that reading always ends, accept only regular
+    // files, and stop at their reported length.
+    let metadata = path.metadata()?;
+    if !metadata.is_file() {
+        return Err(io::Error::other("it is no file"));
     }
-    Ok(())
+    let mut file = File::open(path)?.take(metadata.len());
+
+    let mut buffer = vec![0; READ_BUFFER_BYTES];
+    loop {
+        let count = file.read(&mut buffer)?;
+        if count == 0 {
+            return Ok(());
+        }
+        hasher.update(&buffer[..count]);
+    }
 }
 
 #[cfg(test)]
@@ -177,18 +238,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_plan_names_the_files_that_have_changed() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
-        let place = |name: &str| folder.path().join(name);
-        let write = |name: &str, text: &str| fs::write(place(name), text).expect("the folder is writable");
-        ["a.py", "gone", "\"odd\"", "same.so"].into_iter().for_each(|name| write(name, "before"));
+    fn changed_and_removed_files_are_reported() {
+        let directory = tempfile::tempdir().expect("a temporary folder");
+        let resolve = |name: &str| directory.path().join(name);
+        let write = |name: &str, text: &str| fs::write(resolve(name), text).expect("the folder is writable");
+        for name in ["a.py", "gone", "\"odd\"", "same.so"] {
+            write(name, "before");
+        }
+
         let mut text = "[recorded]\n".to_owned();
-        UsedFiles::of(["*.py", "gone", "\"odd\"", "same.so"].map(String::from).to_vec(), &place).write(&mut text);
+        UsedFiles::of(["*.py", "gone", "\"odd\"", "same.so"].map(String::from).to_vec(), &resolve).write(&mut text);
         let used = UsedFiles::of_plan(&text).expect("it was just written");
-        assert_eq!(used.changes(&place), [""; 0]);
-        ["b.py", "\"odd\""].into_iter().for_each(|name| write(name, "after"));
-        fs::remove_file(place("gone")).expect("the file exists");
-        let changes = used.changes(&place);
+        assert_eq!(used.changes(&resolve), [""; 0]);
+
+        for name in ["b.py", "\"odd\""] {
+            write(name, "after");
+        }
+        fs::remove_file(resolve("gone")).expect("the file exists");
+        let changes = used.changes(&resolve);
         let found: Vec<_> =
             changes.iter().map(|change| change.split(' ').take(2).collect::<Vec<_>>().join(" ")).collect();
         assert_eq!(found, ["\"odd\" has", "*.py has", "gone cannot"]);

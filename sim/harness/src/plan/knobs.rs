@@ -1,8 +1,7 @@
-//! The knobs of a system: settings that a plan can change, each with type, default and range.
+//! Knobs: the settings that a plan can override, each with a type, a default and a valid range.
 //!
-//! [`knobs!`](crate::knobs) makes a typed constant for each row of the table, so that a misspelt
-//! knob does not compile: `plan.knobs.get(knobs::RAFT_TICK)`. A plan holds only the knobs that it
-//! sets.
+//! [`knobs!`](crate::knobs) defines a typed constant for each knob, so a misspelt name is a compile error:
+//! `plan.knobs.get(knobs::RAFT_TICK)`. A plan stores only the knobs that it sets.
 
 use std::{collections::BTreeMap, marker::PhantomData};
 
@@ -13,7 +12,10 @@ use super::{
     vocabulary::Draw,
 };
 
-/// A knob whose value is a `T`.
+/// The most knobs that [`Knobs::draw`] sets in one random plan.
+const RANDOM_KNOBS_MAX: u64 = 5;
+
+/// A typed handle to one knob, for [`Knobs::get`] and [`Knobs::set`]. `T` is the type of its value.
 #[derive(Clone, Copy, Debug)]
 pub struct Knob<T> {
     table: &'static [KnobSpec],
@@ -22,39 +24,41 @@ pub struct Knob<T> {
 }
 
 impl<T> Knob<T> {
-    /// The knob in this row of a table; [`knobs!`](crate::knobs) calls it.
+    /// Creates the handle for a row of a knob table. Only [`knobs!`](crate::knobs) should call this.
     #[doc(hidden)]
     pub const fn new(table: &'static [KnobSpec], row: usize) -> Self {
         Self { table, row, value: PhantomData }
     }
 
-    /// The name in plans.
+    /// Returns the knob's name in plans.
     pub fn name(self) -> &'static str {
         self.spec().name
     }
 
+    /// Returns the knob's definition: its name, default and range.
     fn spec(self) -> &'static KnobSpec {
         &self.table[self.row]
     }
 }
 
-/// One row of the table of knobs.
+/// The definition of a knob: one row of a system's knob table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KnobSpec {
-    /// The name in plans.
+    /// The knob's name in plans.
     pub name: &'static str,
-    /// The setting that the knob changes.
+    /// A description of what the knob controls.
     pub doc: &'static str,
-    /// The value in a plan that does not set the knob.
+    /// The value that applies if a plan does not set the knob.
     pub default: KnobValue,
-    /// The least value that makes sense.
+    /// The minimum value, inclusive.
     pub least: KnobValue,
-    /// The greatest value that makes sense.
+    /// The maximum value, inclusive.
     pub most: KnobValue,
 }
 
 impl KnobSpec {
-    fn draw(&self, draw: &mut Draw<'_>) -> KnobValue {
+    /// Generates a random value within the knob's range.
+    fn random_value(&self, draw: &mut Draw<'_>) -> KnobValue {
         let mut number = |least: u64, most: u64| least + draw.number(most - least);
         match (self.least, self.most) {
             (KnobValue::Time(least), KnobValue::Time(most)) => KnobValue::Time(Nanos(number(least.0, most.0))),
@@ -72,7 +76,7 @@ impl KnobSpec {
         }
     }
 
-    /// The least and the greatest value, as people read them.
+    /// Formats the valid range for messages, such as `1ms to 60s`.
     pub fn range(&self) -> String {
         let range = match (&self.least, &self.most) {
             (KnobValue::Between(least), KnobValue::Between(most)) => format!("{} to {}", least.least, most.most),
@@ -85,38 +89,38 @@ impl KnobSpec {
 /// The value of a knob.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum KnobValue {
-    /// A time.
+    /// A duration.
     Time(Nanos),
     /// A number of bytes.
     Size(Size),
     /// A count.
     Count(u64),
-    /// A share.
+    /// A percentage.
     Ratio(Ratio),
     /// On or off.
     Flag(bool),
-    /// Times between two bounds, drawn anew each time.
+    /// A range of durations, from which the run picks a new value each time.
     Between(Between),
 }
 
-/// Times between two bounds, drawn anew each time: `["0.2ms", "2ms"]`.
+/// A range of durations, from which the run picks a new value each time: `["0.2ms", "2ms"]`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Between {
-    /// The shortest time.
+    /// The shortest duration.
     pub least: Nanos,
-    /// The longest time.
+    /// The longest duration.
     pub most: Nanos,
 }
 
 impl Between {
-    /// Times from `least` to `most`.
+    /// Creates the range from `least` to `most`.
     pub const fn new(least: Nanos, most: Nanos) -> Self {
         Self { least, most }
     }
 }
 
 impl KnobValue {
-    /// The values that the knob takes.
+    /// Returns a short description of the value's type for the `list` command, such as `time`.
     pub fn unit(&self) -> &'static str {
         match self {
             Self::Time(_) => Nanos::UNIT,
@@ -128,8 +132,8 @@ impl KnobValue {
         }
     }
 
-    /// Whether the value is in the range. For a `Between`, both ends must be.
-    fn within(&self, least: &Self, most: &Self) -> bool {
+    /// Returns whether the value lies in `least..=most`. For a `Between`, both of its bounds must.
+    fn is_within(&self, least: &Self, most: &Self) -> bool {
         match (self, least, most) {
             (Self::Between(value), Self::Between(least), Self::Between(most)) => {
                 value.least >= least.least && value.most <= most.most
@@ -138,7 +142,8 @@ impl KnobValue {
         }
     }
 
-    fn read_like(&self, spot: &Spot<'_, '_>) -> Result<Self, PlanError> {
+    /// Parses `spot` as a knob value of the same variant as `self`.
+    fn read_same_type(&self, spot: &Spot<'_, '_>) -> Result<Self, PlanError> {
         Ok(match self {
             Self::Time(_) => Self::Time(Field::read(spot)?),
             Self::Size(_) => Self::Size(Field::read(spot)?),
@@ -170,14 +175,15 @@ impl std::fmt::Display for KnobValue {
     }
 }
 
-/// The types that a knob can have.
+/// A Rust type that a knob's value can have.
 pub trait KnobType: Copy {
-    /// The value for the table.
+    /// Wraps the value in the matching variant of [`KnobValue`].
     fn into_value(self) -> KnobValue;
-    /// The value from the table, if it has this type.
+    /// Unwraps a [`KnobValue`], or returns `None` if it holds another type.
     fn from_value(value: KnobValue) -> Option<Self>;
 }
 
+/// Implements [`KnobType`] for each type, given the [`KnobValue`] variant that holds it.
 macro_rules! knob_types {
     ($($type:ty => $variant:ident,)*) => {$(
         impl KnobType for $type {
@@ -204,36 +210,36 @@ knob_types! {
     Between => Between,
 }
 
-/// The knobs that a plan sets.
+/// The knobs that a plan sets. All other knobs have their default values.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Knobs {
-    /// The knobs by row, in the order of the table.
+    /// The definition and value of each knob that is set, keyed by its row in the system's knob table.
     set: BTreeMap<usize, (&'static KnobSpec, KnobValue)>,
-    /// The version of the simulated kernel, if the system has versions.
+    /// The version of the simulated kernel, or `None` if the system has no such versions.
     kernel: Option<u32>,
 }
 
 impl Knobs {
-    /// The version of the simulated kernel, if the system has versions.
+    /// Returns the version of the simulated kernel, or `None` if the system has no such versions.
     #[doc(hidden)]
     pub fn kernel(&self) -> Option<u32> {
         self.kernel
     }
 
-    /// Returns these knobs for another version of the kernel.
+    /// Replaces the version of the simulated kernel.
     #[doc(hidden)]
     #[must_use]
     pub fn with_kernel(self, kernel: Option<u32>) -> Self {
         Self { kernel, ..self }
     }
 
-    /// The value that the plan sets, or the default.
+    /// Returns the value that the plan sets for `knob`, or else its default.
     pub fn get<T: KnobType>(&self, knob: Knob<T>) -> T {
         let value = self.set.get(&knob.row).map_or(knob.spec().default, |(_, value)| *value);
         T::from_value(value).expect("the constant of a knob has the type of its row")
     }
 
-    /// Sets a knob. A value outside the range becomes its nearest end.
+    /// Sets a knob. The value is clamped to the knob's range.
     pub fn set<T: KnobType>(&mut self, knob: Knob<T>, value: T) {
         let KnobSpec { least, most, .. } = *knob.spec();
         let value = match (value.into_value(), least, most) {
@@ -246,7 +252,7 @@ impl Knobs {
         self.set.insert(knob.row, (knob.spec(), value));
     }
 
-    /// The knobs that the plan sets, in the order of the table.
+    /// Returns the name and value of each knob that the plan sets, in table order.
     pub fn iter(&self) -> impl Iterator<Item = (&'static str, KnobValue)> {
         self.set.values().map(|(spec, value)| (spec.name, *value))
     }
@@ -256,6 +262,8 @@ impl Knobs {
         self.set.retain(|_, (spec, _)| spec.name != name);
     }
 
+    /// Parses a plan's `knobs` table, and rejects unknown names and out-of-range values. The caller sets the kernel
+    /// version.
     pub(super) fn read(fields: &Fields<'_, '_>, table: &'static [KnobSpec]) -> Result<Self, PlanError> {
         let mut set = BTreeMap::new();
         for (key, spot) in fields.spots() {
@@ -263,8 +271,8 @@ impl Knobs {
                 return Err(fields.key_error(key, "knob", table.iter().map(|spec| spec.name.to_owned()).collect()));
             };
             let spec = &table[row];
-            let value = spec.default.read_like(&spot)?;
-            if !value.within(&spec.least, &spec.most) {
+            let value = spec.default.read_same_type(&spot)?;
+            if !value.is_within(&spec.least, &spec.most) {
                 return Err(spot.wrong_value(format!("it should be in the range {}", spec.range())));
             }
             set.insert(row, (spec, value));
@@ -272,12 +280,13 @@ impl Knobs {
         Ok(Self { set, kernel: None })
     }
 
-    /// Draws up to five knobs of the table, each with a value in its range.
+    /// Picks up to five knobs from `table` at random, and gives each a random value within its range.
     pub fn draw(table: &'static [KnobSpec], draw: &mut Draw<'_>) -> Self {
+        let count = draw.stream.below(RANDOM_KNOBS_MAX + 1).min(table.len() as u64);
         let mut set = BTreeMap::new();
-        for _ in 0..draw.stream.below(6).min(table.len() as u64) {
+        for _ in 0..count {
             let row = draw.stream.below(table.len() as u64) as usize;
-            set.insert(row, (&table[row], table[row].draw(draw)));
+            set.insert(row, (&table[row], table[row].random_value(draw)));
         }
         Self { set, kernel: None }
     }
@@ -307,7 +316,9 @@ impl Field for Between {
     }
 }
 
-/// Makes the table of a system's knobs, and a typed constant for each row.
+/// Defines a system's knob table, `TABLE`, and a typed constant for each knob.
+///
+/// Each row gives the constant, the name in plans, the type, the default and the range, as `minimum => maximum`.
 ///
 /// ```
 /// use harness::plan::Nanos;
@@ -321,14 +332,14 @@ impl Field for Between {
 #[macro_export]
 macro_rules! knobs {
     ($(#[doc = $doc:literal] $id:ident $name:literal: $type:ident = $default:expr, $least:expr => $most:expr;)*) => {
-        /// Numbers the rows.
+        /// Assigns each knob its row number in `TABLE`.
         #[allow(clippy::upper_case_acronyms, non_camel_case_types, reason = "the constant and its row share a name")]
         enum KnobIndex { $($id,)* }
 
         $(#[doc = $doc]
         pub const $id: $crate::plan::Knob<$type> = $crate::plan::Knob::new(TABLE, KnobIndex::$id as usize);)*
 
-        /// Every knob.
+        /// The definitions of all knobs.
         pub const TABLE: &[$crate::plan::KnobSpec] = &[$($crate::plan::KnobSpec {
             name: $name,
             doc: $doc,
@@ -339,8 +350,8 @@ macro_rules! knobs {
     };
 }
 
-/// Makes a [`KnobValue`] from a constant. A macro does this, because traits have no const
-/// functions.
+/// Wraps a constant in the [`KnobValue`] variant for its type. This is a macro because trait methods such as
+/// `KnobType::into_value` cannot be `const`.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! knob_value {

@@ -1,7 +1,7 @@
-//! Names and closed lists of words in a plan.
+//! Types for the names in a plan, such as nodes and failpoints, and for fixed lists of keywords.
 //!
-//! Each kind of name has its own type. The parser checks a name of this type against the plan's
-//! processes or against the [`Vocabulary`](super::Vocabulary). Systems make further types with
+//! Each kind of name has its own type, which the parser validates against the plan's processes or the
+//! [`Vocabulary`](super::Vocabulary). A system can define more such types with
 //! [`checked_names!`](crate::checked_names), [`closed_list!`](crate::closed_list) and
 //! [`name_lists!`](crate::name_lists).
 
@@ -10,9 +10,13 @@ use super::{
     field::{Field, Spot, write_list},
     vocabulary::Draw,
 };
+use crate::event::is_client;
 
-/// Makes types for names that the parser checks. A row has the documentation, the unit for lists, a
-/// reader, a random value, and optionally simpler values.
+/// Defines string newtypes for names that the parser validates.
+///
+/// Each row gives the type's documentation and name, its description for the `list` command, a closure that parses and
+/// validates a name, a closure that generates a random one, and optionally a closure that returns simpler names for
+/// shrinking.
 #[macro_export]
 macro_rules! checked_names {
     ($($(#[$doc:meta])* $name:ident, $unit:literal, |$spot:ident| $read:expr, |$draw:ident| $random:expr
@@ -22,12 +26,12 @@ macro_rules! checked_names {
         pub struct $name(String);
 
         impl $name {
-            /// A name made by a generator. The parser checks it when the plan is read.
+            /// Wraps a name without validating it. Names are only validated when a plan is parsed.
             pub fn new(name: impl Into<String>) -> Self {
                 Self(name.into())
             }
 
-            /// The name as text.
+            /// Returns the name as a string.
             pub fn as_str(&self) -> &str {
                 &self.0
             }
@@ -64,7 +68,7 @@ macro_rules! checked_names {
 }
 
 checked_names! {
-    /// A process of the system: `store-1`.
+    /// The name of a process in the system under test, such as `store-1`.
     Node, "node", |spot| spot.word("node", &spot.context.nodes)?,
         |draw| draw.stream.pick(draw.nodes).cloned().unwrap_or_default();
 
@@ -72,10 +76,10 @@ checked_names! {
     Endpoint, "node or client", |spot| spot.word("node or client", &spot.context.endpoints)?,
         |draw| draw.stream.pick(draw.endpoints).cloned().unwrap_or_default();
 
-    /// A failpoint of a process.
+    /// The name of a failpoint: a place in the code where a step can inject a delay or an error.
     Site, "failpoint site", |spot| spot.listed("failpoint site")?, |draw| draw.word("failpoint site");
 
-    /// The action of a failpoint, in the grammar of fail-rs.
+    /// The action for a failpoint to take, in the syntax of fail-rs, such as `1*sleep(20ms)`.
     PointAction, "failpoint action", |spot| {
         let text = spot.text("the action of a failpoint")?;
         text.parse::<failpoints::Actions>().map_err(|error| spot.wrong_value(error.to_string()))?;
@@ -90,7 +94,10 @@ impl From<&Node> for Endpoint {
     }
 }
 
-/// Makes enums for closed lists of words.
+/// Defines enums for plan fields whose value is one of a fixed list of keywords.
+///
+/// Each row gives the enum's name, the name of its values in errors, its description for the `list` command, and the
+/// keyword for each variant.
 #[macro_export]
 macro_rules! closed_list {
     ($($(#[$doc:meta])* $name:ident, $what:literal, $unit:literal { $($(#[$word_doc:meta])* $variant:ident = $word:literal,)* })*) => {$(
@@ -99,10 +106,10 @@ macro_rules! closed_list {
         pub enum $name { $($(#[$word_doc])* $variant,)* }
 
         impl $name {
-            /// Every word, in the order of the list.
+            /// All variants, in declaration order.
             pub const ALL: &[Self] = &[$(Self::$variant),*];
 
-            /// The word as text.
+            /// Returns the keyword that plans use for this variant.
             pub const fn as_str(self) -> &'static str {
                 match self { $(Self::$variant => $word,)* }
             }
@@ -134,7 +141,7 @@ macro_rules! closed_list {
     )*};
 }
 
-/// Two or more groups of endpoints: `[["store-1"], ["store-2", "store-3"]]`.
+/// The sides of a network partition, as two or more groups of endpoints: `[["store-1"], ["store-2", "store-3"]]`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sides(pub Vec<Vec<Endpoint>>);
 
@@ -143,22 +150,24 @@ impl Field for Sides {
 
     fn read(spot: &Spot<'_, '_>) -> Result<Self, PlanError> {
         let expected = "two or more lists, such as [[\"a\"], [\"b\", \"c\"]]";
-        let (mut sides, mut seen) = (Vec::new(), Vec::new());
+        let mut sides = Vec::new();
+        let mut seen = Vec::new();
         for side in spot.items(expected)? {
-            let mut ends = Vec::new();
+            let mut endpoints = Vec::new();
             for item in side.items(expected)? {
-                let end = Endpoint::read(&item)?;
-                if seen.contains(&end) {
+                let endpoint = Endpoint::read(&item)?;
+                if seen.contains(&endpoint) {
                     return Err(item.wrong_value("it is in the lists twice"));
                 }
-                seen.push(end.clone());
-                ends.push(end);
+                seen.push(endpoint.clone());
+                endpoints.push(endpoint);
             }
-            if ends.is_empty() {
+            if endpoints.is_empty() {
                 return Err(side.wrong_value("a side needs at least one name"));
             }
-            sides.push(ends);
+            sides.push(endpoints);
         }
+
         if sides.len() < 2 {
             return Err(spot.wrong_value("a partition needs at least two sides"));
         }
@@ -166,31 +175,40 @@ impl Field for Sides {
     }
 
     fn write(&self, out: &mut String) {
-        write_list(&self.0, out, |side, out| write_list(side, out, |end, out| end.write(out)));
+        write_list(&self.0, out, |side, out| write_list(side, out, |endpoint, out| endpoint.write(out)));
     }
 
-    /// Leaves out all clients, or one endpoint.
+    /// Returns the partition without any clients, and then without each single endpoint in turn.
     fn simpler(&self) -> Vec<(String, Self)> {
-        let without = |what: String, goes: &dyn Fn(&Endpoint) -> bool| {
-            let mut sides = self.clone();
-            sides.0.iter_mut().for_each(|side| side.retain(|end| !goes(end)));
-            (what, sides)
-        };
-        let mut all = vec![without("without clients".to_owned(), &|end| end.as_str().starts_with("client-"))];
-        let ends = self.0.iter().flatten();
-        all.extend(ends.map(|gone| without(format!("without {gone}"), &|end| end == gone)));
-        all
+        let without_clients = self.without(|endpoint| is_client(endpoint.as_str()));
+        let mut candidates = vec![("without clients".to_owned(), without_clients)];
+        for removed in self.0.iter().flatten() {
+            candidates.push((format!("without {removed}"), self.without(|endpoint| endpoint == removed)));
+        }
+        candidates
     }
 
     fn draw(draw: &mut Draw<'_>) -> Self {
-        let mut ends: Vec<Endpoint> = draw.endpoints.iter().map(Endpoint::new).collect();
-        draw.stream.shuffle(&mut ends);
-        let other = ends.split_off(ends.len().div_ceil(2));
-        Self(vec![ends, other])
+        let mut endpoints: Vec<Endpoint> = draw.endpoints.iter().map(Endpoint::new).collect();
+        draw.stream.shuffle(&mut endpoints);
+        let second_half = endpoints.split_off(endpoints.len().div_ceil(2));
+        Self(vec![endpoints, second_half])
     }
 }
 
-/// Makes types for lists of names. A list in a plan has at least one name.
+impl Sides {
+    /// Returns a copy of the partition without the endpoints that `should_remove` selects. A side may end up empty.
+    fn without(&self, should_remove: impl Fn(&Endpoint) -> bool) -> Self {
+        let mut sides = self.clone();
+        for side in &mut sides.0 {
+            side.retain(|endpoint| !should_remove(endpoint));
+        }
+        sides
+    }
+}
+
+/// Defines types for non-empty lists of names. Each row gives the list type, its item type, and its description for
+/// the `list` command.
 #[macro_export]
 macro_rules! name_lists {
     ($($(#[$doc:meta])* $list:ident of $name:ident, $unit:literal;)*) => {$(
@@ -223,6 +241,6 @@ macro_rules! name_lists {
 }
 
 name_lists! {
-    /// Processes in a list: `["store-1", "store-2"]`.
+    /// A non-empty list of processes: `["store-1", "store-2"]`.
     Nodes of Node, "list of nodes";
 }

@@ -1,41 +1,42 @@
-//! The table `[recorded.needs]` of a plan: what its failure has needed.
+//! A saved plan's `[recorded.needs]` table: the conditions under which its failure occurred.
 //!
-//! A later run may pass only because a step no longer takes effect, or because the system file no longer checks the
-//! property. So a pass counts only if it has had all of this, and no new excuse.
+//! A later run may pass although the bug is still there, because a step stops taking effect, or because the system file
+//! stops checking the property. So a pass counts only if the run met the same conditions, and no checker was relaxed
+//! by an excuse that the failing run did not have.
 
 use std::collections::BTreeSet;
 
 use super::{
     Vocabulary,
     error::PlanError,
-    field::quoted,
-    field::{Field as _, Fields, Spot},
+    field::{Field as _, Fields, Spot, quoted},
     parse::read_file,
 };
 use crate::evidence::Term;
 
-/// The conditions under which a run has failed.
+/// The conditions under which a saved plan failed. A later pass counts as a fix only if it meets them, too.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Needs {
-    /// The numbers of the steps that took effect, counted from 1.
+    /// The numbers of the steps that took effect, starting at 1.
     pub steps: BTreeSet<usize>,
-    /// The checker that must check something. `None` if a sound run may give it nothing to check.
+    /// The checker that must have had something to check. `None` if a correct run may give it nothing to check.
     pub check: Option<String>,
-    /// The other things that the run had, such as its workload, its releases and its choices.
+    /// The failing run's other conditions, such as its workload, its releases and the values of its choices.
     pub had: BTreeSet<Term>,
-    /// The excuses that the system file allowed, and that did not hide the failure.
+    /// The excuses (events that relax a checker's rule) that the system file allowed, and that didn't hide the failure.
     pub excused: BTreeSet<Term>,
 }
 
 impl Needs {
-    /// Keeps only the steps and terms that another failure of the plan has had, too.
+    /// Drops the required steps and `had` conditions that `other`, a second failure of the same plan, did without.
     pub(crate) fn narrow(&mut self, other: &Self) {
         self.steps.retain(|step| other.steps.contains(step));
         self.had.retain(|term| other.had.contains(term));
     }
 
-    /// Reads the table in the text of a plan, if it has one.
+    // RENAME of_plan -> from_plan_text
+    /// Reads only the `[recorded.needs]` table from a plan's text. Returns `None` if there is no such table.
     pub(crate) fn of_plan(text: &str) -> Result<Option<Self>, PlanError> {
         read_file(text, "the plan", &Vocabulary::default(), |plan| match plan.spot("recorded") {
             Some(recorded) => Self::read(&recorded.fields("[recorded]")?),
@@ -43,49 +44,59 @@ impl Needs {
         })
     }
 
+    /// Reads the `needs` subtable of the given `[recorded]` table, if there is one.
     pub(super) fn read(recorded: &Fields<'_, '_>) -> Result<Option<Self>, PlanError> {
         let Some(spot) = recorded.spot("needs") else { return Ok(None) };
         let needs = spot.fields("[recorded.needs]")?;
         needs.only(&["steps", "check", "had", "excused"])?;
-        let step = |spot: Spot<'_, '_>| u64::read(&spot).map(|step| step as usize);
-        let term = |spot: Spot<'_, '_>| {
-            let parts = spot.items("a list such as [\"workload\", \"log\"]")?;
-            parts.map(|part| String::read(&part)).collect::<Result<_, _>>().map(Term)
-        };
+
+        let read_step = |spot: Spot<'_, '_>| u64::read(&spot).map(|step| step as usize);
         Ok(Some(Self {
-            steps: list(&needs, "steps", step)?,
+            steps: read_set(&needs, "steps", read_step)?,
             check: needs.optional("check")?,
-            had: list(&needs, "had", term)?,
-            excused: list(&needs, "excused", term)?,
+            had: read_set(&needs, "had", read_term)?,
+            excused: read_set(&needs, "excused", read_term)?,
         }))
     }
 
-    /// Appends the table to a plan that ends with `[recorded]`.
+    /// Appends the `[recorded.needs]` table to plan text that ends with `[recorded]`.
     pub(crate) fn write(&self, out: &mut String) {
         out.push_str("\n[recorded.needs] # a later pass counts only if the run meets these conditions\n");
         let steps: Vec<String> = self.steps.iter().map(usize::to_string).collect();
         out.push_str(&format!("steps = [{}]\n", steps.join(", ")));
+
         if let Some(check) = &self.check {
             out.push_str(&format!("check = {}\n", quoted(check)));
         }
         for (key, terms) in [("had", &self.had), ("excused", &self.excused)] {
-            let line = |term: &Term| {
-                let parts: Vec<String> = term.0.iter().map(|part| quoted(part)).collect();
-                format!("  [{}],\n", parts.join(", "))
-            };
             if !terms.is_empty() {
-                out.push_str(&format!("{key} = [\n{}]\n", terms.iter().map(line).collect::<String>()));
+                let lines: String = terms.iter().map(format_term_line).collect();
+                out.push_str(&format!("{key} = [\n{lines}]\n"));
             }
         }
     }
 }
 
-fn list<T: Ord>(
+/// Parses the array under `key` into a set, using `read_item` for each item. A missing key gives an empty set.
+fn read_set<T: Ord>(
     table: &Fields<'_, '_>,
     key: &'static str,
-    item: impl Fn(Spot<'_, '_>) -> Result<T, PlanError>,
+    read_item: impl Fn(Spot<'_, '_>) -> Result<T, PlanError>,
 ) -> Result<BTreeSet<T>, PlanError> {
-    table.spot(key).map_or(Ok(BTreeSet::new()), |spot| spot.items("a list")?.map(item).collect())
+    let Some(spot) = table.spot(key) else { return Ok(BTreeSet::new()) };
+    spot.items("a list")?.map(read_item).collect()
+}
+
+/// Parses one condition or excuse in `[recorded.needs]`, which is an array of strings such as `["workload", "log"]`.
+fn read_term(spot: Spot<'_, '_>) -> Result<Term, PlanError> {
+    let parts = spot.items("a list such as [\"workload\", \"log\"]")?;
+    parts.map(|part| String::read(&part)).collect::<Result<_, _>>().map(Term)
+}
+
+/// Formats one condition or excuse in `[recorded.needs]` as an indented line of a multi-line TOML array.
+fn format_term_line(term: &Term) -> String {
+    let parts: Vec<String> = term.0.iter().map(|part| quoted(part)).collect();
+    format!("  [{}],\n", parts.join(", "))
 }
 
 #[cfg(test)]
@@ -93,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_table_keeps_any_name_and_an_error_has_its_place() {
+    fn any_name_round_trips_and_errors_have_a_position() {
         let had = [Term::new("choice", &["MODE", "a \"b\"\n"]), Term::new("dump", &[])].into();
         let needs = Needs { steps: [1, 3].into(), check: Some("log".to_owned()), had, ..Needs::default() };
         let mut text = "[recorded]\n".to_owned();

@@ -1,8 +1,8 @@
-//! Reads a plan from text.
+//! Parses a plan from its TOML text.
 //!
-//! The TOML library makes a tree with positions, and this module reads the tree by hand, so that
-//! every error points at the wrong word. The version comes first, then the system's own sections,
-//! because they define the processes that steps can name.
+//! The TOML library builds a tree that records the position of each value. This module walks that tree by hand, so
+//! that every error can point at the offending word. It checks the format version first. It then reads the
+//! system-specific sections, because they define the processes that steps may refer to.
 
 use toml::{Spanned, de::DeTable};
 
@@ -24,76 +24,77 @@ use crate::{
     trigger,
 };
 
-/// Keys that every plan may have, in the order of printing.
-pub(super) const KEYS: &[&str] =
+/// The top-level keys that a plan for any system may have, in the order in which they are printed.
+const COMMON_KEYS: &[&str] =
     &["reenact", "scenario", "history", "seed", "defects", "test-defects", "knobs", "trigger", "steps", "recorded"];
 
-/// Lines that show a missing key.
-const EXAMPLES: &[(&str, &str)] =
+/// An example line for each required top-level key, to show in the error if the key is missing.
+const REQUIRED_KEY_EXAMPLES: &[(&str, &str)] =
     &[("reenact", "reenact = 1"), ("scenario", "scenario = \"hand-written\""), ("seed", "seed = \"7\"")];
 
 impl<S: System> Plan<S> {
-    /// Reads a plan from the bytes of a file.
+    /// Parses a plan from the contents of a file, which must be UTF-8.
     pub fn parse_bytes(bytes: &[u8], vocabulary: &Vocabulary) -> Result<Self, PlanError> {
         Self::parse(text_of(bytes)?, vocabulary)
     }
 
-    /// Reads a plan from its text.
+    /// Parses a plan from its text. Every name in it must be in `vocabulary`, or be defined by the plan itself.
     pub fn parse(text: &str, vocabulary: &Vocabulary) -> Result<Self, PlanError> {
-        let plain = spaces::plain(text);
-        let mut document = document(text, &plain)?;
+        let normalized = spaces::normalize(text);
+        let mut document = parse_toml(text, &normalized)?;
         old_names::replace::<S>(document.get_mut());
+
         let mut context = Context { text, vocabulary, nodes: Vec::new(), endpoints: Vec::new() };
         let setup = read_setup::<S>(&document, &context)?;
-        (context.nodes, context.endpoints) = (setup.nodes(), setup.endpoints());
-        Self::read(&root(&document, &context), setup)
+        context.nodes = setup.nodes();
+        context.endpoints = setup.endpoints();
+
+        Self::read(&top_level_table(&document, &context), setup)
     }
 
+    /// Parses the keys that all plans share from the top-level table, and combines them with the system-specific
+    /// sections in `setup`, which were parsed first.
     fn read(fields: &Fields<'_, '_>, setup: S::Setup) -> Result<Self, PlanError> {
         let vocabulary = fields.context.vocabulary;
-        let name = |key, what, allowed: &[&str]| fields.spot(key).map(|spot| spot.word(what, allowed)).transpose();
-        let own = setup.scenarios();
-        let scenarios: Vec<&str> = vocabulary.scenarios.iter().copied().chain(own.iter().map(String::as_str)).collect();
+        let setup_scenarios = setup.scenarios();
+        let scenarios: Vec<&str> =
+            vocabulary.scenarios.iter().copied().chain(setup_scenarios.iter().map(String::as_str)).collect();
+
         if let Some(steps) = fields.spot("steps") {
-            let steps = steps.items("a list of steps")?.map(|step| step.fields("a step"));
-            setup.check_steps(&steps.collect::<Result<Vec<_>, _>>()?)?;
+            let tables = steps.items("a list of steps")?.map(|step| step.fields("a step"));
+            setup.check_steps(&tables.collect::<Result<Vec<_>, _>>()?)?;
         }
-        let scenario = match name("scenario", "scenario", &scenarios)? {
-            Some(scenario) => scenario.to_owned(),
-            None => return Err(missing(fields, "scenario")),
+
+        let scenario = required_value(fields, "scenario")?.word("scenario", &scenarios)?.to_owned();
+        let knobs = match fields.spot("knobs") {
+            Some(spot) => Knobs::read(&spot.fields("the knobs")?, S::knobs())?,
+            None => Knobs::default(),
         };
-        let facts = vocabulary.facts.iter().map(|fact| fact.name);
-        let triggers: Vec<&str> = facts.chain(vocabulary.patterns.iter().copied()).collect();
-        let knobs = fields.spot("knobs").map(|spot| Knobs::read(&spot.fields("the knobs")?, S::knobs())).transpose()?;
-        let knobs = knobs.unwrap_or_default();
         let kernel = S::Setup::KERNELS.map(|kernels| kernels.read(fields, &scenario, &knobs)).transpose()?;
+        let history = fields.spot("history").map(|spot| spot.word("history", &vocabulary.histories)).transpose()?;
+
         Ok(Self {
             scenario,
-            history: name("history", "history", &vocabulary.histories)?.map(str::to_owned),
-            seed: seed(&fields.spot("seed").ok_or_else(|| missing(fields, "seed"))?)?,
-            defects: names(fields, "defects", "defect", &vocabulary.defects)?,
-            test_defects: names(fields, "test-defects", "test defect", &vocabulary.test_defects)?,
+            history: history.map(str::to_owned),
+            seed: read_seed(&required_value(fields, "seed")?)?,
+            defects: read_names(fields, "defects", "defect", &vocabulary.defects)?,
+            test_defects: read_names(fields, "test-defects", "test defect", &vocabulary.test_defects)?,
             setup,
             knobs: knobs.with_kernel(kernel),
-            trigger: self::triggers::<S>(fields, &triggers)?,
-            steps: match fields.spot("steps") {
-                Some(spot) => {
-                    let steps = spot.items("a list of steps")?;
-                    (1..).zip(steps).map(|(number, step)| Step::read(&step, number)).collect::<Result<_, _>>()?
-                }
-                None => Vec::new(),
-            },
+            trigger: read_triggers::<S>(fields)?,
+            steps: read_steps::<S>(fields)?,
             recorded: fields.spot("recorded").map(|spot| Recorded::read(&spot)).transpose()?,
         })
     }
 }
 
-/// Whether a text is TOML with the key that every plan has. The plan may have errors.
+/// Returns whether `text` looks like a plan: it is valid TOML, and has a `reenact` key. It may still have other errors.
 pub fn is_plan(text: &str) -> bool {
     read_file(text, "the file", &Vocabulary::default(), |file| Ok(file.spot("reenact").is_some())).unwrap_or(false)
 }
 
-/// The text of a file.
+// RENAME text_of -> decode_utf8
+/// Interprets the contents of a plan file as UTF-8. The error points at the first invalid byte.
 pub(crate) fn text_of(bytes: &[u8]) -> Result<&str, PlanError> {
     std::str::from_utf8(bytes).map_err(|error| {
         let valid = String::from_utf8_lossy(&bytes[..error.valid_up_to()]);
@@ -101,117 +102,158 @@ pub(crate) fn text_of(bytes: &[u8]) -> Result<&str, PlanError> {
     })
 }
 
-/// Reads another file of a system in the same way as a plan. `inside` says what the file is, with its
-/// article, and `read` gets its keys.
+/// Parses any TOML file, such as a system file, with the same error reporting as a plan.
+///
+/// `read` receives the top-level table. `inside` names the file in errors, with an article: "the plan".
 pub fn read_file<T>(
     text: &str,
     inside: &str,
     vocabulary: &Vocabulary,
     read: impl FnOnce(&Fields<'_, '_>) -> Result<T, PlanError>,
 ) -> Result<T, PlanError> {
-    let plain = spaces::plain(text);
-    let document = document(text, &plain)?;
+    let normalized = spaces::normalize(text);
+    let document = parse_toml(text, &normalized)?;
     let context = Context { text, vocabulary, nodes: Vec::new(), endpoints: Vec::new() };
-    read(&Fields { inside: inside.to_owned(), ..root(&document, &context) })
+    read(&Fields { inside: inside.to_owned(), ..top_level_table(&document, &context) })
 }
 
-/// Reads TOML. `plain` is the text without unusual spaces.
-fn document<'a>(text: &str, plain: &'a str) -> Result<Spanned<DeTable<'a>>, PlanError> {
-    if let Some(at) = text.find('\0') {
-        return Err(PlanError::at(text, at..at, Problem::NotText));
+/// Parses `normalized`, which is `text` after [`spaces::normalize`], into a TOML tree. Errors point into `text`.
+fn parse_toml<'a>(text: &str, normalized: &'a str) -> Result<Spanned<DeTable<'a>>, PlanError> {
+    if let Some(offset) = text.find('\0') {
+        return Err(PlanError::at(text, offset..offset, Problem::NotText));
     }
-    DeTable::parse(plain).map_err(|error| {
+    DeTable::parse(normalized).map_err(|error| {
         let span = error.span().unwrap_or(text.len()..text.len());
-        let remedy = spaces::quote_remedy(text, span.start);
-        let message = remedy.unwrap_or_else(|| error.message().trim().replace('\n', "; "));
+        let hint = spaces::typographic_quote_hint(text, span.start);
+        let message = hint.unwrap_or_else(|| error.message().trim().replace('\n', "; "));
         PlanError::at(text, span, Problem::Syntax(message))
     })
 }
 
-/// Checks the version and the keys, and reads the system's own sections.
+/// Checks a plan's format version, system name and top-level keys, and then parses its system-specific sections.
 fn read_setup<S: System>(document: &Spanned<DeTable<'_>>, context: &Context<'_>) -> Result<S::Setup, PlanError> {
     if document.get_ref().is_empty() {
         return Err(PlanError::at(context.text, 0..0, Problem::Empty));
     }
-    let fields = root(document, context);
-    let has_name = !S::NAME.is_empty();
-    let mut keys: Vec<&str> = KEYS.iter().chain(S::Setup::KEYS).copied().chain(has_name.then_some(TESTS)).collect();
-    keys.extend(S::Setup::KERNELS.map(|_| kernel::KEY));
-    let Some(version) = fields.spot("reenact") else {
-        // The most likely reason is a misspelt key.
-        fields.only(&keys)?;
-        return Err(missing(&fields, "reenact"));
-    };
-    match version.integer() {
-        Ok(FORMAT) => {}
-        Ok(other) => return Err(version.error(Problem::Version(other.to_string()))),
-        Err(error) => return Err(error),
+    let fields = top_level_table(document, context);
+
+    let system_has_name = !S::NAME.is_empty();
+    let mut allowed_keys: Vec<&str> = COMMON_KEYS.iter().chain(S::Setup::KEYS).copied().collect();
+    if system_has_name {
+        allowed_keys.push(TESTS);
     }
-    if let Some(name) = fields.spot(TESTS).filter(|_| has_name) {
+    if S::Setup::KERNELS.is_some() {
+        allowed_keys.push(kernel::KEY);
+    }
+
+    let Some(version_spot) = fields.spot("reenact") else {
+        // The key is most likely misspelt, so report an unknown key first.
+        fields.only(&allowed_keys)?;
+        return Err(missing_key_error(&fields, "reenact"));
+    };
+    let version = version_spot.integer()?;
+    if version != FORMAT {
+        return Err(version_spot.error(Problem::Version(version.to_string())));
+    }
+
+    if system_has_name && let Some(name) = fields.spot(TESTS) {
         name.word("system", &[S::NAME])?;
     }
-    fields.only(&keys)?;
+    fields.only(&allowed_keys)?;
     S::Setup::read(&fields)
 }
 
-fn root<'a, 'i>(document: &'a Spanned<DeTable<'i>>, context: &'a Context<'a>) -> Fields<'a, 'i> {
+/// Wraps a parsed document's top-level table, which errors call "the plan".
+fn top_level_table<'a, 'i>(document: &'a Spanned<DeTable<'i>>, context: &'a Context<'a>) -> Fields<'a, 'i> {
     Fields { table: document.get_ref(), start: 0, inside: "the plan".to_owned(), context }
 }
 
-fn missing(fields: &Fields<'_, '_>, key: &'static str) -> PlanError {
-    let example = EXAMPLES.iter().find(|(name, _)| *name == key).map(|(_, line)| *line);
+/// Returns the unparsed value of a top-level key that every plan must have, or an error if it is missing.
+fn required_value<'a, 'i>(fields: &Fields<'a, 'i>, key: &'static str) -> Result<Spot<'a, 'i>, PlanError> {
+    fields.spot(key).ok_or_else(|| missing_key_error(fields, key))
+}
+
+/// Creates the error for a plan that lacks a required top-level key. It includes an example line.
+fn missing_key_error(fields: &Fields<'_, '_>, key: &'static str) -> PlanError {
+    let example = REQUIRED_KEY_EXAMPLES.iter().find(|(name, _)| *name == key).map(|(_, line)| *line);
     fields.error(Problem::Missing { what: fields.inside.clone(), key, example })
 }
 
-/// Reads a seed. Seeds are strings, because TOML's integers are signed and a seed uses all 64 bits.
-fn seed(spot: &Spot<'_, '_>) -> Result<u64, PlanError> {
+/// Parses a plan's seed. It is written as a string, because TOML integers are signed, and a seed needs all 64 bits.
+fn read_seed(spot: &Spot<'_, '_>) -> Result<u64, PlanError> {
     let text = spot.text("a quoted decimal number such as \"7\"")?;
-    let decimal = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-    let seed = if decimal { text.parse().ok() } else { None };
+    let is_decimal = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+    let seed = if is_decimal { text.parse().ok() } else { None };
     seed.ok_or_else(|| spot.wrong_value("a seed is a decimal number from 0 to 18446744073709551615"))
 }
 
-/// Reads a list of distinct names.
-fn names(fields: &Fields<'_, '_>, key: &str, what: &'static str, allowed: &[&str]) -> Result<Vec<String>, PlanError> {
-    distinct(fields, key, |item| Ok(item.word(what, allowed)?.to_owned()))
+/// Parses a plan's `steps` array. A missing key gives no steps.
+fn read_steps<S: System>(fields: &Fields<'_, '_>) -> Result<Vec<Step<S::Action>>, PlanError> {
+    let Some(spot) = fields.spot("steps") else { return Ok(Vec::new()) };
+    let steps = spot.items("a list of steps")?;
+    (1..).zip(steps).map(|(number, step)| Step::read(&step, number)).collect()
 }
 
-/// Reads the triggers. Each is one name, or several with `then` between them. A fact may go on with `on` and a process.
-fn triggers<S: System>(fields: &Fields<'_, '_>, allowed: &[&str]) -> Result<Vec<String>, PlanError> {
-    let Context { vocabulary, nodes, .. } = fields.context;
-    let facts: Vec<&str> = vocabulary.facts.iter().map(|fact| fact.name).collect();
-    distinct(fields, "trigger", |item| {
-        if let Ok(table) = item.fields("a trigger") {
-            return trigger_table(&table, &facts);
-        }
-        let parts = trigger::parts(item.text("the name of a trigger")?);
-        for (name, node) in parts.iter().map(|part| trigger::name_and_node(part)) {
-            if !allowed.contains(&name) {
-                return Err(item.unknown("trigger", name, allowed.iter().map(|name| (*name).to_owned()).collect()));
-            }
-            let Some(node) = node else { continue };
-            if !facts.contains(&name) || vocabulary.patterns.contains(&name) {
-                return Err(item.wrong_value(format!("only a fact can name a process, and `{name}` is not a fact")));
-            }
-            if !nodes.iter().any(|own| own == node) {
-                return Err(item.unknown("node", node, nodes.clone()));
-            }
-        }
-        let is_mark = |part: &&String| super::vocabulary::marks::<S>().any(|mark| mark.name() == *part);
-        match parts.iter().rev().skip(1).find(is_mark) {
-            Some(mark) => Err(item.wrong_value(format!("`{mark}` is a coverage mark, which can only come last"))),
-            None => Ok(parts.join(" then ")),
-        }
+/// Parses the array under `key` as distinct names from `allowed`. `what` names their kind in errors, such as `defect`.
+fn read_names(
+    fields: &Fields<'_, '_>,
+    key: &str,
+    what: &'static str,
+    allowed: &[&str],
+) -> Result<Vec<String>, PlanError> {
+    read_distinct(fields, key, |item| Ok(item.word(what, allowed)?.to_owned()))
+}
+
+/// Parses a plan's `trigger` array: the events that a run must reach to count as a pass. Each item is a string or a
+/// table, and is returned in the string form.
+fn read_triggers<S: System>(fields: &Fields<'_, '_>) -> Result<Vec<String>, PlanError> {
+    let facts: Vec<&str> = fields.context.vocabulary.facts.iter().map(|fact| fact.name).collect();
+    read_distinct(fields, "trigger", |item| match item.fields("a trigger") {
+        Ok(table) => read_trigger_table(&table, &facts),
+        Err(_) => read_trigger_string::<S>(item, &facts),
     })
 }
 
-/// Reads a trigger that is written like the `on` of a step, and returns it as text.
-fn trigger_table(table: &Fields<'_, '_>, facts: &[&str]) -> Result<String, PlanError> {
+/// Parses and validates a trigger that is written as a string.
+///
+/// The string is one event name, or several joined by `then`. A name in `facts` may be followed by `on` and a process.
+/// A coverage mark may only come last.
+fn read_trigger_string<S: System>(spot: &Spot<'_, '_>, facts: &[&str]) -> Result<String, PlanError> {
+    let Context { vocabulary, nodes, .. } = spot.context;
+    let parts = trigger::parts(spot.text("the name of a trigger")?);
+
+    for part in &parts {
+        let (name, node) = trigger::name_and_node(part);
+        let is_pattern = vocabulary.patterns.contains(&name);
+        if !is_pattern && !facts.contains(&name) {
+            let allowed = facts.iter().chain(&vocabulary.patterns).map(|name| (*name).to_owned()).collect();
+            return Err(spot.unknown("trigger", name, allowed));
+        }
+
+        let Some(node) = node else { continue };
+        if is_pattern {
+            return Err(spot.wrong_value(format!("only a fact can name a process, and `{name}` is not a fact")));
+        }
+        if !nodes.iter().any(|known| known == node) {
+            return Err(spot.unknown("node", node, nodes.clone()));
+        }
+    }
+
+    let is_coverage_mark = |part: &&String| super::vocabulary::marks::<S>().any(|mark| mark.name() == *part);
+    if let Some(mark) = parts.iter().rev().skip(1).find(is_coverage_mark) {
+        return Err(spot.wrong_value(format!("`{mark}` is a coverage mark, which can only come last")));
+    }
+    Ok(parts.join(" then "))
+}
+
+/// Parses a trigger that is written as a table, `{ fact = "NAME", node = "NAME" }`, and converts it to the string form.
+fn read_trigger_table(table: &Fields<'_, '_>, facts: &[&str]) -> Result<String, PlanError> {
     table.only(&["fact", "node"])?;
     let Some(fact) = table.spot("fact") else {
         let example = Some(r#"trigger = [{ fact = "NAME", node = "NAME" }]"#);
         return Err(table.error(Problem::Missing { what: table.inside.clone(), key: "fact", example }));
     };
+
     let fact = fact.word("fact", facts)?;
     Ok(match table.optional::<Node>("node")? {
         Some(node) => [fact, trigger::ON, node.as_str()].concat(),
@@ -219,15 +261,16 @@ fn trigger_table(table: &Fields<'_, '_>, facts: &[&str]) -> Result<String, PlanE
     })
 }
 
-fn distinct(
+/// Parses the array under `key` with `read_item`, and rejects duplicates. A missing key gives an empty list.
+fn read_distinct(
     fields: &Fields<'_, '_>,
     key: &str,
-    read: impl Fn(&Spot<'_, '_>) -> Result<String, PlanError>,
+    read_item: impl Fn(&Spot<'_, '_>) -> Result<String, PlanError>,
 ) -> Result<Vec<String>, PlanError> {
     let Some(spot) = fields.spot(key) else { return Ok(Vec::new()) };
     let mut names = Vec::new();
     for item in spot.items("a list of names")? {
-        let name = read(&item)?;
+        let name = read_item(&item)?;
         if names.contains(&name) {
             return Err(item.wrong_value("it is in the list twice"));
         }

@@ -1,7 +1,7 @@
-//! Prints a plan as text that the parser reads back to an equal plan.
+//! Prints a plan as TOML text, which parses back to an equal plan.
 //!
-//! Each step has its own line, keys have a fixed order, and defaults are left out. A difference
-//! between two printed plans is thus a difference between the plans.
+//! The output is canonical: each step has its own line, keys have a fixed order, and default values are omitted. So a
+//! diff of two printed plans shows only real differences.
 
 use std::fmt;
 
@@ -16,38 +16,38 @@ impl<S: System> fmt::Display for Plan<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut out = format!("reenact = {FORMAT}\n");
         if !S::NAME.is_empty() {
-            line(&mut out, TESTS, |out| quote(S::NAME, out));
+            write_key(&mut out, TESTS, |out| quote(S::NAME, out));
         }
         if let Some(version) = self.knobs.kernel() {
-            line(&mut out, kernel::KEY, |out| out.push_str(&version.to_string()));
+            write_key(&mut out, kernel::KEY, |out| out.push_str(&version.to_string()));
         }
-        line(&mut out, "scenario", |out| quote(&self.scenario, out));
+        write_key(&mut out, "scenario", |out| quote(&self.scenario, out));
         if let Some(history) = &self.history {
-            line(&mut out, "history", |out| quote(history, out));
+            write_key(&mut out, "history", |out| quote(history, out));
         }
-        line(&mut out, "seed", |out| quote(&self.seed.to_string(), out));
+        write_key(&mut out, "seed", |out| quote(&self.seed.to_string(), out));
         for (key, names) in [("defects", &self.defects), ("test-defects", &self.test_defects)] {
             if !names.is_empty() {
-                line(&mut out, key, |out| write_list(names, out, |name, out| quote(name, out)));
+                write_key(&mut out, key, |out| write_list(names, out, |name, out| quote(name, out)));
             }
         }
+
         for key in S::Setup::KEYS {
             let mut value = String::new();
             self.setup.write(key, &mut value);
             if !value.is_empty() {
-                line(&mut out, key, |out| out.push_str(&value));
+                write_key(&mut out, key, |out| out.push_str(&value));
             }
         }
-        let knobs: Vec<_> = self.knobs.iter().collect();
+
+        let knobs: Vec<String> = self.knobs.iter().map(|(name, value)| format!("\"{name}\" = {value}")).collect();
         if !knobs.is_empty() {
-            line(&mut out, "knobs", |out| {
-                let keys: Vec<String> = knobs.iter().map(|(name, value)| format!("\"{name}\" = {value}")).collect();
-                out.push_str(&format!("{{ {} }}", keys.join(", ")));
-            });
+            write_key(&mut out, "knobs", |out| out.push_str(&format!("{{ {} }}", knobs.join(", "))));
         }
         if !self.trigger.is_empty() {
-            line(&mut out, "trigger", |out| write_list(&self.trigger, out, |name, out| quote(name, out)));
+            write_key(&mut out, "trigger", |out| write_list(&self.trigger, out, |name, out| quote(name, out)));
         }
+
         if !self.steps.is_empty() {
             out.push_str("steps = [\n");
             for step in &self.steps {
@@ -57,6 +57,7 @@ impl<S: System> fmt::Display for Plan<S> {
             }
             out.push_str("]\n");
         }
+
         if let Some(recorded) = &self.recorded {
             recorded.write(&mut out);
         }
@@ -65,16 +66,17 @@ impl<S: System> fmt::Display for Plan<S> {
 }
 
 impl<S: System> Plan<S> {
-    /// The text of the plan below a comment. The comment may be any text.
+    /// Prints the plan with `text` above it as a TOML comment. `text` may contain any characters.
     pub fn with_comment(&self, text: &str) -> String {
         format!("{}\n{self}", comment(text))
     }
 }
 
-/// Any text as a comment.
+// RENAME comment -> to_toml_comment
+/// Turns arbitrary text into TOML comment lines, each starting with `#`.
 pub(crate) fn comment(text: &str) -> String {
     let mut out = String::new();
-    // TOML allows no control characters in a comment, and some of them end a line.
+    // TOML forbids control characters in comments. Line breaks start a new comment line, and the others become spaces.
     for line in text.trim_end().split(['\n', '\r', '\u{2028}', '\u{2029}']) {
         let line: String = line.chars().map(|c| if c.is_control() { ' ' } else { c }).collect();
         out.push_str(format!("# {line}").trim_end());
@@ -83,9 +85,10 @@ pub(crate) fn comment(text: &str) -> String {
     out
 }
 
-fn line(out: &mut String, key: &str, write: impl FnOnce(&mut String)) {
+/// Appends the line `key = value`, using `write_value` to print the value.
+fn write_key(out: &mut String, key: &str, write_value: impl FnOnce(&mut String)) {
     out.push_str(key);
     out.push_str(" = ");
-    write(out);
+    write_value(out);
     out.push('\n');
 }

@@ -1,8 +1,8 @@
 //! Times, sizes and ratios: `1.25s`, `300ms`, `32KiB`, `0.5%`.
 //!
-//! A quantity is an integer of its smallest unit: nanoseconds, bytes or parts per million. Nothing is ever rounded,
-//! because a run must be the same on every host. The text form uses the largest unit that fits, and parsing it gives
-//! the same quantity.
+//! Each quantity is stored as an integer in its smallest unit: nanoseconds, bytes or parts per million. Nothing is ever
+//! rounded, because a run must be the same on every host. A quantity is printed in the largest unit that fits, and
+//! parses back to the same value.
 
 use std::{fmt, str::FromStr};
 
@@ -11,31 +11,31 @@ use std::{fmt, str::FromStr};
 pub struct Nanos(pub u64);
 
 impl Nanos {
-    /// Zero.
+    /// A duration of zero.
     pub const ZERO: Self = Self(0);
 
-    /// Microseconds.
+    /// Creates a duration of `count` microseconds.
     pub const fn micros(count: u64) -> Self {
         Self(count * 1_000)
     }
 
-    /// Milliseconds.
+    /// Creates a duration of `count` milliseconds.
     pub const fn millis(count: u64) -> Self {
         Self(count * 1_000_000)
     }
 
-    /// Seconds.
+    /// Creates a duration of `count` seconds.
     pub const fn secs(count: u64) -> Self {
         Self(count * 1_000_000_000)
     }
 
-    /// The duration as a type of the standard library.
+    /// Converts to the standard library's `Duration`.
     pub const fn duration(self) -> std::time::Duration {
         std::time::Duration::from_nanos(self.0)
     }
 }
 
-/// A duration that may be negative, such as a step of a wall clock.
+/// A duration in nanoseconds that may be negative, such as a jump of the wall clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SignedNanos(pub i64);
 
@@ -44,12 +44,12 @@ pub struct SignedNanos(pub i64);
 pub struct Size(pub u64);
 
 impl Size {
-    /// KiB.
+    /// Creates a size of `count` KiB.
     pub const fn kib(count: u64) -> Self {
         Self(count << 10)
     }
 
-    /// MiB.
+    /// Creates a size of `count` MiB.
     pub const fn mib(count: u64) -> Self {
         Self(count << 20)
     }
@@ -67,29 +67,29 @@ impl Ratio {
     /// 100%.
     pub const ONE: Self = Self { ppm: 1_000_000 };
 
-    /// Parts per million, at most a million.
+    /// Creates a ratio from parts per million. Values above a million are clamped to 100%.
     pub const fn ppm(parts: u32) -> Self {
         Self { ppm: if parts > 1_000_000 { 1_000_000 } else { parts } }
     }
 
-    /// Percent, at most 100.
+    /// Creates a ratio from a percentage. Values above 100 are clamped to 100%.
     pub const fn percent(parts: u32) -> Self {
         Self::ppm(if parts > 100 { 1_000_000 } else { parts * 10_000 })
     }
 
-    /// The ratio in parts per million.
+    /// Returns the ratio in parts per million.
     pub const fn as_ppm(self) -> u32 {
         self.ppm
     }
 }
 
-/// Why a text is not a quantity.
+/// The reason why a string is not a valid time, size or ratio.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum QuantityError {
     /// The number is negative.
     #[error("it is negative")]
     Negative,
-    /// The text does not begin with a number.
+    /// The text does not begin with a well-formed number.
     #[error("a number should come first, as in {0}")]
     NoNumber(&'static str),
     /// The unit is missing or unknown.
@@ -103,30 +103,67 @@ pub enum QuantityError {
     TooLarge(&'static str),
 }
 
-const TIME_UNITS: &[(&str, u64)] = &[
-    ("ns", 1),
-    ("us", 1_000),
-    ("ms", 1_000_000),
-    ("s", 1_000_000_000),
-    ("m", 60_000_000_000),
-    ("h", 3_600_000_000_000),
-];
-const TIME_UNIT_NAMES: &str = "ns, us, ms, s, m, h";
-const SIZE_UNITS: &[(&str, u64)] = &[("B", 1), ("KiB", 1 << 10), ("MiB", 1 << 20), ("GiB", 1 << 30)];
-const SIZE_UNIT_NAMES: &str = "B, KiB, MiB, GiB";
+/// The way in which plans write one kind of quantity: its units, and the phrases for its parse errors.
+struct Notation {
+    /// Each unit's suffix and its size in the base unit, such as nanoseconds, in ascending order.
+    units: &'static [(&'static str, u64)],
+    /// All unit suffixes, for [`QuantityError::Unit`].
+    unit_names: &'static str,
+    /// A valid value, for [`QuantityError::NoNumber`].
+    example: &'static str,
+    /// The finest resolution in words, for [`QuantityError::TooFine`].
+    smallest: &'static str,
+    /// The maximum in words, for [`QuantityError::TooLarge`].
+    largest: &'static str,
+}
+
+/// The notation for durations, such as `1.5s`. The base unit is a nanosecond.
+const TIME_NOTATION: Notation = Notation {
+    units: &[
+        ("ns", 1),
+        ("us", 1_000),
+        ("ms", 1_000_000),
+        ("s", 1_000_000_000),
+        ("m", 60_000_000_000),
+        ("h", 3_600_000_000_000),
+    ],
+    unit_names: "ns, us, ms, s, m, h",
+    example: "\"1.5s\"",
+    smallest: "a nanosecond",
+    largest: "584 years",
+};
+
+/// The number of units in [`TIME_NOTATION`] that are used for printing: those up to seconds. Minutes and hours are only
+/// parsed, because "90s" is easier to compare with "30s" than "1.5m" is.
+const PRINTED_TIME_UNITS: usize = 4;
+
+/// The notation for sizes, such as `32KiB`. The base unit is a byte.
+const SIZE_NOTATION: Notation = Notation {
+    units: &[("B", 1), ("KiB", 1 << 10), ("MiB", 1 << 20), ("GiB", 1 << 30)],
+    unit_names: "B, KiB, MiB, GiB",
+    example: "\"32KiB\"",
+    smallest: "a byte",
+    largest: "16 EiB",
+};
+
+/// The notation for ratios, such as `2.5%`. The base unit is one part per million.
+const RATIO_NOTATION: Notation =
+    Notation { units: &[("%", 10_000)], unit_names: "%", example: "\"2.5%\"", smallest: "0.0001%", largest: "100%" };
+
+/// The largest denominator that the fractional part of a quantity may have, which allows 18 decimals. The limit keeps
+/// the parser's 128-bit arithmetic from overflowing.
+const DENOMINATOR_MAX: u128 = 1_000_000_000_000_000_000;
 
 impl fmt::Display for Nanos {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Minutes and hours are parsed but not printed, because "90s" and "30s" are easy to
-        // compare.
         let (unit, scale) = match self.0 {
             0 => ("s", 1_000_000_000),
-            ns => *TIME_UNITS[..4]
+            ns => *TIME_NOTATION.units[..PRINTED_TIME_UNITS]
                 .iter()
                 .rfind(|(_, scale)| *scale <= ns)
                 .expect("every other time is at least a nanosecond"),
         };
-        decimal(f, self.0, scale)?;
+        write_decimal(f, self.0, scale)?;
         f.write_str(unit)
     }
 }
@@ -135,7 +172,7 @@ impl FromStr for Nanos {
     type Err = QuantityError;
 
     fn from_str(text: &str) -> Result<Self, QuantityError> {
-        scaled(text, TIME_UNITS, TIME_UNIT_NAMES, "\"1.5s\"", "a nanosecond", "584 years").map(Self)
+        TIME_NOTATION.parse(text).map(Self)
     }
 }
 
@@ -163,11 +200,12 @@ impl FromStr for SignedNanos {
 
 impl fmt::Display for Size {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Sizes have no decimals: "1536B" is clearer than "1.5KiB" if a block has 512 bytes.
-        let (unit, scale) = SIZE_UNITS
+        // Sizes are printed without decimals: next to 512-byte blocks, "1536B" is clearer than "1.5KiB".
+        let (unit, scale) = SIZE_NOTATION
+            .units
             .iter()
             .rfind(|(_, scale)| self.0 >= *scale && self.0.is_multiple_of(*scale))
-            .unwrap_or(&SIZE_UNITS[0]);
+            .unwrap_or(&SIZE_NOTATION.units[0]);
         write!(f, "{}{unit}", self.0 / scale)
     }
 }
@@ -176,13 +214,13 @@ impl FromStr for Size {
     type Err = QuantityError;
 
     fn from_str(text: &str) -> Result<Self, QuantityError> {
-        scaled(text, SIZE_UNITS, SIZE_UNIT_NAMES, "\"32KiB\"", "a byte", "16 EiB").map(Self)
+        SIZE_NOTATION.parse(text).map(Self)
     }
 }
 
 impl fmt::Display for Ratio {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        decimal(f, u64::from(self.ppm), 10_000)?;
+        write_decimal(f, u64::from(self.ppm), 10_000)?;
         f.write_str("%")
     }
 }
@@ -191,69 +229,73 @@ impl FromStr for Ratio {
     type Err = QuantityError;
 
     fn from_str(text: &str) -> Result<Self, QuantityError> {
-        let ppm = scaled(text, &[("%", 10_000)], "%", "\"2.5%\"", "0.0001%", "100%")?;
+        let ppm = RATIO_NOTATION.parse(text)?;
         match u32::try_from(ppm) {
             Ok(ppm) if ppm <= 1_000_000 => Ok(Self { ppm }),
-            _ => Err(QuantityError::TooLarge("100%")),
+            _ => Err(QuantityError::TooLarge(RATIO_NOTATION.largest)),
         }
     }
 }
 
-/// Writes `value / scale` with as many decimals as necessary.
-fn decimal(f: &mut fmt::Formatter<'_>, value: u64, scale: u64) -> fmt::Result {
+/// Writes `value / scale` exactly, with as many decimals as necessary. `scale` must be a power of ten.
+fn write_decimal(f: &mut fmt::Formatter<'_>, value: u64, scale: u64) -> fmt::Result {
     write!(f, "{}", value / scale)?;
-    let mut rest = value % scale;
-    if rest > 0 {
+    let mut remainder = value % scale;
+    if remainder > 0 {
         f.write_str(".")?;
-        let mut place = scale;
-        while rest > 0 {
-            place /= 10;
-            write!(f, "{}", rest / place)?;
-            rest %= place;
+        let mut digit_value = scale;
+        while remainder > 0 {
+            digit_value /= 10;
+            write!(f, "{}", remainder / digit_value)?;
+            remainder %= digit_value;
         }
     }
     Ok(())
 }
 
-/// Parses `digits[.digits]unit` as an integer of the smallest unit.
-fn scaled(
-    text: &str,
-    units: &[(&'static str, u64)],
-    unit_names: &'static str,
-    example: &'static str,
-    smallest: &'static str,
-    largest: &'static str,
-) -> Result<u64, QuantityError> {
-    if text.starts_with('-') {
-        return Err(QuantityError::Negative);
-    }
-    let end = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
-    let (number, unit) = text.split_at(end);
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    if whole.is_empty() || number.ends_with('.') || fraction.contains('.') {
-        return Err(QuantityError::NoNumber(example));
-    }
-    let scale = units.iter().find(|(name, _)| *name == unit).ok_or(QuantityError::Unit(unit_names))?.1;
-    let too_large = QuantityError::TooLarge(largest);
-    let whole = whole.parse::<u64>().map_err(|_| too_large.clone())?;
-    let mut value = whole.checked_mul(scale).ok_or_else(|| too_large.clone())?;
-    // The fraction must be a whole number of the smallest unit. It is computed exactly, in 128
-    // bits.
-    let (mut numerator, mut denominator) = (0u128, 1u128);
-    for digit in fraction.trim_end_matches('0').bytes() {
-        denominator *= 10;
-        if denominator > 1_000_000_000_000_000_000 {
-            return Err(QuantityError::TooFine(smallest));
+impl Notation {
+    /// Parses text of the form `digits[.digits]unit`, and returns its exact value in the base unit.
+    fn parse(&self, text: &str) -> Result<u64, QuantityError> {
+        if text.starts_with('-') {
+            return Err(QuantityError::Negative);
         }
-        numerator = numerator * 10 + u128::from(digit - b'0');
+
+        let number_end = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
+        let (number, unit) = text.split_at(number_end);
+        let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+        if whole.is_empty() || number.ends_with('.') || fraction.contains('.') {
+            return Err(QuantityError::NoNumber(self.example));
+        }
+        let Some(&(_, scale)) = self.units.iter().find(|(name, _)| *name == unit) else {
+            return Err(QuantityError::Unit(self.unit_names));
+        };
+
+        let too_large = || QuantityError::TooLarge(self.largest);
+        let whole = whole.parse::<u64>().map_err(|_| too_large())?;
+        let scaled_whole = whole.checked_mul(scale).ok_or_else(too_large)?;
+        let scaled_fraction = self.scale_fraction(fraction, scale)?;
+        scaled_whole.checked_add(scaled_fraction).ok_or_else(too_large)
     }
-    let part = numerator * u128::from(scale);
-    if part % denominator != 0 {
-        return Err(QuantityError::TooFine(smallest));
+
+    /// Converts the digits after the decimal point to base units, where `scale` is the size of the written unit. Fails
+    /// instead of rounding if the result is not a whole number.
+    fn scale_fraction(&self, digits: &str, scale: u64) -> Result<u64, QuantityError> {
+        let mut numerator = 0u128;
+        let mut denominator = 1u128;
+        for digit in digits.trim_end_matches('0').bytes() {
+            denominator *= 10;
+            if denominator > DENOMINATOR_MAX {
+                return Err(QuantityError::TooFine(self.smallest));
+            }
+            numerator = numerator * 10 + u128::from(digit - b'0');
+        }
+
+        let scaled = numerator * u128::from(scale);
+        if !scaled.is_multiple_of(denominator) {
+            return Err(QuantityError::TooFine(self.smallest));
+        }
+        Ok(u64::try_from(scaled / denominator).expect("a fraction is less than its unit"))
     }
-    let part = u64::try_from(part / denominator).expect("a fraction is less than its unit");
-    value = value.checked_add(part).ok_or(too_large)?;
-    Ok(value)
 }
 
 #[cfg(test)]
@@ -286,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn an_invalid_quantity_is_refused_with_the_reason() {
+    fn an_invalid_quantity_is_rejected_with_the_reason() {
         let time = |text: &str| text.parse::<Nanos>().unwrap_err().to_string();
         assert_eq!(time("-1s"), "it is negative");
         assert_eq!(time("s"), "a number should come first, as in \"1.5s\"");
@@ -297,7 +339,7 @@ mod tests {
         assert_eq!(time("99999999999999999999s"), "it is more than 584 years");
         assert_eq!(time("18446744074s"), "it is more than 584 years");
         assert_eq!("101%".parse::<Ratio>(), Err(QuantityError::TooLarge("100%")));
-        assert_eq!("1KB".parse::<Size>(), Err(QuantityError::Unit(SIZE_UNIT_NAMES)));
+        assert_eq!("1KB".parse::<Size>(), Err(QuantityError::Unit(SIZE_NOTATION.unit_names)));
         assert_eq!("-3ms".parse::<SignedNanos>(), Ok(SignedNanos(-3_000_000)));
         assert_eq!("--3ms".parse::<SignedNanos>(), Err(QuantityError::Negative));
     }

@@ -1,12 +1,14 @@
-//! The `[recorded]` table at the end of a plan: what happened when the plan was kept.
+//! The `[recorded]` table at the end of a saved plan: the verdict of the run that saved it.
 //!
-//! `replay` compares a new run with the table: class, checker and fingerprint always, step and trace only if the build
-//! is the same. Its values never affect a run. But in a plan without the key `kernel`, the table shows that an earlier
-//! release wrote the plan; see `kernel`.
+//! `replay` compares a new run with this table. It always compares the class, checker and fingerprint. It compares the
+//! step and trace hash only if the build is the same.
+//!
+//! The table's values never affect a run. Its presence can, in one case: if a plan has the table but no `kernel` key,
+//! an earlier release saved it, so it runs on that release's kernel. See the `kernel` module.
 
 use super::{
-    error::PlanError,
-    field::{Spot, quote},
+    error::{PlanError, Problem},
+    field::{Fields, Spot, quote},
     files::UsedFiles,
     needs::Needs,
 };
@@ -15,25 +17,25 @@ use crate::{
     verdict::{Class, Verdict},
 };
 
-/// The outcome of a run, as a plan keeps it.
+/// The verdict of the run that saved a plan, as stored in its `[recorded]` table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recorded {
-    /// The class of its verdict.
+    /// The class of the verdict, such as `safety`.
     pub class: Class,
-    /// The checker that reported the violation, empty if none did.
+    /// The checker that reported the violation, or an empty string if none did.
     pub check: String,
     /// The fingerprint, by which failures are grouped.
     pub fingerprint: String,
-    /// The step of the trace at which the verdict was reached.
+    /// The number of the trace step (not the plan step) at which the verdict was reached.
     pub step: u64,
     /// The rolling hash of the whole trace.
     pub trace: u64,
-    /// The build that ran the plan.
+    /// The Reenact build that ran the plan.
     pub build: String,
 }
 
 impl Recorded {
-    /// The record of a verdict of this build.
+    /// Creates the record for a verdict that `build` produced.
     pub fn of(verdict: &Verdict, build: &str) -> Self {
         Self {
             class: verdict.class,
@@ -45,17 +47,19 @@ impl Recorded {
         }
     }
 
-    /// Whether a verdict has this fingerprint. A later build may tell more failures apart, with further clauses at the
-    /// end. It may also hide a secret behind `*`.
+    // RENAME is_failure_of -> matches_fingerprint
+    /// Returns whether `verdict` is the recorded failure, judging by its fingerprint.
+    ///
+    /// The match need not be exact. A later build may tell more failures apart by appending `: clause` to a
+    /// fingerprint, and it may replace a secret with `*`.
     pub(crate) fn is_failure_of(&self, verdict: &Verdict) -> bool {
-        let recorded = &self.fingerprint;
-        let now = &verdict.fingerprint;
-        let shorter = now.match_indices(": ").map(|(end, _)| &now[..end]);
-        shorter.chain([&now[..]]).any(|now| crate::event::path_matches(now, recorded))
+        let current = verdict.fingerprint.as_str();
+        let prefixes = current.match_indices(": ").map(|(end, _)| &current[..end]);
+        prefixes.chain([current]).any(|pattern| crate::event::path_matches(pattern, &self.fingerprint))
     }
 
-    /// The differences of a new verdict, each as `key: recorded, now`. Empty if nothing
-    /// differs.
+    /// Compares the record with a new verdict from `build`. Returns a line of the form `key: recorded X, now Y` for
+    /// each difference.
     pub fn differences(&self, verdict: &Verdict, build: &str) -> Vec<String> {
         let now = Self::of(verdict, build);
         let mut differences = Vec::new();
@@ -64,6 +68,7 @@ impl Recorded {
                 differences.push(format!("{key}: recorded {recorded}, now {now}"));
             }
         };
+
         compare("class", self.class.to_string(), now.class.to_string());
         compare("check", format!("`{}`", self.check), format!("`{}`", now.check));
         if self.build == build || !self.is_failure_of(verdict) {
@@ -76,30 +81,23 @@ impl Recorded {
         differences
     }
 
+    /// Parses a plan's `[recorded]` table. Only `class` is required.
     pub(super) fn read(spot: &Spot<'_, '_>) -> Result<Self, PlanError> {
         let fields = spot.fields("[recorded]")?;
         fields.only(&["class", "check", "fingerprint", "step", "trace", "build", "failure", "needs", "files"])?;
+
+        // `Recorded` has no fields for the subtables, so they are only validated here.
         About::read(&fields)?;
         Needs::read(&fields)?;
         UsedFiles::read(&fields)?;
-        let class = fields.spot("class");
-        let names: Vec<&str> = Class::ALL.iter().map(|class| class.as_str()).collect();
-        let class = match class {
-            Some(spot) => spot.word("class", &names)?,
-            None => fields.required::<String>("class", Some("class = \"safety\"")).map(|_| "")?,
-        };
-        let class = Class::ALL.iter().copied().find(|candidate| candidate.as_str() == class);
+
+        let class = read_class(&fields)?;
         let trace = match fields.spot("trace") {
-            Some(spot) => {
-                let text = spot.text("sixteen hexadecimal digits")?;
-                let hex = text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-                let hash = if hex { u64::from_str_radix(text, 16).ok() } else { None };
-                hash.ok_or_else(|| spot.wrong_value("it should be sixteen hexadecimal digits"))?
-            }
+            Some(spot) => read_trace_hash(&spot)?,
             None => 0,
         };
         Ok(Self {
-            class: class.expect("the word was just found in the same list"),
+            class,
             check: fields.optional("check")?.unwrap_or_default(),
             fingerprint: fields.optional("fingerprint")?.unwrap_or_default(),
             step: fields.optional("step")?.unwrap_or_default(),
@@ -108,6 +106,7 @@ impl Recorded {
         })
     }
 
+    /// Appends the `[recorded]` table, without its subtables, to the text of a plan.
     pub(super) fn write(&self, out: &mut String) {
         out.push_str("\n[recorded] # what happened when this file was kept; it never affects a run\n");
         out.push_str("class = ");
@@ -120,4 +119,25 @@ impl Recorded {
         quote(&self.build, out);
         out.push('\n');
     }
+}
+
+/// Parses the required `class` key of a `[recorded]` table, which names the class of the verdict.
+fn read_class(recorded: &Fields<'_, '_>) -> Result<Class, PlanError> {
+    let Some(spot) = recorded.spot("class") else {
+        let example = Some("class = \"safety\"");
+        return Err(recorded.error(Problem::Missing { what: recorded.inside.clone(), key: "class", example }));
+    };
+
+    let names: Vec<&str> = Class::ALL.iter().map(|class| class.as_str()).collect();
+    let name = spot.word("class", &names)?;
+    let class = Class::ALL.iter().copied().find(|class| class.as_str() == name);
+    Ok(class.expect("the word was just found in the same list"))
+}
+
+/// Parses the `trace` key of a `[recorded]` table: a 64-bit hash, written as exactly sixteen hex digits.
+fn read_trace_hash(spot: &Spot<'_, '_>) -> Result<u64, PlanError> {
+    let text = spot.text("sixteen hexadecimal digits")?;
+    let is_hex = text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let hash = if is_hex { u64::from_str_radix(text, 16).ok() } else { None };
+    hash.ok_or_else(|| spot.wrong_value("it should be sixteen hexadecimal digits"))
 }

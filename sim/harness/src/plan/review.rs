@@ -1,6 +1,7 @@
-//! Checks a plan that a user has named for mistakes that the parser allows.
+//! Extra checks for plans that the user passes to a command. They catch mistakes that the parser accepts.
 //!
-//! The parser also reads the plans of workers, corpora and earlier releases, so it must not become stricter.
+//! These checks cannot be part of the parser, because it must keep accepting the plans of workers, corpora and earlier
+//! releases.
 
 use super::{Fields, Plan, PlanError, Vocabulary, When, read_file, step::FactValue};
 use crate::{
@@ -8,49 +9,60 @@ use crate::{
     system::{Setup as _, System},
 };
 
-/// Something that the user should know about a plan that runs anyway.
+/// A note for the user about a plan, which does not stop the plan from running.
 pub(crate) enum Remark {
-    /// A hint in one line.
+    /// A one-line suggestion, such as to select a newer kernel.
     Hint(String),
-    /// A mistake in a saved plan, which must still open.
+    /// A mistake in a saved plan. It is only a warning, because saved plans must stay loadable.
     Mistake(PlanError),
 }
 
 impl<S: System> Plan<S> {
-    /// Reviews the plan, which was parsed from `text`. Refuses a step that waits for a value that its field can never
-    /// have, unless the plan records a run.
+    /// Checks this plan, which was parsed from `text`, for mistakes that the parser accepts, and returns any hints and
+    /// warnings.
+    ///
+    /// A step that waits for a field value that can never occur is an error, or only a warning if the plan was saved
+    /// from a run.
     pub(crate) fn review(&self, text: &str) -> Result<Vec<Remark>, PlanError> {
         read_file(text, "the plan", &Vocabulary::default(), |fields| {
             let mut remarks = Vec::new();
-            let steps = fields.spot("steps").map(|spot| spot.items("a list of steps")).transpose()?;
-            for (position, step) in steps.into_iter().flatten().enumerate() {
-                match self.check_values(position, &step.fields("a step")?) {
-                    Err(mistake) if self.recorded.is_some() => remarks.push(Remark::Mistake(mistake)),
-                    result => result?,
+            if let Some(steps) = fields.spot("steps") {
+                for (position, step) in steps.items("a list of steps")?.enumerate() {
+                    match self.check_awaited_values(position, &step.fields("a step")?) {
+                        Ok(()) => {}
+                        Err(mistake) if self.recorded.is_some() => remarks.push(Remark::Mistake(mistake)),
+                        Err(mistake) => return Err(mistake),
+                    }
                 }
             }
-            let hint = S::Setup::KERNELS.and_then(|kernels| kernels.hint(fields, &self.scenario, &self.knobs));
-            remarks.extend(hint.map(Remark::Hint));
+
+            if let Some(kernels) = S::Setup::KERNELS
+                && let Some(hint) = kernels.hint(fields, &self.scenario, &self.knobs)
+            {
+                remarks.push(Remark::Hint(hint));
+            }
             Ok(remarks)
         })
     }
 
-    fn check_values(&self, position: usize, step: &Fields<'_, '_>) -> Result<(), PlanError> {
-        let (Some(ImpossibleValue { field, pattern, possible }), Some(on)) =
-            (self.impossible_value(position), step.spot("on"))
-        else {
-            return Ok(());
-        };
+    /// Fails if the step at index `position` waits for a field value that can never occur. `step` is its TOML table,
+    /// so that the error can point at the value.
+    fn check_awaited_values(&self, position: usize, step: &Fields<'_, '_>) -> Result<(), PlanError> {
+        let Some(ImpossibleValue { field, pattern, possible }) = self.impossible_value(position) else { return Ok(()) };
+        let Some(on) = step.spot("on") else { return Ok(()) };
+
         let spot = on.fields("an `on`")?.spot(field).unwrap_or(on);
         Err(spot.unknown("value", pattern, possible))
     }
 
-    /// Whether the step at this position waits for a value that its field can never have.
+    /// Returns whether the step at index `position` waits for an event with a field value that can never occur.
     #[doc(hidden)]
     pub fn awaits_impossible_value(&self, position: usize) -> bool {
         self.impossible_value(position).is_some()
     }
 
+    /// Returns the first text pattern in the `on` condition of the step at index `position` that can never match.
+    /// Only fields for which the system lists all possible values are checked.
     fn impossible_value(&self, position: usize) -> Option<ImpossibleValue<'_>> {
         let When::On(on) = &self.steps[position].when else { return None };
         on.fields.iter().find_map(|(field, value)| {
@@ -62,7 +74,7 @@ impl<S: System> Plan<S> {
     }
 }
 
-/// A pattern that matches none of the possible values of a field.
+/// A pattern in a step's `on` condition that matches none of the values that the event's field can have.
 struct ImpossibleValue<'a> {
     field: &'a str,
     pattern: &'a str,

@@ -1,8 +1,8 @@
-//! One step of a plan: when it takes effect, and what it does.
+//! The steps of a plan: when each one takes effect, and what it does.
 //!
-//! Steps are independent of their order in the file; only `after` links them. A step that waits for
-//! a fact takes effect before the call that reports the fact returns. A plan can thus force an
-//! order of events without sleeping.
+//! Steps do not run in the order in which they are listed; only `after` makes one depend on another. A step can also
+//! wait for a *fact*, an event that a process reports. It then takes effect before the call that reports the fact
+//! returns, so a plan can force an order of events without sleeping.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,89 +15,113 @@ use super::{
     vocabulary::{FactSpec, FieldKind},
 };
 
-/// One step.
+/// One step of a plan: a fault or a command, and the time or event at which it takes effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Step<A> {
     /// When the step takes effect.
     pub when: When,
-    /// The action.
+    /// The fault to inject, or the command to run.
     pub action: A,
 }
 
 /// When a step takes effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum When {
-    /// At a time since the steps began.
+    /// At a fixed time, measured from when the plan's steps began.
     At(Nanos),
     /// Some time after an earlier step took effect.
     After {
-        /// The number of the earlier step, counted from 1.
+        /// The number of the earlier step, starting at 1.
         step: u64,
         /// The time between the two steps.
         wait: Nanos,
     },
-    /// When a process reports a fact.
+    /// When a process reports a matching fact.
     On(On),
 }
 
-/// A fact that a step waits for.
+/// A step's `on` condition: the fact (an event that a process reports) that the step waits for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct On {
     /// The name of the fact.
     pub fact: String,
-    /// The process that reports the fact; any process if absent.
+    /// The process that must report the fact, or `None` for any process.
     pub node: Option<Node>,
-    /// The step waits for the n-th matching fact, counted from 1.
+    /// The step takes effect at the n-th matching fact, starting at 1.
     pub nth: u64,
-    /// Values that fields of the fact must have.
+    /// The values that the fact's fields must have. Text values may contain `*` wildcards.
     pub fields: BTreeMap<String, FactValue>,
-    /// How long the step waits. After that time it never takes effect.
+    /// How long the step waits. If the fact does not occur in time, the step never takes effect.
     pub within: Nanos,
-    /// The step waits from the time at which this earlier step takes effect, or from the beginning.
+    /// The number of an earlier step that must take effect before the wait starts. If `None`, the wait starts when the
+    /// plan's steps begin.
     pub after: Option<u64>,
 }
 
-/// The value of one field of a fact.
+/// The value that a waiting step requires in one field of a fact.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FactValue {
-    /// An index, a term, an id, a count.
+    /// A number, such as an index, a term, an ID or a count.
     Number(u64),
-    /// A word, a key, the name of a node.
+    /// A string, such as a key or a node name.
     Text(String),
     /// True or false.
     Flag(bool),
 }
 
-/// Keys that every step may have.
+/// The keys that a step of any kind may have, in addition to the fields of its kind.
 const STEP_KEYS: &[&str] = &["at", "after", "wait", "on", "within", "do"];
 
-/// A line that shows the three ways to say when.
+/// The keys that a step's `on` table may have, in addition to the fields of the awaited fact.
+const ON_KEYS: &[&str] = &["fact", "node", "nth"];
+
+/// The example in the error for a step that does not say when it takes effect. It shows all three ways to do so. The
+/// error message supplies the outermost backticks.
 const WHEN_EXAMPLE: &str = r#"at = "1s"` or `after = 1` or `on = { fact = "NAME" }, within = "5s""#;
 
+/// Describes the step at index `position` for timelines and reports, as in `step 2: crash, node = "store-1"`.
+pub(crate) fn describe_step(position: usize, action: &impl Action) -> String {
+    let mut text = format!("step {}: {}", position + 1, action.kind());
+    action.write(&mut text);
+    text
+}
+
+/// Checks that `table` has no keys other than `common` and `specific`.
+fn check_keys<'a>(
+    table: &Fields<'_, '_>,
+    common: &[&'a str],
+    specific: impl IntoIterator<Item = &'a str>,
+) -> Result<(), PlanError> {
+    let allowed: Vec<&str> = common.iter().copied().chain(specific).collect();
+    table.only(&allowed)
+}
+
 impl<A: Action> Step<A> {
-    /// Reads the step that has this number, counted from 1.
+    /// Parses a step from its TOML table. `number` is its number in the plan, starting at 1.
     pub fn read(spot: &Spot<'_, '_>, number: u64) -> Result<Self, PlanError> {
         let mut fields = spot.fields("a step")?;
-        let Some(word) = fields.spot("do") else {
-            // If there is a misspelt key, report it. It may be the missing `do`.
-            let own: BTreeSet<&str> = A::KINDS.iter().flat_map(|kind| kind.fields).map(|field| field.name).collect();
-            fields.only(&STEP_KEYS.iter().copied().chain(own).collect::<Vec<_>>())?;
+        let Some(kind_spot) = fields.spot("do") else {
+            // Report an unknown key first, because it may be a misspelt `do`.
+            let keys_of_any_kind: BTreeSet<&str> =
+                A::KINDS.iter().flat_map(|kind| kind.fields).map(|field| field.name).collect();
+            check_keys(&fields, STEP_KEYS, keys_of_any_kind)?;
             return Err(fields.error(Problem::Missing {
                 what: fields.inside.clone(),
                 key: "do",
                 example: A::KINDS.first().map(|kind| kind.example),
             }));
         };
+
         let names: Vec<&str> = A::KINDS.iter().map(|kind| kind.name).collect();
-        let name = word.word("kind of step", &names)?;
+        let name = kind_spot.word("kind of step", &names)?;
         let kind = A::KINDS.iter().find(|kind| kind.name == name).expect("the word was just found in the same table");
         fields.inside = format!("a `{}` step", kind.name);
-        let own = kind.fields.iter().map(|field| field.name);
-        fields.only(&STEP_KEYS.iter().copied().chain(own).collect::<Vec<_>>())?;
+        check_keys(&fields, STEP_KEYS, kind.fields.iter().map(|field| field.name))?;
+
         Ok(Self { when: When::read(&fields, number)?, action: A::read(kind, &fields)? })
     }
 
-    /// Appends the step as one inline table.
+    /// Appends the step as an inline TOML table.
     pub fn write(&self, out: &mut String) {
         out.push_str("{ ");
         self.when.write(out);
@@ -109,36 +133,39 @@ impl<A: Action> Step<A> {
 }
 
 impl When {
+    /// Parses the timing keys of a step (`at`, `after`, `wait`, `on` and `within`), and rejects combinations that make
+    /// no sense. `number` is the step's own number, because `after` may only refer to an earlier step.
     fn read(fields: &Fields<'_, '_>, number: u64) -> Result<Self, PlanError> {
-        let earlier = |spot: Spot<'_, '_>| match u64::read(&spot)? {
+        let read_earlier_step = |spot: Spot<'_, '_>| match u64::read(&spot)? {
             step if step >= 1 && step < number => Ok(step),
             _ => Err(spot.wrong_value(format!(
                 "it should be the number of an earlier step, counted from 1, and this is step {number}"
             ))),
         };
-        let conflict = |key: &str, why: String| match fields.spots().find(|(_, spot)| spot.key == key) {
-            Some((key, _)) => Err(fields.conflict(key, &why)),
+        let reject_key = |key: &str, why: &str| match fields.spots().find(|(_, spot)| spot.key == key) {
+            Some((key, _)) => Err(fields.conflict(key, why)),
             None => Ok(()),
         };
+
         match (fields.spot("at"), fields.spot("after"), fields.spot("on")) {
             (Some(at), ..) => {
                 for other in ["after", "on"] {
-                    conflict(other, format!("has both `at` and `{other}`; one of them is enough"))?;
+                    reject_key(other, &format!("has both `at` and `{other}`; one of them is enough"))?;
                 }
-                conflict("wait", "has `wait` without `after`".to_owned())?;
-                conflict("within", "has `within` without `on`".to_owned())?;
+                reject_key("wait", "has `wait` without `after`")?;
+                reject_key("within", "has `within` without `on`")?;
                 Ok(Self::At(Nanos::read(&at)?))
             }
             (None, Some(after), None) => {
-                conflict("within", "has `within` without `on`".to_owned())?;
-                Ok(Self::After { step: earlier(after)?, wait: fields.optional("wait")?.unwrap_or_default() })
+                reject_key("within", "has `within` without `on`")?;
+                Ok(Self::After { step: read_earlier_step(after)?, wait: fields.optional("wait")?.unwrap_or_default() })
             }
             (None, after, Some(on)) => {
-                conflict("wait", "waits for a fact: `wait` belongs to a step that has `after` alone".to_owned())?;
+                reject_key("wait", "waits for a fact: `wait` belongs to a step that has `after` alone")?;
                 let on = On::read(&on)?;
                 let example = Some(r#"on = { fact = "NAME" }, within = "5s""#);
                 let within = fields.required("within", example)?;
-                Ok(Self::On(On { within, after: after.map(earlier).transpose()?, ..on }))
+                Ok(Self::On(On { within, after: after.map(read_earlier_step).transpose()?, ..on }))
             }
             (None, None, None) => Err(fields.error(Problem::Missing {
                 what: fields.inside.clone(),
@@ -148,6 +175,7 @@ impl When {
         }
     }
 
+    /// Appends the timing keys of a step as TOML, such as `after = 1, wait = "2s"`.
     fn write(&self, out: &mut String) {
         match self {
             Self::At(at) => {
@@ -178,48 +206,51 @@ impl When {
 }
 
 impl On {
-    /// Waits for the first fact of this name, from any process.
+    /// Creates a condition that matches the first fact with this name, from any process.
     pub fn new(fact: &str, within: Nanos) -> Self {
         Self { fact: fact.to_owned(), node: None, nth: 1, fields: BTreeMap::new(), within, after: None }
     }
 
-    /// Waits only for facts from this process.
+    /// Restricts the condition to facts that `node` reports.
     #[must_use]
     pub fn by(mut self, node: &Node) -> Self {
         self.node = Some(node.clone());
         self
     }
 
-    /// Waits only for facts that have this value in a field.
+    /// Restricts the condition to facts whose `field` has this value.
     #[must_use]
     pub fn with(mut self, field: &str, value: impl Into<FactValue>) -> Self {
         self.fields.insert(field.to_owned(), value.into());
         self
     }
 
-    /// Begins to wait when an earlier step takes effect.
+    /// Starts the wait only when the step with this number takes effect.
     #[must_use]
     pub fn after(mut self, step: u64) -> Self {
         self.after = Some(step);
         self
     }
 
-    /// Reads the value of `on`. The caller adds `within` and `after`, which are keys of the step.
+    /// Parses a step's `on` table. The caller fills in `within` and `after`, which are keys of the step itself.
     fn read(spot: &Spot<'_, '_>) -> Result<Self, PlanError> {
         let mut fields = spot.fields("an `on`")?;
         let facts: Vec<&FactSpec> = spot.context.vocabulary.awaited().collect();
-        let Some(name) = fields.spot("fact") else {
-            let own: BTreeSet<&str> = facts.iter().flat_map(|fact| &fact.fields).map(|(name, _)| *name).collect();
-            fields.only(&["fact", "node", "nth"].into_iter().chain(own).collect::<Vec<_>>())?;
+        let Some(fact_spot) = fields.spot("fact") else {
+            // Report an unknown key first, because it may be a misspelt `fact`.
+            let keys_of_any_fact: BTreeSet<&str> =
+                facts.iter().flat_map(|fact| &fact.fields).map(|(name, _)| *name).collect();
+            check_keys(&fields, ON_KEYS, keys_of_any_fact)?;
             let example = Some(r#"on = { fact = "NAME" }"#);
             return Err(fields.error(Problem::Missing { what: fields.inside.clone(), key: "fact", example }));
         };
+
         let names: Vec<&str> = facts.iter().map(|fact| fact.name).collect();
-        let fact = name.word("fact", &names)?;
+        let fact = fact_spot.word("fact", &names)?;
         let spec = facts.iter().find(|spec| spec.name == fact).expect("the word was just found in the same list");
         fields.inside = format!("an `on` of the fact `{fact}`");
-        let own = spec.fields.iter().map(|(name, _)| *name);
-        fields.only(&["fact", "node", "nth"].into_iter().chain(own).collect::<Vec<_>>())?;
+        check_keys(&fields, ON_KEYS, spec.fields.iter().map(|(name, _)| *name))?;
+
         let nth = match fields.spot("nth") {
             Some(spot) => match u64::read(&spot)? {
                 0 => return Err(spot.wrong_value("facts are counted from 1")),
@@ -227,16 +258,17 @@ impl On {
             },
             None => 1,
         };
-        let mut wanted = BTreeMap::new();
+        let mut required_values = BTreeMap::new();
         for (name, kind) in &spec.fields {
             if let Some(value) = fields.spot(name) {
-                wanted.insert((*name).to_owned(), FactValue::read(&value, *kind)?);
+                required_values.insert((*name).to_owned(), FactValue::read(&value, *kind)?);
             }
         }
         let node = fields.optional("node")?;
-        Ok(Self { fact: fact.to_owned(), node, nth, fields: wanted, within: Nanos::ZERO, after: None })
+        Ok(Self { fact: fact.to_owned(), node, nth, fields: required_values, within: Nanos::ZERO, after: None })
     }
 
+    /// Appends a step's `on` table as inline TOML. The caller writes `within` and `after`, which are keys of the step.
     fn write(&self, out: &mut String) {
         out.push_str("{ fact = ");
         quote(&self.fact, out);
@@ -281,6 +313,7 @@ impl From<bool> for FactValue {
 }
 
 impl FactValue {
+    /// Parses the value that a step's `on` table requires for a field of type `kind`.
     fn read(spot: &Spot<'_, '_>, kind: FieldKind) -> Result<Self, PlanError> {
         Ok(match kind {
             FieldKind::Number | FieldKind::ProcessId => Self::Number(u64::read(spot)?),

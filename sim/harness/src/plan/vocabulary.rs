@@ -1,7 +1,7 @@
-//! The names that a plan may use: facts with their fields, defects, scenarios and so on.
+//! The names that a plan may use: facts and their fields, defects, scenarios and so on.
 //!
-//! The parser refuses any other name and reports its place. Otherwise, a misspelt name would become
-//! a step that never happens.
+//! The parser rejects any other name. Without this check, a typo would silently turn into a step that never takes
+//! effect.
 
 use std::collections::BTreeMap;
 
@@ -9,36 +9,35 @@ pub use events::{FactSpec, FieldKind};
 
 use crate::{event, run::WORKER_DEFECTS, scenario, seed::Stream, system::System};
 
-/// Closed lists of names that only one system has. The key says what they name, such as
-/// `"release"`.
+/// System-specific lists of valid names. Each key says what its list contains, such as `"release"`.
 pub type Words = BTreeMap<&'static str, Vec<&'static str>>;
 
-/// Every name that a plan may use.
+/// All names that are valid in the plans for one system.
 #[derive(Clone, Debug, Default)]
 pub struct Vocabulary {
-    /// Facts of processes. Steps can wait for them, and triggers can name them.
+    /// The events that processes report about themselves. Steps can wait for them, and they can be triggers.
     pub facts: Vec<FactSpec>,
-    /// Events of files. Steps can wait for them.
+    /// The file operations that the simulator reports. Steps can wait for them.
     pub file_events: Vec<FactSpec>,
-    /// Historic defects, such as `tikv-11746`.
+    /// The historic bugs that a plan can enable, such as `tikv-11746`.
     pub defects: Vec<&'static str>,
-    /// Defects that only tests switch on.
+    /// The defects that exist only for Reenact's own tests.
     pub test_defects: Vec<&'static str>,
-    /// Scenarios, and the word for plans written by hand.
+    /// The names of all scenarios, including [`HAND_WRITTEN`].
     pub scenarios: Vec<&'static str>,
-    /// Histories of all scenarios.
+    /// The upstream issues that the scenarios re-enact, which are the valid values of a plan's `history` key.
     pub histories: Vec<&'static str>,
-    /// Patterns of events, and coverage marks. They can be triggers, beside facts.
+    /// The names of event patterns and coverage marks. Like facts, they can be triggers.
     pub patterns: Vec<&'static str>,
-    /// Lists that belong to one system.
+    /// Further lists of names, such as the system's failpoints and releases.
     pub words: Words,
 }
 
-/// The scenario of a plan that a person wrote.
+/// The `scenario` of a plan that was written by hand, rather than generated.
 pub const HAND_WRITTEN: &str = "hand-written";
 
 impl Vocabulary {
-    /// The names of a system.
+    /// Collects all valid names for system `S`.
     pub fn of<S: System>() -> Self {
         let mut words = S::words();
         words.insert("failpoint site", sites::<S>().map(|site| site.name()).collect());
@@ -61,57 +60,59 @@ impl Vocabulary {
         }
     }
 
-    /// Everything that a step can wait for.
+    /// Returns all kinds of events that a step can wait for: facts and file operations.
     pub fn awaited(&self) -> impl Iterator<Item = &FactSpec> {
         self.facts.iter().chain(&self.file_events)
     }
 
-    /// The closed list of names for `what`, empty if there is none.
+    /// Returns the list of valid names for `what`, such as `"release"`. It is empty if the system has no such list.
     pub fn words(&self, what: &str) -> &[&'static str] {
         self.words.get(what).map_or(&[], Vec::as_slice)
     }
 }
 
-/// The historic defects of a system, without those that only tests switch on.
+/// Returns the historic bugs that plans can enable in system `S`, without the defects that exist only for tests.
 pub fn defects<S: System>() -> impl Iterator<Item = &'static failpoints::Defect> {
-    let for_tests = S::test_defects();
-    let all = S::failpoints().defects.iter().flat_map(|table| table.iter().copied());
-    all.filter(move |defect| !for_tests.contains(&defect.id()))
+    let test_only = S::test_defects();
+    let defects = S::failpoints().defects.iter().flat_map(|table| table.iter().copied());
+    defects.filter(move |defect| !test_only.contains(&defect.id()))
 }
 
-/// The failpoints of a system, component by component.
+/// Returns the failpoints of system `S`, grouped by component.
 pub fn sites<S: System>() -> impl Iterator<Item = &'static failpoints::Site> {
-    all_sites::<S>().filter(|site| !site.is_mark())
+    failpoints_and_marks::<S>().filter(|site| !site.is_mark())
 }
 
-/// The coverage marks of a system, component by component. They can be triggers.
+/// Returns the coverage marks of system `S`, grouped by component. A mark counts how often a place in the code is
+/// reached, and can be a trigger.
 pub fn marks<S: System>() -> impl Iterator<Item = &'static failpoints::Site> {
-    all_sites::<S>().filter(|site| site.is_mark())
+    failpoints_and_marks::<S>().filter(|site| site.is_mark())
 }
 
-fn all_sites<S: System>() -> impl Iterator<Item = &'static failpoints::Site> {
+/// Returns all instrumented places in the code of system `S`: both its failpoints and its coverage marks.
+fn failpoints_and_marks<S: System>() -> impl Iterator<Item = &'static failpoints::Site> {
     S::failpoints().sites.iter().flat_map(|table| table.iter().copied())
 }
 
-/// The source of random values: a stream, and the names that exist.
+/// The inputs for generating random plan values: a random stream, and the valid names to pick from.
 pub struct Draw<'a> {
-    /// The stream.
+    /// The source of randomness.
     pub stream: &'a mut Stream,
-    /// Processes of the plan.
+    /// The names of the plan's processes.
     pub nodes: &'a [String],
-    /// Processes and clients of the plan.
+    /// The names of the plan's processes and clients.
     pub endpoints: &'a [String],
-    /// All other names.
+    /// All other valid names.
     pub vocabulary: &'a Vocabulary,
 }
 
 impl Draw<'_> {
-    /// A random name of a closed list, or an empty text if the list is empty.
+    /// Picks a random name from the vocabulary's list for `what`. Returns an empty string if the list is empty.
     pub fn word(&mut self, what: &str) -> &'static str {
         self.stream.pick(self.vocabulary.words(what)).copied().unwrap_or_default()
     }
 
-    /// A number of a random magnitude, up to `most`.
+    /// Generates a number of at most `most`. It picks the order of magnitude first, so small numbers are common.
     pub fn number(&mut self, most: u64) -> u64 {
         let bits = self.stream.range(0..=u64::from(most.checked_ilog2().unwrap_or(0)));
         self.stream.range(0..=most.min(1 << bits))

@@ -1,6 +1,7 @@
-//! The table `[recorded.failure]` of a plan: what its failure was about.
+//! Reads and writes a saved plan's `[recorded.failure]` table, which holds the details of its failure: the violated
+//! rule, the subject (such as a key), the machine, the exit status and the step.
 //!
-//! Plans of releases up to 0.5.0 lack the table, and so do those of the store and those that people write.
+//! The table is optional. Hand-written plans, plans for the store, and plans saved by releases up to 0.5.0 lack it.
 
 use super::{
     Recorded, Vocabulary,
@@ -10,13 +11,13 @@ use super::{
 };
 use crate::failure::{About, Subject, SubjectKind};
 
-/// The failure that a plan records.
+/// The failure that a saved plan reproduces, as its `[recorded]` table describes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RecordedFailure {
-    /// The table `[recorded]`.
+    /// The verdict, from the `[recorded]` table itself.
     pub verdict: Recorded,
-    /// The table `[recorded.failure]`, if the plan has it.
+    /// The details from the `[recorded.failure]` table, if the plan has one.
     pub about: Option<About>,
 }
 
@@ -27,7 +28,8 @@ impl From<Recorded> for RecordedFailure {
 }
 
 impl About {
-    /// Reads the table in the text of a plan, if it has one.
+    // RENAME of_plan -> from_plan_text
+    /// Reads only the `[recorded.failure]` table from a plan's text. Returns `None` if there is no such table.
     pub(crate) fn of_plan(text: &str) -> Result<Option<Self>, PlanError> {
         read_file(text, "the plan", &Vocabulary::default(), |plan| match plan.spot("recorded") {
             Some(recorded) => Self::read(&recorded.fields("[recorded]")?),
@@ -35,31 +37,37 @@ impl About {
         })
     }
 
+    /// Reads the `failure` subtable of the given `[recorded]` table, if there is one.
     pub(super) fn read(recorded: &Fields<'_, '_>) -> Result<Option<Self>, PlanError> {
         let Some(spot) = recorded.spot("failure") else { return Ok(None) };
         let table = spot.fields("[recorded.failure]")?;
         table.only(&["rule", "subject", "machine", "machine-kind", "exit-status", "signal", "step"])?;
-        let small = |number: u64| i32::try_from(number).unwrap_or(i32::MAX);
+
+        let saturating_i32 = |number: u64| i32::try_from(number).unwrap_or(i32::MAX);
         Ok(Some(Self {
             rule: table.optional("rule")?,
             subject: table.spot("subject").map(|spot| read_subject(&spot)).transpose()?,
             machine: table.optional("machine")?,
             machine_kind: table.optional("machine-kind")?,
-            exit_status: table.optional("exit-status")?.map(small),
-            signal: table.optional("signal")?.map(small),
+            exit_status: table.optional("exit-status")?.map(saturating_i32),
+            signal: table.optional("signal")?.map(saturating_i32),
             step: table.optional::<u64>("step")?.map(|step| step as usize),
         }))
     }
 
-    /// Appends the table to a plan that ends with `[recorded]`. A system that returns only an `Outcome` names no more
-    /// than the rule, which the fingerprint has, too. Its plans get no table.
+    /// Appends the `[recorded.failure]` table to plan text that ends with `[recorded]`.
+    ///
+    /// Writes nothing if only the rule is known, because the fingerprint already contains it. That is the case for
+    /// systems that return a plain `Outcome`.
     pub(crate) fn write(&self, out: &mut String) {
-        if *self == (Self { rule: self.rule.clone(), ..Self::default() }) {
+        let only_rule = Self { rule: self.rule.clone(), ..Self::default() };
+        if *self == only_rule {
             return;
         }
+
         let values = [
             ("rule", self.rule.as_deref().map(quoted)),
-            ("subject", self.subject.as_ref().map(subject_text)),
+            ("subject", self.subject.as_ref().map(format_subject)),
             ("machine", self.machine.as_deref().map(quoted)),
             ("machine-kind", self.machine_kind.as_deref().map(quoted)),
             ("exit-status", self.exit_status.map(|status| status.to_string())),
@@ -67,20 +75,28 @@ impl About {
             ("step", self.step.map(|step| step.to_string())),
         ];
         out.push_str("\n[recorded.failure] # what the failure was about\n");
-        out.extend(values.into_iter().filter_map(|(key, value)| Some(format!("{key} = {}\n", value?))));
+        for (key, value) in values {
+            if let Some(value) = value {
+                out.push_str(&format!("{key} = {value}\n"));
+            }
+        }
     }
 }
 
+/// Parses a failure's subject from an inline table such as `{ kind = "key", name = "k1" }`.
 fn read_subject(spot: &Spot<'_, '_>) -> Result<Subject, PlanError> {
     let table = spot.fields("the subject")?;
     table.only(&["kind", "name", "invariant"])?;
-    let kind = table.spot("kind").ok_or_else(|| spot.wrong_value("it needs a `kind`, such as \"key\""))?;
-    let word = kind.word("kind of subject", &SubjectKind::NAMES.map(|(_, name)| name))?;
+
+    let kind_spot = table.spot("kind").ok_or_else(|| spot.wrong_value("it needs a `kind`, such as \"key\""))?;
+    let word = kind_spot.word("kind of subject", &SubjectKind::NAMES.map(|(_, name)| name))?;
     let (kind, _) = SubjectKind::NAMES.into_iter().find(|(_, name)| *name == word).expect("the word is in this list");
+
     Ok(Subject { kind, name: table.required("name", Some("name = \"k1\""))?, invariant: table.optional("invariant")? })
 }
 
-fn subject_text(subject: &Subject) -> String {
+/// Formats a failure's subject as an inline TOML table, such as `{ kind = "key", name = "k1" }`.
+fn format_subject(subject: &Subject) -> String {
     let (_, kind) = SubjectKind::NAMES.into_iter().find(|(kind, _)| *kind == subject.kind).expect("each has a name");
     let invariant = subject.invariant.as_deref().map(|name| format!(", invariant = {}", quoted(name)));
     format!("{{ kind = \"{kind}\", name = {}{} }}", quoted(&subject.name), invariant.unwrap_or_default())
@@ -91,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_table_keeps_each_field_and_each_kind_of_subject() {
+    fn every_field_and_subject_kind_round_trips() {
         assert_eq!(About::of_plan("[recorded]\n"), Ok(None));
         for (kind, name) in SubjectKind::NAMES {
             assert_eq!(serde_json::json!(kind), name);
