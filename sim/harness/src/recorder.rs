@@ -1,14 +1,27 @@
-//! The recorder of a run: numbers events and passes each one on.
+//! The event recorder: numbers each event of a run, and forwards it to everything that consumes events.
 //!
-//! An event goes to the checkers, to the triggers, to the steps that wait for a fact, and to the
-//! state that the run needs. The first violation freezes the record. A step that waits for a fact
-//! takes effect before the call that reported the fact returns. The recorder holds no lock then,
-//! because steps cause events of their own.
+//! Each event goes to the checkers, the triggers, the steps that are waiting for an event, and the system's own run
+//! state. The first violation freezes the record, so later events are dropped.
+//!
+//! A waiting step takes effect before the call that reported its event returns. The recorder releases its lock first,
+//! because steps report events of their own.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `steps` | the recorder's methods that track the plan's steps |
+//! | `waiting` | matches events against the steps that wait for them |
+//! | `effects` | tracks which steps had an effect |
+//! | [`coverage`] | counts what the run reached |
+//! | `recent_events` | the last few events, for failure messages |
+//! | `timeline` | the short timeline that the terminal shows for a failure |
+//! | `full_timeline` | the unabridged timeline |
+//! | [`halt`] | halts a run for a debugger |
 
 pub mod coverage;
 mod effects;
 pub mod halt;
-mod ring;
+mod recent_events;
+mod steps;
 pub(crate) mod timeline;
 mod waiting;
 pub(crate) mod whole;
@@ -25,7 +38,8 @@ pub use coverage::{Asked, Coverage, LeftOut, Target};
 pub use effects::IdleStep;
 
 use self::{
-    coverage::Counters, effects::Effects, ring::LogRing, timeline::Timeline, waiting::WaitingStep, whole::WholeTimeline,
+    coverage::Counters, effects::Effects, recent_events::RecentEvents, timeline::Timeline, waiting::WaitingStep,
+    whole::FullTimeline,
 };
 use crate::{
     check::{Checks, Tally, UnknownCheck, Violation},
@@ -33,7 +47,7 @@ use crate::{
     event::{Body, Event, Header, NodeId, SimulatorEvent, file},
     evidence::{Evidence, Row},
     failure::Failure,
-    plan::{Action as _, FactSpec, Plan},
+    plan::{FactSpec, Plan},
     report::{
         MessageEnd, RunHistory,
         recording::{Describe, Recording},
@@ -44,149 +58,191 @@ use crate::{
     trigger::Triggers,
 };
 
-/// Carries out a step of the plan.
+/// Executes plan steps for the recorder, when the events that they wait for occur.
 pub trait StepRunner: Send + Sync {
-    /// Carries out the step at this position, because the fact that it waited for was reported.
+    /// Executes the step at index `position` in the plan, because the event that it waited for was just reported.
     fn run_step(&self, position: usize);
 }
 
-/// The place of an event in the trace.
+/// The point in a run at which something happened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stamp {
-    /// The number of the trace's step.
+    /// The number of the step in the simulator's trace. This is not a step of the plan.
     pub step: u64,
-    /// True time since the run began.
+    /// The true simulated time since the run began.
     pub time_ns: u64,
 }
 
-/// Records the events of one run.
+/// Receives the events of one run, checks them, and collects the data for the run's result.
 pub struct EventRecorder<S: System> {
     inner: Mutex<Inner<S>>,
+    /// Executes a waiting step when its event occurs.
     runner: OnceLock<Weak<dyn StepRunner>>,
+    /// Wakes the tasks that wait in [`EventRecorder::violated`].
     violated: Notify,
-    /// The time at which the run halts.
+    /// The time at which to halt the run for a debugger, measured from when the plan's steps began.
     stop_at_ns: Option<u64>,
 }
 
+/// The mutable state of an [`EventRecorder`], behind its lock: the consumers of events, and the run's statistics.
 struct Inner<S: System> {
+    /// The sequence number of the latest event, which is also the number of events so far.
     seq: u64,
     checks: Checks<S>,
     triggers: Triggers<S>,
+    /// The plan's steps that have an `on` condition, whether or not they are waiting right now.
     waiting: Vec<WaitingStep>,
+    /// The system's own view of the run, such as the current leaders. Every event updates it.
     state: S::State,
-    ring: LogRing<S>,
+    recent_events: RecentEvents<S>,
+    /// The short timeline, which is shown if the run fails.
     timeline: Timeline<S>,
-    /// `None` unless the options ask for it.
-    whole: Option<WholeTimeline>,
+    /// The unabridged timeline. `None` unless the run's options call for it.
+    full_timeline: Option<FullTimeline>,
+    /// The first violation. Once it is set, further events are dropped.
     violation: Option<ViolationRecord>,
-    operations: u64,
+    /// The number of client operations that succeeded.
+    successful_operations: u64,
+    /// How often each kind of fault took effect.
     faults: BTreeMap<String, u64>,
     costs: Costs,
     effects: Effects,
     counters: Counters<S>,
-    file: Option<Vec<u8>>,
+    /// The contents of the run's event file so far. `None` unless the run's options ask for one.
+    event_file: Option<Vec<u8>>,
+    /// All events and network messages, for the HTML report. `None` unless the run's options ask for a report.
     recording: Option<Recording<S>>,
 }
 
-/// A violation with its place in the trace.
+/// A violation, and the point in the run at which it was detected.
 #[derive(Clone, Debug)]
 pub struct ViolationRecord {
-    /// The violation.
+    /// The violation that was reported.
     pub violation: Violation,
-    /// The step of the trace.
+    /// The number of the step in the simulator's trace. This is not a step of the plan.
     pub step: u64,
-    /// True time since the run began.
+    /// The true simulated time since the run began.
     pub time_ns: u64,
 }
 
-/// The record of a finished run.
+/// Everything that the recorder collected during a run.
 pub struct RecordedRun {
-    /// The first violation.
+    /// The first violation, if there was one.
     pub violation: Option<ViolationRecord>,
-    /// How often the run reached each trigger of the plan.
+    /// How often the run reached each of the plan's triggers.
     pub triggers: Vec<(String, u64)>,
     /// The number of events.
     pub events: u64,
     /// The checkers that had at least one event to check.
     pub checks_reached: Vec<String>,
-    /// Client operations that succeeded.
+    /// The number of client operations that succeeded.
     pub operations: u64,
-    /// The costs of the run.
+    /// The run's measured costs, such as the number of messages.
     pub costs: Costs,
     /// How often each kind of fault took effect.
     pub faults: BTreeMap<String, u64>,
-    /// The steps that did nothing. Empty after a violation, which ends the run early.
+    /// The steps that had no effect. Empty after a violation, because that ends the run early.
     pub idle_steps: Vec<IdleStep>,
-    /// Whether no fault of the plan had an effect.
+    /// Whether none of the plan's faults had an effect. In a plan without faults, its commands count instead.
     pub is_idle: bool,
-    /// Everything that the run reached.
+    /// The facts, failpoints and states that the run reached.
     pub coverage: Coverage,
-    /// The last events, as text.
+    /// The last few events, one line each.
     pub last_events: Vec<String>,
-    /// The timeline, as text. Empty without a violation, unless the options ask for the whole timeline.
+    /// The lines of the timeline. Empty if the run passed, unless the options asked for the full timeline.
     pub timeline: Vec<String>,
-    /// The events as a file, if the options asked for it.
+    /// The contents of the event file, if the options asked for one.
     pub file: Option<Vec<u8>>,
-    /// When the steps of the plan began.
+    /// The time at which the plan's steps began.
     pub began_ns: u64,
-    /// The data of a report, if the options asked for it.
+    /// The data for the HTML report, if the options asked for one.
     pub history: Option<Box<RunHistory>>,
 }
 
-/// The record of a finished run, from which [`RunResult::new`](crate::result::RunResult::new) makes its result.
+/// The recorder's output for a finished run, from which [`RunResult::new`](crate::result::RunResult::new) builds the
+/// result. It extends the released [`RecordedRun`] with data for which that type has no fields.
 #[doc(hidden)]
 #[non_exhaustive]
 pub struct Record {
-    /// The violation, the statistics and the timeline. Its coverage contains no evidence.
+    /// The violation, statistics and timeline. Its coverage does not include the evidence.
     pub run: RecordedRun,
-    /// The evidence of what the run did and checked. The system adds its own rows.
+    /// Typed rows that say what the run did and checked. The system adds its own rows later.
     pub evidence: Evidence,
     /// The failures that the checkers found.
     pub failures: Vec<Failure>,
-    /// The whole timeline, if the run of a system file has failed and is made for a report. The system adds the rest.
+    /// The start of the failure's explanation: only its full timeline is filled in, and the system adds the rest. It is
+    /// set if a run of a system file failed while collecting data for a report.
     pub story: Option<Box<Story>>,
 }
 
 impl<S: System> Inner<S> {
-    /// The recording for a report. The first violation ends it.
-    fn recording(&mut self) -> Option<&mut Recording<S>> {
-        self.recording.as_mut().filter(|_| self.violation.is_none())
+    /// Returns the recording for the HTML report, unless there is none or a violation already ended it.
+    fn active_recording(&mut self) -> Option<&mut Recording<S>> {
+        if self.violation.is_none() { self.recording.as_mut() } else { None }
+    }
+
+    /// Renders the timeline at the end of a run. Returns the lines for [`RecordedRun::timeline`], and the value for
+    /// [`Record::story`].
+    ///
+    /// A full timeline that the user asked for replaces the short one. A full timeline that was only collected in case
+    /// of a failure goes into the story.
+    fn take_timelines(&mut self) -> (Vec<String>, Option<Box<Story>>) {
+        let mut story = None;
+        if let Some(full_timeline) = self.full_timeline.take() {
+            let was_requested = full_timeline.was_requested;
+            let lines = full_timeline.into_lines(self.violation.as_ref());
+            if was_requested {
+                return (lines, None);
+            }
+            if self.violation.is_some() {
+                story = Some(Box::new(Story { timeline: lines, ..Story::default() }));
+            }
+        }
+
+        let short_lines = match &self.violation {
+            Some(violation) => self.timeline.lines(violation, &self.state, &self.effects),
+            None => Vec::new(),
+        };
+        (short_lines, story)
     }
 }
 
 impl<S: System> EventRecorder<S> {
-    /// A recorder for the run of a plan.
+    /// Creates the recorder for one run of `plan`. Fails if `options` disables a checker that does not exist.
     pub fn new(plan: &Plan<S>, header: &Header, options: &RunOptions) -> Result<Arc<Self>, UnknownCheck> {
-        let checks: Checks<S> = match options.without_any_check {
-            true => Checks::none(header).with_plan(plan),
-            false => Checks::without(header, &options.without_checks)?.with_plan(plan),
+        let checks: Checks<S> = if options.without_any_check {
+            Checks::none(header).with_plan(plan)
+        } else {
+            Checks::without(header, &options.without_checks)?.with_plan(plan)
         };
-        let file = options.events.is_some().then(|| {
-            let mut bytes = Vec::new();
-            file::write_header(header, &mut bytes).expect("writing to memory does not fail");
-            bytes
-        });
+
+        let mut event_file = options.events.is_some().then(Vec::new);
+        if let Some(bytes) = &mut event_file {
+            file::write_header(header, bytes).expect("writing to memory does not fail");
+        }
+
         let facts: Arc<[FactSpec]> = S::facts().into();
         let mut counters = Counters::new(facts.clone());
-        counters.points.push(checks.context().points());
+        counters.failpoint_sets.push(checks.context().points());
         let recording = options.report.then(|| Recording::new(header.nodes.clone(), facts.clone()));
+
         Ok(Arc::new(Self {
             inner: Mutex::new(Inner {
                 seq: 0,
                 checks,
                 triggers: Triggers::among(&plan.trigger, &facts, &header.nodes),
-                waiting: waiting::steps(plan, header, &facts),
+                waiting: waiting::waiting_steps(plan, header, &facts),
                 state: S::State::new(header),
-                ring: LogRing::new(header.nodes.clone(), facts.clone()),
-                whole: WholeTimeline::new(plan, header, options, facts.clone()),
+                recent_events: RecentEvents::new(header.nodes.clone(), facts.clone()),
+                full_timeline: FullTimeline::new(plan, header, options, facts.clone()),
                 timeline: Timeline::new(header.nodes.clone(), facts),
                 violation: None,
-                operations: 0,
+                successful_operations: 0,
                 faults: BTreeMap::new(),
                 costs: Costs::new(),
                 effects: Effects::new(plan),
                 counters,
-                file,
+                event_file,
                 recording,
             }),
             runner: OnceLock::new(),
@@ -195,343 +251,10 @@ impl<S: System> EventRecorder<S> {
         }))
     }
 
-    /// Sets what carries out the steps that wait for facts.
-    pub fn set_runner(&self, runner: Weak<dyn StepRunner>) {
-        assert!(self.runner.set(runner).is_ok(), "a run has one step runner");
-        self.inner.lock().effects.are_reported = true;
-    }
-
-    /// Counts a fault that took effect.
-    pub fn fault(&self, kind: &str) {
-        let mut inner = self.inner.lock();
-        match inner.faults.get_mut(kind) {
-            Some(count) => *count += 1,
-            None => drop(inner.faults.insert(kind.to_owned(), 1)),
-        }
-    }
-
-    /// Notes a failpoint that fired in a process.
-    pub fn failpoint_fired(&self, node: NodeId, at: Stamp, site: &'static failpoints::Site) {
-        self.fault(site.name());
-        let mut inner = self.inner.lock();
-        *inner.counters.fired.entry(site.name()).or_default() += 1;
-        if let Some(recording) = inner.recording() {
-            recording.failpoint(node, at, site.name());
-        }
-    }
-
-    /// Whether [`RunOptions::log`] asks for the timeline, and not for the logs of the processes.
-    #[doc(hidden)]
-    pub fn wants_timeline(&self) -> bool {
-        self.inner.lock().whole.as_ref().is_some_and(|whole| whole.is_asked)
-    }
-
-    /// Whether the run is made for a report, which needs its messages.
-    pub fn wants_messages(&self) -> bool {
-        self.inner.lock().recording.is_some()
-    }
-
-    /// Notes what happened to the message with this number, from one process to another. `times`
-    /// are those of sending and of now.
-    pub fn message(
-        &self,
-        number: u64,
-        ends: (NodeId, NodeId),
-        times: (Stamp, Stamp),
-        end: MessageEnd,
-        describe: Describe,
-    ) {
-        if let Some(recording) = self.inner.lock().recording() {
-            recording.message(number, ends, times, end, describe);
-        }
-    }
-
-    /// Notes that a step has caused a fault that lasts.
-    pub fn fault_began(&self, position: usize, now_ns: u64) {
-        if let Some(recording) = self.inner.lock().recording() {
-            recording.fault_began(position, now_ns);
-        }
-    }
-
-    /// Notes that the lasting fault of a step has ended.
-    pub fn fault_ended(&self, position: usize, now_ns: u64) {
-        let mut inner = self.inner.lock();
-        inner.whole.iter_mut().for_each(|whole| whole.note(now_ns, position, "ends"));
-        if let Some(recording) = inner.recording() {
-            recording.fault_ended(position, now_ns);
-        }
-    }
-
-    /// Adds the failpoints of a process, whose counts the recorder reads at the end.
-    pub fn watch_failpoints(&self, points: failpoints::Points) {
-        self.inner.lock().counters.points.push(points);
-    }
-
-    /// Notes that a step did nothing, and why. Only the first reason is kept.
-    pub fn step_did_nothing(&self, position: usize, why: impl Into<String>) {
-        let mut inner = self.inner.lock();
-        inner.effects.steps[position].idle.get_or_insert_with(|| why.into());
-        if let Some(recording) = inner.recording() {
-            recording.idle_steps.insert(position);
-        }
-    }
-
-    /// Notes that a command has taken effect only now, `delay_ns` after its step began.
-    pub fn step_was_late(&self, position: usize, now_ns: u64, delay_ns: u64) {
-        let mut inner = self.inner.lock();
-        inner.effects.steps[position].late_ms = delay_ns / 1_000_000;
-        inner.whole.iter_mut().for_each(|whole| whole.note(now_ns, position, "takes effect only now"));
-    }
-
-    /// Leaves a step out of the timeline, and out of the main rows of the page. Steps that only wait or count would
-    /// crowd out the cause of a failure.
-    pub fn hide_step(&self, position: usize) {
-        let mut inner = self.inner.lock();
-        inner.timeline.forget_step(position);
-        if S::NEEDS_SYSTEM_FILE {
-            inner.whole.iter_mut().for_each(|whole| whole.forget_step(position));
-        }
-        if let Some(recording) = inner.recording() {
-            recording.idle_steps.insert(position);
-        }
-    }
-
-    /// Whether a failpoint with this name has fired in any process.
-    pub fn has_fired(&self, site: &str) -> bool {
-        self.inner.lock().counters.fired.contains_key(site)
-    }
-
-    /// Notes that a step is no fault, but a command or the end of a fault.
-    pub fn step_is_command(&self, position: usize) {
-        self.inner.lock().effects.steps[position].is_fault = false;
-    }
-
-    /// Notes that a step checked that its event did not occur, so that it does not count as a step that did nothing.
-    #[doc(hidden)]
-    pub fn step_waited_out(&self, position: usize) {
-        self.inner.lock().effects.steps[position].has_waited_out = true;
-    }
-
-    /// Notes that a step of the plan takes effect.
-    pub fn step_done(&self, position: usize, action: &S::Action, now_ns: u64) {
-        let mut inner = self.inner.lock();
-        let inner = &mut *inner;
-        *inner.counters.steps.entry(action.kind()).or_default() += 1;
-        inner.effects.steps[position].has_begun = true;
-        if inner.violation.is_none() {
-            inner.timeline.step(now_ns, position, action);
-            inner.whole.iter_mut().for_each(|whole| whole.step::<S>(now_ns, position, action));
-        }
-        if let Some(recording) = inner.recording() {
-            recording.step(now_ns, position, action);
-        }
-    }
-
-    /// Counts a request of this kind.
-    pub fn asked(&self, kind: &'static str) {
-        self.inner.lock().counters.asked(kind);
-    }
-
-    /// Counts a request of this kind that succeeded.
-    pub fn succeeded(&self, kind: &'static str) {
-        self.inner.lock().counters.succeeded(kind);
-    }
-
-    /// The steps of the plan begin: those that follow no other step start to wait.
-    pub fn begin(&self, now_ns: u64) {
-        let mut inner = self.inner.lock();
-        let inner = &mut *inner;
-        inner.triggers.begin(&|mark| inner.counters.hits(mark));
-        inner.whole.iter_mut().for_each(|whole| whole.begin(now_ns));
-        inner.waiting.iter_mut().for_each(|step| step.begin(now_ns));
-        inner.timeline.began_ns = Some(now_ns);
-        if let Some(recording) = &mut inner.recording {
-            recording.begin(now_ns);
-        }
-    }
-
-    /// A step took effect: the steps that follow it start to wait.
-    pub fn start_waiting_after(&self, position: usize, now_ns: u64) {
-        self.inner.lock().waiting.iter_mut().for_each(|step| step.earlier_step_done(position, now_ns));
-    }
-
-    /// Whether a step still waits for its fact.
-    pub fn is_waiting(&self, now_ns: u64) -> bool {
-        self.inner.lock().waiting.iter().any(|step| step.is_waiting(now_ns))
-    }
-
-    /// Whether a step still waits for a fact with this name.
-    pub fn is_waiting_for(&self, fact: &str, now_ns: u64) -> bool {
-        self.inner.lock().waiting.iter().any(|step| step.is_waiting(now_ns) && step.fact() == fact)
-    }
-
-    /// Calls `visit` with the name of each fact that a step still waits for. `visit` must not use the recorder.
-    #[doc(hidden)]
-    pub fn for_each_awaited_fact(&self, now_ns: u64, mut visit: impl FnMut(&str)) {
-        for step in &self.inner.lock().waiting {
-            if step.is_waiting(now_ns) {
-                visit(step.fact());
-            }
-        }
-    }
-
-    /// Stops matching facts against a waiting step. The run itself then counts them, and calls
-    /// [`EventRecorder::step_is_due`] at the awaited one.
-    #[doc(hidden)]
-    pub fn leave_step_to_run(&self, position: usize) {
-        self.with_waiting(position, WaitingStep::leave_to_run);
-    }
-
-    /// The time until which a step waits for its fact, once it has begun to wait.
-    #[doc(hidden)]
-    pub fn step_waits_until(&self, position: usize) -> Option<u64> {
-        self.with_waiting(position, |step| step.until_ns())?
-    }
-
-    /// Ends the wait of the step at this position, and carries it out. A run calls this if it decides by itself that
-    /// the step is due.
-    #[doc(hidden)]
-    pub fn step_is_due(&self, position: usize) {
-        self.with_waiting(position, WaitingStep::end);
-        self.runner.get().and_then(Weak::upgrade).inspect(|runner| runner.run_step(position));
-    }
-
-    /// Adds advice to the reason that a report gives if the fact of a step never comes.
-    #[doc(hidden)]
-    pub fn advise_step(&self, position: usize, advice: &str) {
-        self.inner.lock().effects.steps[position].not_begun.extend(["; ", advice]);
-    }
-
-    fn with_waiting<T>(&self, position: usize, change: fn(&mut WaitingStep) -> T) -> Option<T> {
-        self.inner.lock().waiting.iter_mut().find(|step| step.position() == position).map(change)
-    }
-
-    /// Whether a checker has reported a violation.
-    pub fn has_violation(&self) -> bool {
-        self.inner.lock().violation.is_some()
-    }
-
-    /// Completes when a checker reports a violation.
-    pub async fn violated(&self) {
-        loop {
-            let notified = self.violated.notified();
-            if self.has_violation() {
-                return;
-            }
-            notified.await;
-        }
-    }
-
-    /// Gives access to the state that the run needs.
-    pub fn with_state<T>(&self, look: impl FnOnce(&mut S::State) -> T) -> T {
-        look(&mut self.inner.lock().state)
-    }
-
-    /// Gives access to the state that all checkers share.
-    pub fn with_context<T>(&self, look: impl FnOnce(&S::Context) -> T) -> T {
-        look(self.inner.lock().checks.context())
-    }
-
-    /// Runs the checks that are possible only at the end of the run.
-    pub fn finish(&self, at: Stamp) {
-        let mut inner = self.inner.lock();
-        let inner = &mut *inner;
-        if inner.violation.is_none()
-            && let Some(violation) = inner.checks.finish().cloned()
-        {
-            inner.violation = Some(ViolationRecord { violation, step: at.step, time_ns: at.time_ns });
-        }
-    }
-
-    /// Ends the run with a violation that no checker can see, such as a missed expectation of the plan.
-    #[doc(hidden)]
-    pub fn violate(&self, violation: Violation, at: Stamp) {
-        let violation = Violation { time_ns: at.time_ns, ..violation };
-        self.inner.lock().violation.get_or_insert(ViolationRecord { violation, step: at.step, time_ns: at.time_ns });
-        self.violated.notify_waiters();
-    }
-
-    /// The steps so far that have begun, and did nothing.
-    #[doc(hidden)]
-    pub fn refused_steps(&self) -> Vec<IdleStep> {
-        let effects = &self.inner.lock().effects;
-        effects.idle().into_iter().filter(|idle| effects.steps[idle.step - 1].has_begun).collect()
-    }
-
-    /// Adds to a cost of the run, such as the number of messages.
-    pub fn add_cost(&self, name: &str, amount: u64) {
-        *self.inner.lock().costs.entry(name.to_owned()).or_default() += amount;
-    }
-
-    /// The numbers of each checker so far.
-    pub fn tallies(&self) -> Vec<Tally> {
-        self.inner.lock().checks.tallies()
-    }
-
-    /// The record of the run.
-    pub fn recorded(&self) -> RecordedRun {
-        let Record { mut run, evidence, .. } = self.take_record();
-        evidence.write(&mut run.coverage.points_reached);
-        run
-    }
-
-    /// The record of the run, with its evidence and its failures as data.
-    #[doc(hidden)]
-    pub fn take_record(&self) -> Record {
-        let mut inner = self.inner.lock();
-        let inner = &mut *inner;
-        let coverage = inner.counters.finish(inner.state.take_abstract_states());
-        let mut evidence = Evidence::default();
-        evidence.extend(inner.effects.late());
-        let mut idle_steps = inner.effects.idle();
-        // A violation ends the run early, so reports do not blame the plan for the steps that did nothing.
-        if inner.violation.is_some() {
-            evidence.extend(idle_steps.drain(..).map(|idle| (Row::Needless(idle.step), 1)));
-        }
-        let whole = inner.whole.take().map(|whole| (whole.is_asked, whole.lines(inner.violation.as_ref())));
-        let (asked, story) = match whole {
-            Some((true, lines)) => (Some(lines), None),
-            Some((false, timeline)) if inner.violation.is_some() => {
-                (None, Some(Box::new(Story { timeline, ..Story::default() })))
-            }
-            _ => (None, None),
-        };
-        let reached = inner.checks.tallies().into_iter().filter(|tally| tally.reached > 0);
-        let run = RecordedRun {
-            violation: inner.violation.clone(),
-            triggers: inner.triggers.counts(&coverage.points_reached),
-            events: inner.seq,
-            checks_reached: reached.map(|tally| tally.check).collect(),
-            operations: inner.operations,
-            faults: inner.faults.clone(),
-            costs: inner.costs.clone().into_iter().chain(inner.counters.waiting()).collect(),
-            idle_steps,
-            is_idle: inner.effects.prove_nothing(),
-            coverage,
-            last_events: inner.ring.lines(&inner.state, inner.timeline.began_ns.unwrap_or_default()),
-            timeline: match (asked, &inner.violation) {
-                (Some(lines), _) => lines,
-                (None, Some(violation)) => inner.timeline.lines(violation, &inner.state, &inner.effects),
-                (None, None) => Vec::new(),
-            },
-            file: inner.file.take(),
-            began_ns: inner.timeline.began_ns.unwrap_or_default(),
-            history: inner
-                .recording
-                .take()
-                .map(|recording| Box::new(recording.history(inner.violation.as_ref(), &inner.state))),
-        };
-        Record { run, evidence, failures: inner.checks.failures().to_vec(), story }
-    }
-
-    /// Records an event that the simulator reports.
-    pub fn simulator(&self, node: NodeId, incarnation: u32, at: Stamp, event: SimulatorEvent) {
-        self.record(node, incarnation, at, Body::Simulator(event));
-    }
-
-    /// Records an event, and carries out the steps that waited for it.
+    /// Records an event, forwards it to the checkers and the other consumers, and then executes the steps that were
+    /// waiting for it. After the first violation, events are dropped.
     pub fn record(&self, node: NodeId, incarnation: u32, at: Stamp, body: Body<S>) {
-        let mut due = Vec::new();
+        let mut due_steps = Vec::new();
         {
             let mut inner = self.inner.lock();
             let inner = &mut *inner;
@@ -544,45 +267,240 @@ impl<S: System> EventRecorder<S> {
             if inner.violation.is_some() {
                 return;
             }
+
             inner.seq += 1;
             let event = Event { seq: inner.seq, time_ns: at.time_ns, node, incarnation, body };
-            if let Some(file) = &mut inner.file {
-                file::write_event(&event, file).expect("writing to memory does not fail");
+            if let Some(event_file) = &mut inner.event_file {
+                file::write_event(&event, event_file).expect("writing to memory does not fail");
             }
             if let Some(recording) = &mut inner.recording {
                 recording.event(at.step, event.clone());
             }
+
             match &event.body {
-                Body::Client(event) => {
-                    inner.operations += u64::from(event.ends().is_some_and(|(_, succeeded)| succeeded));
+                Body::Client(client_event) => {
+                    if let Some((_, succeeded)) = client_event.ends()
+                        && succeeded
+                    {
+                        inner.successful_operations += 1;
+                    }
                 }
                 body => {
                     for step in &mut inner.waiting {
-                        if let Some(position) = step.is_due(node, body, at.time_ns) {
-                            due.push(position);
+                        if let Some(position) = step.on_event(node, body, at.time_ns) {
+                            due_steps.push(position);
                         }
                     }
                 }
             }
+            let is_awaited = !due_steps.is_empty();
+
             inner.triggers.on(&event);
             inner.triggers.begin_marks(&|mark| inner.counters.hits(mark));
             inner.state.on(&event);
-            if let Some(whole) = &mut inner.whole {
-                whole.event(&event, &inner.state, !due.is_empty());
+            if let Some(full_timeline) = &mut inner.full_timeline {
+                full_timeline.on_event(&event, &inner.state, is_awaited);
             }
-            inner.counters.on(&event);
-            inner.timeline.on(&event, !due.is_empty());
+            inner.counters.on_event(&event);
+            inner.timeline.on_event(&event, is_awaited);
+
             if let Some(violation) = inner.checks.on(&event) {
                 inner.violation =
                     Some(ViolationRecord { violation: violation.clone(), step: at.step, time_ns: at.time_ns });
                 self.violated.notify_waiters();
             }
-            inner.ring.push(at.step, event);
+            inner.recent_events.push(at.step, event);
         }
-        if !due.is_empty()
+
+        // The lock must be released here, because steps report events of their own.
+        if !due_steps.is_empty()
             && let Some(runner) = self.runner.get().and_then(Weak::upgrade)
         {
-            due.into_iter().for_each(|step| runner.run_step(step));
+            for position in due_steps {
+                runner.run_step(position);
+            }
         }
+    }
+
+    /// Records an event that the simulator reports. See [`EventRecorder::record`].
+    pub fn simulator(&self, node: NodeId, incarnation: u32, at: Stamp, event: SimulatorEvent) {
+        self.record(node, incarnation, at, Body::Simulator(event));
+    }
+
+    /// Counts a fault of the given kind that took effect.
+    pub fn fault(&self, kind: &str) {
+        let mut inner = self.inner.lock();
+        // Unlike `entry`, this allocates the key only the first time.
+        if let Some(count) = inner.faults.get_mut(kind) {
+            *count += 1;
+        } else {
+            inner.faults.insert(kind.to_owned(), 1);
+        }
+    }
+
+    /// Records that a failpoint fired in a process. This also counts as a fault.
+    pub fn failpoint_fired(&self, node: NodeId, at: Stamp, site: &'static failpoints::Site) {
+        self.fault(site.name());
+        let mut inner = self.inner.lock();
+        *inner.counters.failpoints_fired.entry(site.name()).or_default() += 1;
+        if let Some(recording) = inner.active_recording() {
+            recording.failpoint(node, at, site.name());
+        }
+    }
+
+    /// Registers a process's failpoints and coverage marks, so that their hit counts go into the run's coverage.
+    pub fn watch_failpoints(&self, points: failpoints::Points) {
+        self.inner.lock().counters.failpoint_sets.push(points);
+    }
+
+    /// Returns whether the failpoint with this name fired in any process so far.
+    pub fn has_fired(&self, site: &str) -> bool {
+        self.inner.lock().counters.failpoints_fired.contains_key(site)
+    }
+
+    /// Returns whether [`RunOptions::log`] asks for the full timeline, rather than for the logs of the processes.
+    #[doc(hidden)]
+    pub fn wants_timeline(&self) -> bool {
+        self.inner.lock().full_timeline.as_ref().is_some_and(|full_timeline| full_timeline.was_requested)
+    }
+
+    /// Returns whether the run collects data for an HTML report. Only then does [`EventRecorder::message`] do anything.
+    pub fn wants_messages(&self) -> bool {
+        self.inner.lock().recording.is_some()
+    }
+
+    /// Records what happened to a network message, for the HTML report.
+    ///
+    /// `number` identifies the message across calls. `ends` are its sender and its receiver. `times` are when it was
+    /// sent, and now.
+    pub fn message(
+        &self,
+        number: u64,
+        ends: (NodeId, NodeId),
+        times: (Stamp, Stamp),
+        end: MessageEnd,
+        describe: Describe,
+    ) {
+        if let Some(recording) = self.inner.lock().active_recording() {
+            recording.message(number, ends, times, end, describe);
+        }
+    }
+
+    /// Counts a request of the given kind, for the run's coverage.
+    pub fn asked(&self, kind: &'static str) {
+        self.inner.lock().counters.count_request(kind);
+    }
+
+    /// Counts a successful request of the given kind, for the run's coverage.
+    pub fn succeeded(&self, kind: &'static str) {
+        self.inner.lock().counters.count_success(kind);
+    }
+
+    /// Adds `amount` to one of the run's costs, such as the number of messages.
+    pub fn add_cost(&self, name: &str, amount: u64) {
+        *self.inner.lock().costs.entry(name.to_owned()).or_default() += amount;
+    }
+
+    /// Calls `access` with the system's run state, such as the current leaders. `access` must not use the recorder.
+    pub fn with_state<T>(&self, access: impl FnOnce(&mut S::State) -> T) -> T {
+        access(&mut self.inner.lock().state)
+    }
+
+    /// Calls `access` with the state that all checkers share. `access` must not use the recorder.
+    pub fn with_context<T>(&self, access: impl FnOnce(&S::Context) -> T) -> T {
+        access(self.inner.lock().checks.context())
+    }
+
+    /// Returns each checker's statistics so far, such as how many events it had to check.
+    pub fn tallies(&self) -> Vec<Tally> {
+        self.inner.lock().checks.tallies()
+    }
+
+    /// Returns whether a violation was reported so far.
+    pub fn has_violation(&self) -> bool {
+        self.inner.lock().violation.is_some()
+    }
+
+    /// Waits until a violation is reported.
+    pub async fn violated(&self) {
+        loop {
+            // Subscribe before checking, so that a violation in between is not missed.
+            let notified = self.violated.notified();
+            if self.has_violation() {
+                return;
+            }
+            notified.await;
+        }
+    }
+
+    // RENAME violate -> report_violation
+    /// Ends the run with a violation that no checker can detect, such as an unmet `expect` step. An earlier violation
+    /// takes precedence.
+    #[doc(hidden)]
+    pub fn violate(&self, violation: Violation, at: Stamp) {
+        let violation = Violation { time_ns: at.time_ns, ..violation };
+        self.inner.lock().violation.get_or_insert(ViolationRecord { violation, step: at.step, time_ns: at.time_ns });
+        self.violated.notify_waiters();
+    }
+
+    /// Runs the checks that are only possible at the end of the run, unless there already is a violation.
+    pub fn finish(&self, at: Stamp) {
+        let mut inner = self.inner.lock();
+        let inner = &mut *inner;
+        if inner.violation.is_none()
+            && let Some(violation) = inner.checks.finish().cloned()
+        {
+            inner.violation = Some(ViolationRecord { violation, step: at.step, time_ns: at.time_ns });
+        }
+    }
+
+    /// Takes everything that was collected during the run. Call it once, when the run is over.
+    pub fn recorded(&self) -> RecordedRun {
+        let Record { mut run, evidence, .. } = self.take_record();
+        evidence.write(&mut run.coverage.points_reached);
+        run
+    }
+
+    /// Takes everything that was collected during the run, including its evidence and failures as typed data. Call it
+    /// once, when the run is over.
+    #[doc(hidden)]
+    pub fn take_record(&self) -> Record {
+        let mut inner = self.inner.lock();
+        let inner = &mut *inner;
+        let coverage = inner.counters.finish(inner.state.take_abstract_states());
+
+        let mut evidence = Evidence::default();
+        evidence.extend(inner.effects.late_steps());
+        let mut idle_steps = inner.effects.idle_steps();
+        // A violation ends the run early, so steps without an effect are not a flaw in the plan. They only show that
+        // the failure does not need them.
+        if inner.violation.is_some() {
+            evidence.extend(idle_steps.drain(..).map(|idle| (Row::Needless(idle.step), 1)));
+        }
+
+        let (timeline, story) = inner.take_timelines();
+        let began_ns = inner.timeline.began_ns.unwrap_or_default();
+        let reached_checks = inner.checks.tallies().into_iter().filter(|tally| tally.reached > 0);
+        let run = RecordedRun {
+            violation: inner.violation.clone(),
+            triggers: inner.triggers.counts(&coverage.points_reached),
+            events: inner.seq,
+            checks_reached: reached_checks.map(|tally| tally.check).collect(),
+            operations: inner.successful_operations,
+            faults: inner.faults.clone(),
+            costs: inner.costs.clone().into_iter().chain(inner.counters.client_waiting_cost()).collect(),
+            idle_steps,
+            is_idle: inner.effects.is_vacuous(),
+            coverage,
+            last_events: inner.recent_events.lines(&inner.state, began_ns),
+            timeline,
+            file: inner.event_file.take(),
+            began_ns,
+            history: inner
+                .recording
+                .take()
+                .map(|recording| Box::new(recording.history(inner.violation.as_ref(), &inner.state))),
+        };
+        Record { run, evidence, failures: inner.checks.failures().to_vec(), story }
     }
 }

@@ -1,26 +1,26 @@
-//! The page that explains a run.
+//! The HTML report that explains a run, and the analysis that it shares with the terminal output.
 //!
-//! A run that is made for a report also records its messages and all of its events
-//! ([`recording`]). At the end, the run keeps the part that explains the violation ([`select`]) as
-//! plain data ([`RunHistory`]), so a run with a million events gives a small page. [`page`] makes
-//! one file of it, which needs no network and no other file.
+//! If a report is requested, the run keeps all its events and network messages in memory ([`recording`]). At the end,
+//! `select` picks the part that explains the violation, and returns it as plain data ([`RunHistory`]). Even a run with
+//! a million events therefore gives a small report. [`page`] renders that data as one self-contained HTML file.
 //!
 //! ```text
 //!  EventRecorder --events, messages--> Recording --select--> RunHistory --page--> HTML
 //! ```
 //!
-//! A system says in [`System::subjects`](crate::System::subjects) which objects with a state it has, such as the
-//! replicas of a region, and how events change them. Reports call them *things*.
+//! Reports also track the state of a system's objects, such as the replicas of a region. The report data calls them
+//! *things*. In [`System::subjects`](crate::System::subjects), a system says which objects an event is about, and how
+//! it changes them.
 
 pub(crate) mod blame;
 pub(crate) mod concerned;
-pub(crate) mod course;
+pub(crate) mod crash_loops;
 pub(crate) mod cycle;
-mod end;
 pub mod history;
 mod operations;
 pub mod page;
 pub mod recording;
+mod scope;
 mod select;
 pub mod sentence;
 
@@ -31,22 +31,22 @@ pub use self::{
     sentence::sentence,
 };
 
-/// A thing of the system that an event concerns, such as the replica of a region.
+/// An object in the system under test that an event is about, such as a region's replica, and how the event changes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subject {
-    /// The name, such as `region 6`. Several processes may have a thing of this name.
+    /// The object's name, such as `region 6`. Several processes may each have an object with this name.
     pub name: String,
-    /// The fields to which the event gives a new value.
+    /// The fields that the event sets, with their new values.
     pub fields: Vec<(&'static str, String)>,
 }
 
 impl Subject {
-    /// The thing with this name.
+    /// Creates a subject for the object with this name, without any changed fields.
     pub fn new(name: impl Into<String>) -> Self {
         Self { name: name.into(), fields: Vec::new() }
     }
 
-    /// Adds a field with its new value.
+    /// Adds a field that the event sets, with its new value.
     #[must_use]
     pub fn with(mut self, field: &'static str, value: impl ToString) -> Self {
         self.fields.push((field, value.to_string()));

@@ -1,6 +1,9 @@
-//! The facts of a small system, as one table.
+//! Macros that save a small system most of its boilerplate: `facts!` defines the events that its processes report, and
+//! `small_system!` fills in the routine parts of `impl System`.
 
-/// Makes the enum of a system's facts from a table. Fields are numbers.
+/// Defines a system's `Fact` enum, the events that its processes report, from a table.
+///
+/// In the short form, all fields are numbers:
 ///
 /// ```
 /// harness::facts! {
@@ -10,8 +13,8 @@
 /// assert_eq!(Fact::Acknowledged { value: 7 }.index(), 0);
 /// ```
 ///
-/// In the long form, a field is a `Number` or a `Text`. Steps can wait for the fields in the first braces, and only
-/// checkers see the others, which have any type.
+/// In the long form, each row has two groups of fields. Steps can wait for the fields in the first group, each of which
+/// is a `Number` or a `Text`. The fields in the second group can have any type, and only checkers see them.
 ///
 /// ```
 /// harness::facts! {
@@ -27,19 +30,19 @@ macro_rules! facts {
 
         impl Copy for Fact {}
     };
-    ($(#[doc = $doc:literal] $variant:ident $name:literal { $($field:ident: $kind:ident),* } { $($more:ident: $type:ty),* })*) => {
+    ($(#[doc = $doc:literal] $variant:ident $name:literal { $($field:ident: $kind:ident),* } { $($checker_field:ident: $type:ty),* })*) => {
         /// An event that a process reports about itself.
         #[derive(Clone, Debug, PartialEq, Eq, $crate::serde::Serialize, $crate::serde::Deserialize)]
         #[serde(crate = "harness::serde", tag = "fact", rename_all = "kebab-case")]
         pub enum Fact {
             $(#[doc = $doc] $variant {
                 $(#[doc = "A field for which steps can wait."] $field: $crate::facts!(@$kind),)*
-                $(#[doc = "A field for checkers."] #[serde(default)] $more: $type,)*
+                $(#[doc = "A field for checkers."] #[serde(default)] $checker_field: $type,)*
             },)*
         }
 
         impl Fact {
-            /// The rows of the table.
+            /// Describes all kinds of facts, in table order.
             pub fn specs() -> Vec<$crate::plan::FactSpec> {
                 vec![$($crate::plan::FactSpec {
                     name: $name,
@@ -49,18 +52,18 @@ macro_rules! facts {
                 }),*]
             }
 
-            /// The row of this fact.
+            /// Returns the index of this fact's kind in `specs`.
             pub fn index(&self) -> usize {
                 enum Row { $($variant),* }
                 match self { $(Self::$variant { .. } => Row::$variant as usize),* }
             }
 
-            /// The name of this kind of fact.
+            /// Returns the name of this fact's kind, as plans write it.
             pub fn name(&self) -> &'static str {
                 match self { $(Self::$variant { .. } => $name),* }
             }
 
-            /// The value of a field.
+            /// Returns the value of a field that steps can wait for, or `None` if this fact has no such field.
             pub fn field(&self, name: &str) -> Option<$crate::event::Value<'static>> {
                 match self { $(Self::$variant { $($field,)* .. } => {
                     $(if name == stringify!($field) { return Some($crate::facts!(@$kind $field)); })*
@@ -75,20 +78,19 @@ macro_rules! facts {
     (@Text $field:ident) => { $crate::event::Value::Text($field.as_str().to_owned().into()) };
 }
 
-/// The items of `impl System` that a small system does not write itself. It has no sections of its
-/// own in plans, one topic, no events of clients and no shared state. Its facts come from
-/// [`facts!`](crate::facts) and its steps from [`actions!`](crate::actions), or from
-/// `sim::cluster::Action`.
+/// Expands to the routine items of `impl System` for a small system.
 ///
-/// `small_system!()` is for a system with a single process, called `node`. This is the form for
-/// several processes:
+/// Such a system has no plan sections of its own, a single event topic, no client events and no shared state. Its facts
+/// come from [`facts!`](crate::facts), and its steps from [`actions!`](crate::actions) or `sim::cluster::Action`.
+///
+/// `small_system!()` is for a system with a single process, called `node`. For several processes, use this form:
 ///
 /// ```ignore
 /// harness::small_system!(processes: ["node-1", "node-2", "node-3"], clients: ["client"]);
 /// ```
 ///
-/// Steps can name each process and cut its connections to clients, but they never stop a client.
-/// This form also writes `COMMAND` and `swarm`, which makes random plans.
+/// Steps can refer to any process, and can cut its connections to clients, but they never stop a client. This form
+/// also defines `COMMAND`, and `swarm`, the scenario that generates random plans.
 #[macro_export]
 macro_rules! small_system {
     () => {

@@ -1,7 +1,6 @@
-//! Events that the simulator reports about processes, clocks and disks, and about the steps of the
-//! plan.
+//! The events that the simulator reports about processes, clocks, disks and the plan's steps.
 //!
-//! Paths are relative to the directory of the process.
+//! All paths in these events are relative to the process's directory.
 
 use serde::{Deserialize, Serialize};
 
@@ -12,150 +11,175 @@ use crate::plan::{FactSpec, FieldKind};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "event", rename_all = "kebab-case")]
 pub enum SimulatorEvent {
-    /// A process started. The event has the new incarnation.
+    /// A process started. The enclosing event carries its new incarnation.
     ProcessStarted {
-        /// The release that the process runs as.
+        /// The software release that the process runs. May be empty.
         release: Text,
     },
-    /// A process ended.
+    /// A process exited, crashed or was killed.
     ProcessExited {
-        /// Why the process ended.
+        /// Why the process exited.
         cause: Exit,
     },
-    /// The supervisor gave up on a process that kept ending soon after its start.
+    /// The supervisor gave up on a process that kept exiting soon after it started.
     CrashLoop {
-        /// The number of restarts in a row.
+        /// The number of consecutive restarts.
         restarts: u64,
     },
-    /// A process was paused. Its clocks continue.
+    /// A process was paused. Its clocks keep running.
     Paused {},
-    /// A paused process continues.
+    /// A paused process was resumed.
     Resumed {},
-    /// From the true time `true_ns` on, the monotonic clock of the process shows `local_ns + (t -
-    /// true_ns) * (1 + rate_ppm / 1,000,000)` at the true time `t`. The simulator reports this at
-    /// the start of a process and at each change of the drift.
+    /// A process's monotonic clock was set. The simulator reports this when the process starts, and whenever the
+    /// clock's drift changes.
+    ///
+    /// At any true time `t` from `true_ns` on, the clock shows `local_ns + (t - true_ns) * (1 + rate_ppm / 1,000,000)`.
     ClockChanged {
-        /// The true time at which this rate begins.
+        /// The true time from which this rate applies.
         true_ns: u64,
-        /// The time that the clock shows then.
+        /// The clock's reading at `true_ns`.
         local_ns: u64,
-        /// How much faster than true time the clock runs.
+        /// How much faster than true time the clock runs, in parts per million.
         rate_ppm: i64,
     },
-    /// A file was created. The name is durable after its directory is synced.
+    /// A file was created. Its name becomes durable only when its directory is synced.
     FileCreated {
-        /// The path.
+        /// The file's path.
         path: Text,
     },
     /// A file was synced: its first `durable` bytes survive a power loss.
     FileSynced {
-        /// The path.
+        /// The file's path.
         path: Text,
-        /// The durable length.
+        /// The number of bytes that are durable.
         durable: u64,
     },
-    /// A file was cut to a length.
+    /// A file was truncated.
     FileTruncated {
-        /// The path.
+        /// The file's path.
         path: Text,
         /// The new length.
         len: u64,
     },
     /// A file was removed or replaced.
     FileRemoved {
-        /// The path.
+        /// The file's path.
         path: Text,
     },
     /// A file was renamed.
     FileRenamed {
         /// The old path.
         from: Text,
-        /// The new path. A file that had this path is removed.
+        /// The new path. Any file that was there before is replaced.
         to: Text,
     },
     /// A directory was synced: the names in it are durable.
     DirSynced {
-        /// The directory; empty for the root.
+        /// The directory's path, which is empty for the root.
         path: Text,
     },
-    /// A process lost power. The event lists the files that changed. Everything that is left is
-    /// durable.
+    /// A process lost power. The event lists the affected files. Everything that survived is durable.
     DiskCrashed {
         /// Files that had unsynced bytes, with their new length.
         kept: Vec<FileLeft>,
-        /// Files that are lost, because their names were not durable.
+        /// Files that were lost, because their names were not durable.
         gone: Vec<Text>,
         /// Files that exist again, because their removal was not durable.
         back: Vec<Text>,
     },
-    /// The disk of a process was emptied.
+    /// A process's disk was erased.
     DiskWiped {},
-    /// The disk of a process has a fault from now on.
+    /// A fault was injected into a process's disk, and applies from this point on.
     DiskFault {
         /// The fault: `write-error`, `read-error`, `sync-error`, `no-space`, `rot`, ….
         kind: Text,
-        /// The file; empty for all.
+        /// The affected file, or an empty string for all files.
         path: Text,
     },
     /// A disk operation failed.
     DiskError {
         /// The operation: `read`, `write`, `sync`, ….
         op: Text,
-        /// The path.
+        /// The file's path.
         path: Text,
-        /// The kind of the error as the process sees it: `not-found`, `storage-full`, `other`, ….
+        /// The error kind that the process sees: `not-found`, `storage-full`, `other`, ….
         kind: Text,
         /// Whether the plan injected the error.
         injected: bool,
     },
-    /// A step of the plan concerned this process.
+    /// A step of the plan targeted this process.
     FaultInjected {
-        /// The kind of step. If its fault lasts, two more events follow for each process that
-        /// suffers from it: `lasts: KIND`, and at the end `ended: KIND`.
+        /// The kind of step. For a lasting fault, each affected process gets two more of these events: `lasts: KIND`,
+        /// and `ended: KIND` when the fault ends.
         kind: Text,
     },
-    /// All faults have ended.
+    /// All faults ended.
     Healed {},
-    /// The run begins to wait for the system to converge.
+    /// The run started waiting for the system to converge.
     ConvergeStarted {},
-    /// The system has converged, or its time is up.
+    /// The system converged, or the wait for it timed out.
     ConvergeEnded {
-        /// The reasons why the system has not converged, each as `what: detail`.
+        /// The reasons why the system did not converge, each in the form `what: detail`.
         reasons: Vec<Text>,
     },
     /// The system is at rest: no fault is active, and no operation is in progress.
     AtRest {},
 }
 
-/// Why a process ended.
+/// The reason why a process stopped running.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Exit {
-    /// The process was asked to stop.
+    /// The process was asked to stop, and shut down cleanly.
     Stopped,
     /// The plan killed the process.
     Killed,
-    /// The process exited with an error.
+    /// The process exited or failed for the given reason. For an installed program, the text is its `ExitStatus` as
+    /// the standard library prints it, such as `exit status: 1`.
     Exited(Text),
     /// A task panicked.
     Panicked {
-        /// The message.
+        /// The panic message.
         message: Text,
-        /// The source file and line.
+        /// The source file and line of the panic.
         location: Text,
     },
 }
 
-/// A file that had unsynced bytes when power was lost.
+impl Exit {
+    /// Returns whether an installed program exited by itself with status 0.
+    ///
+    /// The released `Exited` variant has no numeric status, so this relies on how `ExitStatus` is printed.
+    pub(crate) fn has_status_zero(&self) -> bool {
+        matches!(self, Self::Exited(status) if status.starts_with("exit status: 0"))
+    }
+
+    /// Describes the exit as a phrase that follows the process's name, such as `exits with status 1`.
+    fn describe(&self) -> String {
+        match self {
+            Self::Stopped => "shuts down cleanly".to_owned(),
+            Self::Killed => "is killed".to_owned(),
+            // These two prefixes come from the `Display` implementation of `ExitStatus`.
+            Self::Exited(why) if let Some(status) = why.strip_prefix("exit status: ") => {
+                format!("exits with status {status}")
+            }
+            Self::Exited(why) if let Some(signal) = why.strip_prefix("signal: ") => format!("dies of signal {signal}"),
+            Self::Exited(why) => format!("exits: {why}"),
+            Self::Panicked { message, .. } => format!("panics: {message}"),
+        }
+    }
+}
+
+/// A file that had unsynced bytes during a power loss, and how much of it survived.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileLeft {
-    /// The path.
+    /// The file's path.
     pub path: Text,
-    /// The new length.
+    /// The file's length after the power loss.
     pub len: u64,
 }
 
-/// The events of files that steps can wait for, like the facts of processes.
+/// Returns the file operations that a step can wait for, in the same way as it waits for a fact that a process reports.
 pub fn file_events() -> Vec<FactSpec> {
     let spec = |name, doc, fields: &[&'static str]| FactSpec {
         name,
@@ -173,28 +197,19 @@ pub fn file_events() -> Vec<FactSpec> {
     ]
 }
 
-/// Whether a path matches a pattern. `*` matches any text, including slashes.
+/// Returns whether a path, or any other text, matches a pattern. `*` matches any characters, including slashes.
 pub fn path_matches(pattern: &str, path: &str) -> bool {
     events::wildcard::matches(pattern, path)
 }
 
 impl SimulatorEvent {
-    /// The event in words that follow the name of a process, if it concerns the process as a whole.
+    /// Describes the event as a phrase for timelines, such as `is killed`, which usually follows the process's name.
+    /// Returns `None` for low-level events, such as file operations.
     pub fn in_words(&self) -> Option<String> {
         Some(match self {
             Self::ProcessStarted { release } if release.is_empty() => "starts".to_owned(),
             Self::ProcessStarted { release } => format!("starts as {release}"),
-            Self::ProcessExited { cause } => match cause {
-                Exit::Stopped => "shuts down cleanly".to_owned(),
-                Exit::Killed => "is killed".to_owned(),
-                // These are the words of `ExitStatus`.
-                Exit::Exited(why) if let Some(rest) = why.strip_prefix("exit status: ") => {
-                    format!("exits with status {rest}")
-                }
-                Exit::Exited(why) if let Some(rest) = why.strip_prefix("signal: ") => format!("dies of signal {rest}"),
-                Exit::Exited(why) => format!("exits: {why}"),
-                Exit::Panicked { message, .. } => format!("panics: {message}"),
-            },
+            Self::ProcessExited { cause } => cause.describe(),
             Self::Paused {} => "is paused".to_owned(),
             Self::Resumed {} => "continues".to_owned(),
             Self::Healed {} => "all faults end".to_owned(),
@@ -204,21 +219,23 @@ impl SimulatorEvent {
                 let gone = gone.iter().map(|path| format!("{path} is gone"));
                 let back = back.iter().map(|path| format!("{path} exists again"));
                 let changes: Vec<_> = gone.chain(back).chain(kept).collect();
-                match changes.is_empty() {
-                    true => "loses power; no data is lost".to_owned(),
-                    false => format!("loses power: {}", changes.join(", ")),
+                if changes.is_empty() {
+                    "loses power; no data is lost".to_owned()
+                } else {
+                    format!("loses power: {}", changes.join(", "))
                 }
             }
             _ => return None,
         })
     }
 
-    /// Whether the event concerns the whole run instead of one process.
+    /// Returns whether the event is about the whole run, rather than about one process.
     pub fn concerns_all(&self) -> bool {
         matches!(self, Self::Healed {} | Self::ConvergeStarted {} | Self::ConvergeEnded { .. } | Self::AtRest {})
     }
 
-    /// The path in a field of a file event.
+    /// Returns the path in the named field (`path`, `from` or `to`) of a file operation. Returns `None` for other
+    /// fields and other events.
     pub fn path(&self, field: &str) -> Option<&str> {
         use SimulatorEvent::*;
         match (self, field) {
@@ -236,7 +253,7 @@ impl SimulatorEvent {
         }
     }
 
-    /// The name in event files.
+    /// Returns the event's name, as event files and plans write it.
     pub fn name(&self) -> &'static str {
         use SimulatorEvent::*;
         match self {

@@ -1,39 +1,44 @@
-//! Event files of version 1.
+//! Upgrades the JSON of version 1 event files to the current format.
+//!
+//! The versions differ only in names:
 //!
 //! | | version 1 | version 2 |
 //! |---|---|---|
-//! | header | `witnesses` | `sources` |
-//! | events and sources of the simulator | `room` | `simulator` |
+//! | header field | `witnesses` | `sources` |
+//! | the simulator, as an event body and as a source | `room` | `simulator` |
 //! | facts | the old names in [`System::renamed`] | the new names |
 //!
-//! A process that appends to a file of version 1 writes events as in version 2, so each event may
-//! have either form.
+//! A process that appends to a version 1 file writes version 2 events, so each event in such a file may have either
+//! form.
 
 use serde_json::{Map, Value};
 
 use super::file::VERSION;
 use crate::{renamed::NameKind, system::System};
 
-/// Changes a header to the present version.
+/// Converts the JSON of a version 1 header to the current version.
 pub(super) fn upgrade_header(header: &mut Value) {
     let Value::Object(header) = header else { return };
     header.insert("reenact_events".to_owned(), VERSION.into());
-    rename(header, "witnesses", "sources");
-    for source in header.get_mut("sources").and_then(Value::as_array_mut).into_iter().flatten() {
+    rename_key(header, "witnesses", "sources");
+
+    let Some(Value::Array(sources)) = header.get_mut("sources") else { return };
+    for source in sources {
         if source == "room" {
             *source = "simulator".into();
         }
     }
 }
 
-/// Changes an event to the present version.
+/// Converts the JSON of a version 1 event to the current version. An event that is already current stays unchanged.
 pub(super) fn upgrade_event<S: System>(event: &mut Value) {
     let Some(Value::Object(body)) = event.get_mut("body") else { return };
-    rename(body, "room", "simulator");
+    rename_key(body, "room", "simulator");
+
     let Some(Value::Object(fact)) = body.get_mut("node") else { return };
     for renamed in S::renamed() {
         match renamed.kind {
-            NameKind::FactField => rename(fact, renamed.old, renamed.new),
+            NameKind::FactField => rename_key(fact, renamed.old, renamed.new),
             NameKind::Fact if fact.get("fact").is_some_and(|name| name == renamed.old) => {
                 fact.insert("fact".to_owned(), renamed.new.into());
             }
@@ -42,7 +47,8 @@ pub(super) fn upgrade_event<S: System>(event: &mut Value) {
     }
 }
 
-fn rename(object: &mut Map<String, Value>, old: &str, new: &str) {
+/// Moves the value of a JSON object's key `old` to the key `new`, if `old` is present.
+fn rename_key(object: &mut Map<String, Value>, old: &str, new: &str) {
     if let Some(value) = object.remove(old) {
         object.insert(new.to_owned(), value);
     }

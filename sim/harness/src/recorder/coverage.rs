@@ -1,7 +1,7 @@
-//! Coverage of a run: facts, operations, steps, failpoints and abstract states, with their counts.
+//! A run's coverage: how often it reached each fact, operation, step kind and failpoint, and which abstract states.
 //!
-//! The recorder counts during the run, and formats no text. A campaign adds the counts of its runs
-//! and names what no run ever reached.
+//! During the run, the recorder only increments counters, and formats no text. A campaign adds up the counts of its
+//! runs, and lists everything that no run reached.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -19,27 +19,27 @@ use crate::{
     system::{ClientEvent as _, System},
 };
 
-/// How often something was requested, and how often it succeeded.
+/// How often one kind of operation was requested, and how often it succeeded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Asked {
-    /// Requests.
+    /// The number of requests.
     pub asked: u64,
-    /// Requests that succeeded.
+    /// The number of requests that succeeded.
     pub succeeded: u64,
 }
 
-/// Everything that a run reached.
+/// The facts, operations, steps, failpoints and states that a run reached.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Coverage {
-    /// How often the run passed each coverage mark, and each failpoint, active or not. In an `Outcome`, the rows of
-    /// the run's evidence are in this map, too.
+    /// How often the run passed each coverage mark and each failpoint, whether or not the failpoint was enabled. In an
+    /// `Outcome`, this map also holds the rows of the run's evidence.
     pub points_reached: BTreeMap<String, u64>,
     /// How often each failpoint fired.
     pub points_fired: BTreeMap<String, u64>,
     /// How often each fact was reported.
     pub facts: BTreeMap<String, u64>,
-    /// Requests of clients and operators, by kind.
+    /// The requests of clients and operators, by kind.
     pub operations_by_kind: BTreeMap<String, Asked>,
     /// How many steps of each kind took effect.
     pub steps_done: BTreeMap<String, u64>,
@@ -47,7 +47,7 @@ pub struct Coverage {
     pub states: BTreeSet<u64>,
 }
 
-/// A kind of thing that a campaign should reach.
+/// A category of things that a campaign should exercise at least once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Target {
@@ -55,7 +55,7 @@ pub enum Target {
     Step,
     /// A fault that the simulator injects by itself.
     Fault,
-    /// A knob.
+    /// A knob, which is a setting in a plan.
     Knob,
     /// A failpoint.
     Failpoint,
@@ -66,10 +66,10 @@ pub enum Target {
 }
 
 impl Target {
-    /// Every target, in the order of reports.
+    /// All targets, in the order in which reports list them.
     pub const ALL: [Self; 6] = [Self::Step, Self::Fault, Self::Knob, Self::Failpoint, Self::Check, Self::Operation];
 
-    /// The name in reports.
+    /// Returns the target's name in reports.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Step => "step",
@@ -82,10 +82,10 @@ impl Target {
     }
 }
 
-/// Something that random plans leave out on purpose.
+/// A step, knob or other coverage target that random plans deliberately never exercise.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeftOut {
-    /// The kind of thing.
+    /// The category that it belongs to.
     pub target: Target,
     /// The name of the step, knob, fault or other thing that random plans leave out.
     pub name: &'static str,
@@ -93,52 +93,63 @@ pub struct LeftOut {
     pub reason: &'static str,
 }
 
-/// Counts during a run.
+/// The counters that the recorder increments during a run. At the end, they become the run's [`Coverage`].
 pub(super) struct Counters<S: System> {
-    specs: Arc<[FactSpec]>,
-    facts: Vec<u64>,
-    operations: BTreeMap<&'static str, Asked>,
-    /// The client operations that have not ended, each with its kind and its beginning.
-    open: BTreeMap<u64, (&'static str, u64)>,
-    /// How long all operations took together. `None` before the first one.
-    waiting_ns: Option<u64>,
-    pub(super) steps: BTreeMap<&'static str, u64>,
-    pub(super) fired: BTreeMap<&'static str, u64>,
-    /// The failpoints of all incarnations.
-    pub(super) points: Vec<Points>,
+    fact_specs: Arc<[FactSpec]>,
+    /// How often each kind of fact was reported, indexed like `fact_specs`.
+    fact_counts: Vec<u64>,
+    operations_by_kind: BTreeMap<&'static str, Asked>,
+    /// The client operations that still await their response, by operation number.
+    pending_operations: BTreeMap<u64, PendingOperation>,
+    /// The sum of the latencies of all completed client operations. `None` until the first one completes.
+    total_latency_ns: Option<u64>,
+    /// How many steps of each kind were executed.
+    pub(super) steps_by_kind: BTreeMap<&'static str, u64>,
+    /// How often each failpoint fired, by name.
+    pub(super) failpoints_fired: BTreeMap<&'static str, u64>,
+    /// The failpoints and coverage marks of the checkers, and of every incarnation of every process. They keep their
+    /// own hit counts.
+    pub(super) failpoint_sets: Vec<Points>,
     system: PhantomData<S>,
 }
 
+/// A client operation that was requested, but has no response yet.
+struct PendingOperation {
+    kind: &'static str,
+    began_ns: u64,
+}
+
 impl<S: System> Counters<S> {
-    pub(super) fn new(specs: Arc<[FactSpec]>) -> Self {
+    pub(super) fn new(fact_specs: Arc<[FactSpec]>) -> Self {
         Self {
-            facts: vec![0; specs.len()],
-            specs,
-            operations: BTreeMap::new(),
-            open: BTreeMap::new(),
-            waiting_ns: None,
-            steps: BTreeMap::new(),
-            fired: BTreeMap::new(),
-            points: Vec::new(),
+            fact_counts: vec![0; fact_specs.len()],
+            fact_specs,
+            operations_by_kind: BTreeMap::new(),
+            pending_operations: BTreeMap::new(),
+            total_latency_ns: None,
+            steps_by_kind: BTreeMap::new(),
+            failpoints_fired: BTreeMap::new(),
+            failpoint_sets: Vec::new(),
             system: PhantomData,
         }
     }
 
+    /// Counts a fact, or the request or response of a client operation. Simulator events are not counted.
     #[inline]
-    pub(super) fn on(&mut self, event: &Event<S>) {
+    pub(super) fn on_event(&mut self, event: &Event<S>) {
         match &event.body {
-            Body::Node(fact) => self.facts[S::fact_index(fact)] += 1,
+            Body::Node(fact) => self.fact_counts[S::fact_index(fact)] += 1,
             Body::Client(client) => {
-                if let Some((operation, kind)) = client.begins() {
-                    self.asked(kind);
-                    self.open.insert(operation, (kind, event.time_ns));
+                if let Some((number, kind)) = client.begins() {
+                    self.count_request(kind);
+                    self.pending_operations.insert(number, PendingOperation { kind, began_ns: event.time_ns });
                 }
-                if let Some((operation, succeeded)) = client.ends()
-                    && let Some((kind, began_ns)) = self.open.remove(&operation)
+                if let Some((number, succeeded)) = client.ends()
+                    && let Some(operation) = self.pending_operations.remove(&number)
                 {
-                    *self.waiting_ns.get_or_insert(0) += event.time_ns - began_ns;
+                    *self.total_latency_ns.get_or_insert(0) += event.time_ns - operation.began_ns;
                     if succeeded {
-                        self.succeeded(kind);
+                        self.count_success(operation.kind);
                     }
                 }
             }
@@ -146,41 +157,52 @@ impl<S: System> Counters<S> {
         }
     }
 
-    pub(super) fn asked(&mut self, kind: &'static str) {
-        self.operations.entry(kind).or_default().asked += 1;
+    /// Counts that a client or operator requested an operation of this kind.
+    pub(super) fn count_request(&mut self, kind: &'static str) {
+        self.operations_by_kind.entry(kind).or_default().asked += 1;
     }
 
-    pub(super) fn succeeded(&mut self, kind: &'static str) {
-        self.operations.entry(kind).or_default().succeeded += 1;
+    /// Counts that a client's or operator's operation of this kind succeeded.
+    pub(super) fn count_success(&mut self, kind: &'static str) {
+        self.operations_by_kind.entry(kind).or_default().succeeded += 1;
     }
 
-    /// How often the processes have passed a failpoint or a coverage mark so far.
+    /// Returns how often the failpoint or coverage mark named `site` was passed so far, summed over all processes.
     pub(super) fn hits(&self, site: &str) -> u64 {
-        let counts = self.points.iter().flat_map(Points::hits);
+        let counts = self.failpoint_sets.iter().flat_map(Points::hits);
         counts.filter(|count| count.site.name() == site).map(|count| count.hits).sum()
     }
 
-    /// The cost of waiting for operations.
-    pub(super) fn waiting(&self) -> Option<(String, u64)> {
-        self.waiting_ns.map(|waiting_ns| (WAITING.to_owned(), waiting_ns))
+    /// Returns the total time that clients waited for responses, as a named entry for the run's costs. Returns `None`
+    /// if no operation completed.
+    pub(super) fn client_waiting_cost(&self) -> Option<(String, u64)> {
+        self.total_latency_ns.map(|latency_ns| (WAITING.to_owned(), latency_ns))
     }
 
-    /// The coverage of the run. Drops the failpoints, which hold a reference to the recorder.
+    /// Converts the counters to the run's coverage. `states` are the hashes of the abstract states that it visited.
+    ///
+    /// This also drops the failpoint sets, because they hold a reference to the recorder.
     pub(super) fn finish(&mut self, states: BTreeSet<u64>) -> Coverage {
-        let mut reached = BTreeMap::<String, u64>::new();
-        for count in std::mem::take(&mut self.points).iter().flat_map(Points::hits).filter(|count| count.hits > 0) {
-            *reached.entry(count.site.name().to_owned()).or_default() += count.hits;
+        let mut points_reached = BTreeMap::<String, u64>::new();
+        for count in std::mem::take(&mut self.failpoint_sets).iter().flat_map(Points::hits) {
+            if count.hits > 0 {
+                *points_reached.entry(count.site.name().to_owned()).or_default() += count.hits;
+            }
         }
-        let facts = self.specs.iter().zip(&self.facts).filter(|(_, count)| **count > 0);
-        let named =
-            |counts: &BTreeMap<&'static str, u64>| counts.iter().map(|(name, n)| ((*name).to_owned(), *n)).collect();
+
+        let reported_facts = self.fact_specs.iter().zip(&self.fact_counts).filter(|(_, count)| **count > 0);
         Coverage {
-            points_reached: reached,
-            points_fired: named(&self.fired),
-            facts: facts.map(|(spec, count)| (spec.name.to_owned(), *count)).collect(),
-            operations_by_kind: self.operations.iter().map(|(kind, asked)| ((*kind).to_owned(), *asked)).collect(),
-            steps_done: named(&self.steps),
+            points_reached,
+            points_fired: with_owned_keys(&self.failpoints_fired),
+            facts: reported_facts.map(|(spec, count)| (spec.name.to_owned(), *count)).collect(),
+            operations_by_kind: with_owned_keys(&self.operations_by_kind),
+            steps_done: with_owned_keys(&self.steps_by_kind),
             states,
         }
     }
+}
+
+/// Copies a map of counters, and converts its keys to the `String`s that [`Coverage`] uses.
+fn with_owned_keys<T: Copy>(counts: &BTreeMap<&'static str, T>) -> BTreeMap<String, T> {
+    counts.iter().map(|(name, count)| ((*name).to_owned(), *count)).collect()
 }

@@ -1,137 +1,186 @@
-//! Which steps of the plan did nothing and why, and which took effect late.
+//! Tracks which of a plan's steps had an effect, why the others did not, and which took effect late.
 //!
-//! A fault that hits nothing proves nothing: its path matches no file, or its process is down. If
-//! no fault of a plan had an effect, the run is unarmed.
+//! A fault can miss: its path may match no file, or its process may be down. If none of a plan's faults had an effect,
+//! the run proves nothing, and its verdict is `unarmed` rather than a pass.
 
 use serde::{Deserialize, Serialize};
 
 use crate::{
     evidence::Row,
-    plan::{Action as _, On, Plan, When},
+    plan::{Action as _, On, Plan, Step, When},
     system::System,
 };
 
-/// A step that did nothing.
+/// A plan step that had no effect, either because it never began or because it missed its target.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IdleStep {
-    /// The number of the step, counted from 1.
+    /// The step's number in the plan, starting at 1.
     pub step: usize,
-    /// The kind of the step, such as `disk-fault`.
+    /// The step's kind, such as `disk-fault`.
     pub kind: String,
-    /// Why it did nothing.
+    /// The reason why it had no effect.
     pub why: String,
 }
 
-/// The effects of all steps of a plan.
-///
-/// Without a [`StepRunner`](super::StepRunner), nothing is known about them.
+/// Tracks for each step of a plan whether it had an effect during the run.
 pub(super) struct Effects {
-    pub(super) steps: Vec<Effect>,
-    /// Whether the run has a step runner, which reports each step.
+    /// One entry for each step, in plan order.
+    pub(super) steps: Vec<StepEffect>,
+    /// Whether the run has a [`StepRunner`](super::StepRunner), and therefore reports each step. Otherwise nothing is
+    /// known about the steps, and none counts as idle.
     pub(super) are_reported: bool,
 }
 
-pub(super) struct Effect {
+/// The outcome of one plan step so far: whether it began, and whether it achieved anything.
+pub(super) struct StepEffect {
+    /// The step's kind, such as `disk-fault`.
     kind: &'static str,
-    /// Why the step never begins, if it does not.
-    pub(super) not_begun: String,
+    /// The explanation to give the user if the step never begins. It is prepared before the run.
+    pub(super) not_begun_reason: String,
     pub(super) has_begun: bool,
-    /// Whether the step checked that its event did not occur. Such a step is neither idle nor has an effect.
-    pub(super) has_waited_out: bool,
+    /// Whether the step succeeded by checking that an event does not occur, like `forbid`. Such a step counts neither
+    /// as idle nor as having had an effect.
+    pub(super) confirmed_absence: bool,
+    /// Whether the step injects a fault, rather than running a command or ending a fault.
     pub(super) is_fault: bool,
-    /// Why the step did nothing.
-    pub(super) idle: Option<String>,
-    /// The time from the step until its effect, if that was long. Otherwise 0.
-    pub(super) late_ms: u64,
+    /// Set if the step began but had no effect, to the reason why.
+    pub(super) no_effect_reason: Option<String>,
+    /// The time between the step's start and its effect, if the system reported it as unusually long. Otherwise 0.
+    pub(super) delay_ms: u64,
+}
+
+impl StepEffect {
+    /// Creates the entry for a step that has not begun. It counts as a fault until the system says otherwise.
+    fn new<S: System>(step: &Step<S::Action>) -> Self {
+        Self {
+            kind: step.action.kind(),
+            not_begun_reason: match &step.when {
+                When::At(_) => "the run ended before it".to_owned(),
+                When::After { step, .. } => format!("step {step} never took effect"),
+                When::On(on) => describe_timeout(on),
+            },
+            has_begun: false,
+            confirmed_absence: false,
+            is_fault: true,
+            no_effect_reason: None,
+            delay_ms: 0,
+        }
+    }
+
+    /// Returns the reason why the step had no effect so far, or `None` if it had one.
+    fn idle_reason(&self) -> Option<&str> {
+        if self.has_begun { self.no_effect_reason.as_deref() } else { Some(&self.not_begun_reason) }
+    }
 }
 
 impl Effects {
     pub(super) fn new<S: System>(plan: &Plan<S>) -> Self {
-        let effect = |step: &crate::plan::Step<S::Action>| Effect {
-            kind: step.action.kind(),
-            not_begun: match &step.when {
-                When::At(_) => "the run ended before it".to_owned(),
-                When::After { step, .. } => format!("step {step} never took effect"),
-                When::On(on) => never_came(on),
-            },
-            has_begun: false,
-            has_waited_out: false,
-            is_fault: true,
-            idle: None,
-            late_ms: 0,
-        };
-        Self { steps: plan.steps.iter().map(effect).collect(), are_reported: false }
+        Self { steps: plan.steps.iter().map(StepEffect::new::<S>).collect(), are_reported: false }
     }
 
-    /// The steps that did nothing.
-    pub(super) fn idle(&self) -> Vec<IdleStep> {
-        let idle = |(position, effect): (usize, &Effect)| {
-            let why = if effect.has_begun { effect.idle.clone()? } else { effect.not_begun.clone() };
-            Some(IdleStep { step: position + 1, kind: effect.kind.to_owned(), why })
-        };
-        let counted = self.steps.iter().enumerate().filter(|(_, effect)| self.are_reported && !effect.has_waited_out);
-        counted.filter_map(idle).collect()
+    /// Returns the steps that never began or had no effect, each with the reason.
+    pub(super) fn idle_steps(&self) -> Vec<IdleStep> {
+        if !self.are_reported {
+            return Vec::new();
+        }
+
+        let mut idle_steps = Vec::new();
+        for (number, effect) in (1..).zip(&self.steps) {
+            if !effect.confirmed_absence
+                && let Some(why) = effect.idle_reason()
+            {
+                idle_steps.push(IdleStep { step: number, kind: effect.kind.to_owned(), why: why.to_owned() });
+            }
+        }
+        idle_steps
     }
 
-    /// The steps that took effect late, each with its delay in milliseconds.
-    pub(super) fn late(&self) -> impl Iterator<Item = (Row, u64)> {
-        let all = (1..).zip(&self.steps).map(|(step, effect)| (Row::Late(step), effect.late_ms));
-        all.filter(|(_, late_ms)| *late_ms > 0)
+    /// Returns an evidence row for each step that took effect late, with its delay in milliseconds.
+    pub(super) fn late_steps(&self) -> impl Iterator<Item = (Row, u64)> {
+        let late = (1..).zip(&self.steps).filter(|(_, effect)| effect.delay_ms > 0);
+        late.map(|(number, effect)| (Row::Late(number), effect.delay_ms))
     }
 
-    /// Whether the plan has faults, and none had an effect. In a plan without faults, its commands
-    /// count instead.
-    pub(super) fn prove_nothing(&self) -> bool {
+    /// Returns whether the run proves nothing, because none of the plan's faults had an effect. If the plan has no
+    /// faults, its commands are considered instead. A plan without steps is never vacuous.
+    pub(super) fn is_vacuous(&self) -> bool {
+        if !self.are_reported {
+            return false;
+        }
+
         let has_faults = self.steps.iter().any(|effect| effect.is_fault);
-        let mut counted =
-            self.steps.iter().filter(|effect| effect.is_fault == has_faults && !effect.has_waited_out).peekable();
-        self.are_reported
-            && counted.peek().is_some()
-            && counted.all(|effect| !effect.has_begun || effect.idle.is_some())
+        let mut relevant =
+            self.steps.iter().filter(|effect| effect.is_fault == has_faults && !effect.confirmed_absence).peekable();
+        relevant.peek().is_some() && relevant.all(|effect| effect.idle_reason().is_some())
     }
 }
 
-fn never_came(on: &On) -> String {
+/// Returns the explanation for a step that never began, because the event in its `on` condition did not occur in time.
+fn describe_timeout(on: &On) -> String {
     let node = on.node.as_ref().map(|node| format!(" at {}", node.as_str())).unwrap_or_default();
-    let earlier = on.after.map(|step| format!(" after step {step}")).unwrap_or_default();
+    let after = on.after.map(|step| format!(" after step {step}")).unwrap_or_default();
     let number = if on.nth > 1 { format!(" number {}", on.nth) } else { String::new() };
-    format!("`{}`{number} did not come{node}{earlier} within {}", on.fact, on.within)
+    format!("`{}`{number} did not come{node}{after} within {}", on.fact, on.within)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn effects(steps: &[(bool, bool, Option<&str>)]) -> Effects {
-        let effect = |&(has_begun, is_fault, idle): &(bool, bool, Option<&str>)| Effect {
+    /// A fault that was injected and had an effect.
+    fn fault() -> StepEffect {
+        StepEffect {
             kind: "kind",
-            not_begun: "never".to_owned(),
-            has_begun,
-            has_waited_out: false,
-            is_fault,
-            idle: idle.map(str::to_owned),
-            late_ms: 0,
-        };
-        Effects { steps: steps.iter().map(effect).collect(), are_reported: true }
+            not_begun_reason: "never".to_owned(),
+            has_begun: true,
+            confirmed_absence: false,
+            is_fault: true,
+            no_effect_reason: None,
+            delay_ms: 0,
+        }
+    }
+
+    /// A fault that was injected, but had no effect.
+    fn missed_fault() -> StepEffect {
+        StepEffect { no_effect_reason: Some("no file".to_owned()), ..fault() }
+    }
+
+    /// A fault whose step never began.
+    fn unstarted_fault() -> StepEffect {
+        StepEffect { has_begun: false, ..fault() }
+    }
+
+    /// A command that ran and had an effect.
+    fn command() -> StepEffect {
+        StepEffect { is_fault: false, ..fault() }
+    }
+
+    /// A command that ran, but was refused.
+    fn refused_command() -> StepEffect {
+        StepEffect { no_effect_reason: Some("refused".to_owned()), ..command() }
+    }
+
+    /// The effects of a run that reported these steps.
+    fn effects<const N: usize>(steps: [StepEffect; N]) -> Effects {
+        Effects { steps: steps.into(), are_reported: true }
     }
 
     #[test]
-    fn a_plan_proves_nothing_if_no_fault_had_an_effect() {
-        let (idle, late) = ((true, true, Some("no file")), (false, true, None));
-        let (fault, command, refused) = ((true, true, None), (true, false, None), (true, false, Some("refused")));
-        assert!(effects(&[idle, late]).prove_nothing());
-        assert!(effects(&[idle, command]).prove_nothing());
-        assert!(effects(&[refused]).prove_nothing());
-        assert!(!effects(&[idle, fault]).prove_nothing());
-        assert!(!effects(&[refused, command]).prove_nothing());
-        assert!(!effects(&[]).prove_nothing());
-        let unknown = Effects { are_reported: false, ..effects(&[idle, late]) };
-        assert!(!unknown.prove_nothing() && unknown.idle().is_empty());
+    fn a_run_is_vacuous_if_no_fault_had_an_effect() {
+        assert!(effects([missed_fault(), unstarted_fault()]).is_vacuous());
+        assert!(effects([missed_fault(), command()]).is_vacuous());
+        assert!(effects([refused_command()]).is_vacuous());
+        assert!(!effects([missed_fault(), fault()]).is_vacuous());
+        assert!(!effects([refused_command(), command()]).is_vacuous());
+        assert!(!effects([]).is_vacuous());
+
+        let unreported = Effects { are_reported: false, ..effects([missed_fault(), unstarted_fault()]) };
+        assert!(!unreported.is_vacuous() && unreported.idle_steps().is_empty());
     }
 
     #[test]
-    fn idle_steps_say_why() {
-        let idle = effects(&[(true, true, None), (true, true, Some("no file")), (false, true, None)]).idle();
+    fn each_idle_step_has_a_reason() {
+        let idle = effects([fault(), missed_fault(), unstarted_fault()]).idle_steps();
         let idle: Vec<_> = idle.iter().map(|idle| (idle.step, idle.why.as_str())).collect();
         assert_eq!(idle, [(2, "no file"), (3, "never")]);
     }

@@ -1,31 +1,32 @@
-//! Halts a run, so that a debugger can look at it.
+//! Halts a run at a chosen simulated time, so that the user can attach a debugger to its processes.
 
 use std::{fs, io::Write as _, process, thread, time::Duration};
 
 use crate::plan::Nanos;
 
-/// The name that a process gets when its run halts.
+/// The process name that a halted run gives itself, so that its parent can tell that it halted.
 pub const HALTED: &str = "reenact-halted";
 
-/// Halts this process for good. Simulated time stands still.
+/// Blocks forever, so that simulated time stands still. `at_ns` is the time to show to the user.
 pub fn halt(at_ns: u64) -> ! {
-    // The first process of a namespace has another number outside, which only its parent knows.
+    // Process 1 of a PID namespace has a different PID outside it, which only its parent knows. In that case, the
+    // parent prints the instructions.
     if process::id() != 1 {
         say(Nanos(at_ns), &[(process::id(), "the simulation")]);
     }
-    // Without the name, the parent does not list the processes.
+    // If renaming fails, the parent merely doesn't list the processes.
     let _ = fs::write("/proc/self/comm", HALTED);
     loop {
         thread::sleep(Duration::from_secs(1));
     }
 }
 
-/// Prints the time at which the run has halted, and a `gdb` command for each process. `all` has their ids and names.
-pub fn say(at: Nanos, all: &[(u32, &str)]) {
+/// Prints the time at which the run halted, and a `gdb` command for each of `processes`, given as PID and name.
+pub fn say(at: Nanos, processes: &[(u32, &str)]) {
     let mut text = format!("Time stands still at {at}. Press Ctrl-C to end the run.\n");
-    for (number, name) in all {
-        text.push_str(&format!("  gdb -p {number:<8} # {name}\n"));
+    for (pid, name) in processes {
+        text.push_str(&format!("  gdb -p {pid:<8} # {name}\n"));
     }
-    // If standard error is closed, there is no reader.
+    // If standard error is closed, there is no reader to report the error to.
     let _ = std::io::stderr().write_all(text.as_bytes());
 }

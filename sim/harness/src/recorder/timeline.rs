@@ -1,213 +1,252 @@
-//! A short timeline of a run: the plan's steps as they took effect, and the facts that matter most.
+//! The short timeline that the terminal shows for a failure: the plan's steps, and the most important events.
 //!
-//! The system names these facts in [`System::timeline_facts`]. The recorder keeps the entries as
-//! values, and makes text only when a checker has reported a violation. Of a long run it keeps the
-//! end, and from the time before it the steps, starts and exits, because the cause is among them.
+//! Each system lists its important facts in [`System::timeline_facts`]. The recorder stores the entries as values, and
+//! formats them only after a violation. For a long run, it keeps the latest entries. From the time before those, it
+//! keeps only what may be the cause of a failure, such as steps and the starts and exits of processes.
 
 use std::{collections::VecDeque, sync::Arc};
 
 use super::{ViolationRecord, effects::Effects};
 use crate::{
-    event::{Body, Event, SimulatorEvent, readable},
-    plan::{Action as _, FactSpec},
-    report::course::{Course, Kind, Row},
+    event::{Body, Event, SimulatorEvent, is_client, readable},
+    plan::{FactSpec, step::describe_step},
+    report::crash_loops::{CrashAnalysis, Edit, ProcessEvent},
     system::System,
 };
 
-/// The number of last entries that the timeline keeps without exception.
-const LENGTH: usize = 40;
-/// The most earlier entries that the timeline keeps because they may be the cause of a failure.
-const EARLIER_MAX: usize = 2_000;
+/// The number of most recent timeline entries that are always kept, whatever their kind.
+const RECENT_ENTRIES: usize = 40;
 
-/// The most lines at the end that the text has.
-const LINES_MAX: usize = 60;
+/// The limit on older timeline entries that are kept because they may be the cause of a failure.
+const OLDER_ENTRIES_MAX: usize = 2_000;
 
-/// The length at which a line of the timeline is cut.
-const WIDTH: usize = 150;
-/// The length at which the line of the first error is cut. It is longer, because that line quotes a log.
-const ERROR_WIDTH: usize = 400;
+/// The number of final lines that the formatted timeline keeps. Before those, it shows only the last fault and the
+/// first error.
+const TAIL_LINES: usize = 60;
 
-/// The suffix of the line with the last fault before the first error. A short timeline keeps that line.
-const LAST_FAULT: &str = "  <- the last fault";
-/// The suffix of the line with the first error. A short timeline keeps that line.
-const FIRST_ERROR: &str = "  <- the first error";
+/// The number of characters after which a timeline line is truncated.
+const LINE_CHARS_MAX: usize = 150;
 
-/// Stands for lines that are left out.
-const GAP: &str = "        …";
+/// The number of characters after which the timeline's first-error line is truncated. It gets more room than other
+/// lines, because it quotes the program's log.
+const ERROR_LINE_CHARS_MAX: usize = 400;
 
-/// Returns the last `last_max` lines of a timeline, after the earlier lines with the last fault and the first error.
-pub(crate) fn shortened(lines: &[String], last_max: usize) -> Vec<String> {
-    let is_cause = |line: &String| line.ends_with(LAST_FAULT) || line.ends_with(FIRST_ERROR);
-    // The line behind a fault has its effect, and that behind an error often has its repetitions.
-    let is_shown = |at: usize| at + last_max >= lines.len() || lines[at.saturating_sub(1)..=at].iter().any(is_cause);
-    let mut shown: Vec<String> =
-        (0..lines.len()).map(|at| if is_shown(at) { lines[at].clone() } else { GAP.to_owned() }).collect();
-    shown.dedup_by(|one, other| one == GAP && other == GAP);
+/// The suffix that points out the last fault before the first error. [`shortened`] keeps the line that has it.
+const LAST_FAULT_SUFFIX: &str = "  <- the last fault";
+
+/// The suffix that points out the process exit with which the failure began. [`shortened`] keeps the line that has it.
+const FIRST_ERROR_SUFFIX: &str = "  <- the first error";
+
+/// The timeline line that stands in for omitted lines.
+const GAP_LINE: &str = "        …";
+
+/// Shortens a formatted timeline to its last `tail_lines` lines, plus the lines that are marked as the last fault and
+/// the first error, and the line after each of those. Each run of omitted lines becomes one `…` line.
+pub(crate) fn shortened(lines: &[String], tail_lines: usize) -> Vec<String> {
+    let is_marked = |line: &str| line.ends_with(LAST_FAULT_SUFFIX) || line.ends_with(FIRST_ERROR_SUFFIX);
+
+    let mut shown = Vec::new();
+    for (index, line) in lines.iter().enumerate() {
+        let is_in_tail = index + tail_lines >= lines.len();
+        // The line after a fault shows its effect, and the line after an error often shows its repetitions.
+        let follows_marked = index > 0 && is_marked(&lines[index - 1]);
+        let is_shown = is_in_tail || is_marked(line) || follows_marked;
+        shown.push(if is_shown { line.clone() } else { GAP_LINE.to_owned() });
+    }
+    shown.dedup_by(|one, other| one == GAP_LINE && other == GAP_LINE);
     shown
 }
 
-/// Puts the time since the beginning of the steps in front of a text.
-pub(super) fn timed(since_ns: u64, text: &str) -> String {
-    let millis = since_ns / 1_000_000;
+/// Prefixes a timeline line with its time, as in `   1.250s  text`. `elapsed_ns` counts from when the steps began.
+pub(super) fn with_timestamp(elapsed_ns: u64, text: &str) -> String {
+    let millis = elapsed_ns / 1_000_000;
     format!("{:>4}.{:03}s  {text}", millis / 1_000, millis % 1_000)
 }
 
-/// Puts the process of an event in front of its words.
-pub(super) fn with_process<S: System>(node: &str, body: &Body<S>, words: &str) -> String {
+/// Prefixes an event's description with the name of its process: `db is killed`, or `db: description` if the two don't
+/// form a sentence. Events about the whole run get no prefix.
+pub(super) fn with_process_name<S: System>(node: &str, body: &Body<S>, description: &str) -> String {
     match body {
-        Body::Simulator(event) if event.concerns_all() => words.to_owned(),
-        Body::Simulator(event) if event.in_words().is_some() => format!("{node} {words}"),
-        _ => format!("{node}: {words}"),
+        Body::Simulator(event) if event.concerns_all() => description.to_owned(),
+        Body::Simulator(event) if event.in_words().is_some() => format!("{node} {description}"),
+        _ => format!("{node}: {description}"),
     }
 }
 
-/// The words of a violation.
-pub(super) fn reports(record: &ViolationRecord) -> String {
+/// Returns the text of a failing timeline's last line, which names the checker and the violated rule.
+pub(super) fn describe_violation(record: &ViolationRecord) -> String {
     format!("the checker `{}` reports `{}`", record.violation.check, record.violation.rule)
 }
 
+/// Collects the steps and important events of a run in bounded memory, for the short timeline of a failure.
 pub(super) struct Timeline<S: System> {
-    nodes: Vec<String>,
-    facts: Arc<[FactSpec]>,
-    /// Whether a kind of fact is shown, by its position in `facts`.
-    is_shown: Vec<bool>,
-    /// When the steps of the plan began. Earlier events are not kept.
+    node_names: Vec<String>,
+    fact_specs: Arc<[FactSpec]>,
+    /// Whether the system wants each kind of fact in its timelines, indexed like `fact_specs`.
+    is_timeline_fact: Vec<bool>,
+    /// The time at which the plan's steps began, or `None` before that. Earlier events are not kept.
     pub(super) began_ns: Option<u64>,
-    entries: VecDeque<(u64, Entry<S>)>,
-    earlier: Vec<(u64, Entry<S>)>,
+    /// The latest entries, each with its time.
+    recent: VecDeque<(u64, Entry<S>)>,
+    /// The entries that dropped out of `recent`, but may be the cause of a failure. Gaps stand for the others.
+    older: Vec<(u64, Entry<S>)>,
 }
 
+/// One entry in the short timeline, before it is formatted as a line.
 enum Entry<S: System> {
+    /// A step that was executed, with its index in the plan.
     Step(usize, S::Action),
     Event(Event<S>),
-    /// Events that are left out.
+    /// A placeholder for entries that were dropped.
     Gap,
 }
 
 impl<S: System> Timeline<S> {
-    pub(super) fn new(nodes: Vec<String>, facts: Arc<[FactSpec]>) -> Self {
-        let is_shown = facts.iter().map(|fact| S::timeline_facts().contains(&fact.name)).collect();
-        Self { nodes, facts, is_shown, began_ns: None, entries: VecDeque::new(), earlier: Vec::new() }
+    pub(super) fn new(node_names: Vec<String>, fact_specs: Arc<[FactSpec]>) -> Self {
+        let is_timeline_fact = fact_specs.iter().map(|fact| S::timeline_facts().contains(&fact.name)).collect();
+        Self { node_names, fact_specs, is_timeline_fact, began_ns: None, recent: VecDeque::new(), older: Vec::new() }
     }
 
-    /// Adds a step of the plan that takes effect.
-    pub(super) fn step(&mut self, time_ns: u64, position: usize, action: &S::Action) {
-        self.keep(time_ns, Entry::Step(position, action.clone()));
+    /// Adds the step at index `position` in the plan, which is being executed.
+    pub(super) fn add_step(&mut self, time_ns: u64, position: usize, action: &S::Action) {
+        self.push(time_ns, Entry::Step(position, action.clone()));
     }
 
-    /// Takes a step out again.
-    pub(super) fn forget_step(&mut self, position: usize) {
-        let is_other = |(_, entry): &(u64, Entry<S>)| !matches!(entry, Entry::Step(known, _) if *known == position);
-        self.entries.retain(is_other);
-        self.earlier.retain(is_other);
+    /// Removes the step at index `position` in the plan from the timeline.
+    pub(super) fn remove_step(&mut self, position: usize) {
+        let is_other = |(_, entry): &(u64, Entry<S>)| !matches!(entry, Entry::Step(step, _) if *step == position);
+        self.recent.retain(is_other);
+        self.older.retain(is_other);
     }
 
-    /// Adds an event if the timeline shows its kind, or if a step waited for it.
+    /// Adds an event to the timeline if it is important: one of the system's timeline facts, a server's start or exit,
+    /// the end of all faults, or an event that set off a waiting step (`is_awaited`).
     #[inline]
-    pub(super) fn on(&mut self, event: &Event<S>, is_awaited: bool) {
+    pub(super) fn on_event(&mut self, event: &Event<S>, is_awaited: bool) {
         let is_shown = match &event.body {
-            Body::Node(fact) => is_awaited || self.is_shown[S::fact_index(fact)],
+            Body::Node(fact) => is_awaited || self.is_timeline_fact[S::fact_index(fact)],
             Body::Simulator(SimulatorEvent::ProcessStarted { .. } | SimulatorEvent::ProcessExited { .. }) => {
-                self.nodes.get(usize::from(event.node)).is_some_and(|name| !name.starts_with("client-"))
+                self.node_names.get(usize::from(event.node)).is_some_and(|name| !is_client(name))
             }
             Body::Simulator(SimulatorEvent::Healed {}) => true,
             Body::Simulator(_) => is_awaited,
             Body::Client(_) => false,
         };
         if is_shown {
-            self.keep(event.time_ns, Entry::Event(event.clone()));
+            self.push(event.time_ns, Entry::Event(event.clone()));
         }
     }
 
-    fn keep(&mut self, time_ns: u64, entry: Entry<S>) {
+    /// Appends an entry, unless the plan's steps have not begun. If `recent` overflows, its oldest entry moves to
+    /// `older` if it may be the cause of a failure, and otherwise becomes a gap.
+    fn push(&mut self, time_ns: u64, entry: Entry<S>) {
         if self.began_ns.is_none() {
             return;
         }
-        self.entries.push_back((time_ns, entry));
-        if self.entries.len() > LENGTH
-            && let Some((time_ns, oldest)) = self.entries.pop_front()
+
+        self.recent.push_back((time_ns, entry));
+        if self.recent.len() > RECENT_ENTRIES
+            && let Some((evicted_ns, evicted)) = self.recent.pop_front()
         {
-            if self.may_be_cause(&oldest) && self.earlier.len() < EARLIER_MAX {
-                self.earlier.push((time_ns, oldest));
-            } else if !matches!(self.earlier.last(), Some((_, Entry::Gap))) {
-                self.earlier.push((time_ns, Entry::Gap));
+            if self.may_be_cause(&evicted) && self.older.len() < OLDER_ENTRIES_MAX {
+                self.older.push((evicted_ns, evicted));
+            } else if !matches!(self.older.last(), Some((_, Entry::Gap))) {
+                self.older.push((evicted_ns, Entry::Gap));
             }
         }
     }
 
-    /// Whether an entry is a step, a change of a process, or a fact about an exit.
+    /// Returns whether an old entry is worth keeping, because it may be the cause of a failure.
+    ///
+    /// That is true of all steps and simulator events. A fact qualifies only if its process exited at the same instant,
+    /// because it may then explain the exit.
     fn may_be_cause(&self, entry: &Entry<S>) -> bool {
-        let Entry::Event(event @ Event { body: Body::Node(_), .. }) = entry else { return true };
-        let same_time = self.earlier.iter().rev().take_while(|(time_ns, _)| *time_ns == event.time_ns);
-        let mut rows = same_time.filter_map(|(_, entry)| entry.row(0));
-        rows.any(|row| row.kind == Kind::Exit && row.node == event.node)
+        let Entry::Event(fact @ Event { body: Body::Node(_), .. }) = entry else { return true };
+
+        let simultaneous = self.older.iter().rev().take_while(|(time_ns, _)| *time_ns == fact.time_ns);
+        // The position is irrelevant here.
+        let mut process_events = simultaneous.filter_map(|(_, entry)| entry.to_process_event(0));
+        process_events.any(|event| event.is_exit() && event.node == fact.node)
     }
 
-    /// The timeline as text. The last line is the violation.
+    /// Formats the timeline of a failed run. It collapses crash loops, marks the first error and the last fault before
+    /// it, and ends with the violation.
     pub(super) fn lines(&self, record: &ViolationRecord, state: &S::State, effects: &Effects) -> Vec<String> {
-        let (ViolationRecord { violation, time_ns, .. }, began_ns) = (record, self.began_ns.unwrap_or_default());
-        let entries: Vec<_> = self.earlier.iter().chain(&self.entries).collect();
-        let rows: Vec<Row> = entries.iter().enumerate().filter_map(|(at, (_, entry))| entry.row(at)).collect();
-        let course = Course::of(&rows, violation.node, began_ns, &|at| self.words(&entries[at].1, state));
-        let is_fault = |entry: &Entry<S>| match entry {
-            Entry::Step(step, _) => effects.steps[*step].is_fault && effects.steps[*step].idle.is_none(),
-            _ => false,
-        };
-        let fault = entries[..course.first_error.unwrap_or(entries.len())].iter().rposition(|(_, it)| is_fault(it));
+        let entries: Vec<_> = self.older.iter().chain(&self.recent).collect();
+
+        let process_events: Vec<ProcessEvent> =
+            entries.iter().enumerate().filter_map(|(position, (_, entry))| entry.to_process_event(position)).collect();
+        let describe_at = |position: usize| self.describe(&entries[position].1, state);
+        let began_ns = self.began_ns.unwrap_or_default();
+        let crashes = CrashAnalysis::new(&process_events, record.violation.node, began_ns, &describe_at);
+
+        let before_first_error = &entries[..crashes.first_error.unwrap_or(entries.len())];
+        let last_fault = before_first_error.iter().rposition(|(_, entry)| entry.is_effective_fault(effects));
+
         let mut lines = Vec::new();
-        for (at, (time_ns, entry)) in entries.into_iter().enumerate() {
-            let text = match (entry, course.words.get(&at)) {
-                (Entry::Gap, _) => {
-                    lines.push(GAP.to_owned());
-                    continue;
-                }
-                (_, Some(None)) => continue,
-                (_, Some(Some(words))) => self.with_subject(entry, words),
-                (_, None) => self.with_subject(entry, &self.words(entry, state)),
-            };
-            lines.push(match Some(at) {
-                at if at == course.first_error => self.line(*time_ns, &text, ERROR_WIDTH) + FIRST_ERROR,
-                at if at == fault => self.line(*time_ns, &text, WIDTH) + LAST_FAULT,
-                _ => self.line(*time_ns, &text, WIDTH),
-            });
-        }
-        lines.push(self.line(*time_ns, &reports(record), WIDTH));
-        shortened(&lines, LINES_MAX)
-    }
-
-    fn line(&self, time_ns: u64, text: &str, width: usize) -> String {
-        let mut line = timed(time_ns.saturating_sub(self.began_ns.unwrap_or_default()), text);
-        if let Some((cut, _)) = line.char_indices().nth(width) {
-            line.truncate(cut);
-            line.push('…');
-        }
-        line
-    }
-
-    /// The words of an entry, without its process.
-    fn words(&self, entry: &Entry<S>, state: &S::State) -> String {
-        match entry {
-            Entry::Step(position, action) => {
-                let mut text = format!("step {}: {}", position + 1, action.kind());
-                action.write(&mut text);
-                text
+        for (position, (time_ns, entry)) in entries.iter().enumerate() {
+            if matches!(entry, Entry::Gap) {
+                lines.push(GAP_LINE.to_owned());
+                continue;
             }
-            Entry::Event(event) => readable::sentence(&event.body, &self.facts, state, true),
+            let text = match crashes.edits.get(&position) {
+                Some(Edit::Hide) => continue,
+                Some(Edit::Replace(description)) => self.prefix_process_name(entry, description),
+                None => self.prefix_process_name(entry, &self.describe(entry, state)),
+            };
+
+            let line = if Some(position) == crashes.first_error {
+                self.format_line(*time_ns, &text, ERROR_LINE_CHARS_MAX) + FIRST_ERROR_SUFFIX
+            } else if Some(position) == last_fault {
+                self.format_line(*time_ns, &text, LINE_CHARS_MAX) + LAST_FAULT_SUFFIX
+            } else {
+                self.format_line(*time_ns, &text, LINE_CHARS_MAX)
+            };
+            lines.push(line);
+        }
+
+        lines.push(self.format_line(record.time_ns, &describe_violation(record), LINE_CHARS_MAX));
+        shortened(&lines, TAIL_LINES)
+    }
+
+    /// Prefixes `text` with its time since the plan's steps began, and truncates the line after `chars_max` characters.
+    fn format_line(&self, time_ns: u64, text: &str, chars_max: usize) -> String {
+        let elapsed_ns = time_ns.saturating_sub(self.began_ns.unwrap_or_default());
+        readable::truncate(with_timestamp(elapsed_ns, text), chars_max)
+    }
+
+    /// Describes a step or event for the timeline, without its time and process name.
+    fn describe(&self, entry: &Entry<S>, state: &S::State) -> String {
+        match entry {
+            Entry::Step(position, action) => describe_step(*position, action),
+            Entry::Event(event) => readable::describe(&event.body, &self.fact_specs, state, true),
             Entry::Gap => String::new(),
         }
     }
 
-    /// Puts the process in front of the words.
-    fn with_subject(&self, entry: &Entry<S>, words: &str) -> String {
-        let Entry::Event(event) = entry else { return words.to_owned() };
-        let node = self.nodes.get(usize::from(event.node)).map_or("simulator", String::as_str);
-        with_process(node, &event.body, words)
+    /// Prefixes an entry's description with the name of its process. Steps belong to no process, and get no prefix.
+    fn prefix_process_name(&self, entry: &Entry<S>, description: &str) -> String {
+        let Entry::Event(event) = entry else { return description.to_owned() };
+        let node = self.node_names.get(usize::from(event.node)).map_or("simulator", String::as_str);
+        with_process_name(node, &event.body, description)
     }
 }
 
 impl<S: System> Entry<S> {
-    fn row(&self, position: usize) -> Option<Row> {
-        if let Self::Event(event) = self { Row::of(position, event) } else { None }
+    /// Converts the entry to the input of the crash loop analysis, which identifies it by `position`. Returns `None`
+    /// unless the entry is an event about a single process.
+    fn to_process_event(&self, position: usize) -> Option<ProcessEvent> {
+        match self {
+            Self::Event(event) => ProcessEvent::new(position, event),
+            Self::Step(..) | Self::Gap => None,
+        }
+    }
+
+    /// Returns whether the entry is a step that injected a fault, and that fault had an effect.
+    fn is_effective_fault(&self, effects: &Effects) -> bool {
+        let Self::Step(position, _) = self else { return false };
+        let effect = &effects.steps[*position];
+        effect.is_fault && effect.no_effect_reason.is_none()
     }
 }
 
@@ -216,9 +255,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_short_timeline_keeps_its_cause() {
-        let fault = format!("kill{LAST_FAULT}");
-        let lines = ["a", "b", &fault, "is killed", "c", GAP, "d", "e", "end"].map(str::to_owned);
-        assert_eq!(shortened(&lines, 2), [GAP, &fault, "is killed", GAP, "e", "end"]);
+    fn shortening_keeps_the_last_fault_and_its_effect() {
+        let fault = format!("kill{LAST_FAULT_SUFFIX}");
+        let lines = ["a", "b", &fault, "is killed", "c", GAP_LINE, "d", "e", "end"].map(str::to_owned);
+        assert_eq!(shortened(&lines, 2), [GAP_LINE, &fault, "is killed", GAP_LINE, "e", "end"]);
     }
 }

@@ -1,4 +1,7 @@
-//! A step of the plan that waits for a fact of a process, or for an event of a file.
+//! Matches events against the plan steps that wait for one, that is, the steps with an `on` condition.
+//!
+//! Such a step waits for a fact that a process reports, or for a file operation. Its wait starts when the plan's steps
+//! begin, or when an earlier step takes effect. It ends at the n-th matching event, or at a deadline.
 
 use crate::{
     event::{Body, Header, NodeId, SimulatorEvent, Value, path_matches},
@@ -6,122 +9,138 @@ use crate::{
     system::System,
 };
 
-/// One waiting step.
+/// The state of a plan step that waits for an event: its deadline, and how many matching events occurred so far.
 #[derive(Clone, Debug)]
 pub struct WaitingStep {
+    /// The step's index in the plan.
     position: usize,
-    on: On,
-    /// The position of the fact in the list of facts; `None` for an event of a file.
-    fact: Option<usize>,
+    condition: On,
+    /// The index of the awaited fact in [`System::facts`], or `None` if the step waits for a file operation.
+    fact_index: Option<usize>,
+    /// The process that the event must come from, or `None` for any process.
     node: Option<NodeId>,
-    /// The true time until which the step waits; `None` before it starts to wait.
-    until_ns: Option<u64>,
-    seen: u64,
-    done: bool,
-    /// Whether the run counts the facts, and says when the step is due.
-    is_told: bool,
+    /// The true time at which the step gives up, or `None` before its wait starts.
+    deadline_ns: Option<u64>,
+    /// The number of matching events since the wait started.
+    match_count: u64,
+    /// Whether the awaited event occurred, which ends the wait.
+    is_due: bool,
+    /// Whether the system, rather than the recorder, counts the matching events and decides when the step is due.
+    is_matched_externally: bool,
 }
 
-/// The steps of a plan that wait for a fact.
-pub fn steps<S: System>(plan: &Plan<S>, header: &Header, facts: &[FactSpec]) -> Vec<WaitingStep> {
-    let number = |name: &str| header.nodes.iter().position(|node| node == name).map(|at| at as NodeId);
-    let waits = plan.steps.iter().enumerate().filter_map(|(position, step)| match &step.when {
-        When::On(on) => Some((position, on)),
-        _ => None,
-    });
-    let step = |(position, on): (usize, &On)| WaitingStep {
-        position,
-        on: on.clone(),
-        fact: facts.iter().position(|fact| fact.name == on.fact),
-        node: on.node.as_ref().and_then(|node| number(node.as_str())),
-        until_ns: None,
-        seen: 0,
-        done: false,
-        is_told: false,
-    };
-    waits.map(step).collect()
+/// Creates the wait state for each step of `plan` that has an `on` condition. None of them is waiting yet.
+pub fn waiting_steps<S: System>(plan: &Plan<S>, header: &Header, facts: &[FactSpec]) -> Vec<WaitingStep> {
+    let node_id = |name: &str| header.nodes.iter().position(|node| node == name).map(|index| index as NodeId);
+
+    let mut waiting = Vec::new();
+    for (position, step) in plan.steps.iter().enumerate() {
+        let When::On(on) = &step.when else { continue };
+        waiting.push(WaitingStep {
+            position,
+            condition: on.clone(),
+            fact_index: facts.iter().position(|fact| fact.name == on.fact),
+            node: on.node.as_ref().and_then(|node| node_id(node.as_str())),
+            deadline_ns: None,
+            match_count: 0,
+            is_due: false,
+            is_matched_externally: false,
+        });
+    }
+    waiting
 }
 
 impl WaitingStep {
-    /// The steps of the plan begin. A step that follows no other starts to wait.
-    pub fn begin(&mut self, now_ns: u64) {
-        if self.on.after.is_none() {
-            self.until_ns = Some(now_ns + self.on.within.0);
+    /// Starts the wait when the plan's steps begin, unless this step comes after another one.
+    pub fn on_plan_start(&mut self, now_ns: u64) {
+        if self.condition.after.is_none() {
+            self.deadline_ns = Some(now_ns + self.condition.within.0);
         }
     }
 
-    /// The step at this position took effect. A step that follows it starts to wait.
-    pub fn earlier_step_done(&mut self, position: usize, now_ns: u64) {
-        if self.on.after == Some(position as u64 + 1) && self.until_ns.is_none() {
-            self.until_ns = Some(now_ns + self.on.within.0);
+    /// Starts the wait if this step comes after the step at index `position`, which just took effect.
+    pub fn on_step_done(&mut self, position: usize, now_ns: u64) {
+        let step_number = position as u64 + 1;
+        if self.condition.after == Some(step_number) && self.deadline_ns.is_none() {
+            self.deadline_ns = Some(now_ns + self.condition.within.0);
         }
     }
 
+    /// Returns the step's index in the plan.
     pub fn position(&self) -> usize {
         self.position
     }
 
-    /// From now on, only [`WaitingStep::end`] makes the step due.
-    pub fn leave_to_run(&mut self) {
-        self.is_told = true;
+    /// Stops matching events against this step, because the system does that itself. From then on, only
+    /// [`WaitingStep::mark_due`] makes the step due.
+    pub fn match_externally(&mut self) {
+        self.is_matched_externally = true;
     }
 
-    /// Ends the wait, because the run has decided that the step is due.
-    pub fn end(&mut self) {
-        self.done = true;
+    /// Ends the wait, because the system decided that the step is due.
+    pub fn mark_due(&mut self) {
+        self.is_due = true;
     }
 
-    /// Returns the true time until which the step waits, or `None` before it starts to wait.
-    pub fn until_ns(&self) -> Option<u64> {
-        self.until_ns
+    /// Returns the true time at which the step gives up waiting, or `None` before its wait starts.
+    pub fn deadline_ns(&self) -> Option<u64> {
+        self.deadline_ns
     }
 
-    /// Returns the name of the fact that the step waits for.
+    /// Returns the name of the fact or file operation that the step waits for.
     pub fn fact(&self) -> &str {
-        &self.on.fact
+        &self.condition.fact
     }
 
-    /// Whether the step still waits.
+    /// Returns whether the step is waiting right now: its wait started, its event has not occurred, and its deadline
+    /// has not passed.
     #[inline]
     pub fn is_waiting(&self, now_ns: u64) -> bool {
-        !self.done && self.until_ns.is_some_and(|until_ns| now_ns <= until_ns)
+        !self.is_due && self.deadline_ns.is_some_and(|deadline_ns| now_ns <= deadline_ns)
     }
 
-    /// The position of the step, if this is the event that it waits for.
-    pub fn is_due<S: System>(&mut self, node: NodeId, body: &Body<S>, now_ns: u64) -> Option<usize> {
-        if self.is_told || !self.is_waiting(now_ns) || self.node.is_some_and(|wanted| wanted != node) {
+    /// Counts an event if it matches the step's `on` condition. If it is the n-th match that the step waits for, ends
+    /// the wait and returns the step's index in the plan.
+    pub fn on_event<S: System>(&mut self, node: NodeId, body: &Body<S>, now_ns: u64) -> Option<usize> {
+        if self.is_matched_externally || !self.is_waiting(now_ns) || self.node.is_some_and(|wanted| wanted != node) {
             return None;
         }
-        let is_awaited = match body {
-            Body::Node(fact) => self.fact == Some(S::fact_index(fact)) && self.has_fields::<S>(fact),
-            Body::Simulator(event) => self.fact.is_none() && self.on.fact == event.name() && self.has_paths(event),
+
+        let is_match = match body {
+            Body::Node(fact) => self.fact_index == Some(S::fact_index(fact)) && self.fields_match::<S>(fact),
+            Body::Simulator(event) => {
+                self.fact_index.is_none() && self.condition.fact == event.name() && self.paths_match(event)
+            }
             Body::Client(_) => false,
         };
-        self.seen += u64::from(is_awaited);
-        self.done = self.seen == self.on.nth;
-        self.done.then_some(self.position)
+        if is_match {
+            self.match_count += 1;
+        }
+
+        self.is_due = self.match_count == self.condition.nth;
+        self.is_due.then_some(self.position)
     }
 
-    fn has_fields<S: System>(&self, fact: &S::Fact) -> bool {
-        let has = |(name, wanted): (&String, &FactValue)| {
-            S::fact_field(fact, name).is_some_and(|found| is_equal(wanted, &found))
-        };
-        self.on.fields.iter().all(has)
+    /// Returns whether a fact has all the field values that the step's `on` condition requires.
+    fn fields_match<S: System>(&self, fact: &S::Fact) -> bool {
+        let mut required = self.condition.fields.iter();
+        required.all(|(name, wanted)| S::fact_field(fact, name).is_some_and(|found| value_matches(wanted, &found)))
     }
 
-    fn has_paths(&self, event: &SimulatorEvent) -> bool {
-        let has = |(name, wanted): (&String, &FactValue)| match wanted {
+    /// Returns whether a file operation's paths match all the patterns in the step's `on` condition.
+    fn paths_match(&self, event: &SimulatorEvent) -> bool {
+        self.condition.fields.iter().all(|(name, wanted)| match wanted {
             FactValue::Text(pattern) => event.path(name).is_some_and(|path| path_matches(pattern, path)),
             _ => false,
-        };
-        self.on.fields.iter().all(has)
+        })
     }
 }
 
-fn is_equal(wanted: &FactValue, found: &Value<'_>) -> bool {
+/// Returns whether a fact's field has the value that a step waits for. Text is matched as a pattern with `*` wildcards.
+fn value_matches(wanted: &FactValue, found: &Value<'_>) -> bool {
     match (wanted, found) {
         (FactValue::Number(wanted), Value::Number(found)) => wanted == found,
-        (FactValue::Text(wanted), Value::Text(found)) => path_matches(wanted, found),
+        (FactValue::Text(pattern), Value::Text(found)) => path_matches(pattern, found),
         (FactValue::Flag(wanted), Value::Flag(found)) => wanted == found,
         _ => false,
     }

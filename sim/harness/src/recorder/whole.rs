@@ -1,129 +1,162 @@
-//! The timeline of a whole run, for `replay --timeline` and for the text file of a failure of installed programs.
+//! The unabridged timeline of a run. `replay --timeline` prints it, and the text report for a failure of installed
+//! programs includes it.
 //!
-//! It begins with the things that exist when the steps begin, such as the replicas of regions, so that a reader can
-//! tell what their numbers stand for. Its times are those of the plan.
+//! It starts by listing the stateful objects that exist when the plan's steps begin, such as the replicas of regions,
+//! so that readers can tell what their IDs refer to. As in plans, times are measured from when the steps began.
+
+// RENAME-FILE full_timeline
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use super::ViolationRecord;
+use super::{
+    ViolationRecord,
+    timeline::{describe_violation, with_process_name, with_timestamp},
+};
 use crate::{
-    event::{Body, Event, Header, SimulatorEvent, readable},
-    plan::{Action as _, FactSpec, Plan, When},
+    event::{Body, Event, Header, SimulatorEvent, is_client, readable},
+    plan::{Action, FactSpec, Plan, When, step::describe_step},
     run::RunOptions,
     system::System,
     trigger,
 };
 
-/// The value of [`RunOptions::log`] that asks for the timeline. The released options cannot get another field, and no
-/// process logs under this name.
+// RENAME MAIN_FACTS -> TIMELINE_LOG_FILTER
+/// The special value of [`RunOptions::log`] that requests the full timeline instead of process logs. A log filter is
+/// used for this because the released `RunOptions` cannot get another field. No process logs under this name.
 pub(crate) const MAIN_FACTS: &str = "timeline=info";
-/// The value of [`RunOptions::log`] that also asks for all facts that are rare in the run.
+
+// RENAME RARE_FACTS -> VERBOSE_TIMELINE_LOG_FILTER
+/// The special value of [`RunOptions::log`] that requests the full timeline, extended by every kind of fact that occurs
+/// only rarely in the run.
 pub(crate) const RARE_FACTS: &str = "timeline=debug";
 
-/// A kind of fact is rare if the run has it at most this often.
-const RARE_MAX: u64 = 40;
+/// The verbose timeline includes a minor kind of fact only if it occurs at most this often after the steps begin.
+const RARE_FACT_COUNT_MAX: u64 = 40;
 
-pub(super) struct WholeTimeline {
-    /// Whether the user has asked for it. Otherwise only a failure needs it.
-    pub(super) is_asked: bool,
-    nodes: Vec<String>,
-    facts: Arc<[FactSpec]>,
-    /// Whether each kind of fact is one of the system's timeline, or one that the plan names.
-    is_main: Vec<bool>,
-    /// How often each kind of fact has come since the steps began. Empty if rare facts are not wanted.
-    counts: Vec<u64>,
-    /// The fields of each thing, by its name and its process, until the steps begin.
-    things: BTreeMap<(String, String), BTreeMap<&'static str, String>>,
+/// Collects the unabridged timeline of a run: its steps, server starts and exits, and important facts. Unlike the short
+/// timeline, it formats each line right away, and has no size limit.
+pub(super) struct FullTimeline {
+    /// Whether the user asked for this timeline. If not, it is only collected in case the run fails.
+    pub(super) was_requested: bool,
+    node_names: Vec<String>,
+    fact_specs: Arc<[FactSpec]>,
+    /// Whether each kind of fact is always shown, because the system lists it for timelines or the plan refers to it.
+    /// Indexed like `fact_specs`.
+    is_always_shown: Vec<bool>,
+    /// How often each other kind of fact occurred since the steps began, indexed like `fact_specs`. Empty unless the
+    /// verbose timeline was requested.
+    minor_fact_counts: Vec<u64>,
+    /// The latest field values of each stateful object, such as a replica, keyed by its name and its process's name.
+    /// Only used until the steps begin.
+    initial_objects: BTreeMap<(String, String), BTreeMap<&'static str, String>>,
+    /// The time at which the plan's steps began, or `None` before that.
     began_ns: Option<u64>,
-    /// The lines, each with its kind of fact if it stays only as a rare one.
-    lines: Vec<(Option<usize>, String)>,
-    /// The place in `lines` of each step, by its position.
-    steps: BTreeMap<usize, usize>,
+    lines: Vec<Line>,
+    /// Maps each executed step's index in the plan to the index of its line in `lines`.
+    line_by_step: BTreeMap<usize, usize>,
 }
 
-impl WholeTimeline {
-    /// Returns an empty timeline if the options ask for one.
+/// One formatted line of the full timeline.
+struct Line {
+    /// For a fact that is only shown if its kind turns out to be rare in this run, the index of that kind.
+    minor_fact: Option<usize>,
+    /// The line, including its time. Empty if it was removed.
+    text: String,
+}
+
+impl FullTimeline {
+    /// Creates an empty timeline if the run needs one: either the user requested it, or a run of a system file collects
+    /// data for a report.
     pub(super) fn new<S: System>(
         plan: &Plan<S>,
         header: &Header,
         options: &RunOptions,
-        facts: Arc<[FactSpec]>,
+        fact_specs: Arc<[FactSpec]>,
     ) -> Option<Self> {
-        let asked = options.log.as_deref().filter(|log| [MAIN_FACTS, RARE_FACTS].contains(log));
-        let log = asked.or((options.report && S::NEEDS_SYSTEM_FILE).then_some(MAIN_FACTS))?;
-        let parts = plan.trigger.iter().flat_map(|name| trigger::parts(name));
-        let mut named: Vec<String> = parts.map(|part| trigger::name_and_node(&part).0.to_owned()).collect();
-        named.extend(plan.steps.iter().filter_map(|step| match &step.when {
-            When::On(on) if on.nth == 1 && on.fields.is_empty() && on.node.is_none() => Some(on.fact.clone()),
-            _ => None,
-        }));
-        let is_main =
-            |fact: &FactSpec| S::timeline_facts().contains(&fact.name) || named.iter().any(|it| it == fact.name);
+        let log_filter = options.log.as_deref();
+        let is_verbose = log_filter == Some(RARE_FACTS);
+        let was_requested = is_verbose || log_filter == Some(MAIN_FACTS);
+        let is_needed_for_report = options.report && S::NEEDS_SYSTEM_FILE;
+        if !was_requested && !is_needed_for_report {
+            return None;
+        }
+
+        let plan_facts = facts_named_by_plan(plan);
+        let is_always_shown = |fact: &FactSpec| {
+            S::timeline_facts().contains(&fact.name) || plan_facts.iter().any(|name| name == fact.name)
+        };
         Some(Self {
-            is_asked: asked.is_some(),
-            nodes: header.nodes.clone(),
-            is_main: facts.iter().map(is_main).collect(),
-            counts: if log == RARE_FACTS { vec![0; facts.len()] } else { Vec::new() },
-            facts,
-            things: BTreeMap::new(),
+            was_requested,
+            node_names: header.nodes.clone(),
+            is_always_shown: fact_specs.iter().map(is_always_shown).collect(),
+            minor_fact_counts: if is_verbose { vec![0; fact_specs.len()] } else { Vec::new() },
+            fact_specs,
+            initial_objects: BTreeMap::new(),
             began_ns: None,
             lines: Vec::new(),
-            steps: BTreeMap::new(),
+            line_by_step: BTreeMap::new(),
         })
     }
 
-    /// Adds a line for each thing that exists when the steps begin.
+    /// Starts the timeline when the plan's steps begin, with a line for each stateful object that already exists.
     pub(super) fn begin(&mut self, now_ns: u64) {
         self.began_ns = Some(now_ns);
-        for ((name, node), fields) in std::mem::take(&mut self.things) {
+        for ((name, node), fields) in std::mem::take(&mut self.initial_objects) {
             let fields = fields.iter().filter(|(_, value)| !value.is_empty());
             let fields: Vec<String> = fields.map(|(field, value)| format!("{field} {value}")).collect();
             if !fields.is_empty() {
-                self.push(now_ns, None, &format!("{node}: has {name}: {}", fields.join("; ")));
+                self.push_line(now_ns, None, &format!("{node}: has {name}: {}", fields.join("; ")));
             }
         }
     }
 
-    pub(super) fn step<S: System>(&mut self, now_ns: u64, position: usize, action: &S::Action) {
-        let mut text = format!("step {}: {}", position + 1, action.kind());
-        action.write(&mut text);
-        self.steps.extend(self.began_ns.map(|_| (position, self.lines.len())));
-        self.push(now_ns, None, &text);
+    /// Adds a line for the step at index `position` in the plan, which is being executed.
+    pub(super) fn add_step(&mut self, now_ns: u64, position: usize, action: &impl Action) {
+        if self.began_ns.is_some() {
+            self.line_by_step.insert(position, self.lines.len());
+        }
+        self.push_line(now_ns, None, &describe_step(position, action));
     }
 
-    /// Removes the line of a step that has only waited or counted, or that did nothing.
-    pub(super) fn forget_step(&mut self, position: usize) {
-        if let Some(line) = self.steps.remove(&position) {
-            self.lines[line].1.clear();
+    /// Removes the line for the step at index `position` in the plan, because it only waited or counted, or had no
+    /// effect.
+    pub(super) fn remove_step(&mut self, position: usize) {
+        // Empty the line instead of removing it, so that the indices in `line_by_step` stay valid.
+        if let Some(index) = self.line_by_step.remove(&position) {
+            self.lines[index].text.clear();
         }
     }
 
-    /// Adds what becomes of a step that has begun earlier.
-    pub(super) fn note(&mut self, now_ns: u64, position: usize, words: &str) {
-        self.push(now_ns, None, &format!("step {} {words}", position + 1));
+    /// Adds a line about a step that began earlier, such as `step 2 ends`. `update` follows the step's number.
+    pub(super) fn add_step_update(&mut self, now_ns: u64, position: usize, update: &str) {
+        self.push_line(now_ns, None, &format!("step {} {update}", position + 1));
     }
 
+    /// Adds a line for an event if the timeline shows its kind, or if it set off a waiting step (`is_awaited`). Before
+    /// the plan's steps begin, facts only update the list of objects that the timeline starts with.
     #[inline(never)]
-    pub(super) fn event<S: System>(&mut self, event: &Event<S>, state: &S::State, is_awaited: bool) {
-        let node = self.nodes.get(usize::from(event.node)).map_or("simulator", String::as_str);
-        let rare = match &event.body {
+    pub(super) fn on_event<S: System>(&mut self, event: &Event<S>, state: &S::State, is_awaited: bool) {
+        let node = self.node_names.get(usize::from(event.node)).map_or("simulator", String::as_str);
+        let minor_fact = match &event.body {
             Body::Node(_) if self.began_ns.is_none() => {
                 for subject in S::subjects(event, state) {
-                    self.things.entry((subject.name, node.to_owned())).or_default().extend(subject.fields);
+                    self.initial_objects.entry((subject.name, node.to_owned())).or_default().extend(subject.fields);
                 }
                 return;
             }
-            Body::Node(fact) if is_awaited || self.is_main[S::fact_index(fact)] => None,
+            Body::Node(fact) if is_awaited || self.is_always_shown[S::fact_index(fact)] => None,
             Body::Node(fact) => {
-                let Some(count) = self.counts.get_mut(S::fact_index(fact)) else { return };
+                let fact_index = S::fact_index(fact);
+                // Only the verbose timeline has counters, and shows minor facts.
+                let Some(count) = self.minor_fact_counts.get_mut(fact_index) else { return };
                 *count += 1;
-                if *count > RARE_MAX {
+                if *count > RARE_FACT_COUNT_MAX {
                     return;
                 }
-                Some(S::fact_index(fact))
+                Some(fact_index)
             }
             Body::Simulator(SimulatorEvent::ProcessStarted { .. } | SimulatorEvent::ProcessExited { .. })
-                if !node.starts_with("client-") =>
+                if !is_client(node) =>
             {
                 None
             }
@@ -131,22 +164,45 @@ impl WholeTimeline {
             Body::Simulator(_) if is_awaited => None,
             Body::Simulator(_) | Body::Client(_) => return,
         };
-        let words = readable::sentence(&event.body, &self.facts, state, true);
-        self.push(event.time_ns, rare, &super::timeline::with_process(node, &event.body, &words));
+
+        let description = readable::describe(&event.body, &self.fact_specs, state, true);
+        self.push_line(event.time_ns, minor_fact, &with_process_name(node, &event.body, &description));
     }
 
-    fn push(&mut self, now_ns: u64, rare: Option<usize>, text: &str) {
+    /// Appends a line with its time, unless the plan's steps have not begun. See [`Line`] for `minor_fact`.
+    fn push_line(&mut self, now_ns: u64, minor_fact: Option<usize>, text: &str) {
         if let Some(began_ns) = self.began_ns {
-            self.lines.push((rare, super::timeline::timed(now_ns.saturating_sub(began_ns), text)));
+            self.lines.push(Line { minor_fact, text: with_timestamp(now_ns.saturating_sub(began_ns), text) });
         }
     }
 
-    /// The timeline as text. After a violation, it ends with that.
-    pub(super) fn lines(mut self, violation: Option<&ViolationRecord>) -> Vec<String> {
+    /// Finishes the timeline, and returns its lines. It drops the minor facts that turned out to be frequent, and ends
+    /// with the violation if there is one.
+    pub(super) fn into_lines(mut self, violation: Option<&ViolationRecord>) -> Vec<String> {
         if let Some(record) = violation {
-            self.push(record.time_ns, None, &super::timeline::reports(record));
+            self.push_line(record.time_ns, None, &describe_violation(record));
         }
-        let shown = self.lines.into_iter().filter(|(rare, _)| rare.is_none_or(|kind| self.counts[kind] <= RARE_MAX));
-        shown.map(|(_, line)| line).filter(|line| !line.is_empty()).collect()
+
+        let is_rare = |fact_index: usize| self.minor_fact_counts[fact_index] <= RARE_FACT_COUNT_MAX;
+        let is_shown = |line: &Line| !line.text.is_empty() && line.minor_fact.is_none_or(is_rare);
+        self.lines.into_iter().filter(is_shown).map(|line| line.text).collect()
     }
+}
+
+/// Returns the names of the facts that the full timeline always shows because `plan` refers to them: those in its
+/// triggers, and those that a step waits for without any filter on node, fields or count.
+fn facts_named_by_plan<S: System>(plan: &Plan<S>) -> Vec<String> {
+    let trigger_parts = plan.trigger.iter().flat_map(|name| trigger::parts(name));
+    let mut names: Vec<String> = trigger_parts.map(|part| trigger::name_and_node(&part).0.to_owned()).collect();
+
+    for step in &plan.steps {
+        if let When::On(on) = &step.when
+            && on.nth == 1
+            && on.fields.is_empty()
+            && on.node.is_none()
+        {
+            names.push(on.fact.clone());
+        }
+    }
+    names
 }

@@ -1,4 +1,4 @@
-//! The result of a failing plan without its faults, as data and in words.
+//! Tells the user whether a failure's faults are to blame for it, based on a control run: the same plan without faults.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,40 +8,43 @@ use crate::{
     verdict::{Class, Verdict},
 };
 
-/// The result of a run without faults.
+/// The result of a control run (a failing plan without its faults), which shows whether the faults caused the failure.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Blame {
+    /// How the control run's verdict compares with the original failure.
     result: Without,
-    /// The fingerprint of the run without faults, unless it passes.
+    /// The control run's fingerprint, unless it passed.
     fingerprint: Option<String>,
-    /// See [`System::advice_without_faults`](crate::System::advice_without_faults).
+    /// An extra line for the report, which the system may supply if the control run also fails.
     advice: Option<String>,
 }
 
 impl Blame {
-    /// Compares a violation with the verdict of the run without faults.
-    pub fn new(violation: &Verdict, other: &Verdict, advice: Option<String>) -> Self {
-        let result = match other.class {
-            // A run without faults need not reach the triggers of the plan.
+    /// Compares the verdict of the failing run with that of its control run.
+    pub fn new(failure: &Verdict, control: &Verdict, advice: Option<String>) -> Self {
+        let result = match control.class {
+            // Without its faults, a plan is not expected to reach its triggers.
             Class::Pass | Class::Unarmed => Without::Passes,
             Class::Inconclusive | Class::Harness => Without::ProvesNothing,
-            _ if other.fingerprint == violation.fingerprint => Without::FailsAlike,
+            _ if control.fingerprint == failure.fingerprint => Without::FailsAlike,
             _ => Without::FailsOtherwise,
         };
-        Self { result, fingerprint: (result != Without::Passes).then(|| other.fingerprint.clone()), advice }
+        let fingerprint = if result == Without::Passes { None } else { Some(control.fingerprint.clone()) };
+        Self { result, fingerprint, advice }
     }
 
-    /// Whether the run without faults has a violation, too. A report begins with that.
-    pub fn fails_too(&self) -> bool {
+    /// Returns whether the plan also has a violation of any kind without its faults. If so, reports say that first.
+    pub fn fails_without_faults(&self) -> bool {
         matches!(self.result, Without::FailsAlike | Without::FailsOtherwise)
     }
 
-    /// Whether the same failure needs no fault, so that no lost write explains it.
+    // RENAME fails_alike -> reproduces_without_faults
+    /// Returns whether the very same failure occurs without any faults. If so, lost writes cannot be its cause.
     pub fn fails_alike(&self) -> bool {
         self.result == Without::FailsAlike
     }
 
-    /// The result in words, and the advice.
+    /// Returns a sentence that states the control run's result, followed by the system's advice, if there is any.
     pub fn sentences(&self) -> impl Iterator<Item = String> {
         let fingerprint = inline(self.fingerprint.as_deref().unwrap_or_default());
         let result = match self.result {
@@ -54,16 +57,20 @@ impl Blame {
     }
 }
 
-/// Returns the result of the run without faults as indented lines, for a list in which each failure has a heading.
+/// Formats the result of a control run (the same plan without faults) as indented lines, to print under a failure's
+/// heading. Returns an empty string if there was no control run.
 pub(crate) fn lines(blame: Option<&Blame>) -> String {
-    blame.into_iter().flat_map(Blame::sentences).map(|line| format!("  {}\n", continued(&line, "  "))).collect()
+    let Some(blame) = blame else { return String::new() };
+    blame.sentences().map(|sentence| format!("  {}\n", continued(&sentence, "  "))).collect()
 }
 
-/// Adds the result of the run without faults to the report of a failure: in front if that run fails too, and at the end
-/// otherwise.
+// RENAME around -> add_to_report
+/// Adds the result of a control run (the same plan without faults) to a failure's text report. It goes first if the
+/// control run also failed, and last otherwise.
 pub(crate) fn around(blame: Option<&Blame>, report: &str) -> String {
-    match blame.is_some_and(Blame::fails_too) {
-        true => format!("{}{report}", lines(blame).trim_start()),
-        false => format!("{report}{}", lines(blame)),
+    if blame.is_some_and(Blame::fails_without_faults) {
+        format!("{}{report}", lines(blame).trim_start())
+    } else {
+        format!("{report}{}", lines(blame))
     }
 }

@@ -1,63 +1,64 @@
-//! The data of a report: the part of a run that explains how it ended.
+//! The data behind an HTML report: the part of a run that explains how it ended.
 //!
-//! Times are nanoseconds of true time since the run began. Steps are those of the trace; they order
-//! moments and messages that have the same time.
+//! The report's diagram has one *lane* for each process. All times are nanoseconds of true simulated time since the run
+//! began. The `step` of a moment or message counts steps of the simulator's trace, not of the plan, and orders items
+//! that have the same time.
 
 use serde::{Deserialize, Serialize};
 
 /// The part of a run that a report shows.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RunHistory {
-    /// The processes and clients, in the order of their numbers.
+    /// The processes and clients, indexed by node ID.
     pub lanes: Vec<Lane>,
-    /// When the steps of the plan began. Plans count their times from here.
+    /// The time at which the plan's steps began. Times in a plan are measured from here.
     pub began_ns: u64,
-    /// When the run ended.
+    /// The time at which the run ended.
     pub ended_ns: u64,
-    /// Events, steps of the plan and failpoints, in order.
+    /// The selected events, plan steps and fired failpoints, in order.
     pub moments: Vec<Moment>,
-    /// Messages, in the order in which they ended.
+    /// The selected network messages, in the order in which they arrived or were lost.
     pub messages: Vec<Message>,
-    /// Faults that lasted.
+    /// The periods during which a fault was active, or a process was down or paused.
     pub bands: Vec<Band>,
-    /// Things with a state.
+    /// The objects whose state the report tracks, such as the replicas of regions.
     pub things: Vec<Thing>,
-    /// The names of the things that the violation concerns.
+    /// The names of the objects that the violation is about.
     pub focus: Vec<String>,
-    /// Earlier operations in a valid order, into which the violating operation does not fit.
+    /// A valid order of earlier operations, into which the violating operation does not fit.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub order: Vec<String>,
-    /// The numbers of the steps that took effect, counted from 1.
+    /// The numbers of the plan's steps that took effect, starting at 1.
     pub steps_done: Vec<usize>,
-    /// Moments that the report does not have.
+    /// The number of moments that were omitted to keep the report small.
     pub moments_left_out: u64,
-    /// Messages that the report does not have.
+    /// The number of messages that were omitted to keep the report small.
     pub messages_left_out: u64,
 }
 
-/// The earlier name of `RunHistory`, which programs for earlier releases use.
+/// The former name of [`RunHistory`], for programs that were written against earlier releases.
 pub type History = RunHistory;
 
-/// A process or a client.
+/// A process or a client, which has its own lane in the report's diagram.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lane {
-    /// The name.
+    /// The name of the process or client.
     pub name: String,
-    /// Changes of the clock: the true time, the difference from true time since the clock began, in
-    /// nanoseconds, and the rate in millionths.
+    /// The changes to the process's clock. Each gives the true time of the change, how far the clock had drifted from
+    /// true time since it started, in nanoseconds, and its new drift rate in parts per million.
     pub clock: Vec<(u64, i64, i64)>,
 }
 
-/// A thing with a state, such as the replica of a region.
+/// An object whose state the report tracks over time, such as a region's replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Thing {
-    /// The process.
+    /// The process that owns the object.
     pub lane: u16,
-    /// The name.
+    /// The object's name, such as `region 6`.
     pub name: String,
 }
 
-/// The kind of a moment.
+/// The kind of entry that a [`Moment`] represents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
@@ -65,9 +66,9 @@ pub enum Kind {
     Step,
     /// A process reported a fact.
     Fact,
-    /// The simulator reported a change of a process, a clock or a disk.
+    /// The simulator reported a change to a process, a clock or a disk.
     Simulator,
-    /// A client reported a request or an answer.
+    /// A client reported a request or a response.
     Client,
     /// A failpoint fired.
     Failpoint,
@@ -78,56 +79,57 @@ pub enum Kind {
 /// One entry of a report's timeline: an event, a step of the plan, a failpoint that fired, or the violation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Moment {
-    /// True time.
+    /// The true time at which it happened.
     pub time_ns: u64,
-    /// The step of the trace.
+    /// The trace step in which it happened.
     pub step: u64,
-    /// The process; none if the moment concerns no single one.
+    /// The process that it is about, or `None` if it is not about a single process.
     pub lane: Option<u16>,
-    /// The kind.
+    /// The kind of entry.
     pub kind: Kind,
-    /// The description.
+    /// The description that the report shows.
     pub text: String,
-    /// Whether the moment helps to explain the end. The page shows these first.
+    /// Whether the moment helps to explain how the run ended. The report's initial view shows only these.
     #[serde(default, skip_serializing_if = "is_false")]
     pub matters: bool,
-    /// Whether the moment concerns the same things as the violation.
+    /// Whether the moment is about the same objects as the violation.
     #[serde(default, skip_serializing_if = "is_false")]
     pub related: bool,
-    /// Why the violation contradicts this moment, in the words of the checker.
+    /// The checker's explanation of why the violation contradicts this moment, if it does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub contradicted: Option<String>,
-    /// New values since the moment before: the position of the thing, the field and the value.
+    /// The state changes since the previous moment in the report. Each gives an index into [`RunHistory::things`], a
+    /// field, and its new value.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub changes: Vec<(u32, String, String)>,
 }
 
-/// The way in which a message arrived, or failed to.
+/// The outcome of sending a network message: whether it arrived, and whether a fault interfered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Fate {
-    /// The message arrived.
+    /// The message arrived normally.
     Arrived,
-    /// The message arrived after a fault had delayed it.
+    /// The message arrived after a fault delayed it.
     Delayed,
-    /// The message arrived after a fault had held it.
+    /// The message arrived after a fault blocked it for a while.
     Held,
-    /// The message was still held when the run ended.
+    /// The message was still blocked when the run ended.
     Stuck,
-    /// The message arrived more than once. This is a further copy.
+    /// This is an extra copy of a message that was delivered more than once.
     Duplicate,
     /// The message was lost.
     Lost,
-    /// A fault reset the connection of the message.
+    /// A fault reset the message's connection.
     Reset,
 }
 
-/// A message between two processes.
+/// A network message between two processes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Message {
-    /// The sender.
+    /// The sender's lane.
     pub from: u16,
-    /// The receiver.
+    /// The receiver's lane.
     pub to: u16,
     /// When the message was sent.
     pub sent_ns: u64,
@@ -139,29 +141,30 @@ pub struct Message {
     pub end_step: u64,
     /// Whether and how the message arrived.
     pub fate: Fate,
-    /// The description.
+    /// The description that the report shows.
     pub text: String,
-    /// Whether the message helps to explain the end of the run.
+    /// Whether the message helps to explain how the run ended. The report's initial view shows only these.
     #[serde(default, skip_serializing_if = "is_false")]
     pub matters: bool,
-    /// Whether the message concerns the same things as the violation.
+    /// Whether the message is about the same objects as the violation.
     #[serde(default, skip_serializing_if = "is_false")]
     pub related: bool,
 }
 
-/// A fault that lasted.
+/// A period during which a fault was active, or a process was down or paused. The diagram shows it as a band.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Band {
     /// When the fault began.
     pub from_ns: u64,
     /// When the fault ended.
     pub to_ns: u64,
-    /// The processes that the fault hit; empty for all.
+    /// The affected processes. Empty if the fault affected all of them.
     pub lanes: Vec<u16>,
-    /// The description.
+    /// The band's label: the step that injected the fault, or a word such as `down`.
     pub text: String,
 }
 
+/// Tells serde to omit flags that are false, which keeps the report's JSON small.
 fn is_false(flag: &bool) -> bool {
     !flag
 }

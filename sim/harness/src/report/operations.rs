@@ -1,44 +1,61 @@
-//! The operations of clients in a recording. A request and its answer are two events, which a page shows together.
+//! Pairs each client request in a recording with its response, so that a report can show the two as one operation.
 
 use std::{collections::BTreeMap, ops::RangeInclusive};
 
-use super::recording::{Carried, Recording, What};
+use super::recording::{EntryContent, RecordedMessage, Recording};
 use crate::{
-    event::{Body, Event},
+    event::{Body, Event, NodeId},
     recorder::Stamp,
     system::{ClientEvent as _, System},
 };
 
-/// An operation of a client that has ended.
+/// A completed client operation in a recording: a request event and its response event.
 #[derive(Clone)]
-pub(super) struct Span {
-    lane: u16,
-    /// The positions of the operation's request and of its answer among the entries of the recording.
-    pub(super) positions: [usize; 2],
-    steps: RangeInclusive<u64>,
+pub(super) struct Operation {
+    client: NodeId,
+    /// The index of the request among the recording's entries.
+    pub(super) request_position: usize,
+    /// The index of the response among the recording's entries.
+    pub(super) response_position: usize,
+    /// The trace steps from the request to the response.
+    trace_steps: RangeInclusive<u64>,
+    /// The times from the request to the response.
     times_ns: RangeInclusive<u64>,
 }
 
-impl Span {
-    /// Whether the client sent or received the message for this operation.
-    pub(super) fn has(&self, message: &Carried) -> bool {
-        // Installed programs give many messages the same step, and simulated ones the same time.
-        let is_within = |at: Stamp| self.steps.contains(&at.step) && self.times_ns.contains(&at.time_ns);
-        message.from == self.lane && is_within(message.sent) || message.to == self.lane && is_within(message.end)
+impl Operation {
+    /// Returns whether a network message belongs to this operation: its client sent or received the message between
+    /// the request and the response.
+    pub(super) fn includes(&self, message: &RecordedMessage) -> bool {
+        // Neither measure is precise enough alone. With installed programs, many messages share a trace step. In
+        // simulated Rust systems, many share a time.
+        let is_during = |at: Stamp| self.trace_steps.contains(&at.step) && self.times_ns.contains(&at.time_ns);
+        (message.from == self.client && is_during(message.sent))
+            || (message.to == self.client && is_during(message.end))
     }
 }
 
-/// All operations that have ended, by the position of their answer.
-pub(super) fn all<S: System>(recording: &Recording<S>) -> BTreeMap<usize, Span> {
-    let (mut open, mut spans) = (BTreeMap::new(), BTreeMap::new());
+/// Returns all client operations in the recording that got a response, keyed by the index of the response's entry.
+pub(super) fn completed<S: System>(recording: &Recording<S>) -> BTreeMap<usize, Operation> {
+    let mut pending_requests = BTreeMap::new();
+    let mut operations = BTreeMap::new();
     for (position, entry) in recording.entries.iter().enumerate() {
-        let What::Event(Event { node, body: Body::Client(event), .. }) = &entry.what else { continue };
+        let EntryContent::Event(Event { node, body: Body::Client(event), .. }) = &entry.content else { continue };
         if let Some((number, _)) = event.begins() {
-            open.insert(number, (position, entry.at));
-        } else if let Some((begun, at)) = event.ends().and_then(|(number, _)| open.remove(&number)) {
-            let (steps, times_ns) = (at.step..=entry.at.step, at.time_ns..=entry.at.time_ns);
-            spans.insert(position, Span { lane: *node, positions: [begun, position], steps, times_ns });
+            pending_requests.insert(number, position);
+        } else if let Some((number, _)) = event.ends()
+            && let Some(request_position) = pending_requests.remove(&number)
+        {
+            let requested = recording.entries[request_position].at;
+            let operation = Operation {
+                client: *node,
+                request_position,
+                response_position: position,
+                trace_steps: requested.step..=entry.at.step,
+                times_ns: requested.time_ns..=entry.at.time_ns,
+            };
+            operations.insert(position, operation);
         }
     }
-    spans
+    operations
 }

@@ -1,9 +1,7 @@
-//! The page of one run: a single file without scripts from elsewhere.
+//! Renders the report for one run as a single, self-contained HTML file.
 //!
-//! The top of the page is plain HTML: the sentence, the plan, the commands and the last moments.
-//! The script adds the diagram. Its data is JSON inside of the page.
-
-use std::borrow::Cow;
+//! The summary, the plan, the commands to repeat the run and the last events are plain HTML, so they work without
+//! JavaScript. An inline script adds the diagram, from JSON that is embedded in the page.
 
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use serde::{Deserialize, Serialize};
@@ -21,34 +19,38 @@ use crate::{
     system::System,
 };
 
-/// The style of all pages.
-const STYLE: &str = include_str!("page.css");
-const SCRIPT: &str = include_str!("page.js");
+/// The style sheet that all of Reenact's HTML pages embed.
+const STYLE_SHEET: &str = include_str!("page.css");
 
-/// The page may neither load nor send anything.
-const POLICY: &str = "default-src 'none'; img-src data:; style-src 'unsafe-inline'; script-src 'unsafe-inline'";
+/// The script that draws a report's interactive diagram from the JSON in the page.
+const DIAGRAM_SCRIPT: &str = include_str!("page.js");
 
-/// The number of moments that the page lists without a script.
-const LAST: usize = 10;
+/// The Content Security Policy of all pages. It allows only inline styles, scripts and images, so a page cannot load or
+/// send anything over the network.
+const CONTENT_SECURITY_POLICY: &str =
+    "default-src 'none'; img-src data:; style-src 'unsafe-inline'; script-src 'unsafe-inline'";
 
-/// The content of the page.
+/// The number of final events that a report lists as plain HTML, for readers without JavaScript.
+const LAST_EVENTS_SHOWN: usize = 10;
+
+/// The inputs for the HTML report of one run.
 pub struct Page<'a, S: System> {
-    /// The plan.
+    /// The plan that was run.
     pub plan: &'a Plan<S>,
     /// The outcome of the plan's run.
     pub outcome: &'a Outcome,
-    /// The data of the diagram.
+    /// The events and messages for the diagram.
     pub history: &'a RunHistory,
-    /// The version of the program.
+    /// The version of Reenact that ran the plan.
     pub build: &'a str,
-    /// The commands that repeat the run.
+    /// The shell commands that repeat the run, one per line.
     pub commands: &'a str,
-    /// The results of other runs, for comparison.
+    /// The results of similar runs, for comparison.
     pub others: &'a Others,
 }
 
 impl<S: System> Page<'_, S> {
-    /// The page as HTML.
+    /// Renders the report as a complete HTML document.
     pub fn html(&self) -> String {
         let Self { plan, outcome, history, build, commands, others } = *self;
         let plan = &AnyPlan::of(plan);
@@ -56,7 +58,7 @@ impl<S: System> Page<'_, S> {
     }
 }
 
-/// The [`Page`] of any system.
+/// The inputs for the HTML report of one run, with the system's types erased. See [`Page`] for the shared fields.
 pub(crate) struct AnyPage<'a> {
     pub plan: &'a AnyPlan,
     pub result: &'a RunResult,
@@ -64,21 +66,22 @@ pub(crate) struct AnyPage<'a> {
     pub build: &'a str,
     pub commands: &'a str,
     pub others: &'a Others,
+    /// The result of the control run (the same plan without faults), if there was one.
     pub blame: Option<&'a Blame>,
 }
 
-/// The results of runs that are nearly the failing one.
+/// The results of runs that differ only slightly from a failing run. They show what the failure depends on.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Others {
-    /// The outcome without each step of the plan, in the order of the steps.
+    /// The outcome of running the plan without each of its steps, in step order.
     pub without_step: Vec<Without>,
-    /// The run that passes and is equal for the longest time.
+    /// The passing run that matches the failing run for the longest time.
     pub nearest_pass: Option<NearestPass>,
-    /// How often the run still fails if it draws other random numbers from some time on, ordered by that time.
+    /// How often the run still fails if its random numbers change from a given time on, ordered by that time.
     pub curve: Vec<Share>,
 }
 
-/// The outcome of a plan without one of its steps, or without its faults.
+/// The outcome of rerunning a failing plan without one of its steps, or without all of its faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Without {
@@ -86,14 +89,15 @@ pub enum Without {
     Passes,
     /// The run fails in the same way.
     FailsAlike,
-    /// The run fails in another way.
+    /// The run fails in a different way.
     FailsOtherwise,
-    /// The run proves nothing: it has no verdict or, in a plan without one step, it is unarmed.
+    /// The run proves nothing. It has no verdict or, if a single step was removed, it missed the events that it tests.
     ProvesNothing,
 }
 
 impl Without {
-    fn in_words(self) -> &'static str {
+    /// Returns the note that the report shows above a step, if this was the outcome without that step.
+    fn step_note(self) -> &'static str {
         match self {
             Self::Passes => "without it, the run passes",
             Self::FailsAlike => "not needed: it also fails without this step",
@@ -103,23 +107,23 @@ impl Without {
     }
 }
 
-/// A run that passes, and the first event in which it differs.
+/// The point at which a failing run first differs from the most similar passing run.
 #[derive(Clone, Debug, Serialize)]
 pub struct NearestPass {
     /// The time of the first difference.
     pub time_ns: u64,
-    /// The number of events that are equal.
+    /// The number of events that both runs share before they differ.
     pub equal: u64,
-    /// The first event of the failing run that differs.
+    /// The first differing event, as it occurs in the failing run.
     pub here: String,
-    /// The event of the passing run in its place.
+    /// The event that the passing run has instead.
     pub there: String,
 }
 
-/// How often a run still fails if it draws other random numbers from some time on.
+/// How often a failing run still fails if its random numbers change from a given time on.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub struct Share {
-    /// The time from which the runs draw other random numbers.
+    /// The time from which the runs use different random numbers.
     pub time_ns: u64,
     /// The number of runs.
     pub runs: u64,
@@ -127,7 +131,8 @@ pub struct Share {
     pub failed: u64,
 }
 
-/// Returns the sentence about a failure as a heading. The part that states the expected property has less weight.
+/// Renders a failure's summary as the report's heading. The expected property is styled less prominently than what
+/// happened.
 fn headline(sentence: &Sentence) -> Markup {
     html! {
         h1 {
@@ -137,16 +142,16 @@ fn headline(sentence: &Sentence) -> Markup {
     }
 }
 
-/// The result of the run without faults.
+/// Renders the result of a control run (the same plan without faults). It is in bold if that run also failed.
 pub(crate) fn without_faults(blame: &Blame) -> Markup {
     html! {
         @for sentence in blame.sentences() {
-            @if blame.fails_too() { p { b { (sentence) } } } @else { p.note { (sentence) } }
+            @if blame.fails_without_faults() { p { b { (sentence) } } } @else { p.note { (sentence) } }
         }
     }
 }
 
-/// A whole page with this title and this body.
+/// Wraps `body` in a complete HTML document, with Reenact's style sheet and a policy that forbids network access.
 pub fn document(title: &str, body: &Markup) -> Markup {
     html! {
         (DOCTYPE)
@@ -154,10 +159,10 @@ pub fn document(title: &str, body: &Markup) -> Markup {
             head {
                 meta charset="utf-8";
                 meta name="viewport" content="width=device-width, initial-scale=1";
-                meta http-equiv="Content-Security-Policy" content=(POLICY);
+                meta http-equiv="Content-Security-Policy" content=(CONTENT_SECURITY_POLICY);
                 link rel="icon" href="data:,";
                 title { (title) }
-                style { (PreEscaped(STYLE)) }
+                style { (PreEscaped(STYLE_SHEET)) }
             }
             body { (body) }
         }
@@ -165,40 +170,45 @@ pub fn document(title: &str, body: &Markup) -> Markup {
 }
 
 impl AnyPage<'_> {
-    /// The page as HTML.
+    /// Renders the report as a complete HTML document.
     pub fn html(&self) -> String {
         let verdict = &self.result.verdict;
         let title = format!("{}: {}", verdict.class, self.plan.title());
-        let page = html! {
+        let body = html! {
             header {
-                @if let Some(blame) = self.blame.filter(|blame| blame.fails_too()) { (without_faults(blame)) }
+                @if let Some(blame) = self.blame.filter(|blame| blame.fails_without_faults()) {
+                    (without_faults(blame))
+                }
                 p.kicker {
                     span.class.(verdict.class.as_str()) { (verdict.class) }
                     " " (verdict.check) " · " (self.plan.scenario) ", seed " (self.plan.seed)
                 }
                 (headline(&self.plan.system.sentence_parts(self.result)))
-                @if let Some(blame) = self.blame.filter(|blame| !blame.fails_too()) { (without_faults(blame)) }
-                (self.defects())
+                @if let Some(blame) = self.blame.filter(|blame| !blame.fails_without_faults()) {
+                    (without_faults(blame))
+                }
+                (self.defect_notes())
             }
             main {
                 section #diagram hidden aria-label="Diagram of the run" {}
                 noscript { p.note { "The diagram needs scripts. Everything else is below." } }
-                (self.last_moments())
+                (self.last_events_section())
                 div.columns {
-                    (self.plan())
-                    div { (self.argument()) (self.nearest_pass()) }
+                    (self.plan_section())
+                    div { (self.violation_section()) (self.nearest_pass_section()) }
                 }
-                (self.untested())
+                (self.untested_section())
             }
             footer { "Reenact " (self.build) " · trace " (format!("{:016x}", verdict.trace)) }
-            script #data type="application/json" { (PreEscaped(self.json())) }
-            script { (PreEscaped(SCRIPT)) }
+            script #data type="application/json" { (PreEscaped(self.diagram_json())) }
+            script { (PreEscaped(DIAGRAM_SCRIPT)) }
         };
-        document(&title, &page).into_string()
+        document(&title, &body).into_string()
     }
 
-    /// The data of the diagram. Inside of a script element, `<` could end it.
-    fn json(&self) -> String {
+    /// Returns the diagram's data as JSON that is safe to embed in a `<script>` element, where a raw `<` could end the
+    /// element.
+    fn diagram_json(&self) -> String {
         let data = serde_json::json!({ "history": self.history, "curve": self.others.curve });
         data.to_string()
             .replace('<', "\\u003c")
@@ -208,48 +218,47 @@ impl AnyPage<'_> {
             .replace('\u{2029}', "\\u2029")
     }
 
-    fn defects(&self) -> Markup {
-        let is_on = |id: &str| self.plan.defects.iter().any(|on| on == id);
+    /// Renders a note for each historic bug that the plan enables.
+    fn defect_notes(&self) -> Markup {
+        let is_enabled = |id: &str| self.plan.defects.iter().any(|enabled| enabled == id);
         html! {
-            @for defect in self.plan.system.defects.iter().filter(|defect| is_on(defect.id())) {
+            @for defect in self.plan.system.defects.iter().filter(|defect| is_enabled(defect.id())) {
                 p.note { "This plan switches on the defect " b { (defect.id()) } ": " (defect.doc().trim()) }
             }
         }
     }
 
-    /// The plan, with a mark at each step.
-    fn plan(&self) -> Markup {
+    /// Renders the plan's text with notes above its steps, followed by the commands that repeat the run.
+    fn plan_section(&self) -> Markup {
         let text = AnyPlan { recorded: None, ..self.plan.clone() }.to_string();
-        let mut steps = 0;
+
+        // Pair each line with its step number, if it has one. The printer gives each step its own indented line.
         let mut lines = Vec::new();
+        let mut step_count = 0;
         let mut in_steps = false;
         for line in text.lines() {
-            let is_step = in_steps && line.starts_with("  ");
-            in_steps |= line == "steps = [";
-            steps += usize::from(is_step);
-            lines.push((line, is_step.then_some(steps)));
-        }
-        let idle = |step| self.result.stats.idle_steps.iter().find(|idle| idle.step == step);
-        let mark = |step: usize| -> Option<Cow<'_, str>> {
-            match self.others.without_step.get(step - 1) {
-                Some(without) => Some(without.in_words().into()),
-                None if !self.history.steps_done.contains(&step) => Some("never took effect".into()),
-                None => idle(step).map(|idle| format!("did nothing: {}", idle.why).into()),
+            if in_steps && line.starts_with("  ") {
+                step_count += 1;
+                lines.push((line, Some(step_count)));
+            } else {
+                in_steps |= line == "steps = [";
+                lines.push((line, None));
             }
-        };
+        }
+
         html! {
             section.plan aria-labelledby="plan" {
                 h2 #plan { "The plan" }
                 pre {
                     @for (line, step) in lines {
-                        @if let Some(mark) = step.and_then(mark) {
-                            span.mark { "  # " (mark) "\n" }
+                        @if let Some(note) = step.and_then(|number| self.step_note(number)) {
+                            span.mark { "  # " (note) "\n" }
                         }
                         span.step[step.is_some()] { (line) }
                         "\n"
                     }
                 }
-                @if steps > 0 && self.result.verdict.class.is_violation() && self.others.without_step.is_empty() {
+                @if step_count > 0 && self.result.verdict.class.is_violation() && self.others.without_step.is_empty() {
                     p { "To see what happens without each step, shrink the plan." }
                 }
                 h2 { "Repeat it" }
@@ -258,30 +267,45 @@ impl AnyPage<'_> {
         }
     }
 
-    /// The end of the run in words. The diagram replaces it.
-    fn last_moments(&self) -> Markup {
-        let mut matter: Vec<&Moment> = self.history.moments.iter().filter(|moment| moment.matters).collect();
-        // The answer of a client has the time at which it was printed, which can be before the last event.
-        matter.sort_by_key(|moment| (moment.kind == Kind::Violation, moment.time_ns));
-        let last = &matter[matter.len().saturating_sub(LAST)..];
-        // A run that was lost has no data for the diagram.
-        let others = if last.is_empty() { &self.result.last_events[..] } else { &[] };
+    /// Returns the note to show above the plan's step with this number (starting at 1): what happens without the step
+    /// if that is known, or else that the step had no effect.
+    fn step_note(&self, number: usize) -> Option<String> {
+        if let Some(without) = self.others.without_step.get(number - 1) {
+            return Some(without.step_note().to_owned());
+        }
+        if !self.history.steps_done.contains(&number) {
+            return Some("never took effect".to_owned());
+        }
+        let idle = self.result.stats.idle_steps.iter().find(|idle| idle.step == number)?;
+        Some(format!("did nothing: {}", idle.why))
+    }
+
+    /// Renders the last few important events as a plain list. If JavaScript is enabled, the diagram replaces it.
+    fn last_events_section(&self) -> Markup {
+        let mut important: Vec<&Moment> = self.history.moments.iter().filter(|moment| moment.matters).collect();
+        // A client's response carries the time at which it was printed, which can be earlier than the previous event.
+        important.sort_by_key(|moment| (moment.kind == Kind::Violation, moment.time_ns));
+        let last = &important[important.len().saturating_sub(LAST_EVENTS_SHOWN)..];
+
+        // A run whose worker was lost has no data for the diagram, so fall back to the raw events in its result.
+        let fallback = if last.is_empty() { &self.result.last_events[..] } else { &[] };
         html! {
             section.last aria-labelledby="last" {
                 h2 #last { "The last events that matter" }
                 ol {
-                    @for moment in last { (self.moment(moment)) }
-                    @for event in others { li { (event) } }
+                    @for moment in last { (self.list_item(moment)) }
+                    @for event in fallback { li { (event) } }
                 }
             }
         }
     }
 
-    fn moment(&self, moment: &Moment) -> Markup {
+    /// Renders one event as a list item, with its time, process and description.
+    fn list_item(&self, moment: &Moment) -> Markup {
         let lane = moment.lane.and_then(|lane| self.history.lanes.get(usize::from(lane)));
         html! {
             li.violation[moment.kind == Kind::Violation] {
-                time { (self.time(moment.time_ns)) }
+                time { (self.format_time(moment.time_ns)) }
                 " "
                 @if let Some(lane) = lane { b { (lane.name) } " " }
                 (moment.text)
@@ -289,16 +313,18 @@ impl AnyPage<'_> {
         }
     }
 
-    /// A time as plans count it.
-    fn time(&self, time_ns: u64) -> String {
+    /// Formats a time as seconds since the plan's steps began, such as `1.250s`. Earlier times are negative.
+    fn format_time(&self, time_ns: u64) -> String {
         let began_ns = self.history.began_ns;
         let sign = if time_ns < began_ns { "-" } else { "" };
         let micros = time_ns.abs_diff(began_ns) / 1_000;
         format!("{sign}{}.{:03}s", micros / 1_000_000, micros / 1_000 % 1_000)
     }
 
-    /// The earlier events that the violation contradicts.
-    fn argument(&self) -> Markup {
+    /// Renders the section that explains why the run is a violation: the checker's property, the earlier events that
+    /// the violation contradicts, and the order or cycle of operations. It is empty unless a checker reported the
+    /// failure.
+    fn violation_section(&self) -> Markup {
         let contradicted: Vec<_> =
             self.history.moments.iter().filter_map(|moment| Some((moment, moment.contradicted.as_ref()?))).collect();
         let spec = self.plan.system.checker(&self.result.verdict.check);
@@ -310,7 +336,7 @@ impl AnyPage<'_> {
                     p.note { "Source: " (spec.source) }
                     @if !contradicted.is_empty() {
                         p { "The end of the run contradicts earlier events:" }
-                        ol { @for (moment, why) in contradicted { (self.moment(moment)) p.note { (why) } } }
+                        ol { @for (moment, why) in contradicted { (self.list_item(moment)) p.note { (why) } } }
                     }
                     @if self.result.failures.first().is_some_and(|failure| failure.is_cycle) {
                         (super::cycle::drawing(&self.history.order))
@@ -326,14 +352,15 @@ impl AnyPage<'_> {
         }
     }
 
-    fn nearest_pass(&self) -> Markup {
+    /// Renders the section that shows where the most similar passing run first differs, if such a run was found.
+    fn nearest_pass_section(&self) -> Markup {
         html! {
             @if let Some(near) = &self.others.nearest_pass {
                 section aria-labelledby="nearest" {
                     h2 #nearest { "The nearest run that passes" }
                     p {
                         "It is the same plan, but chance decides anew shortly before the end. The first "
-                        (near.equal) " events are equal. At " (self.time(near.time_ns)) " the runs differ:"
+                        (near.equal) " events are equal. At " (self.format_time(near.time_ns)) " the runs differ:"
                     }
                     dl {
                         dt { "this run" } dd { (near.here) }
@@ -344,23 +371,22 @@ impl AnyPage<'_> {
         }
     }
 
-    /// Steps, checkers and faults that had no part in the run.
-    fn untested(&self) -> Markup {
+    /// Renders the section that lists what the run did not test: steps that never took effect, checkers that had
+    /// nothing to check, and kinds of faults that never occurred.
+    fn untested_section(&self) -> Markup {
         let stats = &self.result.stats;
-        let idle: Vec<&str> = self
-            .plan
-            .system
-            .checks
-            .iter()
-            .map(|spec| spec.name)
-            .filter(|name| !stats.checks_reached.iter().any(|reached| reached == name))
-            .collect();
+        let system = self.plan.system;
+
+        let was_reached = |name: &str| stats.checks_reached.iter().any(|reached| reached == name);
+        let checkers: Vec<&str> =
+            system.checks.iter().map(|spec| spec.name).filter(|name| !was_reached(name)).collect();
         let steps: Vec<String> = (1..=self.plan.body.steps.len())
             .filter(|step| !self.history.steps_done.contains(step))
             .map(|step| format!("step {step}"))
             .collect();
         let faults: Vec<&str> =
-            self.plan.system.faults.iter().copied().filter(|fault| !stats.faults_fired.contains_key(*fault)).collect();
+            system.faults.iter().copied().filter(|fault| !stats.faults_fired.contains_key(*fault)).collect();
+
         let list = |title: &str, names: String| {
             html! { @if !names.is_empty() { dt { (title) } dd { (names) } } }
         };
@@ -373,7 +399,7 @@ impl AnyPage<'_> {
                 }
                 dl {
                     (list("steps that never took effect", steps.join(", ")))
-                    (list("checkers with nothing to check", idle.join(", ")))
+                    (list("checkers with nothing to check", checkers.join(", ")))
                     (list("faults that never occurred", faults.join(", ")))
                 }
             }

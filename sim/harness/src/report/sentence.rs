@@ -1,4 +1,4 @@
-//! A failure in one sentence: the property that was expected, and what happened instead.
+//! Summarizes a failure for people, in the form `Expected: <property>. Instead, at <time>: <what happened>.`
 
 use std::fmt;
 
@@ -12,10 +12,15 @@ use crate::{
     verdict::Verdict,
 };
 
-/// The two parts of the text about a failure.
+/// The most semicolon-separated parts of a failure's detail that its summary shows. Some details list hundreds of
+/// regions.
+const DETAIL_PARTS_MAX: usize = 3;
+
+/// A failure's summary, in two parts so that the HTML report can style them differently.
 pub(crate) struct Sentence {
-    /// The property of the checker, if a checker reported the failure.
+    /// The part that states the checker's property: `Expected: …`. `None` if no checker reported the failure.
     pub expected: Option<String>,
+    /// The part that states what went wrong, such as `Instead, at 1.2s: …`.
     pub happened: String,
 }
 
@@ -28,90 +33,109 @@ impl fmt::Display for Sentence {
     }
 }
 
-/// The sentence for the outcome of a run. Its time counts from the beginning of the plan's steps, as
-/// times in plans do.
+/// Summarizes the outcome of a run: the property that was expected, and what happened instead. As in plans, the time is
+/// measured from when the steps began.
 pub fn sentence<S: System>(outcome: &Outcome) -> String {
     let verdict = &outcome.verdict;
-    sentence_of::<S>(&verdict.check, &verdict.fingerprint, &verdict.detail, Some(time(verdict, &outcome.stats)))
+    let at = failure_time(verdict, &outcome.stats);
+    sentence_of::<S>(&verdict.check, &verdict.fingerprint, &verdict.detail, Some(at))
 }
 
-/// The sentence for the verdict of a checker.
+/// Summarizes a failure from the fields of its verdict: the property that was expected, and what happened instead. `at`
+/// is the time of the failure, if it is known.
 pub fn sentence_of<S: System>(check: &str, fingerprint: &str, detail: &str, at: Option<Nanos>) -> String {
-    with_property(check::spec::<S>(check).ok().map(|spec| spec.property), [check, fingerprint, detail], at).to_string()
+    let property = check::spec::<S>(check).ok().map(|spec| spec.property);
+    Sentence::new(property, check, fingerprint, detail, at).to_string()
 }
 
 impl AnySystem {
-    /// See [`sentence`].
+    /// Summarizes the result of a run: the property that was expected, and what happened instead. This is the
+    /// type-erased form of [`sentence`].
     pub(crate) fn sentence(&self, result: &RunResult) -> String {
         self.sentence_parts(result).to_string()
     }
 
+    /// Summarizes the result of a run, keeping the expected property apart from what happened instead.
     pub(crate) fn sentence_parts(&self, result: &RunResult) -> Sentence {
-        let verdict @ Verdict { check, fingerprint, detail, .. } = &result.verdict;
+        let Verdict { check, fingerprint, detail, .. } = &result.verdict;
         let property = self.checker(check).map(|checker| checker.property);
-        with_property(property, [check, fingerprint, detail], Some(time(verdict, &result.stats)))
+        let at = failure_time(&result.verdict, &result.stats);
+        Sentence::new(property, check, fingerprint, detail, Some(at))
     }
 
-    /// See [`sentence_of`].
-    pub(crate) fn sentence_of(&self, verdict @ [check, ..]: [&str; 3], at: Option<Nanos>) -> String {
-        with_property(self.checker(check).map(|checker| checker.property), verdict, at).to_string()
+    /// Summarizes a failure from its checker, fingerprint and detail, and its time if that is known. This is the
+    /// type-erased form of [`sentence_of`].
+    pub(crate) fn sentence_of(&self, [check, fingerprint, detail]: [&str; 3], at: Option<Nanos>) -> String {
+        let property = self.checker(check).map(|checker| checker.property);
+        Sentence::new(property, check, fingerprint, detail, at).to_string()
     }
 }
 
-fn time(verdict: &Verdict, stats: &RunStats) -> Nanos {
+impl Sentence {
+    /// Builds a summary from the fields of a verdict. `property` is the guarantee that the checker named `check` tests.
+    /// It is `None` if there is no such checker, as for a pass or a lost worker.
+    fn new(property: Option<&str>, check: &str, fingerprint: &str, detail: &str, at: Option<Nanos>) -> Self {
+        let detail = shorten_detail(check, fingerprint, detail);
+        let Some(property) = property else {
+            let happened = if check.is_empty() {
+                "The run passed: no checker reported a violation.".to_owned()
+            } else {
+                format!("{check}: {detail}.")
+            };
+            return Self { expected: None, happened };
+        };
+
+        let at = at.map(|at| format!(", at {at}")).unwrap_or_default();
+        // After a diff, a full stop would look like part of its last line.
+        let has_diff = detail.contains("\n- ") || detail.contains("\n+ ");
+        let full_stop = if has_diff { "" } else { "." };
+        Self {
+            expected: Some(format!("Expected: {}.", property.trim_end_matches('.'))),
+            happened: format!("Instead{at}: {detail}{full_stop}"),
+        }
+    }
+}
+
+/// Returns the time of a verdict since the plan's steps began, rounded down to milliseconds.
+fn failure_time(verdict: &Verdict, stats: &RunStats) -> Nanos {
     Nanos::millis(verdict.time_ns.saturating_sub(stats.began_ns) / 1_000_000)
 }
 
-fn with_property(property: Option<&str>, [check, fingerprint, detail]: [&str; 3], at: Option<Nanos>) -> Sentence {
-    let happened = happened(check, fingerprint, detail);
-    let expected = property.map(|property| format!("Expected: {}.", property.trim_end_matches('.')));
-    let happened = match property {
-        Some(_) => {
-            let at = at.map(|at| format!(", at {at}")).unwrap_or_default();
-            // A full stop would look like a part of the last line of a listing.
-            let end = if happened.contains("\n- ") || happened.contains("\n+ ") { "" } else { "." };
-            format!("Instead{at}: {happened}{end}")
-        }
-        None if check.is_empty() => "The run passed: no checker reported a violation.".to_owned(),
-        None => format!("{check}: {happened}."),
-    };
-    Sentence { expected, happened }
-}
-
-/// The number of parts of a detail that the sentence has. Some details list hundreds of regions.
-const PARTS_MAX: usize = 3;
-
-/// The detail without the rule and the site in front, which are names of the checker.
+// RENAME without_headline -> strip_rule_prefix
+/// Removes the `rule: site: ` prefix from a verdict's detail, because those are the checker's internal names. They are
+/// taken from the fingerprint, which has the form `check/rule/site`.
 pub(crate) fn without_headline<'a>(check: &str, fingerprint: &str, detail: &'a str) -> &'a str {
-    let headline = fingerprint.strip_prefix(check).and_then(|rest| rest.strip_prefix('/')).unwrap_or_default();
-    detail.strip_prefix(&headline.replacen('/', ": ", 1)).and_then(|rest| rest.strip_prefix(": ")).unwrap_or(detail)
+    let rule_and_site = fingerprint.strip_prefix(check).and_then(|rest| rest.strip_prefix('/')).unwrap_or_default();
+    let prefix = rule_and_site.replacen('/', ": ", 1);
+    detail.strip_prefix(&prefix).and_then(|rest| rest.strip_prefix(": ")).unwrap_or(detail)
 }
 
-/// Returns the first `PARTS_MAX` parts of a detail, without the rule and the site in front. Semicolons separate the
-/// parts.
-fn happened(check: &str, fingerprint: &str, detail: &str) -> String {
-    let detail = without_headline(check, fingerprint, detail);
-    let parts: Vec<&str> = detail.trim_end_matches(['.', '\n']).split("; ").collect();
-    match parts.get(PARTS_MAX..) {
-        Some(more) if !more.is_empty() => format!("{}; and {} more", parts[..PARTS_MAX].join("; "), more.len()),
-        _ => parts.join("; "),
+/// Shortens a verdict's detail for its summary. It removes the `rule: site: ` prefix and the final full stop, and cuts
+/// a long semicolon-separated list down to its first few items and a count of the rest.
+fn shorten_detail(check: &str, fingerprint: &str, detail: &str) -> String {
+    let detail = without_headline(check, fingerprint, detail).trim_end_matches(['.', '\n']);
+    let parts: Vec<&str> = detail.split("; ").collect();
+    if parts.len() <= DETAIL_PARTS_MAX {
+        return detail.to_owned();
     }
+    let (shown, omitted) = parts.split_at(DETAIL_PARTS_MAX);
+    format!("{}; and {} more", shown.join("; "), omitted.len())
 }
 
 #[cfg(test)]
 mod tests {
-    use super::happened;
+    use super::shorten_detail;
 
     #[test]
-    fn the_names_of_the_checker_are_left_out() {
-        assert_eq!(happened("check", "check/rule/a site", "rule: a site: it broke."), "it broke");
-        assert_eq!(happened("check", "check/rule", "rule: it broke"), "it broke");
-        assert_eq!(happened("worker-lost", "worker-lost: died", "died"), "died");
+    fn the_rule_and_site_are_omitted() {
+        assert_eq!(shorten_detail("check", "check/rule/a site", "rule: a site: it broke."), "it broke");
+        assert_eq!(shorten_detail("check", "check/rule", "rule: it broke"), "it broke");
+        assert_eq!(shorten_detail("worker-lost", "worker-lost: died", "died"), "died");
     }
 
     #[test]
-    fn a_long_list_is_cut() {
-        assert_eq!(happened("check", "check", "a; b; c"), "a; b; c");
-        assert_eq!(happened("check", "check", "a; b; c; d; e"), "a; b; c; and 2 more");
+    fn a_long_list_is_truncated() {
+        assert_eq!(shorten_detail("check", "check", "a; b; c"), "a; b; c");
+        assert_eq!(shorten_detail("check", "check", "a; b; c; d; e"), "a; b; c; and 2 more");
     }
 }
