@@ -1,4 +1,7 @@
-//! One machine, which runs one program from its start to its end or to a power loss.
+//! A single simulated machine, which runs one program per boot.
+//!
+//! Tests of storage libraries use it directly: they install a disk, boot the machine, and pass the resulting record to
+//! the disk model to find out what a power loss leaves. A [`Cluster`](crate::cluster::Cluster) uses it only for setup.
 
 use std::{
     fs::{self, File, OpenOptions, Permissions},
@@ -14,7 +17,7 @@ use std::{
 use crate::{
     DISK, MachineError, Program, SYSTEM, Tried,
     disk::Disk,
-    isolate::{self, Watched},
+    isolate::{self, PidFd},
     kernel::{
         EPOCH_NS, End, Layout, Settings, call,
         fault::{FAULTS, Fault},
@@ -30,205 +33,203 @@ use crate::{
     root::{self, etc::RealEtc},
 };
 
-/// The end of a program.
+/// The most system calls in one boot.
+const CALLS_MAX: u64 = 3_000_000;
+
+/// The most simulated time that one boot may take. It stops programs that poll forever.
+const BOOT_NS_MAX: u64 = 600_000_000_000;
+
+/// The CPU time that a thread may use without a system call before it is interrupted to check whether it is spinning.
+const SPIN_CHECK_INTERVAL: Duration = Duration::from_millis(1);
+
+/// The PID of the program that a boot starts.
+const PROGRAM_PID: u32 = 10;
+
+/// The reason why a boot ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ended {
-    /// With this status.
+    /// The program exited with this status.
     Exited(i32),
-    /// By this signal.
+    /// This signal killed the program.
     Killed(i32),
-    /// A call that the machine does not have.
+    /// The program made a system call that the machine does not support. The text describes the call.
     Unsupported(String),
-    /// Released programs name it, but no program ends so.
+    /// Never produced. It exists only because code written for earlier releases refers to it.
     #[doc(hidden)]
     Static,
-    /// All threads wait for each other.
+    /// All threads were waiting, and nothing could wake them.
     Deadlock,
-    /// It made more calls, or took more simulated time, than it may.
+    /// The program exceeded the limit on system calls or on simulated time.
     TooLong,
-    /// It computed for too long without any call.
+    /// The program ran for too long without making a system call.
     Stuck,
-    /// The record or a table of the machine is full.
+    /// The record, or one of the kernel model's fixed-size tables, filled up.
     Full,
 }
 
-/// The events of one incarnation of the machine.
+/// Everything that happened during one boot of a [`Machine`].
 #[derive(Clone, Debug)]
 pub struct Boot {
-    /// How the program ended.
+    /// The reason why the boot ended.
     pub ended: Ended,
-    /// Everything that it did.
+    /// The program's file operations, notes and output, in order.
     pub record: Vec<Entry>,
-    /// Everything that it printed.
+    /// The program's standard output and standard error, preceded by the shim's error message if it failed.
     pub output: String,
-    /// The hash of all calls.
+    /// The hash of all system calls.
     pub trace_hash: u64,
-    /// The number of calls.
+    /// The number of system calls.
     pub calls: u64,
-    /// The first calls, for a comparison with another run.
+    /// The first system calls, for finding the point where two runs diverge.
     pub trace: Vec<trace::Entry>,
-    /// The time at the end.
+    /// The simulated time when the boot ended.
     pub now_ns: u64,
 }
 
-/// The simulated machine. There can be one in an isolated process.
+/// The settings for one boot of a [`Machine`].
+#[derive(Clone, Copy, Debug, Default)]
+pub struct BootOptions {
+    /// The seed for every random choice.
+    pub seed: u64,
+    /// One in this many system calls switches to another thread. With 0, only blocking calls do.
+    pub preempt: u64,
+    /// Whether the scheduler starves some threads for a while.
+    pub starve: bool,
+    /// The simulated time at the start.
+    pub now_ns: u64,
+    /// The disk faults to inject.
+    pub faults: [Option<Fault>; FAULTS],
+    /// The ID of the user who runs the program and owns the disk's top directory. 0 is root.
+    pub user: u32,
+}
+
+/// A simulated machine that runs one program at a time. An isolated process can create only one.
 pub struct Machine {
     pub(crate) memory: Memory,
     pub(crate) real_etc: RealEtc,
-    /// The files that do not belong to root, with their users.
+    /// The files on the installed disk that do not belong to root, each with its owner's user ID.
     owners: Vec<(Inode, u32)>,
     kernel_version: u32,
 }
 
-/// The settings of the kernel for one program on one machine.
-pub fn settings(options: &BootOptions) -> Result<Settings, MachineError> {
-    let system = Path::new(SYSTEM);
-    let inode = |path: &Path| fs::metadata(path).map(|file| (file.dev(), file.ino())).tried("read a file's inode");
-    let ((system, notes), (_, output)) = (inode(&system.join("notes"))?, inode(&system.join("output"))?);
-    Ok(Settings {
-        seed: options.seed,
-        preempt: options.preempt,
-        starve: options.starve,
-        calls_max: CALLS_MAX,
-        until_ns: options.now_ns + LASTING_NS_MAX,
-        disk: inode(Path::new(DISK))?.0,
-        system,
-        notes,
-        output,
-        random: inode(Path::new("/dev/urandom"))?.1,
-        cluster: false,
-        fast: true,
-        lenient: false,
-        faults: options.faults,
-    })
-}
-
-/// The limits and random choices of one incarnation.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct BootOptions {
-    /// The seed of every random choice.
-    pub seed: u64,
-    /// One call in this many gives the turn to another thread.
-    pub preempt: u64,
-    /// Whether some threads get no turn for a while.
-    pub starve: bool,
-    /// The simulated time at the start.
-    pub now_ns: u64,
-    /// The faults of the disk.
-    pub faults: [Option<Fault>; FAULTS],
-    /// The user who runs the program, and owns the folder of the disk. 0 is root.
-    pub user: u32,
-}
-
-const CALLS_MAX: u64 = 3_000_000;
-
-/// The most simulated time that a program may take. It ends programs that poll forever.
-const LASTING_NS_MAX: u64 = 600_000_000_000;
-
-/// After this time without a call, a thread is asked whether it waits in a loop.
-const QUIET: Duration = Duration::from_millis(1);
-
 impl Machine {
-    /// Makes the machine. The calling process must have the role `Control`.
+    /// Creates the machine. The calling process must be an isolated process, with the role `Control`.
     pub fn new() -> Result<Self, MachineError> {
         Self::with_files(&[])
     }
 
-    /// The same. Programs see these files and folders in `/here`, read-only.
+    /// Creates a machine whose programs see the given files and directories in `/here`, read-only. The calling process
+    /// must be an isolated process, with the role `Control`.
     pub fn with_files(here: &[PathBuf]) -> Result<Self, MachineError> {
-        isolate::test_dispatch().tried("intercept system calls, which needs Linux 5.12 or newer")?;
-        crate::needs::filters().tried("filter system calls")?;
-        let real_etc = root::make(here, true).tried("make the file system of the machine")?;
-        let system = Path::new(SYSTEM);
-        fs::write(system.join("shim"), shim::IMAGE).tried("write the shim")?;
+        isolate::probe_syscall_user_dispatch().tried("intercept system calls, which needs Linux 5.12 or newer")?;
+        crate::needs::probe_seccomp().tried("filter system calls")?;
+
+        let real_etc = root::build(here, true).tried("make the file system of the machine")?;
+        let machine_dir = Path::new(SYSTEM);
+        fs::write(machine_dir.join("shim"), shim::IMAGE).tried("write the shim")?;
         for name in ["notes", "output", "errors"] {
-            // Programs of every user write to them.
-            let file = File::create(system.join(name)).tried("make the files of the machine")?;
+            // Programs write to these files, whichever user they run as.
+            let file = File::create(machine_dir.join(name)).tried("make the files of the machine")?;
             file.set_permissions(Permissions::from_mode(0o666)).tried("make the files of the machine")?;
         }
-        let shared = OpenOptions::new().create(true).truncate(true).read(true).write(true).open(system.join("shared"));
-        let shared = shared.tried("make the shared memory")?;
+
+        let shared = OpenOptions::new()
+            .create(true)
+            .truncate(true)
+            .read(true)
+            .write(true)
+            .open(machine_dir.join("shared"))
+            .tried("make the shared memory")?;
         shared.set_len(size_of::<Layout>() as u64).tried("make the shared memory")?;
         let mut memory = Memory::map(&shared).tried("map the shared memory")?;
-        memory.processor().features = processor::words();
-        let device = |path| fs::metadata(path).map(|file| file.dev()).tried("read a file's inode");
-        (memory.outside().proc, memory.outside().made) = (device(REAL_PROC)?, device(root::MADE)?);
-        memory.outside().errors = fs::metadata(system.join("errors")).tried("read a file's inode")?.ino();
-        isolate::allow_descriptors().tried("raise the limit of open files")?;
-        isolate::settle().tried("choose a processor")?;
+        memory.processor().features = processor::feature_words();
+        memory.outside().proc = stat(REAL_PROC)?.dev();
+        memory.outside().made = stat(root::SYNTHETIC_DIR)?.dev();
+        memory.outside().errors = stat(machine_dir.join("errors"))?.ino();
+
+        isolate::set_open_file_limit().tried("raise the limit of open files")?;
+        isolate::pin_cpu_and_disable_aslr().tried("choose a processor")?;
         Ok(Self { memory, real_etc, owners: Vec::new(), kernel_version: version::FIRST })
     }
 
-    /// Selects the [version](crate::kernel::version) of the kernel for later boots. Storage libraries run on the first.
+    /// Selects the [kernel version](crate::kernel::version) for later boots. The default, which tests of storage
+    /// libraries use, is the first version.
     #[doc(hidden)]
     pub fn set_kernel_version(&mut self, version: u32) {
         self.kernel_version = version;
     }
 
-    /// Puts a disk into the machine, in place of the one before. Its files get new inodes.
+    /// Replaces the machine's disk. The files get new inodes, so the disk is returned with those.
     pub fn install(&mut self, disk: Disk) -> Result<Disk, MachineError> {
-        let disk = disk.lay_out(root::new_disk().tried("mount the disk")?).tried("lay out the disk")?;
+        let mount_point = root::new_disk().tried("mount the disk")?;
+        let disk = disk.lay_out(mount_point).tried("lay out the disk")?;
         self.owners = disk.owners().collect();
         Ok(disk)
     }
 
-    /// Starts the machine with a program, and waits for the end of this program.
+    /// Boots the machine, runs `program` until it exits or hits a limit, and then kills all remaining processes.
     pub fn boot(&mut self, program: &Program, options: BootOptions) -> Result<Boot, MachineError> {
         let settings = settings(&options)?;
-        const PID: u32 = 10;
         File::create(Path::new(SYSTEM).join("errors")).tried("empty the output")?;
-        root::clear().tried("empty the folders that lose their files")?;
+        root::clear_volatile_directories().tried("empty the folders that lose their files")?;
         self.memory.clear_turns();
         self.memory.net().used = 0;
-        self.memory.restart(settings, PID);
+        self.memory.restart(settings, PROGRAM_PID);
         self.memory.kernel().schedule.set_version(self.kernel_version);
         self.memory.files().clear();
         self.memory.kernel().schedule.now_ns = options.now_ns;
-        self.own_files(options.user)?;
-        root::proc::boot(Path::new("/proc"), options.seed, EPOCH_NS).tried("make the files of /proc")?;
-        program.start(PID, ("input", Input::Text), None)?;
-        let program = Watched::new(PID).tried("watch the program")?;
-        let is_stuck = self.memory.wait([Duration::ZERO, QUIET], |_| program.ends_within(Duration::ZERO)).is_err();
-        // The next disk uses the same inodes.
-        *self.memory.mapped_files() = <_>::default();
+        self.set_owners(options.user)?;
+        root::proc::write_boot_files(Path::new("/proc"), options.seed, EPOCH_NS).tried("make the files of /proc")?;
+
+        program.start(PROGRAM_PID, ("input", Input::Text), None)?;
+        let process = PidFd::open(PROGRAM_PID).tried("watch the program")?;
+        let has_exited = |_now_ns| process.exits_within(Duration::ZERO);
+        let is_stuck = self.memory.wait([Duration::ZERO, SPIN_CHECK_INTERVAL], has_exited).is_err();
+
+        // Mapped files are tracked by inode, and the next disk reuses the same inodes.
+        *self.memory.mapped_files() = Default::default();
         if is_stuck {
-            isolate::kill(PID, libc::SIGKILL);
+            isolate::kill(PROGRAM_PID, libc::SIGKILL);
         }
-        let status = isolate::wait_for(PID).tried("wait for the program")?;
-        // Processes in the background lose power, too.
-        isolate::end_all_others();
-        let mut boot = self.finish(status);
+        let status = isolate::wait_for(PROGRAM_PID).tried("wait for the program")?;
+        // Background processes lose power too.
+        isolate::kill_all_others();
+
+        let mut boot = self.collect_result(status);
         if is_stuck {
             boot.ended = Ended::Stuck;
         }
         Ok(boot)
     }
 
-    /// Gives the files on the disk to their owners, and the program to its user.
-    fn own_files(&mut self, user: u32) -> Result<(), MachineError> {
-        let root = fs::metadata(DISK).tried("read a file's inode")?.ino();
+    /// Tells the kernel model who owns the files on the disk, and that the program runs as `user`, who also owns the
+    /// disk's top directory.
+    fn set_owners(&mut self, user: u32) -> Result<(), MachineError> {
+        let top_inode = stat(DISK)?.ino();
         let users = self.memory.users();
         users.clear();
-        for (inode, user) in self.owners.iter().copied().chain([(root, user)]) {
-            users.give(user::file(inode, true), [user; 2]);
+        for (inode, owner) in self.owners.iter().copied().chain([(top_inode, user)]) {
+            users.give(user::file(inode, true), [owner; 2]);
         }
         users.identities[0] = Identity { users: [user; 3], groups: [user; 3], ..Identity::default() };
         Ok(())
     }
 
-    fn finish(&mut self, status: ExitStatus) -> Boot {
+    /// Reads the result of a boot from the shared memory, after the program exited with `status`.
+    fn collect_result(&mut self, status: ExitStatus) -> Boot {
         let record = record::read(self.memory.record());
-        // The shim prints there if it fails.
+        // If the shim itself fails, it writes its message to this file.
         let mut output = fs::read_to_string(Path::new(SYSTEM).join("errors")).unwrap_or_default();
         for entry in &record {
             if let Operation::Output { text, .. } = &entry.operation {
                 output.push_str(text);
             }
         }
+
         let kernel = self.memory.kernel();
-        let [number, first, second] = kernel.end_details;
         let ended = match (kernel.end, status.signal()) {
             (End::Unsupported, _) => {
+                let [number, first, second] = kernel.end_details;
                 let name = call::name(number as usize);
                 Ended::Unsupported(format!("{name}({first:#x}, {second:#x}, ...) on thread {}", kernel.schedule.holder))
             }
@@ -238,7 +239,42 @@ impl Machine {
             (End::Open, Some(signal)) => Ended::Killed(signal),
             (End::Open, None) => Ended::Exited(status.code().unwrap_or(-1)),
         };
-        let (trace_hash, calls, now_ns) = (kernel.trace.hash, kernel.trace.count, kernel.schedule.now_ns);
-        Boot { ended, record, output, trace_hash, calls, trace: self.memory.calls().to_vec(), now_ns }
+        Boot {
+            ended,
+            record,
+            output,
+            trace_hash: kernel.trace.hash,
+            calls: kernel.trace.count,
+            now_ns: kernel.schedule.now_ns,
+            trace: self.memory.calls().to_vec(),
+        }
     }
+}
+
+// RENAME settings -> kernel_settings
+/// Returns the kernel model's settings for one boot of a single machine. They include the devices and inodes by which
+/// the shim recognises the disk and the special files, so those must exist already.
+pub fn settings(options: &BootOptions) -> Result<Settings, MachineError> {
+    let notes = stat(Path::new(SYSTEM).join("notes"))?;
+    let output = stat(Path::new(SYSTEM).join("output"))?;
+    Ok(Settings {
+        seed: options.seed,
+        preempt: options.preempt,
+        starve: options.starve,
+        calls_max: CALLS_MAX,
+        until_ns: options.now_ns + BOOT_NS_MAX,
+        disk: stat(DISK)?.dev(),
+        system: notes.dev(),
+        notes: notes.ino(),
+        output: output.ino(),
+        random: stat("/dev/urandom")?.ino(),
+        cluster: false,
+        fast: true,
+        lenient: false,
+        faults: options.faults,
+    })
+}
+
+fn stat(path: impl AsRef<Path>) -> Result<fs::Metadata, MachineError> {
+    fs::metadata(path).tried("read a file's inode")
 }

@@ -1,34 +1,41 @@
-//! The clocks of the hosts of a cluster. Each can differ from the simulated time, at any time.
+//! Sets, steps and skews the clocks of a cluster's machines.
+//!
+//! There is one simulated time for the whole cluster. Each machine has its own clock, which can differ from that time.
 
 use super::cluster::{Cluster, HostId};
 use crate::kernel::{EPOCH_NS, clock::Clock};
 
-/// The time by which all clocks on the wall begin after [`EPOCH_NS`].
+// RENAME Date -> DateOffset
+/// The nanoseconds from the default start date, [`EPOCH_NS`], to the date at which a cluster's wall clocks start.
 #[derive(Clone, Copy, Default)]
 pub struct Date(u64);
 
 impl Date {
-    /// A simulated time for the disk model, which adds [`EPOCH_NS`] to get the times of files.
+    // RENAME for_disks -> to_disk_time
+    /// Shifts a simulated time by this offset, for the disk model. That model computes file timestamps by adding
+    /// [`EPOCH_NS`] to the time that it is given, so they then agree with the wall clocks.
     pub fn for_disks(self, now_ns: u64) -> u64 {
         now_ns + self.0
     }
 }
 
 impl Cluster {
-    /// Lets all clocks on the wall begin at this time of Unix, if it is after [`EPOCH_NS`]. The cluster must have no
-    /// hosts yet.
+    /// Makes all wall clocks start at the Unix time `unix_ns`, or at [`EPOCH_NS`] if that is later. Call it before
+    /// adding any machine.
     pub fn set_date(&mut self, unix_ns: u64) {
         self.date = Date(unix_ns.saturating_sub(EPOCH_NS));
         let offset_ns = self.date.0 as i64;
-        self.memory.net().clocks.iter_mut().for_each(|clock| clock.set_offset(offset_ns));
+        for clock in &mut self.memory.net().clocks {
+            clock.set_offset(offset_ns);
+        }
     }
 
-    /// Sets a host's clock on the wall forward, or back if the number is negative.
+    /// Makes a machine's wall clock jump forward, or back if `by_ns` is negative.
     pub fn step_clock(&mut self, host: HostId, by_ns: i64) {
         self.clock(host).step(by_ns);
     }
 
-    /// Makes a host's clocks run faster, or slower if the number is negative, by so many millionths.
+    /// Makes a machine's clocks run fast by `drift_ppm` parts per million from now on, or slow if that is negative.
     pub fn set_clock_drift(&mut self, host: HostId, drift_ppm: i64) {
         let now_ns = self.now_ns();
         self.clock(host).set_drift(drift_ppm, now_ns);

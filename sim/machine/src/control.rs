@@ -1,8 +1,15 @@
-//! The isolated process in which a run happens: its start, its request and its answer.
+//! Starts the isolated process in which a run happens, sends it a request, and reads its response.
+//!
+//! The isolated process is a second instance of the current executable, in new namespaces. An environment variable
+//! tells it its [`Role`]. The request arrives on its standard input. On its standard output, it prints any number of
+//! progress lines, then a marker line, and then the response.
+//!
+//! The parent calls [`run_isolated`] or one of the `ask` functions. The child calls [`serve`], [`answer`] or
+//! [`answer_with`].
 
 use std::{
     io::{self, BufRead as _, BufReader, Read as _, Write as _},
-    process::{Child, Command, ExitCode, Stdio},
+    process::{Child, ChildStdout, Command, ExitCode, Stdio},
     time::Duration,
 };
 
@@ -11,28 +18,33 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{MachineError, Tried, isolate, needs, progress, root::disk_layers};
 
-/// How often the side that waits for an isolated process checks whether it was stopped.
-const STOP_CHECK: Duration = Duration::from_millis(100);
+/// How often the parent checks whether the user interrupted the command, while it waits for an isolated process.
+const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The variable that tells a process of this program its part in a run.
-pub const PART: &str = "REENACT_MACHINE";
+/// The environment variable that tells a new instance of this executable its [`Role`].
+pub const ROLE_VARIABLE: &str = "REENACT_MACHINE";
 
-/// The part of this process in a run.
+/// The line that an isolated process prints just before its response. It is needed because the executable may be a test
+/// binary, and Rust's test harness prints lines of its own.
+const RESPONSE_MARKER: &str = "--- the answer of the machine ---\n";
+
+/// The purpose for which this instance of the executable was started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// None: a person or a test started it.
+    /// A user or a test started it, so it is outside any simulation.
     Outside,
-    /// It controls a machine. Its input is the job, its output the result.
+    /// It is an isolated process, which controls machines. It reads a request from standard input, and writes the
+    /// response to standard output.
     Control,
-    /// It is a program on the machine.
+    /// It runs as a program on a simulated machine.
     Program,
-    /// It does the work of such a program on the real system, in its current folder.
+    /// It does the same work as with [`Role::Program`], but on the real kernel and in its current directory.
     Native,
 }
 
-/// The part of this process.
+/// Returns the role that the parent gave this process with [`set_role`].
 pub fn role() -> Role {
-    match std::env::var(PART).as_deref() {
+    match std::env::var(ROLE_VARIABLE).as_deref() {
         Ok("control") => Role::Control,
         Ok("program") => Role::Program,
         Ok("native") => Role::Native,
@@ -40,27 +52,25 @@ pub fn role() -> Role {
     }
 }
 
-/// Gives a process of this program its part.
+/// Sets what [`role`] returns in the instance of this executable that `command` starts.
 pub fn set_role(command: &mut Command, role: Role) {
     match role {
-        Role::Outside => command.env_remove(PART),
-        Role::Control => command.env(PART, "control"),
-        Role::Program => command.env(PART, "program"),
-        Role::Native => command.env(PART, "native"),
+        Role::Outside => command.env_remove(ROLE_VARIABLE),
+        Role::Control => command.env(ROLE_VARIABLE, "control"),
+        Role::Program => command.env(ROLE_VARIABLE, "program"),
+        Role::Native => command.env(ROLE_VARIABLE, "native"),
     };
 }
 
-/// The line before the answer of an isolated process. The test harness of Rust prints lines of its
-/// own.
-const ANSWER: &str = "--- the answer of the machine ---\n";
-
-/// Runs a job in an isolated process of this program, and returns its answer. There, [`role`]
-/// returns [`Role::Control`], the job is the standard input, and [`answer`] ends the process.
+/// Starts this executable as an isolated process with `arguments`, sends it `job`, and returns its response.
+///
+/// In that process, [`role`] returns [`Role::Control`]. It reads the job from standard input, and calls [`answer`].
 pub fn run_isolated(job: &str, arguments: &[&str]) -> Result<String, MachineError> {
-    exchange(&[job.as_bytes()], arguments, Watcher::NONE).map(|answer| String::from_utf8_lossy(&answer).into_owned())
+    let response = exchange(&[job.as_bytes()], arguments, Watcher::NONE)?;
+    Ok(String::from_utf8_lossy(&response).into_owned())
 }
 
-/// The side that waits for an isolated process.
+/// Callbacks with which a parent shows the progress of an isolated process, and cancels it.
 #[derive(Clone, Copy)]
 #[non_exhaustive]
 pub struct Watcher {
@@ -69,75 +79,93 @@ pub struct Watcher {
 }
 
 impl Watcher {
+    /// Ignores progress, and never cancels.
     const NONE: Self = Self::new(|_| {}, || false);
 
-    /// `on_progress` gets each line about the progress of the run. The process is killed once `is_stopped`.
+    /// Creates a watcher that passes each progress line to `on_progress`, and kills the process as soon as `is_stopped`
+    /// returns true.
     pub const fn new(on_progress: fn(&str), is_stopped: fn() -> bool) -> Self {
         Self { on_progress, is_stopped }
     }
 
-    /// Reads all that a process prints, without the lines about its progress.
-    fn read(self, child: &mut Child) -> io::Result<Vec<u8>> {
+    /// Reads the child's standard output to the end, and returns it without the progress lines, which go to the
+    /// callback. Kills the child and fails if the user interrupts the command before the response begins.
+    fn read_output(self, child: &mut Child) -> io::Result<Vec<u8>> {
         let mut pipe = BufReader::new(child.stdout.take().expect("standard output is a pipe"));
-        let (mut output, pause) = (Vec::new(), STOP_CHECK.try_into().ok());
-        while !output.ends_with(ANSWER.as_bytes()) {
+        let mut output = Vec::new();
+        while !output.ends_with(RESPONSE_MARKER.as_bytes()) {
             if (self.is_stopped)() {
                 child.kill()?;
                 child.wait()?;
                 return Err(io::Error::other("the command was interrupted"));
             }
-            let is_ready =
-                || matches!(poll(&mut [PollFd::new(pipe.get_ref(), PollFlags::IN)], pause.as_ref()), Ok(1..));
-            if pipe.buffer().is_empty() && !is_ready() {
+            if pipe.buffer().is_empty() && !is_readable_within(pipe.get_ref(), STOP_CHECK_INTERVAL) {
                 continue;
             }
+
             let mut line = Vec::new();
-            match (pipe.read_until(b'\n', &mut line)?, line.strip_prefix(progress::PREFIX.as_bytes())) {
-                (0, _) => break,
-                (_, Some(text)) => (self.on_progress)(String::from_utf8_lossy(text).trim_end()),
-                (_, None) => output.append(&mut line),
+            if pipe.read_until(b'\n', &mut line)? == 0 {
+                break;
+            }
+            match line.strip_prefix(progress::LINE_PREFIX.as_bytes()) {
+                Some(text) => (self.on_progress)(String::from_utf8_lossy(text).trim_end()),
+                None => output.append(&mut line),
             }
         }
-        pipe.read_to_end(&mut output).map(|_| output)
+        pipe.read_to_end(&mut output)?;
+        Ok(output)
     }
 }
 
-fn exchange(input: &[&[u8]], arguments: &[&str], watcher: Watcher) -> Result<Vec<u8>, MachineError> {
+/// Waits until `pipe` has data or is closed. Returns false if `timeout` passes first, or if a signal ends the wait.
+fn is_readable_within(pipe: &ChildStdout, timeout: Duration) -> bool {
+    matches!(poll(&mut [PollFd::new(pipe, PollFlags::IN)], timeout.try_into().ok().as_ref()), Ok(1..))
+}
+
+/// Starts an isolated process, writes the parts of `request` to its standard input, and waits for it to exit. Returns
+/// everything that it printed after [`RESPONSE_MARKER`].
+fn exchange(request: &[&[u8]], arguments: &[&str], watcher: Watcher) -> Result<Vec<u8>, MachineError> {
     let mut command = Command::new("/proc/self/exe");
     set_role(&mut command, Role::Control);
-    // The process keeps the disks in its heap, and forks for each command. Huge pages make both cheaper.
+    // The process keeps the disk models in its heap, and forks for each command. Huge pages make both cheaper.
     command.env("GLIBC_TUNABLES", "glibc.malloc.hugetlb=1");
     command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped());
     isolate::isolate(&mut command);
-    let mut child = command.spawn().map_err(refused)?;
-    // If the process ends early, its exit status says more than the broken pipe.
-    let _ = child.stdin.take().map(|mut pipe| input.iter().try_for_each(|part| pipe.write_all(part)));
-    let mut output = watcher.read(&mut child).tried("read from the isolated process")?;
+    let mut child = command.spawn().map_err(spawn_error)?;
+
+    if let Some(mut stdin) = child.stdin.take() {
+        // If the process exits early, its exit status says more than the broken pipe.
+        let _ = request.iter().try_for_each(|part| stdin.write_all(part));
+    }
+    let mut output = watcher.read_output(&mut child).tried("read from the isolated process")?;
     let status = child.wait().tried("read from the isolated process")?;
     disk_layers::remove_abandoned();
-    match memchr::memmem::find(&output, ANSWER.as_bytes()) {
-        Some(at) if status.success() => Ok(output.split_off(at + ANSWER.len())),
+
+    match memchr::memmem::find(&output, RESPONSE_MARKER.as_bytes()) {
+        Some(marker_start) if status.success() => Ok(output.split_off(marker_start + RESPONSE_MARKER.len())),
         _ => {
             let text = String::from_utf8_lossy(&output);
-            let problem = io::Error::other(format!("it ended with {status} and printed `{text}`"));
-            Err(MachineError { action: "the isolated process failed".to_owned(), source: problem })
+            let source = io::Error::other(format!("it ended with {status} and printed `{text}`"));
+            Err(MachineError { action: "the isolated process failed".to_owned(), source })
         }
     }
 }
 
-/// The error for an isolated process that does not start.
-pub(crate) fn refused(error: io::Error) -> MachineError {
+/// Builds the error for an isolated process that failed to start. If probing shows that the host forbids a required
+/// feature, the error names that feature and a remedy instead of `error`.
+pub(crate) fn spawn_error(error: io::Error) -> MachineError {
     let source = needs::refusal().map_or(error, io::Error::other);
     MachineError { action: "cannot make namespaces".to_owned(), source }
 }
 
-/// Sends a request to an isolated process, and returns its answer. Both are JSON.
+/// Starts an isolated process with `arguments`, sends it `request`, and returns its response. Both travel as JSON.
 pub fn ask<T: DeserializeOwned>(request: &impl Serialize, arguments: &[&str]) -> Result<T, String> {
-    ask_with(request, &[], arguments).map(|(answer, _)| answer)
+    ask_with(request, &[], arguments).map(|(response, _)| response)
 }
 
-/// The same with bytes that are too many for JSON. Those of the request come out of [`attached`], and those of the
-/// answer go into [`answer_with`].
+/// Like [`ask`], but both the request and the response can carry raw bytes that are too large for JSON.
+///
+/// The isolated process reads `bytes` with [`attached`], and sends its own with [`answer_with`].
 pub fn ask_with<T: DeserializeOwned>(
     request: &impl Serialize,
     bytes: &[&[u8]],
@@ -146,49 +174,63 @@ pub fn ask_with<T: DeserializeOwned>(
     ask_watched(request, bytes, arguments, Watcher::NONE)
 }
 
-/// The same for a command that shows its progress, and that its user can interrupt.
+/// Like [`ask_with`], but `watcher` receives the isolated process's progress lines and can cancel it.
 pub fn ask_watched<T: DeserializeOwned>(
     request: &impl Serialize,
     bytes: &[&[u8]],
     arguments: &[&str],
     watcher: Watcher,
 ) -> Result<(T, Vec<u8>), String> {
-    let request = serde_json::to_string(request).expect("a request is plain data") + "\n";
-    let mut answer =
-        exchange(&[&[request.as_bytes()], bytes].concat(), arguments, watcher).map_err(|error| error.to_string())?;
-    // JSON has no zero byte.
-    let bytes = memchr::memchr(0, &answer).map(|end| answer.split_off(end).split_off(1)).unwrap_or_default();
-    let unread = |error| format!("the isolated process answered `{}`: {error}", String::from_utf8_lossy(&answer));
-    Ok((serde_json::from_slice(&answer).map_err(unread)?, bytes))
+    let request_line = serde_json::to_string(request).expect("a request is plain data") + "\n";
+    let request_parts = [&[request_line.as_bytes()], bytes].concat();
+    let mut json = exchange(&request_parts, arguments, watcher).map_err(|error| error.to_string())?;
+
+    // JSON contains no zero byte, so the first one separates it from the attached bytes.
+    let attachment = match memchr::memchr(0, &json) {
+        Some(separator) => json.split_off(separator).split_off(1),
+        None => Vec::new(),
+    };
+    let response = serde_json::from_slice(&json)
+        .map_err(|error| format!("the isolated process answered `{}`: {error}", String::from_utf8_lossy(&json)))?;
+    Ok((response, attachment))
 }
 
-/// The next so many bytes of a request.
+/// In an isolated process, reads the next `length` of the raw bytes that [`ask_with`] attached to the request.
 pub fn attached(length: usize) -> io::Result<Vec<u8>> {
     let mut bytes = vec![0; length];
-    io::stdin().read_exact(&mut bytes).map(|()| bytes)
+    io::stdin().read_exact(&mut bytes)?;
+    Ok(bytes)
 }
 
-/// The `main` function of an isolated process: answers the request of [`ask`]. Returns only if there is none.
+/// The `main` function of an isolated process. It reads the request that [`ask`] sent, responds with the result of
+/// `work`, and exits. It returns only if it cannot read a valid request.
 pub fn serve<Q: DeserializeOwned, A: Serialize>(work: impl FnOnce(Q) -> A) -> ExitCode {
     let line = io::stdin().lock().lines().next().and_then(Result::ok).unwrap_or_default();
     let Ok(request) = serde_json::from_str(&line) else { return ExitCode::FAILURE };
-    // An answer may contain disks. For a plain `Vec`, the compiler would reuse the unoptimised code of `harness`.
+    // A response may contain whole disks, so speed matters. With a plain `Vec` as the writer, the compiler would reuse
+    // the serializer that was instantiated in `harness`, which is not optimised.
     let mut json = io::Cursor::new(Vec::new());
     serde_json::to_writer(&mut json, &work(request)).expect("an answer is plain data");
-    end_with(&[json.get_ref()])
+    respond_and_exit(&[json.get_ref()])
 }
 
-/// Answers the job of an isolated process, and ends the process.
+/// In an isolated process, sends `text` to the parent as the response, and exits.
 pub fn answer(text: &str) -> ! {
-    end_with(&[text.as_bytes()])
+    respond_and_exit(&[text.as_bytes()])
 }
 
-/// The same with JSON and further bytes.
+/// In an isolated process, sends a JSON response with raw `bytes` attached, and exits. See [`ask_with`].
 pub fn answer_with(json: &str, bytes: &[u8]) -> ! {
-    end_with(&[json.as_bytes(), &[0], bytes])
+    respond_and_exit(&[json.as_bytes(), &[0], bytes])
 }
 
-fn end_with(parts: &[&[u8]]) -> ! {
-    let written = [b"\n", ANSWER.as_bytes()].iter().chain(parts).try_for_each(|part| io::stdout().write_all(part));
-    std::process::exit(written.and_then(|()| io::stdout().flush()).is_err().into())
+/// Prints [`RESPONSE_MARKER`] followed by `parts`, and exits with status 0, or with 1 if printing failed.
+fn respond_and_exit(parts: &[&[u8]]) -> ! {
+    let print = || {
+        for part in [b"\n", RESPONSE_MARKER.as_bytes()].iter().chain(parts) {
+            io::stdout().write_all(part)?;
+        }
+        io::stdout().flush()
+    };
+    std::process::exit(if print().is_ok() { 0 } else { 1 })
 }

@@ -1,8 +1,10 @@
-//! Names the function in which a signal ends a process: the innermost one that belongs to the system under test.
+//! Unwinds the stacks of simulated processes, to name the function in which one crashed, hangs or loops.
 //!
-//! The faulting instruction is often in the C library, as in `abort` or `memcpy`, or in a handler that raises the
-//! signal again. So this module walks up the stack. A function without a symbol gets no name, because its address
-//! changes with each build.
+//! A crash is attributed to the innermost function that belongs to the system under test. The faulting instruction
+//! itself is often in the C library, as in `abort` or `memcpy`, or in a handler that raises the signal again. A crash
+//! in a function without a symbol gets no name, because the address changes with each build.
+//!
+//! The harness reads the process's memory through `/proc`, while the thread waits in the shim.
 
 use std::{
     collections::BTreeMap,
@@ -15,35 +17,58 @@ use std::{
 use functions::stack::{self, Code, Registers};
 
 use crate::{
-    breakpoints::{is_of_system, is_runtime},
+    breakpoints::{is_code_under_test, is_runtime_library},
     isolate, root,
 };
 
-/// The most frames that are read. A stack that has overflowed has far more.
+/// The most stack frames to unwind. A stack that overflowed has far more.
 const FRAMES_MAX: usize = 64;
 
 /// The size of a return address.
 const WORD_BYTES: u64 = 8;
 
-/// The names of the frames of crashed processes, by the position of the process.
+/// The frame names of each crashed process, innermost first. The key is the process's index in the kernel model.
 pub type Stacks = BTreeMap<u32, Vec<String>>;
 
-/// A mapping of a file with code.
-pub struct Mapping {
-    pub addresses: Range<u64>,
-    pub offset: u64,
-    pub is_private: bool,
-    /// The path on its host, and the one by which the harness reaches the file.
-    pub path: PathBuf,
-    pub real: PathBuf,
+/// A live process whose code mappings and memory the harness can read.
+pub struct InspectedProcess {
+    /// The path of its executable on its machine.
+    pub program: PathBuf,
+    /// Its executable file mappings.
+    pub mappings: Vec<CodeMapping>,
+    /// Its `/proc/PID/mem`.
+    memory: File,
 }
 
-/// Returns the name for a process whose running thread waits with these registers.
-pub fn function(pid: u32, registers: Registers) -> Option<String> {
-    let (program, mappings, memory) = open(pid)?;
-    let frames = frames(&mappings, &memory, registers);
-    for (mapping, offset) in frames.into_iter().filter(|(mapping, _)| is_of_system(&mapping.path, &program)) {
-        match isolate::with_contents(&mapping.real, |file| stack::code_at(file, offset)).ok()? {
+/// An executable mapping of a file, as listed in `/proc/PID/maps`.
+pub struct CodeMapping {
+    pub addresses: Range<u64>,
+    /// The file offset of the first mapped byte.
+    pub offset: u64,
+    /// Whether the mapping is `MAP_PRIVATE`.
+    pub is_private: bool,
+    /// The file's path on the process's machine.
+    pub path: PathBuf,
+    /// The path below `/proc/PID` through which the harness can open the file.
+    pub real_path: PathBuf,
+}
+
+/// A stack frame, identified by the position of its current instruction in a mapped file.
+struct Frame<'a> {
+    mapping: &'a CodeMapping,
+    /// The instruction's offset in the file.
+    offset: usize,
+}
+
+/// Returns the innermost function of the system under test on the stack of a crashed thread, which waits with these
+/// registers. Returns `None` if there is no such function, or if it has no symbol.
+pub fn crashed_function(pid: u32, registers: Registers) -> Option<String> {
+    let process = InspectedProcess::open(pid)?;
+    for frame in process.unwind(registers) {
+        if !is_code_under_test(&frame.mapping.path, &process.program) {
+            continue;
+        }
+        match frame.mapping.code_at(frame.offset)? {
             Code::Named(name) => return Some(name),
             Code::Runtime => {}
             _ => return None,
@@ -52,39 +77,39 @@ pub fn function(pid: u32, registers: Registers) -> Option<String> {
     None
 }
 
-/// Describes an address in the code of a process: its function, if that has a name, and its place in its file.
+// RENAME place -> describe_address
+/// Describes a code address of a process for an error message: its function if that has a symbol, its file, and its
+/// offset in the file. Returns `None` if the address is zero, or if the process cannot be inspected.
 pub fn place(pid: u32, address: u64) -> Option<String> {
-    let (_, mappings, _) = open(pid).filter(|_| address != 0)?;
-    let Some(mapping) = mappings.iter().find(|mapping| mapping.addresses.contains(&address)) else {
+    let process = InspectedProcess::open(pid)?;
+    if address == 0 {
+        return None;
+    }
+    let Some(Frame { mapping, offset }) = process.frame_at(address) else {
         return Some("code that it has generated".to_owned());
     };
-    let offset = (address - mapping.addresses.start + mapping.offset) as usize;
-    let place = format!("offset {offset:#x} of {}", mapping.path.display());
-    Some(match isolate::with_contents(&mapping.real, |file| stack::code_at(file, offset)) {
-        Ok(Code::Named(name)) => format!("`{name}`, at {place}"),
-        _ => format!("the code at {place}"),
+    let location = format!("offset {offset:#x} of {}", mapping.path.display());
+    Some(match mapping.code_at(offset) {
+        Some(Code::Named(name)) => format!("`{name}`, at {location}"),
+        _ => format!("the code at {location}"),
     })
 }
 
-/// Returns the frames of such a process for a report. One without a symbol has its file and its offset in that.
+/// Returns a stack trace for a report, innermost frame first, of a thread that waits with these registers.
+///
+/// Frames in the language runtime are left out. A frame without a symbol is shown as `file+offset`.
 pub fn frame_names(pid: u32, registers: Registers) -> Option<Vec<String>> {
-    let (_, mappings, memory) = open(pid)?;
-    let name = |(mapping, offset): (&Mapping, usize)| {
-        let file = Some(mapping.path.file_name()?.to_string_lossy()).filter(|file| !is_runtime(file))?;
-        match isolate::with_contents(&mapping.real, |file| stack::code_at(file, offset)).ok()? {
-            Code::Named(name) => Some(name),
-            Code::Runtime => None,
-            _ => Some(format!("{file}+{offset:#x}")),
-        }
-    };
-    Some(frames(&mappings, &memory, registers).into_iter().filter_map(name).collect())
+    let process = InspectedProcess::open(pid)?;
+    Some(process.unwind(registers).iter().filter_map(Frame::name).collect())
 }
 
-/// Returns the frames of a thread that waits in a call.
+// RENAME waiting_frames -> blocked_frame_names
+/// Returns a stack trace like [`frame_names`], for a thread that is blocked in a system call.
 pub fn waiting_frames(pid: u32, [rip, rsp, rbp]: Registers) -> Option<Vec<String>> {
-    // A call that came by a jump goes on in a stub: `cmp rax, …`, and a jump back into the program.
+    // If the shim has patched the call into a jump, the thread resumes in a stub outside the program's code. The stub
+    // ends with `cmp rax, imm32` and a `jmp rel32` back into the program, so unwinding starts at that jump's target.
     let mut code = [0; 11];
-    open(pid)?.2.read_exact_at(&mut code, rip).ok()?;
+    InspectedProcess::open(pid)?.memory.read_exact_at(&mut code, rip).ok()?;
     let rip = match code {
         [0x48, 0x3d, _, _, _, _, 0xe9, distance @ ..] => {
             (rip + code.len() as u64).wrapping_add_signed(i32::from_le_bytes(distance).into())
@@ -94,54 +119,110 @@ pub fn waiting_frames(pid: u32, [rip, rsp, rbp]: Registers) -> Option<Vec<String
     frame_names(pid, [rip, rsp, rbp])
 }
 
-/// The program of a process, its mappings with code, and its memory.
-pub fn open(pid: u32) -> Option<(PathBuf, Vec<Mapping>, File)> {
-    let process = root::real_folder(pid)?;
-    let program = process.join("exe").read_link().ok()?;
-    let maps = fs::read_to_string(process.join("maps")).ok()?;
-    let mappings = maps.lines().filter_map(|line| Mapping::parse(line, &process, &program)).collect();
-    Some((program, mappings, File::open(process.join("mem")).ok()?))
+impl InspectedProcess {
+    /// Reads a process's executable path and mappings from `/proc`, and opens its memory.
+    pub fn open(pid: u32) -> Option<Self> {
+        let proc_dir = root::real_folder(pid)?;
+        let program = proc_dir.join("exe").read_link().ok()?;
+        let maps = fs::read_to_string(proc_dir.join("maps")).ok()?;
+        let mappings = maps.lines().filter_map(|line| CodeMapping::parse(line, &proc_dir, &program)).collect();
+        let memory = File::open(proc_dir.join("mem")).ok()?;
+        Some(Self { program, mappings, memory })
+    }
+
+    /// Walks up the stack from `registers`, and returns the frames, innermost first. Frames that belong to signal
+    /// handlers are left out, so the first frame is the one that the signal interrupted.
+    fn unwind(&self, mut registers: Registers) -> Vec<Frame<'_>> {
+        let read_word = |address| {
+            let mut word = [0; WORD_BYTES as usize];
+            self.memory.read_exact_at(&mut word, address).ok()?;
+            Some(u64::from_le_bytes(word))
+        };
+
+        let mut frames = Vec::new();
+        // Whether `rip` points at an instruction that was interrupted, rather than being a return address.
+        let mut is_interrupted = true;
+        for _ in 0..FRAMES_MAX {
+            let [rip, rsp, rbp] = registers;
+            // A return address points past its call, which may be the last instruction of the function.
+            let address = if is_interrupted { rip } else { rip.wrapping_sub(1) };
+            let Some(Frame { mapping, offset }) = self.frame_at(address) else {
+                // After a call through a bad pointer, the return address is still on top of the stack.
+                if let Some(return_address) = read_word(rsp)
+                    && is_interrupted
+                {
+                    registers = [return_address, rsp + WORD_BYTES, rbp];
+                    is_interrupted = false;
+                    continue;
+                }
+                break;
+            };
+            frames.push(Frame { mapping, offset });
+
+            let find_caller = |file: &[u8]| stack::caller(file, offset, registers, &read_word);
+            let Ok(Some(caller)) = isolate::with_mapped_path(&mapping.real_path, find_caller) else { break };
+            registers = caller.registers;
+            is_interrupted = caller.is_interrupted;
+            if is_interrupted {
+                // The frames so far belong to a signal handler.
+                frames.clear();
+            }
+        }
+        frames
+    }
+
+    /// Finds the file and the offset of a code address. Returns `None` if no code file is mapped there.
+    fn frame_at(&self, address: u64) -> Option<Frame<'_>> {
+        let mapping = self.mappings.iter().find(|mapping| mapping.addresses.contains(&address))?;
+        Some(Frame { mapping, offset: (address - mapping.addresses.start + mapping.offset) as usize })
+    }
 }
 
-/// The place of each frame in its file, from the innermost one on. Those of signal handlers are left out.
-fn frames<'a>(mappings: &'a [Mapping], memory: &File, mut registers: Registers) -> Vec<(&'a Mapping, usize)> {
-    let read = |address| {
-        let mut word = [0; WORD_BYTES as usize];
-        memory.read_exact_at(&mut word, address).ok().map(|()| u64::from_le_bytes(word))
-    };
-    let (mut frames, mut is_interrupted) = (Vec::new(), true);
-    for _ in 0..FRAMES_MAX {
-        let [rip, rsp, rbp] = registers;
-        // A return address lies behind its call, which may be the last instruction of the function.
-        let address = if is_interrupted { rip } else { rip.wrapping_sub(1) };
-        let Some(mapping) = mappings.iter().find(|mapping| mapping.addresses.contains(&address)) else {
-            // A call through a bad pointer has left only its return address.
-            let Some(caller) = read(rsp).filter(|_| is_interrupted) else { break };
-            (registers, is_interrupted) = ([caller, rsp + WORD_BYTES, rbp], false);
-            continue;
-        };
-        let offset = (address - mapping.addresses.start + mapping.offset) as usize;
-        frames.push((mapping, offset));
-        let caller = isolate::with_contents(&mapping.real, |file| stack::caller(file, offset, registers, &read));
-        let Ok(Some(caller)) = caller else { break };
-        (registers, is_interrupted) = (caller.registers, caller.is_interrupted);
-        if is_interrupted {
-            frames.clear();
+impl Frame<'_> {
+    /// Returns the function's name, or `file+offset` if it has no symbol. Returns `None` for a frame in the language
+    /// runtime or in an unreadable file.
+    fn name(&self) -> Option<String> {
+        let file_name = self.mapping.path.file_name()?.to_string_lossy();
+        if is_runtime_library(&file_name) {
+            return None;
+        }
+        let offset = self.offset;
+        match self.mapping.code_at(offset)? {
+            Code::Named(name) => Some(name),
+            Code::Runtime => None,
+            _ => Some(format!("{file_name}+{offset:#x}")),
         }
     }
-    frames
 }
 
-impl Mapping {
-    /// Reads a line of `maps`. `process` is the directory in `/proc`, and `program` the path of its program.
-    fn parse(line: &str, process: &Path, program: &Path) -> Option<Self> {
-        let hex = |text| u64::from_str_radix(text, 16).ok();
+impl CodeMapping {
+    /// Parses a line of `/proc/PID/maps`. Returns `None` unless it describes an executable mapping of a file.
+    ///
+    /// `proc_dir` is the process's directory in `/proc`, and `program` is the path of its executable.
+    fn parse(line: &str, proc_dir: &Path, program: &Path) -> Option<Self> {
         let mut fields = line.split(' ');
-        let ((start, end), rights, offset) = (fields.next()?.split_once('-')?, fields.next()?, fields.next()?);
-        let path = &line[line.find('/').filter(|_| rights.contains('x'))?..];
+        let (start, end) = fields.next()?.split_once('-')?;
+        let permissions = fields.next()?;
+        let offset = fields.next()?;
+        if !permissions.contains('x') {
+            return None;
+        }
+
+        let path = &line[line.find('/')?..];
         let is_program = Path::new(path) == program;
-        let real = if is_program { process.join("exe") } else { process.join(format!("root{path}")) };
-        let is_private = rights.ends_with('p');
-        Some(Self { addresses: hex(start)?..hex(end)?, offset: hex(offset)?, is_private, path: path.into(), real })
+        let real_path = if is_program { proc_dir.join("exe") } else { proc_dir.join(format!("root{path}")) };
+        let hex = |text| u64::from_str_radix(text, 16).ok();
+        Some(Self {
+            addresses: hex(start)?..hex(end)?,
+            offset: hex(offset)?,
+            is_private: permissions.ends_with('p'),
+            path: path.into(),
+            real_path,
+        })
+    }
+
+    /// Looks up the function at an offset in the mapped file. Returns `None` if the file cannot be read.
+    fn code_at(&self, offset: usize) -> Option<Code> {
+        isolate::with_mapped_path(&self.real_path, |file| stack::code_at(file, offset)).ok()
     }
 }

@@ -1,7 +1,7 @@
-//! Hashes files of the host, so that a cache can tell whether the inputs of a result are still the same.
+//! Hashes host files, so that the cache can tell whether the inputs of a stored result are still the same.
 //!
-//! Each look reads all bytes. XXH3 hashes the files of a database in a few hundredths of a second, so a table of times
-//! and inodes would save little, and could be wrong.
+//! Every check reads the files in full. XXH3 hashes a database's files in a few hundredths of a second, so skipping
+//! files by their timestamps and inodes would save little, and could be wrong.
 
 use std::{
     collections::BTreeSet,
@@ -17,46 +17,53 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use crate::processor;
 
-/// With more bytes or more files, hashing could cost more than it saves.
+/// The most bytes that one digest reads. Beyond that, hashing could cost more time than the cache saves.
 const BYTES_MAX: u64 = 4 << 30;
+
+/// The most files in one snapshot. Beyond that, hashing could cost more time than the cache saves.
 const FILES_MAX: usize = 50_000;
 
-/// The size of one read. It fits into the cache of the CPU.
+/// The size of one read, which is small enough to fit in the CPU's cache.
 const CHUNK_BYTES: usize = 1 << 17;
 
-/// The parts of the host that shape a run, although no program looks them up: this program and its libraries, the
-/// kernel, the CPU, the user, and files that the harness copies or mounts.
+/// A hash of the parts of the host that affect a run even though no simulated program looks them up: this executable
+/// and its libraries, the kernel release, the CPU features, the user ID, and the files that the harness copies or
+/// mounts.
 #[derive(Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Snapshot {
-    /// The hash of all that.
+    /// The hash of those properties and of the files' contents, in hexadecimal.
     pub hash: String,
-    /// The hash of the files' inodes and times. With it, two snapshots also differ after a change that was undone.
+    /// The hash of the files' inodes and ctimes. It makes two snapshots differ even after a change that was undone.
     stamps: String,
 }
 
 impl Snapshot {
-    /// Takes a snapshot that includes everything at and below `trees`. `None` if that is too much.
+    /// Takes a snapshot that includes the files at and below `trees`. Returns `None` if there are too many files or
+    /// bytes, or if a read fails.
     pub fn take(trees: &[PathBuf]) -> Option<Self> {
-        let (mut digest, mut stamps) = (Digest::default(), Digest::default());
-        digest.add((rustix::system::uname().release(), processor::words(), rustix::process::getuid()));
+        let mut digest = Digest::default();
+        let mut stamps = Digest::default();
+        digest.add((rustix::system::uname().release(), processor::feature_words(), rustix::process::getuid()));
         digest.contents(Path::new("/proc/self/exe"))?;
-        let maps = fs::read_to_string("/proc/self/maps").ok()?;
-        let mapped = maps.lines().filter_map(|line| Some(&line[line.find('/')?..]));
-        let libraries: BTreeSet<_> = mapped.filter(|path| path.contains(".so")).map(PathBuf::from).collect();
-        let (mut waiting, mut files) = (libraries.into_iter().chain(trees.iter().cloned()).collect::<Vec<_>>(), 0);
-        while let Some(path) = waiting.pop() {
-            let Some(file) = digest.entry(&path) else { continue };
-            stamps.add((file.ino(), changed_ns(&file)));
-            // Programs see the real times of Python modules that are mounted, and not copied.
-            digest.add(path.extension().is_some_and(|ending| ending == "py").then(|| file.mtime()));
-            if file.is_file() {
+
+        let mut pending: Vec<PathBuf> = loaded_libraries()?.into_iter().chain(trees.iter().cloned()).collect();
+        let mut file_count = 0;
+        while let Some(path) = pending.pop() {
+            let Some(metadata) = digest.entry(&path) else { continue };
+            stamps.add((metadata.ino(), changed_ns(&metadata)));
+            // Programs see the real mtime of a Python module that is mounted rather than copied.
+            let is_python_module = path.extension().is_some_and(|extension| extension == "py");
+            digest.add(is_python_module.then(|| metadata.mtime()));
+            if metadata.is_file() {
                 digest.contents(&path)?;
-            } else if file.is_dir() {
-                waiting.extend(digest.names(&path).into_iter().map(|name| path.join(name)));
+            } else if metadata.is_dir() {
+                let names = digest.names(&path);
+                pending.extend(names.into_iter().map(|name| path.join(name)));
             }
-            files += 1;
-            if files + waiting.len() > FILES_MAX {
+
+            file_count += 1;
+            if file_count + pending.len() > FILES_MAX {
                 return None;
             }
         }
@@ -64,37 +71,60 @@ impl Snapshot {
     }
 }
 
-/// Collects descriptions of files. An error is a description, too, because programs get the same one.
+/// Returns the paths of the shared libraries that this process has mapped.
+fn loaded_libraries() -> Option<BTreeSet<PathBuf>> {
+    let maps = fs::read_to_string("/proc/self/maps").ok()?;
+    let mapped_paths = maps.lines().filter_map(|line| Some(&line[line.find('/')?..]));
+    Some(mapped_paths.filter(|path| path.contains(".so")).map(PathBuf::from).collect())
+}
+
+/// Builds one hash from the metadata, contents and listings of many files.
+///
+/// If a file cannot be found or opened, the error is hashed instead, because programs get the same error.
 #[derive(Default)]
 pub(crate) struct Digest {
+    /// One line for each value added so far. The final hash is computed from this text.
     text: String,
-    /// The number of bytes that it has read.
-    bytes: u64,
+    /// The total size of the files whose contents were added.
+    total_bytes: u64,
+    /// The read buffer, which is reused for all files.
     chunk: Vec<u8>,
 }
 
 impl Digest {
+    /// Adds the `Debug` output of `value` to the hash.
     pub(crate) fn add(&mut self, value: impl Debug) {
         writeln!(self.text, "{value:?}").expect("a String takes every write");
     }
 
-    /// Adds a path with its mode, its owner, and its length or its target. Does not follow a link.
+    // RENAME entry -> add_metadata
+    /// Adds a path with its mode, its owner, and its length or symlink target. Does not follow a symlink. Returns the
+    /// metadata, if it could be read.
     pub(crate) fn entry(&mut self, path: &Path) -> Option<Metadata> {
-        let file = fs::symlink_metadata(path).map_err(|error| error.kind());
-        let describe = |file: &Metadata| {
-            let target = file.is_symlink().then(|| fs::read_link(path).ok());
-            (file.mode(), file.uid(), file.gid(), file.is_file().then_some(file.len()), target)
+        let metadata = fs::symlink_metadata(path).map_err(|error| error.kind());
+        let hashed_fields = |metadata: &Metadata| {
+            let length = metadata.is_file().then_some(metadata.len());
+            let target = metadata.is_symlink().then(|| fs::read_link(path).ok());
+            (metadata.mode(), metadata.uid(), metadata.gid(), length, target)
         };
-        self.add((path, file.as_ref().map(describe)));
-        file.ok()
+        self.add((path, metadata.as_ref().map(hashed_fields)));
+        metadata.ok()
     }
 
-    /// Adds the bytes of a regular file. `None` if a read fails, or if the digest has too many bytes.
+    // RENAME contents -> add_contents
+    /// Adds the contents of a regular file. Returns `None` if a read fails or the digest would exceed [`BYTES_MAX`], in
+    /// which case the digest must be discarded.
     pub(crate) fn contents(&mut self, path: &Path) -> Option<()> {
         let file = File::open(path).map_err(|error| error.kind());
         self.add(file.as_ref().err());
         let Ok(file) = file else { return Some(()) };
-        self.bytes = Some(self.bytes.saturating_add(file.metadata().ok()?.len())).filter(|sum| *sum <= BYTES_MAX)?;
+
+        let total_bytes = self.total_bytes.saturating_add(file.metadata().ok()?.len());
+        if total_bytes > BYTES_MAX {
+            return None;
+        }
+        self.total_bytes = total_bytes;
+
         self.chunk.reserve_exact(CHUNK_BYTES);
         while (&file).take(CHUNK_BYTES as u64).read_to_end(&mut self.chunk).ok()? > 0 {
             self.add(xxh3_128(&self.chunk));
@@ -103,24 +133,27 @@ impl Digest {
         Some(())
     }
 
-    /// Adds the names in a directory with their kinds, and returns the names in order.
+    // RENAME names -> add_listing
+    /// Adds the name and file type of each entry in a directory. Returns the names, sorted.
     pub(crate) fn names(&mut self, path: &Path) -> Vec<OsString> {
         let entries = fs::read_dir(path).map_err(|error| error.kind());
         self.add(entries.as_ref().err());
-        let describe = |entry: fs::DirEntry| {
+        let name_and_type = |entry: fs::DirEntry| {
             (entry.file_name(), entry.file_type().ok().map(|kind| (kind.is_file(), kind.is_dir(), kind.is_symlink())))
         };
-        let all: BTreeSet<_> = entries.into_iter().flatten().flatten().map(describe).collect();
-        self.add(&all);
-        all.into_iter().map(|(name, _)| name).collect()
+        let listing: BTreeSet<_> = entries.into_iter().flatten().flatten().map(name_and_type).collect();
+        self.add(&listing);
+        listing.into_iter().map(|(name, _)| name).collect()
     }
 
+    /// Returns the hash of everything that was added, as 32 hexadecimal digits.
     pub(crate) fn finish(self) -> String {
         format!("{:032x}", xxh3_128(self.text.as_bytes()))
     }
 }
 
-/// The time of the last change of a file or of its attributes.
-pub(crate) fn changed_ns(file: &Metadata) -> u64 {
-    (file.ctime() as u64).saturating_mul(1_000_000_000).saturating_add(file.ctime_nsec() as u64)
+// RENAME changed_ns -> ctime_ns
+/// Returns the Unix time in nanoseconds at which a file's contents or metadata last changed.
+pub(crate) fn changed_ns(metadata: &Metadata) -> u64 {
+    (metadata.ctime() as u64).saturating_mul(1_000_000_000).saturating_add(metadata.ctime_nsec() as u64)
 }

@@ -1,4 +1,7 @@
-//! Follows the record of programs on the disk model.
+//! Applies the programs' recorded file operations to the disk model, to find out what survives a power loss.
+//!
+//! The model in the `disks` crate tracks which changes are durable and which are still pending. This module translates
+//! each [`Operation`] into a call to that model, and adds the write-back that Linux does on its own after a while.
 
 use std::time::Duration;
 
@@ -12,73 +15,98 @@ use crate::{
 
 pub use disks::{Contents, Disk, DiskModel, Image, Item, Part};
 
-/// An operation, and the simulated time.
+/// A recorded operation, with the simulated time in nanoseconds at which it happened.
 pub type Timed = (u64, Operation);
 
 /// The result of a power loss.
 #[non_exhaustive]
 pub struct Loss {
-    /// The disk afterwards.
+    /// The disk after the power loss.
     pub after: Disk,
-    /// For each pending change, whether it has survived.
+    /// For each change that was not yet durable, whether it survived.
     pub kept: Vec<bool>,
 }
 
 impl Loss {
-    /// The number of changes that have not survived.
+    /// The number of pending changes that did not survive.
     pub fn lost(&self) -> usize {
         self.kept.iter().filter(|kept| !**kept).count()
     }
 }
 
-/// The operations that a disk carries out. One that lies confirms syncs, but does nothing.
+/// Returns the operations that a disk actually performs. If `lies` is set, the disk acknowledges syncs but ignores
+/// them, so they are removed.
 pub fn seen(operations: impl Iterator<Item = Timed>, lies: bool) -> Vec<Timed> {
-    let seen = |(at_ns, operation): Timed| Some((at_ns, if lies { operation.without_sync()? } else { operation }));
-    operations.filter_map(seen).collect()
+    let performed = |(at_ns, operation): Timed| {
+        let operation = if lies { operation.without_sync()? } else { operation };
+        Some((at_ns, operation))
+    };
+    operations.filter_map(performed).collect()
 }
 
-/// A disk follows operations, and loses power at `now_ns`. The seed draws the changes that survive.
+/// Applies `operations` to `disk`, and then simulates a power loss at `now_ns`. `seed` chooses which pending changes
+/// survive, within the rules of `model`.
 pub fn lose_power(disk: Disk, operations: &[Timed], now_ns: u64, model: DiskModel, seed: Seed) -> Loss {
     lose_power_as(disk, operations, now_ns, (model, seed), (None, None))
 }
 
-/// The same for the explanation of a failure. `other` takes the place of the model and the seed.
+// RENAME lose_power_as -> lose_power_with_override
+/// Like [`lose_power`], with two options for the runs that explain a failure.
+///
+/// If `forced` is given, it dictates the disk model and the lost changes, instead of `model` and `seed`. If
+/// `description` is given, it receives the number of pending changes and a description of each lost one.
 pub(crate) fn lose_power_as(
     mut disk: Disk,
     operations: &[Timed],
     now_ns: u64,
     (model, seed): (DiskModel, Seed),
-    (other, description): Wanted<'_>,
+    (forced, description): Wanted<'_>,
 ) -> Loss {
-    let model = other.map_or(model, |other| other.model);
+    let model = forced.map_or(model, |forced| forced.model);
     follow(&mut disk, operations, now_ns, model);
-    let items = disk.items(model);
-    let kept = other.map_or_else(|| disk.draw(&items, model, &mut seed.stream()), |other| other.kept(&disk, &items));
-    description.into_iter().for_each(|loss| loss.describe(&disk, &items, &kept));
-    Loss { after: disk.after_loss(&items, &kept), kept }
+
+    let pending = disk.items(model);
+    let kept = match forced {
+        Some(forced) => forced.kept(&disk, &pending),
+        None => disk.draw(&pending, model, &mut seed.stream()),
+    };
+    if let Some(description) = description {
+        description.describe(&disk, &pending, &kept);
+    }
+    Loss { after: disk.after_loss(&pending, &kept), kept }
 }
 
-/// Follows all operations until a power loss.
+/// Applies `operations`, which are sorted by time, to `disk`, and updates the files' modification times.
+///
+/// Operations that are old enough at `now_ns` become durable even without a sync, because Linux would have written them
+/// back or committed them to its journal by then.
 pub fn follow(disk: &mut Disk, operations: &[Timed], now_ns: u64, model: DiskModel) {
-    let older_than = |age: Duration| operations.partition_point(|(at_ns, _)| at_ns + age.as_nanos() as u64 <= now_ns);
-    let (written, committed) = (older_than(WRITTEN_AFTER), older_than(COMMITTED_AFTER));
-    for (position, (at_ns, operation)) in operations.iter().enumerate() {
+    let count_older_than =
+        |age: Duration| operations.partition_point(|(at_ns, _)| at_ns + age.as_nanos() as u64 <= now_ns);
+    let written_back_count = count_older_than(WRITTEN_AFTER);
+    let committed_count = count_older_than(COMMITTED_AFTER);
+
+    for (index, (at_ns, operation)) in operations.iter().enumerate() {
         apply(disk, operation, model);
-        modified(operation).into_iter().for_each(|inode| disk.set_modified(inode, EPOCH_NS + at_ns));
-        if position + 1 == written {
+        for inode in modified_inodes(operation) {
+            disk.set_modified(inode, EPOCH_NS + at_ns);
+        }
+        if index + 1 == written_back_count {
             disk.sync_all();
         }
-        if position + 1 == committed && model != DiskModel::Posix {
+        if index + 1 == committed_count && model != DiskModel::Posix {
             disk.commit_all();
         }
     }
 }
 
-/// Follows an operation. `model` decides what a sync covers.
+/// Applies one operation to `disk`. `model` determines which changes a sync makes durable.
 pub fn apply(disk: &mut Disk, operation: &Operation, model: DiskModel) {
     match operation {
         Operation::Create { name, inode, mode } => disk.create(name, *inode, *mode, None),
-        Operation::Symlink { name, inode, target } => disk.create(name, *inode, 0o120_777, Some(target.clone())),
+        Operation::Symlink { name, inode, target } => {
+            disk.create(name, *inode, libc::S_IFLNK | 0o777, Some(target.clone()))
+        }
         Operation::Link { name, inode } => disk.link(name, *inode),
         Operation::Remove { name, inode } => disk.remove(name, *inode),
         Operation::Rename { from, to } => disk.rename(from, to),
@@ -102,8 +130,8 @@ pub fn apply(disk: &mut Disk, operation: &Operation, model: DiskModel) {
     }
 }
 
-/// The files and directories that have new contents after an operation.
-fn modified(operation: &Operation) -> Vec<Inode> {
+/// Returns the files and directories whose modification time an operation updates.
+fn modified_inodes(operation: &Operation) -> Vec<Inode> {
     match operation {
         Operation::Create { name, inode, .. } | Operation::Symlink { name, inode, .. } => vec![name.directory, *inode],
         Operation::Link { name, .. } | Operation::Remove { name, .. } => vec![name.directory],
@@ -115,10 +143,10 @@ fn modified(operation: &Operation) -> Vec<Inode> {
     }
 }
 
-/// Describes an operation that is about to happen.
+/// Describes an operation for a report. `disk` provides the paths, so call this before applying the operation to it.
 pub fn describe(disk: &Disk, operation: &Operation) -> String {
     match operation {
-        Operation::Create { name, inode: _, mode } if mode & 0o170_000 == 0o040_000 => {
+        Operation::Create { name, mode, .. } if mode & libc::S_IFMT == libc::S_IFDIR => {
             format!("mkdir {}", disk.path_of(name))
         }
         Operation::Create { name, .. } => format!("create {}", disk.path_of(name)),
@@ -129,8 +157,8 @@ pub fn describe(disk: &Disk, operation: &Operation) -> String {
         Operation::Symlink { name, target, .. } => format!("symlink {} to {target}", disk.path_of(name)),
         Operation::Write { inode, offset, bytes, durable, .. } => {
             let end = offset + bytes.len() as u64;
-            let how = if *durable { ", durably" } else { "" };
-            format!("write {} bytes {offset}..{end}{how}", disk.path(*inode))
+            let suffix = if *durable { ", durably" } else { "" };
+            format!("write {} bytes {offset}..{end}{suffix}", disk.path(*inode))
         }
         Operation::WriteThroughMemory { inode, offset, bytes } => {
             let end = offset + bytes.len() as u64;
@@ -143,13 +171,13 @@ pub fn describe(disk: &Disk, operation: &Operation) -> String {
         Operation::SyncAll => "sync the whole disk".to_owned(),
         Operation::Mode { inode, mode } => format!("set the mode of {} to {:o}", disk.path(*inode), mode & 0o7777),
         Operation::Fault { inode, effect } => {
-            let what = match effect {
+            let problem = match effect {
                 Effect::WriteFails => "cannot write: input/output error",
                 Effect::DiskIsFull => "cannot write: no space left",
                 Effect::SyncFails => "cannot sync: input/output error",
                 Effect::SyncStalls => "the sync takes long",
             };
-            format!("{}: {what}", disk.path(*inode))
+            format!("{}: {problem}", disk.path(*inode))
         }
         Operation::Note(text) | Operation::Output { text, .. } | Operation::Missing(text) => text.trim_end().to_owned(),
     }

@@ -1,9 +1,10 @@
-//! A simulated Linux machine: unmodified programs run on a disk that loses power.
+//! Simulated Linux machines, which run unmodified programs on disks that can lose power.
 //!
-//! Programs are real processes with real threads, of which one runs at a time. The seed chooses the
-//! order. A small piece of code in each of them, the *shim*, receives every system call and answers it
-//! from a model of the kernel, or does it and writes it down. From the record, the disk model draws what
-//! a power loss leaves.
+//! Programs are real processes with real threads, but only one thread runs at a time, in an order that the seed
+//! determines. The right to run is called *the turn*. A small piece of code in each process, the *shim*, intercepts
+//! every system call. It either answers the call from a model of the kernel, which all processes share, or passes it to
+//! the real kernel. It appends file operations and output to a log, the *record*. From the record, the disk model
+//! chooses what survives a power loss.
 //!
 //! ```text
 //!  program --system calls--> shim --> kernel model (shared memory)
@@ -11,37 +12,40 @@
 //!                             +--> private files, record --disk model--> files of the next boot
 //! ```
 //!
-//! A run happens in a process of its own, which [`run_isolated`] starts. It has new user, process,
-//! mount and network namespaces, so the kernel ends and removes everything with it: processes,
-//! mounts and files. Programs see the installed programs of the computer, read-only, and nothing else of it.
+//! This crate is the side that controls the programs, which the comments call *the harness*. For each run, the harness
+//! lives in an *isolated process*, which [`run_isolated`] starts. That process has its own user, PID, mount and network
+//! namespaces, so when it exits, Linux removes all of the run's processes, mounts and files. Programs see the software
+//! that is installed on the host, read-only, and nothing else of the host.
 //!
 //! | module | contents |
 //! |---|---|
-//! | `boot` | one machine, which runs one program from its start to a power loss |
-//! | [`cluster`] | many hosts on one network |
-//! | [`wire`] | that network |
-//! | [`native`] | the real kernel with the same file system, to compare the speed or to look at a disk; confined commands |
-//! | [`needs`] | the things that machines need from the computer, and remedies |
-//! | `control` | the isolated process: its request and its answer |
-//! | `program` | a program, and its start |
-//! | `inject` | puts the shim into each new program |
-//! | `memory` | the kernel model, from the side of the harness |
-//! | `mapped` | finds the pages of a mapped file that may have changed |
-//! | `silence` | judges a thread that makes no call |
-//! | [`record`] | reads what programs have done |
-//! | `output` | decodes what they print |
-//! | [`disk`] | follows the record on a model of the crate `disks` |
-//! | `attributes` | carries extended attributes over a power loss |
-//! | `root` | the file system that programs see |
-//! | `workspace` | a copy of the user's project, and the other surroundings of a test |
-//! | `progress` | says what a long run is doing |
-//! | `digest` | hashes files of the host, for a cache of results |
-//! | `processor` | the features of the real processor |
-//! | `scan` | finds the instructions `cpuid` in a file |
-//! | `breakpoints` | chooses the functions of a file that get a breakpoint |
-//! | `places` | finds the instructions in front of which the threads of a process can stall |
-//! | `crash` | names the function in which a process dies |
-//! | `isolate` | namespaces, limits and processes |
+//! | `boot` | a single machine, which runs one program from its start to a power loss |
+//! | [`cluster`] | many machines on one network |
+//! | [`wire`] | the cluster's network |
+//! | `clocks` | sets, steps and skews the clocks of a cluster's machines |
+//! | [`native`] | runs programs on the real kernel, for benchmarks, builds and inspecting a disk |
+//! | [`needs`] | probes the host for the features that a run requires, and suggests remedies |
+//! | `control` | starts the isolated process, sends it a request and reads its response |
+//! | `program` | describes a program, and starts it on a machine |
+//! | `inject` | loads the shim into each new program |
+//! | `memory` | gives the harness access to the kernel model, and passes the turn to and from programs |
+//! | `mapped` | finds the pages of a memory-mapped file that may have changed |
+//! | `watchdog` | decides when to interrupt a thread that makes no system calls, and when to give up on it |
+//! | [`record`] | parses the record |
+//! | `output` | decodes the programs' output as UTF-8 |
+//! | [`disk`] | applies the record to the disk model in the `disks` crate |
+//! | `attributes` | preserves extended attributes across a power loss |
+//! | `root` | builds the file system that programs see |
+//! | `workspace` | gives a test a copy of the user's project, and the rest of its environment |
+//! | `progress` | reports what a long run is doing |
+//! | `payloads` | keeps received and written bytes, so that a report can trace a value |
+//! | `digest` | hashes host files, for the cache of results |
+//! | `processor` | finds out which features of the simulated CPU the host's CPU has |
+//! | `scan` | finds the instructions that the shim replaces, such as `cpuid` |
+//! | `breakpoints` | chooses the functions that get a breakpoint |
+//! | `stall_points` | finds the instructions before which a thread can stall |
+//! | `crash` | unwinds stacks, and names the function in which a process crashed |
+//! | `isolate` | wraps the system calls for namespaces, resource limits, mounts and processes |
 
 #![doc(hidden)]
 
@@ -70,7 +74,7 @@ mod progress;
 pub mod record;
 mod root;
 mod scan;
-mod silence;
+mod watchdog;
 pub mod wire;
 mod workspace;
 
@@ -90,32 +94,38 @@ pub use self::{
     workspace::{Shell, Workspace},
 };
 
-/// The folder of the simulated disk, for programs.
+/// The directory in which programs see their machine's simulated disk.
 pub const DISK: &str = "/disk";
 
-/// The folder with files of the user, for programs of a cluster.
+/// The read-only directory in which programs see the files that the user provides.
 pub const HERE: &str = "/here";
 
-/// The folder with the files of the machine itself.
+// RENAME SYSTEM -> MACHINE_DIR
+/// The directory for the simulator's own files, such as the shim, the shared memory and the programs' standard streams.
 const SYSTEM: &str = "/machine";
 
-/// A failure of the machine, not of a program on it.
+/// A failure of the simulator itself, as opposed to a failure of a program that it runs.
 #[derive(Debug, thiserror::Error)]
 #[error("{action}: {source}")]
 pub struct MachineError {
-    /// The action that failed.
+    /// The first part of the message, which says what failed, such as "cannot mount the disk".
     action: String,
     source: io::Error,
 }
 
 impl MachineError {
-    /// The kind of the cause: `StorageFull` and `TimedOut` stand for the [limits](cluster::Limits) of a cluster.
+    /// The kind of the underlying error. `StorageFull` and `TimedOut` mean that a cluster reached one of its
+    /// [limits](cluster::Limits).
     pub fn kind(&self) -> io::ErrorKind {
         self.source.kind()
     }
 }
 
+// RENAME Tried -> ErrorContext
+/// Turns an I/O error into a [`MachineError`] that says what the simulator was trying to do.
 trait Tried<T> {
+    // RENAME tried -> context
+    /// Wraps an error, so that it prints as "cannot `action`: cause".
     fn tried(self, action: &str) -> Result<T, MachineError>;
 }
 

@@ -1,13 +1,20 @@
-//! The real kernel with the file system of the machine, to compare the speed of both, or to look at a disk.
+//! Runs programs on the real kernel, without simulation, but isolated from the host.
 //!
-//! No shim stands between these programs and the host. New namespaces hide its processes, its network with the abstract
-//! sockets, and its IPC objects. `root/seal` hides the sockets, FIFOs and devices among its files.
+//! | type | purpose |
+//! |---|---|
+//! | [`RealKernel`] | runs a whole system in the simulated machines' file system, to compare its speed with a simulation |
+//! | [`Alone`] | runs one machine of a cluster on a saved disk, so that the user can inspect its data |
+//! | [`Confined`] | runs a command, such as a build, in the host's own file system, but limits where it can write |
+//!
+//! No shim stands between these programs and the host. Instead, new namespaces hide the host's processes, its network
+//! with its abstract sockets, and its IPC objects. `root/seal` hides the sockets, FIFOs and devices among its files.
 
 mod alone;
 mod confined;
 
 use std::{
     fs::{self, File},
+    io::Write as _,
     os::unix::process::CommandExt as _,
     path::{Path, PathBuf},
     process::{Child, Stdio},
@@ -20,52 +27,56 @@ pub use self::alone::Alone;
 pub use self::confined::{Confined, Finished};
 use super::{DISK, MachineError, Program, Tried, Workspace, isolate, root};
 
-/// The real kernel. All hosts share one address.
+/// Runs the programs of a cluster on the real kernel, in the file system that simulated machines see. All machines
+/// share the address 127.0.0.1, and each has its own subdirectory of `/disk`.
 pub struct RealKernel(root::etc::RealEtc);
 
 impl RealKernel {
-    /// Prepares this process, which must have the role [`Control`](super::Role::Control).
+    /// Sets up the file system and the network for machines with the names `hosts`. Programs see the files `here` in
+    /// `/here`. The calling process must have the role [`Control`](super::Role::Control).
     pub fn new(hosts: &[String], here: &[PathBuf]) -> Result<Self, MachineError> {
-        let real_etc = root::make(here, false).tried("make the file system of the machine")?;
+        let real_etc = root::build(here, false).tried("make the file system of the machine")?;
         root::new_disk().tried("mount the disk")?;
         root::etc::set_names(&format!("127.0.0.1 {}\n", hosts.join(" "))).tried("write the names of the hosts")?;
-        isolate::raise_loopback().tried("switch on the loopback interface")?;
-        isolate::settle().tried("choose a processor")?;
+        isolate::bring_up_loopback().tried("switch on the loopback interface")?;
+        isolate::pin_cpu_and_disable_aslr().tried("choose a processor")?;
         Ok(Self(real_etc))
     }
 
-    /// Starts a program in a folder of its host.
+    /// Starts a program in the directory of the machine named `host`. Its output goes to the file `.output` there.
     pub fn start(&self, host: &str, program: &Program) -> Result<Child, MachineError> {
-        let folder = Path::new(DISK).join(host);
-        fs::create_dir_all(&folder).tried("make the folder of a host")?;
-        let output = File::create(folder.join(".output")).tried("make the output")?;
-        let errors = output.try_clone().tried("make the output")?;
-        self.0.show_named(program);
-        let mut command = program.command(&folder);
-        // With `kill 0`, a script would otherwise reach the group of the user's shell.
-        command.process_group(0).stdin(Stdio::piped()).stdout(output).stderr(errors);
+        let home = Path::new(DISK).join(host);
+        fs::create_dir_all(&home).tried("make the folder of a host")?;
+        let stdout = File::create(home.join(".output")).tried("make the output")?;
+        let stderr = stdout.try_clone().tried("make the output")?;
+        self.0.expose_files_named_by(program);
+
+        let mut command = program.command(&home);
+        // Without its own process group, a script that runs `kill 0` would signal the user's shell.
+        command.process_group(0).stdin(Stdio::piped()).stdout(stdout).stderr(stderr);
         let mut child = command.spawn().tried("start a program")?;
-        let mut input = child.stdin.take().expect("it is piped");
-        // A program may end without reading its input.
-        let _ = std::io::Write::write_all(&mut input, program.input.as_bytes());
+        let mut stdin = child.stdin.take().expect("it is piped");
+        // A program may exit without reading its input.
+        let _ = stdin.write_all(program.input.as_bytes());
         Ok(child)
     }
 
-    /// Lets all further programs see a copy of the user's project. Returns the directory in which they find it.
+    /// Makes a copy of the user's project visible to all programs that start later. Returns the directory in which they
+    /// find it.
     pub fn add_workspace(&self, workspace: Workspace) -> Result<PathBuf, MachineError> {
-        let laid_out = workspace.lay_out(Path::new(DISK), &[], None).tried("copy the project")?;
-        laid_out
-            .of_host
-            .iter()
-            .try_for_each(|path| root::seal_read_only(path))
-            .tried("protect the files of the host")?;
-        laid_out.mounts.iter().try_for_each(|(from, to)| mount_bind_recursive(from, to)).tried("show the project")?;
-        Ok(laid_out.places[0].clone())
+        let layout = workspace.lay_out(Path::new(DISK), &[], None).tried("copy the project")?;
+        for path in &layout.host_tmp_mounts {
+            root::seal_read_only(path).tried("protect the files of the host")?;
+        }
+        for (source, target) in &layout.mounts {
+            mount_bind_recursive(source, target).tried("show the project")?;
+        }
+        Ok(layout.places[0].clone())
     }
 
-    /// Ends all programs. Returns the processor time that they have used, in seconds.
+    /// Kills all programs. Returns the total CPU time, in seconds, that they and this process have used.
     pub fn stop(self) -> f64 {
-        isolate::end_all_others();
+        isolate::kill_all_others();
         isolate::processor_seconds().iter().sum()
     }
 }

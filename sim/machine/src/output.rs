@@ -1,32 +1,44 @@
-//! Decodes the output of programs. A write may end inside a character, as when the buffer of stdio is full.
+//! Decodes the programs' output as UTF-8.
+//!
+//! A write can end in the middle of a character, for example when a stdio buffer fills up, so writes cannot be decoded
+//! one by one.
 
 use std::collections::BTreeMap;
 
-/// The first bytes of a character whose rest has not come, for each writer and descriptor.
+/// Decodes many interleaved output streams as UTF-8, and joins characters that are split across writes.
+///
+/// A stream is identified by a descriptor and a *writer*, which is the caller's number for a process or a program.
 #[derive(Default)]
-pub struct Decoder(BTreeMap<(usize, u64), Vec<u8>>);
+pub struct Decoder {
+    /// For each writer and descriptor, the first bytes of a character whose remaining bytes have not been written yet.
+    incomplete: BTreeMap<(usize, u64), Vec<u8>>,
+}
 
 impl Decoder {
-    /// The characters that a write completes. Bytes that are no UTF-8 become U+FFFD.
+    /// Returns the characters that one write completes, and keeps an unfinished last character for the next write.
+    /// Invalid UTF-8 becomes U+FFFD.
     pub fn decode(&mut self, writer: usize, descriptor: u64, written: &[u8]) -> String {
-        let mut bytes = self.0.remove(&(writer, descriptor)).unwrap_or_default();
+        let mut bytes = self.incomplete.remove(&(writer, descriptor)).unwrap_or_default();
         bytes.extend_from_slice(written);
         let mut bytes = match String::from_utf8(bytes) {
             Ok(text) => return text,
             Err(error) => error.into_bytes(),
         };
-        let last = bytes.utf8_chunks().last().map_or(&[][..], |chunk| chunk.invalid());
-        if str::from_utf8(last).is_err_and(|error| error.error_len().is_none()) {
-            let at = bytes.len() - last.len();
-            self.0.insert((writer, descriptor), bytes.split_off(at));
+
+        let invalid_tail = bytes.utf8_chunks().last().map_or(&[][..], |chunk| chunk.invalid());
+        let may_continue = str::from_utf8(invalid_tail).is_err_and(|error| error.error_len().is_none());
+        if may_continue {
+            let tail_start = bytes.len() - invalid_tail.len();
+            self.incomplete.insert((writer, descriptor), bytes.split_off(tail_start));
         }
         String::from_utf8_lossy(&bytes).into_owned()
     }
 
-    /// A writer has ended. Returns the descriptors on which it has left a character incomplete.
+    // RENAME end -> finish_writer
+    /// Forgets a writer that has exited. Returns the descriptors on which it left a character unfinished.
     pub fn end(&mut self, writer: usize) -> Vec<u64> {
-        let tails = self.0.extract_if((writer, 0)..=(writer, u64::MAX), |_, _| true);
-        tails.map(|((_, descriptor), _)| descriptor).collect()
+        let unfinished = self.incomplete.extract_if((writer, 0)..=(writer, u64::MAX), |_, _| true);
+        unfinished.map(|((_, descriptor), _)| descriptor).collect()
     }
 }
 

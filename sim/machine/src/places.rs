@@ -1,7 +1,11 @@
-//! Finds the instructions in front of which the threads of a process can stall.
+//! Finds a process's *stall points*: the instructions before which its threads can be stalled to expose races.
 //!
-//! They lie in the program and in its own libraries. Those of the distribution are left out, because a lock in there
-//! would be one place for all its callers.
+//! Stall points lie in the executable and in its own libraries. The distribution's libraries are left out, because a
+//! lock function in one of them would be a single stall point for all of its callers.
+//!
+//! Each file is decoded once per run, when the shim first asks for the stall points of a process that maps it. The shim
+//! then chooses among them, and sets the breakpoints.
+// RENAME-FILE stall_points
 
 mod instructions;
 
@@ -17,8 +21,9 @@ use functions::bodies::{self, Source};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    breakpoints::is_of_system,
-    crash, isolate,
+    breakpoints::is_code_under_test,
+    crash::{self, InspectedProcess},
+    isolate,
     kernel::{
         places::{Kind, MAPPINGS, Mapping, Mappings, Place, Places},
         random::Random,
@@ -26,146 +31,205 @@ use crate::{
     },
 };
 
-/// In a larger file, the seed chooses functions with about so many bytes. That bounds the time for decoding them.
+/// The approximate amount of code that is decoded per file. In a larger file, the seed chooses functions that add up to
+/// about this size, which bounds the time for decoding.
 const DECODED_BYTES: usize = 1 << 20;
 
-/// Programs with threads that only build or start tests.
-const RUNNERS: [&str; 8] = ["cargo", "cargo-nextest", "rustc", "go", "ctest", "cmake", "make", "git"];
+/// Multithreaded programs that only build or launch tests, and therefore get no stall points.
+const BUILD_TOOLS: [&str; 8] = ["cargo", "cargo-nextest", "rustc", "go", "ctest", "cmake", "make", "git"];
 
-/// The directories of Python's modules that are not the project's own.
-const OF_PYTHON: [&str; 3] = ["lib-dynload", "site-packages", "dist-packages"];
+/// The directories with Python's standard and third-party modules. Native modules in them get no stall points, because
+/// they are not part of the user's project.
+const PYTHON_PACKAGE_DIRS: [&str; 3] = ["lib-dynload", "site-packages", "dist-packages"];
 
-/// The files whose places a run has needed so far.
+/// Decodes the code files of a run's processes to find the instructions before which threads can stall. It adds them to
+/// the table that it shares with the shim, and remembers which part of that table belongs to which file.
 #[derive(Default)]
-pub struct Finder {
-    files: Vec<Found>,
+pub struct StallPointFinder {
+    /// The files that were decoded so far, in the order of their entries in the table.
+    files: Vec<IndexedFile>,
+    // RENAME left_out -> excluded
+    /// Stall points to leave out of the table, because a recording run showed that they touch no shared memory.
     pub left_out: PrivatePlaces,
 }
 
-/// The places that have used only private memory in a recording run: for each file, their offsets in order.
+// RENAME PrivatePlaces -> PrivateStallPoints
+/// The stall points that accessed only thread-private memory in a recording run, and so are unlikely to be part of a
+/// race. It maps each file's path to the sorted offsets of those instructions.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct PrivatePlaces(BTreeMap<String, Vec<u32>>);
 
 impl PrivatePlaces {
-    /// Whether there are none.
+    /// Whether it lists no stall point in any file.
     pub fn is_empty(&self) -> bool {
         self.0.values().all(Vec::is_empty)
     }
 }
 
-struct Found {
-    /// The device, the inode, the size and the time of its last change.
+/// A code file whose stall points have been added to the shared table.
+struct IndexedFile {
+    /// Identifies this version of the file: its device, inode, size, and the nanoseconds of its ctime.
     key: [u64; 4],
+    /// The file's path on its machine.
     path: PathBuf,
     file: File,
-    /// The ranges of its places and of its instructions `pause` in the table.
-    places: Range<usize>,
+    /// The table indices of its stall points.
+    points: Range<usize>,
+    /// The table indices of its `pause` instructions, which directly follow its stall points.
     pauses: Range<usize>,
-    /// See [`bodies::of_python`].
-    interpreter: Option<Range<usize>>,
+    /// If the file contains CPython, the position of the interpreter's runtime state, relative to the file's code.
+    python_state: Option<Range<usize>>,
 }
 
-/// The fields are those of [`Found`].
+/// The result of decoding a code file, before it is added to the shared table.
 #[derive(Default)]
-struct Decoded {
-    places: Vec<Place>,
+struct DecodedFile {
+    /// The stall points, sorted by offset.
+    points: Vec<Place>,
+    /// The `pause` instructions, which mark spin loops, sorted by offset.
     pauses: Vec<Place>,
-    interpreter: Option<Range<usize>>,
+    /// If the file contains CPython, the position of the interpreter's runtime state, relative to the file's code.
+    python_state: Option<Range<usize>>,
 }
 
-impl Finder {
-    /// Writes the mappings of a process into the answer of the table, and adds the places of new files.
-    pub fn answer(&mut self, table: &mut Places, pid: u32, seed: u64) {
-        let mut answer = Mappings::NONE;
-        let (program, mappings) = crash::open(pid).map(|(program, all, _)| (program, all)).unwrap_or_default();
-        for mapped in mappings.iter().filter(|it| it.is_private && has_places(&it.path, &program)) {
-            let Some(found) = self.find(table, mapped, seed) else { continue };
-            let (begin, end, offset) = (mapped.addresses.start as usize, mapped.addresses.end as usize, mapped.offset);
-            let [places, pauses] = [&found.places, &found.pauses].map(|all| {
-                let before = |at: u64| table.all[all.clone()].partition_point(|place| u64::from(place.offset) < at);
-                [offset, offset + (end - begin) as u64].map(|at| all.start + before(at))
-            });
-            if (places[0] < places[1] || pauses[0] < pauses[1]) && answer.used < MAPPINGS {
-                let mut mapping = Mapping::default();
-                (mapping.addresses, mapping.offset) = ([begin, end], offset as usize);
-                (mapping.places, mapping.pauses) = (places, pauses);
-                (answer.all[answer.used], answer.used) = (mapping, answer.used + 1);
-                if let Some(state) = &found.interpreter {
-                    answer.interpreter = [state.start, state.end].map(|at| begin + at - offset as usize);
-                }
+impl StallPointFinder {
+    /// Responds to the shim's request for the stall points of process `pid`. It adds the points of any new files to
+    /// `table`, and writes the process's mappings there, each with the range of points that lie in it.
+    pub fn handle_request(&mut self, table: &mut Places, pid: u32, seed: u64) {
+        let mut response = Mappings::NONE;
+        let (program, code_mappings) =
+            InspectedProcess::open(pid).map(|process| (process.program, process.mappings)).unwrap_or_default();
+        for code in code_mappings.iter().filter(|code| code.is_private && can_stall_in(&code.path, &program)) {
+            let Some(file) = self.index_file(table, code, seed) else { continue };
+            let start = code.addresses.start as usize;
+            let end = code.addresses.end as usize;
+            let mapped_offsets = code.offset..code.offset + (end - start) as u64;
+            let points = indices_within(table, &file.points, &mapped_offsets);
+            let pauses = indices_within(table, &file.pauses, &mapped_offsets);
+            if (points.is_empty() && pauses.is_empty()) || response.used >= MAPPINGS {
+                continue;
+            }
+
+            let mut mapping = Mapping::default();
+            mapping.addresses = [start, end];
+            mapping.offset = code.offset as usize;
+            mapping.places = [points.start, points.end];
+            mapping.pauses = [pauses.start, pauses.end];
+            response.all[response.used] = mapping;
+            response.used += 1;
+            if let Some(state) = &file.python_state {
+                response.interpreter = [state.start, state.end].map(|offset| start + offset - code.offset as usize);
             }
         }
-        table.answer = answer;
+        table.answer = response;
     }
 
-    /// Returns the file of a place, and its origin.
-    pub fn source(&self, table: &Places, place: usize) -> Option<(&Path, Source)> {
-        let found = self.files.iter().find(|found| found.places.contains(&place))?;
-        let offset = table.all[place].offset as usize;
-        Some((&found.path, isolate::with_open_contents(&found.file, |file| bodies::source(file, offset)).ok()?))
+    /// Returns the file that contains the stall point at `index` in `table`, and the point's function and source line.
+    pub fn source(&self, table: &Places, index: usize) -> Option<(&Path, Source)> {
+        let file = self.files.iter().find(|file| file.points.contains(&index))?;
+        let offset = table.all[index].offset as usize;
+        let source = isolate::with_mapped_file(&file.file, |contents| bodies::source(contents, offset)).ok()?;
+        Some((&file.path, source))
     }
 
-    /// Returns the files and the offsets of some places.
-    pub fn name(&self, table: &Places, places: &BTreeSet<usize>) -> PrivatePlaces {
-        let offsets =
-            |found: &Found| Vec::from_iter(places.range(found.places.clone()).map(|at| table.all[*at].offset));
-        PrivatePlaces(
-            self.files.iter().map(|found| (found.path.to_string_lossy().into_owned(), offsets(found))).collect(),
-        )
+    // RENAME name -> offsets_by_file
+    /// Converts `indices` into `table`, which are valid only in this run, to paths and offsets that other runs can use.
+    pub fn name(&self, table: &Places, indices: &BTreeSet<usize>) -> PrivatePlaces {
+        let path_and_offsets = |file: &IndexedFile| {
+            let offsets = indices.range(file.points.clone()).map(|index| table.all[*index].offset).collect();
+            (file.path.to_string_lossy().into_owned(), offsets)
+        };
+        PrivatePlaces(self.files.iter().map(path_and_offsets).collect())
     }
 
-    fn find(&mut self, table: &mut Places, mapped: &crash::Mapping, seed: u64) -> Option<&Found> {
-        let file = File::open(&mapped.real).ok()?;
-        let key = file.metadata().map(|it| [it.dev(), it.ino(), it.size(), it.ctime_nsec() as u64]).ok()?;
-        if let Some(known) = self.files.iter().position(|found| found.key == key) {
-            return self.files.get(known);
+    /// Returns the entry for a mapped file. If the file is new, this first decodes it and appends its stall points to
+    /// `table`. Returns `None` if the file cannot be read, or if its points do not fit in the table.
+    fn index_file(&mut self, table: &mut Places, code: &crash::CodeMapping, seed: u64) -> Option<&IndexedFile> {
+        let file = File::open(&code.real_path).ok()?;
+        let metadata = file.metadata().ok()?;
+        let key = [metadata.dev(), metadata.ino(), metadata.size(), metadata.ctime_nsec() as u64];
+        if let Some(position) = self.files.iter().position(|known| known.key == key) {
+            return self.files.get(position);
         }
-        let read = |bytes: &[u8]| if is_python(&mapped.path) { of_python(bytes) } else { of_file(bytes, seed) };
-        let Decoded { mut places, pauses, interpreter } = isolate::with_open_contents(&file, read).ok()?;
-        let left_out = self.left_out.0.get(&*mapped.path.to_string_lossy()).map_or(&[][..], Vec::as_slice);
-        places.retain(|place| left_out.binary_search(&place.offset).is_err());
-        let begin = self.files.last().map_or(0, |last| last.pauses.end);
-        let (middle, end) = (begin + places.len(), begin + places.len() + pauses.len());
-        table.all.get_mut(begin..end)?.copy_from_slice(&[places, pauses].concat());
-        let path = mapped.path.clone();
-        self.files.push(Found { key, path, file, places: begin..middle, pauses: middle..end, interpreter });
+
+        let decode = |contents: &[u8]| {
+            if is_python(&code.path) { decode_python(contents) } else { decode_native(contents, seed) }
+        };
+        let DecodedFile { mut points, pauses, python_state } = isolate::with_mapped_file(&file, decode).ok()?;
+        if let Some(excluded) = self.left_out.0.get(&*code.path.to_string_lossy()) {
+            points.retain(|point| excluded.binary_search(&point.offset).is_err());
+        }
+
+        let points_start = self.files.last().map_or(0, |last| last.pauses.end);
+        let pauses_start = points_start + points.len();
+        let end = pauses_start + pauses.len();
+        table.all.get_mut(points_start..end)?.copy_from_slice(&[points, pauses].concat());
+        self.files.push(IndexedFile {
+            key,
+            path: code.path.clone(),
+            file,
+            points: points_start..pauses_start,
+            pauses: pauses_start..end,
+            python_state,
+        });
         self.files.last()
     }
 }
 
+/// Narrows a range of `indices` into `table`, whose entries are sorted by file offset, to the entries within `offsets`.
+fn indices_within(table: &Places, indices: &Range<usize>, offsets: &Range<u64>) -> Range<usize> {
+    let entries = &table.all[indices.clone()];
+    let first_from = |offset: u64| indices.start + entries.partition_point(|entry| u64::from(entry.offset) < offset);
+    first_from(offsets.start)..first_from(offsets.end)
+}
+
+/// Whether the file's name is that of a Python executable or of `libpython`.
 fn is_python(file: &Path) -> bool {
-    file.file_name().is_some_and(|name| ["python", "libpython"].iter().any(|it| name.to_string_lossy().starts_with(it)))
+    let Some(name) = file.file_name() else { return false };
+    ["python", "libpython"].iter().any(|prefix| name.to_string_lossy().starts_with(prefix))
 }
 
-/// Whether a file that this program maps can have places.
-fn has_places(file: &Path, program: &Path) -> bool {
+/// Whether threads may stall in the code of `file`, when the executable `program` maps it.
+///
+/// In Python, that applies to the interpreter and to the project's own native modules. In other programs, it applies to
+/// the code of the system under test, unless the program is a build tool.
+fn can_stall_in(file: &Path, program: &Path) -> bool {
     if is_python(program) {
-        let is_installed = file.iter().any(|part| OF_PYTHON.iter().any(|folder| part == *folder));
-        let is_beside = program.ancestors().nth(2).is_some_and(|prefix| file.starts_with(prefix.join("lib")));
-        return is_python(file) || !is_installed && !is_beside && is_of_system(file, file);
+        let is_installed_module = file.iter().any(|component| PYTHON_PACKAGE_DIRS.iter().any(|dir| component == *dir));
+        // The executable is `PREFIX/bin/python`, and the libraries that came with it are in `PREFIX/lib`.
+        let is_bundled_library = program.ancestors().nth(2).is_some_and(|prefix| file.starts_with(prefix.join("lib")));
+        return is_python(file) || (!is_installed_module && !is_bundled_library && is_code_under_test(file, file));
     }
-    is_of_system(file, program) && !RUNNERS.iter().any(|runner| program.ends_with(Path::new("bin").join(runner)))
+    is_code_under_test(file, program) && !BUILD_TOOLS.iter().any(|tool| program.ends_with(Path::new("bin").join(tool)))
 }
 
-fn of_file(file: &[u8], seed: u64) -> Decoded {
-    let bodies = bodies::of(file);
-    let bytes: usize = bodies.ranges.iter().map(Range::len).sum();
-    let is_chosen =
-        |body: &Range<usize>| Random::new(mix(seed, body.len() as u64)).below(bytes as u64) < DECODED_BYTES as u64;
+/// Finds the stall points in a compiled program or library. If it has more than [`DECODED_BYTES`] of code, `seed`
+/// chooses the functions. `pause` instructions are collected from all functions, including those of the standard
+/// library.
+fn decode_native(contents: &[u8], seed: u64) -> DecodedFile {
+    let bodies = bodies::of(contents);
+    let code_bytes: usize = bodies.ranges.iter().map(Range::len).sum();
+    let is_chosen = |body: &Range<usize>| {
+        let mut random = Random::new(mix(seed, body.len() as u64));
+        random.below(code_bytes as u64) < DECODED_BYTES as u64
+    };
     let chosen = bodies.ranges.iter().filter(|body| is_chosen(body) && u32::try_from(body.end).is_ok());
-    let places = instructions::places(file, chosen.cloned(), bodies.is_go);
-    Decoded {
-        places,
-        pauses: instructions::pauses(file, bodies.ranges.iter().chain(&bodies.library)),
-        interpreter: None,
+    DecodedFile {
+        points: instructions::find_stall_points(contents, chosen.cloned(), bodies.is_go),
+        pauses: instructions::find_pauses(contents, bodies.ranges.iter().chain(&bodies.library)),
+        python_state: None,
     }
 }
 
-fn of_python(file: &[u8]) -> Decoded {
-    let Some([body, state]) = bodies::of_python(file) else { return Decoded::default() };
-    let mut places = instructions::places(file, [body].into_iter(), false);
-    places.iter_mut().for_each(|place| place.kind = Kind::Interpreter);
-    Decoded { places, pauses: Vec::new(), interpreter: Some(state) }
+/// Finds the stall points in CPython, which all lie in the function that interprets bytecode. Finds none if the file
+/// does not contain that function.
+fn decode_python(contents: &[u8]) -> DecodedFile {
+    let Some([eval_loop, state]) = bodies::of_python(contents) else { return DecodedFile::default() };
+    let mut points = instructions::find_stall_points(contents, [eval_loop].into_iter(), false);
+    for point in &mut points {
+        point.kind = Kind::Interpreter;
+    }
+    DecodedFile { points, pauses: Vec::new(), python_state: Some(state) }
 }
 
 #[cfg(test)]
@@ -173,9 +237,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn of_python_only_the_interpreter_and_the_modules_of_the_project_have_places() {
-        let has = |file: &str| has_places(Path::new(file), Path::new("/opt/conda/bin/python3.12"));
-        assert!(has("/opt/conda/bin/python3.12") && has("/opt/conda/lib/libpython3.12.so") && has("/shop/fast.so"));
-        assert!(!has("/opt/conda/lib/libssl.so.3") && !has("/shop/.venv/lib/python3.12/site-packages/numpy/core.so"));
+    fn python_stalls_only_in_the_interpreter_and_the_projects_own_modules() {
+        let can_stall = |file: &str| can_stall_in(Path::new(file), Path::new("/opt/conda/bin/python3.12"));
+        assert!(can_stall("/opt/conda/bin/python3.12"));
+        assert!(can_stall("/opt/conda/lib/libpython3.12.so"));
+        assert!(can_stall("/shop/fast.so"));
+        assert!(!can_stall("/opt/conda/lib/libssl.so.3"));
+        assert!(!can_stall("/shop/.venv/lib/python3.12/site-packages/numpy/core.so"));
     }
 }

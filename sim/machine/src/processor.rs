@@ -1,23 +1,31 @@
-//! The real processor, compared with the simulated one.
+//! Finds out which features of the simulated CPU the host's CPU has.
+//!
+//! Programs run on the real CPU, so they are shown only the features that both have. An old host can therefore still
+//! run them, but its traces may differ from those of other hosts.
 
 use std::arch::x86_64::{__cpuid, __cpuid_count};
 
 use crate::kernel::processor::{FEATURE_WORDS, FEATURES};
 
-/// The features of the simulated processor, and whether the real one has each. Programs do not see the others, so an
-/// old computer can run them, but with other traces.
+/// The first extended `cpuid` leaf. It returns the highest extended leaf, as leaf 0 does for the basic ones.
+const EXTENDED_LEAVES: u32 = 1 << 31;
+
+/// Returns the name of each optional feature of the simulated CPU, and whether the host's CPU has it.
 pub fn features() -> impl Iterator<Item = (&'static str, bool)> {
-    let words = words();
+    let words = feature_words();
     FEATURES.into_iter().map(move |(name, word, bit)| (name, words[word] >> bit & 1 != 0))
 }
 
-/// The bits of the features that programs see.
-pub fn words() -> [u32; FEATURE_WORDS.len()] {
-    let real = FEATURE_WORDS.map(|(leaf, register)| {
-        let found = __cpuid_count(leaf, 0);
-        if __cpuid(leaf & 1 << 31).eax < leaf { 0 } else { [found.eax, found.ebx, found.ecx, found.edx][register] }
+/// Returns the `cpuid` feature bits that programs see: those of the simulated CPU that the host's CPU also has.
+pub fn feature_words() -> [u32; FEATURE_WORDS.len()] {
+    let host_words = FEATURE_WORDS.map(|(leaf, register)| {
+        let result = __cpuid_count(leaf, 0);
+        let highest_leaf = __cpuid(leaf & EXTENDED_LEAVES).eax;
+        if highest_leaf < leaf { 0 } else { [result.eax, result.ebx, result.ecx, result.edx][register] }
     });
     let mut words = [0; _];
-    FEATURES.into_iter().for_each(|(_, word, bit)| words[word] |= real[word] & 1 << bit);
+    for (_, word, bit) in FEATURES {
+        words[word] |= host_words[word] & (1 << bit);
+    }
     words
 }

@@ -1,4 +1,4 @@
-//! A program, and its start on a simulated machine.
+//! Describes a program to run, and starts it on a simulated machine with the shim loaded.
 
 use std::{
     collections::BTreeMap,
@@ -11,98 +11,121 @@ use rustix::fs::{CWD, FileType, Mode, mknodat};
 
 use crate::{
     DISK, MachineError, SYSTEM, Tried,
-    control::PART,
+    control::ROLE_VARIABLE,
     inject,
     isolate::{self, View},
     kernel::outside::REAL_PROC,
 };
 
-/// A program for the machine.
+/// A program to run on a machine, with its arguments, input and environment.
 #[derive(Clone, Debug)]
 pub struct Program {
-    /// Its file.
+    /// The path of the executable on the machine.
     pub path: PathBuf,
-    /// Its arguments.
+    /// The arguments, without the program's name.
     pub arguments: Vec<String>,
-    /// Its standard input.
+    /// The text on its standard input.
     pub input: String,
-    /// Variables of its environment, besides those that every program gets.
+    /// Environment variables, which add to or override the default `PATH`, `HOME` and `LANG`.
     pub environment: Vec<(String, String)>,
 }
 
-/// The standard input of a program.
+/// The kind of standard input that a simulated program gets.
 #[derive(Clone, Copy)]
 pub(crate) enum Input {
-    /// A file with [`Program::input`].
+    /// A regular file that contains [`Program::input`].
     Text,
-    /// An empty pipe that stays open.
+    // RENAME Open -> OpenPipe
+    /// An empty pipe that is never closed, so a read blocks instead of reaching the end of the input.
     Open,
 }
 
 impl Program {
-    /// This program itself, in the role [`Role::Program`](crate::Role::Program).
+    /// Describes another instance of the current executable, with the role [`Role::Program`](crate::Role::Program). It
+    /// inherits this process's arguments and `REENACT_*` variables.
     pub fn own(input: impl Into<String>) -> Self {
-        // The test harness of Rust finds a test by its arguments.
+        // In a test binary, the arguments make Rust's test harness run the same test again.
         let arguments = std::env::args().skip(1).collect();
-        let is_passed = |(name, _): &(String, String)| name.starts_with("REENACT_") && name != PART;
-        let part = (PART.to_owned(), "program".to_owned());
-        let environment = std::env::vars().filter(is_passed).chain([part]).collect();
+        let is_inherited = |(name, _): &(String, String)| name.starts_with("REENACT_") && name != ROLE_VARIABLE;
+        let role = (ROLE_VARIABLE.to_owned(), "program".to_owned());
+        let environment = std::env::vars().filter(is_inherited).chain([role]).collect();
         Self { path: Path::new(SYSTEM).join("program"), arguments, input: input.into(), environment }
     }
 
-    /// A command for the shell.
+    /// Describes a program that runs `command` with `/bin/sh -c`.
     pub fn shell(command: &str, input: impl Into<String>) -> Self {
         let arguments = vec!["-c".to_owned(), command.to_owned()];
         Self { path: "/bin/sh".into(), arguments, input: input.into(), environment: Vec::new() }
     }
 
-    /// The command of the program, with the environment that all programs get. It begins in its home.
+    /// Builds a command that runs the program in the directory `home`, which is also its `$HOME`. The command inherits
+    /// none of this process's environment variables.
     pub(crate) fn command(&self, home: &Path) -> Command {
         let mut command = Command::new(&self.path);
-        command.args(&self.arguments).env_clear().envs(self.variables_in(&home.to_string_lossy())).current_dir(home);
+        command.args(&self.arguments).current_dir(home);
+        command.env_clear().envs(self.variables_with_home(&home.to_string_lossy()));
         command
     }
 
-    /// All variables that it gets on a machine.
+    /// Returns the complete environment that the program gets on a machine, including the defaults.
     pub fn variables(&self) -> BTreeMap<&str, &str> {
-        self.variables_in(DISK)
+        self.variables_with_home(DISK)
     }
 
-    fn variables_in<'a>(&'a self, home: &'a str) -> BTreeMap<&'a str, &'a str> {
+    /// Returns the default variables, with `home` as `$HOME`, overridden by [`Program::environment`].
+    fn variables_with_home<'a>(&'a self, home: &'a str) -> BTreeMap<&'a str, &'a str> {
         let path = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-        let own = self.environment.iter().map(|(name, value)| (&name[..], &value[..]));
-        [("PATH", path), ("HOME", home), ("LANG", "C.UTF-8")].into_iter().chain(own).collect()
+        let defaults = [("PATH", path), ("HOME", home), ("LANG", "C.UTF-8")];
+        let overrides = self.environment.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        defaults.into_iter().chain(overrides).collect()
     }
 
-    /// Starts the program with the shim in it, as the process `pid`. The model must have given it the turn. `input`
-    /// names the file for its standard input, and `view` has the folders of its host.
-    pub(crate) fn start(&self, pid: u32, (input, kind): (&str, Input), view: Option<View>) -> Result<(), MachineError> {
-        let system = Path::new(SYSTEM);
-        // The next process gets the next number. That saves `with_number` a process, unless the file is read-only.
+    /// Starts the program as the process `pid`, with the shim loaded. It runs at once, so the kernel model must already
+    /// name its thread as the one that may run.
+    ///
+    /// Its standard input is created in `/machine`, under the name `input_name`. In a cluster, `view` provides the
+    /// mounts and the hostname of its machine.
+    pub(crate) fn start(
+        &self,
+        pid: u32,
+        (input_name, input): (&str, Input),
+        view: Option<View>,
+    ) -> Result<(), MachineError> {
+        // Make the kernel give `pid` to the next process, which saves `spawn_with_pid` a second fork. The file may be
+        // read-only.
         let _ = fs::write(format!("{REAL_PROC}/sys/kernel/ns_last_pid"), (pid - 1).to_string());
-        match kind {
-            Input::Text => fs::write(system.join(input), &self.input).tried("write the input")?,
-            // The program itself has the pipe open for writing, so no read meets its end.
-            Input::Open => {
-                mknodat(CWD, system.join(input), FileType::Fifo, Mode::from(0o644), 0).tried("make the input")?
-            }
+
+        let machine_dir = Path::new(SYSTEM);
+        let input_path = machine_dir.join(input_name);
+        match input {
+            Input::Text => fs::write(input_path, &self.input).tried("write the input")?,
+            // The program's own descriptor for the pipe is also open for writing, so reads never see its end.
+            Input::Open => mknodat(CWD, input_path, FileType::Fifo, Mode::from(0o644), 0).tried("make the input")?,
         }
-        let open =
-            |name| OpenOptions::new().read(true).write(true).open(system.join(name)).tried("open a standard stream");
+        let open_stream = |name| {
+            OpenOptions::new().read(true).write(true).open(machine_dir.join(name)).tried("open a standard stream")
+        };
         let mut command = self.command(Path::new(DISK));
-        command.stdin(open(input)?).stdout(open("output")?).stderr(open("errors")?);
-        // Docker sets no locale, and an image may lack this one.
-        if view.as_ref().is_some_and(View::has_root) && self.environment.iter().all(|(name, _)| name != "LANG") {
+        command.stdin(open_stream(input_name)?).stdout(open_stream("output")?).stderr(open_stream("errors")?);
+
+        // Docker sets no locale, and an image may not contain the default one.
+        let is_container = view.as_ref().is_some_and(View::has_root);
+        if is_container && self.environment.iter().all(|(name, _)| name != "LANG") {
             command.env_remove("LANG");
         }
-        isolate::with_number(&mut command, pid);
-        isolate::handle_signals(&mut command);
-        view.into_iter().for_each(|view| view.apply(&mut command));
-        inject::trace(&mut command);
+
+        isolate::spawn_with_pid(&mut command, pid);
+        isolate::use_default_signal_actions(&mut command);
+        if let Some(view) = view {
+            view.apply(&mut command);
+        }
+        inject::trace_from_start(&mut command);
+
         let mut child = command.spawn().tried("start a program")?;
         if child.id() != pid {
+            // This child only created the process with the right PID, and then exited.
             child.wait().tried("start a program")?;
         }
-        inject::begin(pid).tried("put the shim into a program")
+        inject::inject_into_child(pid).tried("put the shim into a program")
     }
 }

@@ -1,6 +1,7 @@
-//! Says what a long run is doing: its phase, its simulated time, and the program that uses the CPU.
+//! Reports what a long run is doing: its phase, its simulated time, and the program that uses the most CPU.
 //!
-//! The isolated process prints these lines before its answer. They depend on real time, so no verdict rests on them.
+//! The isolated process prints these progress lines before its response. They depend on real time, so no verdict is
+//! based on them.
 
 use std::{
     cell::{Cell, RefCell},
@@ -16,107 +17,151 @@ use crate::{
     kernel::outside::REAL_PROC,
 };
 
-/// The beginning of such a line.
-pub const PREFIX: &str = "--- progress: ";
+/// The prefix that marks a line of an isolated process's output as a progress line.
+pub const LINE_PREFIX: &str = "--- progress: ";
 
-/// The real time between two lines. Most runs end before the first one.
-const EVERY: Duration = Duration::from_secs(2);
+/// The real time between two progress lines. Most runs finish before the first one.
+const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 
-/// A simulated clock counts as standing still if it is so many times slower than the CPU time.
-const SLOWER_MAX: u32 = 1000;
+/// The simulated clock counts as standing still if it advances this many times more slowly than the CPU time of the
+/// busiest program.
+const STANDSTILL_RATIO: u32 = 1000;
 
+/// The length of the clock ticks in which `/proc/PID/stat` counts CPU time.
+const TICK_MS: u64 = 10;
+
+// RENAME Reporter -> ProgressReporter
+/// Prints a progress line every few seconds of a run, and notices when programs compute while simulated time stands
+/// still.
 #[derive(Default)]
 pub struct Reporter {
+    /// The name of the run's current phase.
     phase: String,
-    /// The time of the next line. Without a phase, there is none.
-    due: Cell<Option<Instant>>,
-    /// The CPU time of each process at the last line.
-    used: RefCell<BTreeMap<String, Duration>>,
+    /// When the next line is due. It is `None`, so nothing is printed, until a phase is set.
+    next_report: Cell<Option<Instant>>,
+    /// The CPU time that each process had used at the last line, by its directory name in `/proc`.
+    last_cpu_times: RefCell<BTreeMap<String, Duration>>,
     /// The simulated time at the last line.
-    last_ns: Cell<u64>,
-    /// The CPU time that the busiest program has used since the simulated time last made headway.
+    last_report_ns: Cell<u64>,
+    /// The CPU time that the busiest programs have used since the simulated clock last advanced noticeably.
     standstill: Cell<Duration>,
-    /// The thread that has ended the run by computing for too long.
+    /// The thread that ended the run by computing for too long, if one did.
     pub(crate) endless_loop: Option<EndlessLoop>,
 }
 
-/// A thread that has computed for so long that the run has ended.
+/// Describes a thread that computed for so long that the run was ended.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct EndlessLoop {
-    /// The program to which its process belongs.
+    /// The program to which the thread's process belongs.
     pub program: Option<ProgramId>,
-    /// The name of its process.
+    /// The name of the thread's process.
     pub process: String,
-    /// The function and the file in which it was last seen.
+    // RENAME place -> location
+    /// A description of the function and the file in which the thread was last seen.
     pub place: Option<String>,
-
-    /// Whether the loop went on although all other threads and timers got their turn.
+    /// Whether the loop continued even after all other threads and timers had a chance to run.
     pub is_endless: bool,
 }
 
 impl Cluster {
-    /// The loop that has ended the run, if one has.
+    /// Returns the thread that ended the run by computing for too long, if one did.
     #[doc(hidden)]
     pub fn endless_loop(&self) -> Option<&EndlessLoop> {
         self.progress.endless_loop.as_ref()
     }
 
-    /// Names the phase that the lines of progress show from now on.
+    /// Sets the name of the phase that progress lines show. The first call also turns these lines on.
     pub fn set_phase(&mut self, phase: &str) {
         phase.clone_into(&mut self.progress.phase);
-        self.progress.due.set(self.progress.due.get().or_else(|| Some(Instant::now() + EVERY)));
+        if self.progress.next_report.get().is_none() {
+            self.progress.next_report.set(Some(Instant::now() + REPORT_INTERVAL));
+        }
     }
 }
 
 impl Reporter {
+    /// If a progress line is due, prints it and updates [`Self::standstill()`]. `now_ns` is the simulated time.
     pub fn report_if_due(&self, now_ns: u64) {
-        if self.due.get().is_none_or(|due| Instant::now() < due) {
+        if self.next_report.get().is_none_or(|due| Instant::now() < due) {
             return;
         }
-        self.due.set(Some(Instant::now() + EVERY));
-        let (used, busiest) =
-            self.busiest().map(|(used, name)| (used, format!(", busiest is {name}"))).unwrap_or_default();
-        let passed = Duration::from_nanos(now_ns.saturating_sub(self.last_ns.replace(now_ns)));
-        self.standstill.set(if passed < used / SLOWER_MAX { self.standstill.get() + used } else { Duration::ZERO });
-        let line = format!("{} at {:.1}s of simulated time{busiest}", self.phase, now_ns as f64 / 1e9);
-        // A closed pipe needs no handling here, because writing the answer then fails, too.
-        let _ = writeln!(io::stdout(), "{PREFIX}{}", line.replace(char::is_control, " "));
+        self.next_report.set(Some(Instant::now() + REPORT_INTERVAL));
+
+        let (cpu_time, busiest_note) = match self.busiest_process() {
+            Some((cpu_time, name)) => (cpu_time, format!(", busiest is {name}")),
+            None => (Duration::ZERO, String::new()),
+        };
+        let last_report_ns = self.last_report_ns.replace(now_ns);
+        let simulated_time = Duration::from_nanos(now_ns.saturating_sub(last_report_ns));
+        if simulated_time < cpu_time / STANDSTILL_RATIO {
+            self.standstill.set(self.standstill.get() + cpu_time);
+        } else {
+            self.standstill.set(Duration::ZERO);
+        }
+
+        let line = format!("{} at {:.1}s of simulated time{busiest_note}", self.phase, now_ns as f64 / 1e9);
+        // A closed pipe needs no handling here, because writing the response will fail too.
+        let _ = writeln!(io::stdout(), "{LINE_PREFIX}{}", line.replace(char::is_control, " "));
     }
 
+    /// The CPU time that the busiest programs have used since the simulated clock last advanced noticeably, as of the
+    /// last progress line.
     pub fn standstill(&self) -> Duration {
         self.standstill.get()
     }
 
-    /// The program that has used the most CPU time since the last line, and that time. Its ended children count, too.
-    fn busiest(&self) -> Option<(Duration, String)> {
-        let own = fs::read_link(Path::new(REAL_PROC).join("self")).ok()?;
-        let namespace = |process: &Path| fs::read_link(process.join("ns/pid")).ok();
-        let (ours, mut used) = (namespace(&Path::new(REAL_PROC).join(&own))?, self.used.borrow_mut());
-        let mut most = None;
-        for process in fs::read_dir(REAL_PROC).ok()?.flatten() {
-            let (number, path) = (process.file_name().to_string_lossy().into_owned(), process.path());
-            // In a container, this `/proc` may be that of the host.
-            if number.parse::<u32>().is_err() || own == Path::new(&number) || namespace(&path).as_ref() != Some(&ours) {
+    /// Finds the simulated process that used the most CPU time since the last call, including the time of the children
+    /// that it reaped. Returns that time, and a description with the names of the process and its machine.
+    fn busiest_process(&self) -> Option<(Duration, String)> {
+        let pid_namespace = |proc_dir: &Path| fs::read_link(proc_dir.join("ns/pid")).ok();
+        let harness_pid = fs::read_link(Path::new(REAL_PROC).join("self")).ok()?;
+        let run_namespace = pid_namespace(&Path::new(REAL_PROC).join(&harness_pid))?;
+
+        let mut last_cpu_times = self.last_cpu_times.borrow_mut();
+        let mut busiest = None;
+        for entry in fs::read_dir(REAL_PROC).ok()?.flatten() {
+            let pid = entry.file_name().to_string_lossy().into_owned();
+            let proc_dir = entry.path();
+            // In a container, this `/proc` may also list processes that are outside the run's namespace.
+            let is_simulated_process = pid.parse::<u32>().is_ok()
+                && harness_pid != Path::new(&pid)
+                && pid_namespace(&proc_dir).as_ref() == Some(&run_namespace);
+            if !is_simulated_process {
                 continue;
             }
-            let Some((name, [own, of_children])) = cpu_times(&path) else { continue };
-            let before = used.insert(number, own + of_children).unwrap_or_default();
-            most = most.max(Some(((own + of_children).saturating_sub(before), name, path)));
+            let Some((name, [process_time, children_time])) = cpu_times(&proc_dir) else { continue };
+            let total = process_time + children_time;
+            let last_total = last_cpu_times.insert(pid, total).unwrap_or_default();
+            busiest = busiest.max(Some((total.saturating_sub(last_total), name, proc_dir)));
         }
-        let (used, name, path) = most?;
-        let host = fs::read_to_string(path.join("root/etc/hostname")).unwrap_or_default();
-        Some((used, format!("`{name}` on `{}`", host.trim())))
+
+        let (cpu_time, name, proc_dir) = busiest?;
+        let hostname = fs::read_to_string(proc_dir.join("root/etc/hostname")).unwrap_or_default();
+        Some((cpu_time, format!("`{name}` on `{}`", hostname.trim())))
     }
 }
 
-/// The name of the process with this directory in `/proc`, its CPU time, and that of its children that have ended.
-pub fn cpu_times(process: &Path) -> Option<(String, [Duration; 2])> {
-    let stat = fs::read_to_string(process.join("stat")).ok()?;
-    // The name is in brackets, and may contain some.
-    let (start, end) = (stat.find('(')?, stat.rfind(')')?);
-    let ticks: Vec<u64> = stat[end + 1..].split_whitespace().skip(11).take(4).flat_map(str::parse).collect();
+/// Reads a process's name from its directory in `/proc`, along with two CPU times: its own, and that of the children
+/// that it has reaped.
+pub fn cpu_times(proc_dir: &Path) -> Option<(String, [Duration; 2])> {
+    /// The number of fields in `stat` between the name and `utime`, which is followed by `stime`, `cutime` and
+    /// `cstime`.
+    const FIELDS_BEFORE_TIMES: usize = 11;
+
+    let stat = fs::read_to_string(proc_dir.join("stat")).ok()?;
+    // The name is in parentheses, and may itself contain some.
+    let name_start = stat.find('(')? + 1;
+    let name_end = stat.rfind(')')?;
+    let fields = stat[name_end + 1..].split_whitespace();
+    let ticks: Vec<u64> = fields.skip(FIELDS_BEFORE_TIMES).take(4).flat_map(str::parse).collect();
     let [user, system, children_user, children_system] = ticks[..] else { return None };
-    let name = if &stat[start + 1..end] == "program" { "reenact" } else { &stat[start + 1..end] };
-    Some((name.to_owned(), [user + system, children_user + children_system].map(|sum| Duration::from_millis(10 * sum))))
+
+    let name = match &stat[name_start..name_end] {
+        // Machines see Reenact's own executable as `/machine/program`.
+        "program" => "reenact",
+        name => name,
+    };
+    let times = [user + system, children_user + children_system].map(|ticks| Duration::from_millis(TICK_MS * ticks));
+    Some((name.to_owned(), times))
 }

@@ -1,228 +1,287 @@
-//! Finds the instructions `cpuid` in an ELF file, and `pthread_mutex_unlock`, so that the shim can replace them.
+//! Finds the bytes of an ELF file that the shim patches in each process's private copy of the code.
 //!
-//! A search for their two bytes gives candidates. Most are parts of other instructions, or data: OpenSSL keeps tables
-//! among its code, so a decoder cannot go straight through. A candidate in a function that `.eh_frame` describes is
-//! decoded from the beginning of the function. Any other one, as in Go, needs ordinary instructions around it.
+//! Every patch replaces the start of an instruction with an `int`, which traps into the shim. There are three kinds:
+//!
+//! * `cpuid`, so that programs see the simulated CPU instead of the host's;
+//! * the start of `pthread_mutex_unlock`, so that the shim can detect wait loops that take a mutex;
+//! * optionally, the stack checks of Go functions, so that goroutines that only compute can be preempted.
+//!
+//! Finding `cpuid` is the hard part. A search for its two bytes gives candidates, but most of them are parts of other
+//! instructions, or data. Decoding a whole section does not work, because OpenSSL keeps tables among its code. So if
+//! `.eh_frame` describes the function around a candidate, that function is decoded from its start. Any other candidate,
+//! as in a Go program, counts only if the bytes around it decode to ordinary instructions.
+
+mod elf;
 
 use std::ops::Range;
 
 use iced_x86::{Decoder, DecoderOptions, Instruction, Mnemonic::*, OpKind, Register};
 use memchr::memmem;
 
+use self::elf::Region;
 use crate::kernel::processor::{Change, GO_COMPARE_MARK, GO_LOAD_MARK, UNLOCK, UNLOCK_MARK};
 
+/// The encoding of the `cpuid` instruction.
 const CPUID: &[u8] = b"\x0f\xa2";
 
-/// With this byte in place of the first one, `cpuid` becomes `int 0xa2`.
-const INT: u8 = 0xcd;
+/// The opcode of `int`. Written over the first byte of `cpuid`, it turns that instruction into `int 0xa2`.
+const INT_OPCODE: u8 = 0xcd;
 
-/// Java's HotSpot generates its `cpuid` from this constant.
-const CONSTANT: usize = 0xa20f;
+/// The encoding of `cpuid` as a 16-bit number. Java's HotSpot generates its `cpuid` instructions at run time from this
+/// constant, so the constant is patched instead.
+const CPUID_AS_NUMBER: usize = 0xa20f;
 
-/// The meaning of a candidate.
+/// The meaning of an occurrence of the two bytes of `cpuid` in a code section.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Found {
+enum Occurrence {
+    /// A real `cpuid` instruction.
     Instruction,
-    /// The operand of an instruction that loads [`CONSTANT`].
+    /// The immediate operand of a `mov` that loads [`CPUID_AS_NUMBER`].
     Constant,
-    Other,
+    /// Data, or part of some other instruction.
+    Unrelated,
 }
 
-/// The bytes of a file that must change. There are none if it is no program for x86-64.
-pub fn changes(file: &[u8]) -> Vec<Change> {
-    if !file.starts_with(b"\x7fELF\x02") || number(file, 18, 2) != Some(62) {
+/// A `movzx` instruction with which HotSpot loads [`CPUID_AS_NUMBER`] from read-only data.
+struct ConstantLoad {
+    /// The instruction's offset in the file.
+    offset: usize,
+    /// The x86 encoding of the destination register, from 0 to 7.
+    register: u8,
+}
+
+/// Returns the patches that trap `cpuid` and `pthread_mutex_unlock` in `file`, each as an offset and a new byte. There
+/// are none unless it is an x86-64 ELF file.
+pub fn find_patches(file: &[u8]) -> Vec<Change> {
+    if !elf::is_x86_64(file) {
         return Vec::new();
     }
-    let names = section(file, ".dynstr").map_or(&[][..], |names| names.bytes);
-    let is_hotspot = memmem::find(names, b"\0gHotSpotVMStructs\0").is_some();
-    let (mut all, mut known) = (Vec::new(), None);
-    for code in code(file) {
-        for at in memmem::find_iter(code.bytes, CPUID) {
-            let found = judge(&code, at, known.get_or_insert_with(|| functions(file)));
-            if found == Found::Instruction || found == Found::Constant && is_hotspot {
-                all.push(((code.offset + at) as u32, INT));
+    let symbol_names = elf::section(file, ".dynstr").map_or(&[][..], |section| section.bytes);
+    let is_hotspot = memmem::find(symbol_names, b"\0gHotSpotVMStructs\0").is_some();
+
+    let mut patches = Vec::new();
+    // The function table is read only if there is a candidate.
+    let mut functions = None;
+    for code in elf::code_regions(file) {
+        for position in memmem::find_iter(code.bytes, CPUID) {
+            let functions = functions.get_or_insert_with(|| elf::function_ranges(file));
+            let needs_patch = match classify(&code, position, functions) {
+                Occurrence::Instruction => true,
+                Occurrence::Constant => is_hotspot,
+                Occurrence::Unrelated => false,
+            };
+            if needs_patch {
+                patches.push(((code.offset + position) as u32, INT_OPCODE));
             }
         }
     }
-    for (offset, register) in is_hotspot.then(|| loads_of_constant(file)).flatten().unwrap_or_default() {
-        // mov REGISTER, 0xa2cd; nop
-        all.extend((offset as u32..).zip([0xb8 + register, INT, 0xa2, 0, 0, 0x66, 0x90]));
-    }
-    all.extend(unlock(file, names).into_iter().flat_map(|offset| (offset as u32..).zip(UNLOCK_MARK)));
-    all
-}
 
-/// The marks at the stack checks of a program in Go. A large server gets none, because the shim has no room for them.
-pub fn marks_of_go(file: &[u8]) -> Vec<Change> {
-    const ALIGNMENT: usize = 32;
-    const FUNCTIONS_MAX: usize = 24_000;
-    let Some(code) = section(file, ".go.buildinfo").and_then(|_| section(file, ".text")) else { return Vec::new() };
-    let mark = |at: usize| match code.bytes[at..] {
-        [0x49, 0x3b, 0x66, 0x10, 0x76, ..] | [0x49, 0x3b, 0x66, 0x10, 0x0f, 0x86, ..] => Some((at, GO_COMPARE_MARK)),
-        [0x4c, 0x8d, 0x64, 0x24, _, 0x4d, 0x3b, 0x66, 0x10, ..]
-        | [0x4c, 0x8d, 0xa4, 0x24, _, _, _, _, 0x4d, 0x3b, 0x66, 0x10, ..] => Some((at, GO_LOAD_MARK)),
-        _ => None,
-    };
-    let entries = (code.address.wrapping_neg() % ALIGNMENT..code.bytes.len()).step_by(ALIGNMENT);
-    let marks = Some(entries.filter_map(mark).collect::<Vec<_>>()).filter(|marks| marks.len() <= FUNCTIONS_MAX);
-    marks.into_iter().flatten().flat_map(|(at, mark)| ((code.offset + at) as u32..).zip(mark)).collect()
-}
-
-/// The offset of [`UNLOCK`], if the file defines that function. `names` are those of its symbols.
-fn unlock(file: &[u8], names: &[u8]) -> Option<usize> {
-    const NAME: &[u8] = b"pthread_mutex_unlock\0";
-    const ENDBR64: &[u8] = b"\xf3\x0f\x1e\xfa";
-    let is_named = |symbol: &&[u8]| number(symbol, 0, 4).and_then(|at| names.get(at..at + NAME.len())) == Some(NAME);
-    let (symbol, code) = (section(file, ".dynsym")?.bytes.chunks_exact(24).find(is_named)?, section(file, ".text")?);
-    let begin = number(symbol, 8, 8)?.checked_sub(code.address)?;
-    let at = begin + if code.bytes.get(begin..)?.starts_with(ENDBR64) { ENDBR64.len() } else { 0 };
-    code.bytes[at..].starts_with(&UNLOCK).then_some(code.offset + at)
-}
-
-fn judge(code: &Part<'_>, at: usize, functions: &[Range<usize>]) -> Found {
-    let address = code.address.wrapping_add(at);
-    let before = functions[..functions.partition_point(|function| function.start <= address)].last();
-    match before.filter(|function| function.start >= code.address) {
-        Some(function) if address < function.end => in_function(code.bytes, function.start - code.address, at),
-        before => in_code(code.bytes, before.map_or(0, |function| function.end - code.address), at),
-    }
-}
-
-/// Some compilers keep HotSpot's constant in `.rodata`. Finds each `movzx REGISTER, word [rip + …]` of it.
-fn loads_of_constant(file: &[u8]) -> Option<Vec<(usize, u8)>> {
-    let (code, data, known) = (section(file, ".text")?, section(file, ".rodata")?, functions(file));
-    let load = |at: usize| {
-        let operands = *code.bytes.get(at + 2).filter(|byte| *byte & 0xc7 == 5)?;
-        let address = code.address.wrapping_add(at);
-        let from = address.wrapping_add(7).wrapping_add_signed(number(code.bytes, at + 3, 4)? as i32 as isize);
-        number(data.bytes, from.checked_sub(data.address)?, 2).filter(|value| *value == CONSTANT)?;
-        let function = known.iter().find(|function| function.contains(&address))?;
-        let found = reach(code.bytes, function.start.checked_sub(code.address)?, at, |found| !found.is_invalid())?;
-        // With a prefix, the register would need another bit.
-        (found.mnemonic() == Movzx && found.ip() as usize == at).then_some((code.offset + at, operands >> 3 & 7))
-    };
-    Some(memmem::find_iter(code.bytes, b"\x0f\xb7").filter_map(load).collect())
-}
-
-fn number(bytes: &[u8], at: usize, length: usize) -> Option<usize> {
-    Some(bytes.get(at..at.checked_add(length)?)?.iter().rev().fold(0, |sum, byte| sum << 8 | usize::from(*byte)))
-}
-
-/// A section or a segment.
-struct Part<'a> {
-    bytes: &'a [u8],
-    offset: usize,
-    address: usize,
-}
-
-impl<'a> Part<'a> {
-    /// Reads a header, which has the offset, the address and the size at these places.
-    fn new(file: &'a [u8], header: &[u8], places: [usize; 3]) -> Option<Self> {
-        let [offset, address, size] = places.map(|at| number(header, at, 8));
-        Some(Self { bytes: file.get(offset?..)?.get(..size?)?, offset: offset?, address: address? })
-    }
-
-    fn section(file: &'a [u8], header: &[u8]) -> Option<Self> {
-        Self::new(file, header, [24, 16, 32])
-    }
-}
-
-/// A table of headers. The head of the file has its offset and their count at these places.
-fn headers(file: &[u8], offset: usize, count: usize, bytes: usize) -> impl Iterator<Item = &[u8]> {
-    let table = number(file, offset, 8).and_then(|offset| file.get(offset..)).unwrap_or_default();
-    table.chunks_exact(bytes).take(number(file, count, 2).unwrap_or(0))
-}
-
-fn sections(file: &[u8]) -> impl Iterator<Item = &[u8]> {
-    headers(file, 40, 60, 64)
-}
-
-fn section<'a>(file: &'a [u8], name: &str) -> Option<Part<'a>> {
-    let names = Part::section(file, sections(file).nth(number(file, 62, 2)?)?)?.bytes;
-    let own = |header: &[u8]| names.get(number(header, 0, 4)?..)?.split(|byte| *byte == 0).next();
-    Part::section(file, sections(file).find(|header| own(header) == Some(name.as_bytes()))?)
-}
-
-/// The parts with code. Sections are more exact than segments, into which old linkers also put constants.
-fn code(file: &[u8]) -> Vec<Part<'_>> {
-    // `SHT_PROGBITS` with `SHF_EXECINSTR`, or else `PT_LOAD` with `PF_X`.
-    let sections = sections(file).filter(|header| number(header, 4, 4) == Some(1) && header[8] & 4 != 0);
-    let code: Vec<_> = sections.filter_map(|header| Part::section(file, header)).collect();
-    if !code.is_empty() {
-        return code;
-    }
-    let segments = headers(file, 32, 56, 56).filter(|header| number(header, 0, 4) == Some(1) && header[4] & 1 != 0);
-    segments.filter_map(|header| Part::new(file, header, [8, 16, 32])).collect()
-}
-
-/// The addresses of functions, in order. It takes the usual encoding for granted: four bytes from the place itself.
-fn functions(file: &[u8]) -> Vec<Range<usize>> {
-    let Some(Part { bytes, address, .. }) = section(file, ".eh_frame") else { return Vec::new() };
-    let (mut all, mut at) = (Vec::new(), 0);
-    while let [Some(length @ 1..), Some(kind), Some(distance), Some(size)] =
-        [0, 4, 8, 12].map(|field| number(bytes, at + field, 4))
-    {
-        if kind != 0 {
-            let begin = address.wrapping_add(at + 8).wrapping_add_signed(distance as i32 as isize);
-            all.push(begin..begin.saturating_add(size));
+    if is_hotspot {
+        for ConstantLoad { offset, register } in find_constant_loads(file) {
+            // `mov REGISTER, 0xa2cd` and a two-byte `nop`, which together are as long as the `movzx`.
+            patches.extend(overwrite(offset, [0xb8 + register, INT_OPCODE, 0xa2, 0, 0, 0x66, 0x90]));
         }
-        at += 4 + length;
     }
-    all.sort_unstable_by_key(|function| function.start);
-    all
+    if let Some(offset) = find_mutex_unlock(file, symbol_names) {
+        patches.extend(overwrite(offset, UNLOCK_MARK));
+    }
+    patches
 }
 
-fn decode(text: &[u8], from: usize) -> impl Iterator<Item = Instruction> {
-    Decoder::with_ip(64, &text[from..], from as u64, DecoderOptions::NONE).into_iter()
+/// Returns the patches that trap the stack check at the start of each Go function, so that the shim can count function
+/// calls and let time pass in a goroutine that only computes.
+///
+/// There are none if `file` is not a Go program, or if it has more functions than the shim has room for.
+pub fn find_go_preemption_patches(file: &[u8]) -> Vec<Change> {
+    const FUNCTION_ALIGNMENT: usize = 32;
+    const FUNCTIONS_MAX: usize = 24_000;
+
+    if elf::section(file, ".go.buildinfo").is_none() {
+        return Vec::new();
+    }
+    let Some(text) = elf::section(file, ".text") else { return Vec::new() };
+    let first_aligned = text.address.wrapping_neg() % FUNCTION_ALIGNMENT;
+    let traps: Vec<_> = (first_aligned..text.bytes.len())
+        .step_by(FUNCTION_ALIGNMENT)
+        .filter_map(|position| Some((position, go_stack_check_trap(&text.bytes[position..])?)))
+        .collect();
+    if traps.len() > FUNCTIONS_MAX {
+        return Vec::new();
+    }
+    traps.into_iter().flat_map(|(position, trap)| overwrite(text.offset + position, trap)).collect()
 }
 
-/// Decodes up to the instruction that has the byte `at`. `None` if one on the way is not allowed.
-fn reach(text: &[u8], from: usize, at: usize, is_allowed: fn(&Instruction) -> bool) -> Option<Instruction> {
-    decode(text, from).take_while(is_allowed).find(|found| found.next_ip() as usize > at)
+/// If `code` starts with a Go function's stack check, returns the `int` instruction to write over its first bytes.
+fn go_stack_check_trap(code: &[u8]) -> Option<[u8; 2]> {
+    match code {
+        // `cmp rsp, [r14 + 16]`, and a short or a long `jbe`.
+        [0x49, 0x3b, 0x66, 0x10, 0x76, ..] | [0x49, 0x3b, 0x66, 0x10, 0x0f, 0x86, ..] => Some(GO_COMPARE_MARK),
+        // `lea r12, [rsp - FRAME]` with a short or a long displacement, and `cmp r12, [r14 + 16]`.
+        [0x4c, 0x8d, 0x64, 0x24, _, 0x4d, 0x3b, 0x66, 0x10, ..]
+        | [0x4c, 0x8d, 0xa4, 0x24, _, _, _, _, 0x4d, 0x3b, 0x66, 0x10, ..] => Some(GO_LOAD_MARK),
+        _ => None,
+    }
 }
 
-fn in_function(text: &[u8], begin: usize, at: usize) -> Found {
-    let is_constant = |found: &Instruction| {
-        let is_number = matches!(found.op1_kind(), OpKind::Immediate16 | OpKind::Immediate32);
-        found.mnemonic() == Mov && is_number && matches!(found.immediate(1) as u32 as usize, CONSTANT | 0xffff_a20f)
+/// Returns the single-byte patches that write `bytes` at a file offset.
+fn overwrite<const N: usize>(offset: usize, bytes: [u8; N]) -> impl Iterator<Item = Change> {
+    (offset as u32..).zip(bytes)
+}
+
+/// Returns the file offset of the first instruction of `pthread_mutex_unlock`, after any `endbr64`. Returns `None`
+/// unless `file` defines that function and it starts as it does in glibc. `symbol_names` is the contents of `.dynstr`.
+fn find_mutex_unlock(file: &[u8], symbol_names: &[u8]) -> Option<usize> {
+    const ENDBR64: &[u8] = b"\xf3\x0f\x1e\xfa";
+    let address = elf::dynamic_symbol_address(file, symbol_names, b"pthread_mutex_unlock\0")?;
+    let text = elf::section(file, ".text")?;
+    let mut position = address.checked_sub(text.address)?;
+    if text.bytes.get(position..)?.starts_with(ENDBR64) {
+        position += ENDBR64.len();
+    }
+    text.bytes[position..].starts_with(&UNLOCK).then_some(text.offset + position)
+}
+
+/// Finds each `movzx REGISTER, word [rip + …]` that loads [`CPUID_AS_NUMBER`]. Some compilers keep HotSpot's constant
+/// in `.rodata`, instead of using an immediate operand.
+fn find_constant_loads(file: &[u8]) -> Vec<ConstantLoad> {
+    const MOVZX_OPCODE: &[u8] = b"\x0f\xb7";
+    /// The opcode, the ModRM byte, and a 32-bit displacement.
+    const MOVZX_BYTES: usize = 7;
+
+    let (Some(text), Some(rodata)) = (elf::section(file, ".text"), elf::section(file, ".rodata")) else {
+        return Vec::new();
     };
-    match reach(text, begin, at, |found| !found.is_invalid()) {
-        Some(found) if found.mnemonic() == Cpuid => Found::Instruction,
-        Some(found) if is_constant(&found) => Found::Constant,
-        Some(_) => Found::Other,
-        None => in_code(text, begin, at),
+    let functions = elf::function_ranges(file);
+    let load_at = |position: usize| {
+        let modrm = *text.bytes.get(position + 2)?;
+        let is_rip_relative = modrm & 0xc7 == 5;
+        if !is_rip_relative {
+            return None;
+        }
+
+        let address = text.address.wrapping_add(position);
+        let displacement = elf::read_le(text.bytes, position + 3, 4)? as i32;
+        let source = address.wrapping_add(MOVZX_BYTES).wrapping_add_signed(displacement as isize);
+        if elf::read_le(rodata.bytes, source.checked_sub(rodata.address)?, 2)? != CPUID_AS_NUMBER {
+            return None;
+        }
+
+        let function = functions.iter().find(|function| function.contains(&address))?;
+        let instruction = decode_up_to(text.bytes, function.start.checked_sub(text.address)?, position, is_valid)?;
+        // The instruction must start at the opcode. A prefix would add a fourth bit to the register number.
+        if instruction.mnemonic() != Movzx || instruction.ip() as usize != position {
+            return None;
+        }
+        Some(ConstantLoad { offset: text.offset + position, register: modrm >> 3 & 7 })
+    };
+    memmem::find_iter(text.bytes, MOVZX_OPCODE).filter_map(load_at).collect()
+}
+
+/// Decides whether the bytes of `cpuid` at `position` in `code` really are that instruction. `functions` are the sorted
+/// address ranges of the functions that `.eh_frame` describes.
+fn classify(code: &Region<'_>, position: usize, functions: &[Range<usize>]) -> Occurrence {
+    let address = code.address.wrapping_add(position);
+    let started = &functions[..functions.partition_point(|function| function.start <= address)];
+    let nearest = started.last().filter(|function| function.start >= code.address);
+    match nearest {
+        Some(function) if address < function.end => {
+            classify_in_function(code.bytes, function.start - code.address, position)
+        }
+        Some(previous) => classify_heuristically(code.bytes, previous.end - code.address, position),
+        None => classify_heuristically(code.bytes, 0, position),
     }
 }
 
-/// A decoder finds the bounds of instructions after a few of them, wherever it begins. So it begins at 15 places in a
-/// row, and all that meet only ordinary instructions must agree. No code lies before `first`.
-fn in_code(text: &[u8], first: usize, at: usize) -> Found {
-    const BEFORE: usize = 96;
-    const BEHIND: usize = 32;
-    let starts = if at - first <= BEFORE { first..first + 1 } else { at - BEFORE..at - BEFORE + 15 };
-    let found: Vec<_> = starts.filter_map(|from| reach(text, from, at, is_ordinary)).collect();
-    // A function may begin right behind data. `xor eax, eax` or `mov eax, LEAF` then shows that it is one.
-    let sets_leaf = matches!(text[..at], [.., 0x31, 0xc0] | [.., 0xb8, 0..0x20, 0, 0, 0 | 0x40 | 0x80 | 0xc0]);
-    let agree = found.iter().all(|found| found.mnemonic() == Cpuid) && (!found.is_empty() || sets_leaf);
-    let ends = |next: Instruction| next.mnemonic() == Ret || next.next_ip() as usize > at + BEHIND;
-    if agree && decode(text, at).take_while(is_ordinary).any(ends) { Found::Instruction } else { Found::Other }
+/// Classifies the bytes of `cpuid` at `position`, by decoding from the start of the function that contains them. If
+/// that runs into bytes that do not decode, it falls back to the heuristic.
+fn classify_in_function(code: &[u8], function_start: usize, position: usize) -> Occurrence {
+    match decode_up_to(code, function_start, position, is_valid) {
+        Some(instruction) if instruction.mnemonic() == Cpuid => Occurrence::Instruction,
+        Some(instruction) if moves_cpuid_constant(&instruction) => Occurrence::Constant,
+        Some(_) => Occurrence::Unrelated,
+        None => classify_heuristically(code, function_start, position),
+    }
 }
 
-/// Whether compilers and people write this instruction. Random bytes soon give another one.
-fn is_ordinary(found: &Instruction) -> bool {
+/// Whether an instruction is a `mov` whose immediate operand is [`CPUID_AS_NUMBER`], zero-extended or sign-extended.
+fn moves_cpuid_constant(instruction: &Instruction) -> bool {
+    instruction.mnemonic() == Mov
+        && matches!(instruction.op1_kind(), OpKind::Immediate16 | OpKind::Immediate32)
+        && matches!(instruction.immediate(1) as u32 as usize, CPUID_AS_NUMBER | 0xffff_a20f)
+}
+
+/// Guesses whether the bytes of `cpuid` at `position` are that instruction, when the instruction boundaries around them
+/// are unknown. Decoding never starts before `earliest_start`.
+///
+/// Wherever an x86 decoder starts, it falls into step with the real instruction boundaries after a few instructions. So
+/// this decodes from several consecutive offsets, and all attempts that meet only ordinary instructions must arrive at
+/// a `cpuid`. The instructions after it must be ordinary too.
+fn classify_heuristically(code: &[u8], earliest_start: usize, position: usize) -> Occurrence {
+    const LOOKBEHIND_BYTES: usize = 96;
+    const LOOKAHEAD_BYTES: usize = 32;
+    /// The length of the longest x86 instruction. In real code, one of this many consecutive offsets is a boundary.
+    const INSTRUCTION_BYTES_MAX: usize = 15;
+
+    let starts = if position - earliest_start <= LOOKBEHIND_BYTES {
+        earliest_start..earliest_start + 1
+    } else {
+        let first_start = position - LOOKBEHIND_BYTES;
+        first_start..first_start + INSTRUCTION_BYTES_MAX
+    };
+    let readings: Vec<_> = starts.filter_map(|start| decode_up_to(code, start, position, is_ordinary)).collect();
+    let is_cpuid = if readings.is_empty() {
+        // A function may start right after data. A preceding `xor eax, eax` or `mov eax, LEAF` then shows that it is
+        // code.
+        matches!(code[..position], [.., 0x31, 0xc0] | [.., 0xb8, 0..0x20, 0, 0, 0 | 0x40 | 0x80 | 0xc0])
+    } else {
+        readings.iter().all(|instruction| instruction.mnemonic() == Cpuid)
+    };
+
+    let ends_lookahead =
+        |next: Instruction| next.mnemonic() == Ret || next.next_ip() as usize > position + LOOKAHEAD_BYTES;
+    if is_cpuid && decode_from(code, position).take_while(is_ordinary).any(ends_lookahead) {
+        Occurrence::Instruction
+    } else {
+        Occurrence::Unrelated
+    }
+}
+
+/// Decodes `code` from the offset `start`. The instruction pointers of the results are offsets in `code`.
+fn decode_from(code: &[u8], start: usize) -> impl Iterator<Item = Instruction> {
+    Decoder::with_ip(64, &code[start..], start as u64, DecoderOptions::NONE).into_iter()
+}
+
+/// Decodes `code` from `start`, and returns the instruction that contains the byte at `position`. Returns `None` if
+/// `is_allowed` rejects that instruction or an earlier one.
+fn decode_up_to(
+    code: &[u8],
+    start: usize,
+    position: usize,
+    is_allowed: fn(&Instruction) -> bool,
+) -> Option<Instruction> {
+    decode_from(code, start).take_while(is_allowed).find(|instruction| instruction.next_ip() as usize > position)
+}
+
+fn is_valid(instruction: &Instruction) -> bool {
+    !instruction.is_invalid()
+}
+
+/// Whether an instruction is of a kind that compilers and people commonly write. Data that is decoded as code soon
+/// produces one that is not.
+fn is_ordinary(instruction: &Instruction) -> bool {
     #[rustfmt::skip]
     let is_rare = matches!(
-        found.mnemonic(),
+        instruction.mnemonic(),
         INVALID | In | Out | Insb | Insw | Insd | Outsb | Outsw | Outsd | Cli | Sti | Iret | Iretd | Iretq | Retf | Int
             | Int1 | Lahf | Sahf | Xlatb | Loop | Loope | Loopne | Jrcxz | Enter | Wait | Cmc | Std | Stc | Clc | Lodsb
             | Lodsd | Scasb | Scasd | Cmpsd | Rcl | Rcr | Jo | Jno | Jnp
     );
-    let is_far = found.memory_displ_size() == 8
-        && !found.is_ip_rel_memory_operand()
-        && i32::try_from(found.memory_displacement64() as i64).is_err();
-    let pops = found.mnemonic() == Ret && found.op_count() > 0;
-    let is_x87 = (Register::ST0..=Register::ST7).contains(&found.op0_register());
-    !(is_rare || is_far || pops || is_x87)
+    let has_64_bit_address = instruction.memory_displ_size() == 8
+        && !instruction.is_ip_rel_memory_operand()
+        && i32::try_from(instruction.memory_displacement64() as i64).is_err();
+    let pops_arguments = instruction.mnemonic() == Ret && instruction.op_count() > 0;
+    let is_x87 = (Register::ST0..=Register::ST7).contains(&instruction.op0_register());
+    !(is_rare || has_64_bit_address || pops_arguments || is_x87)
 }
 
 #[cfg(test)]
@@ -231,35 +290,37 @@ mod tests {
     use crate::kernel::random::Random;
 
     #[test]
-    fn an_instruction_counts_and_an_operand_does_not() {
+    fn a_cpuid_instruction_is_told_apart_from_an_operand_with_the_same_bytes() {
         // mov eax, 1; cpuid; ret
-        assert_eq!(in_code(b"\xb8\x01\0\0\0\x0f\xa2\xc3", 0, 5), Found::Instruction);
+        assert_eq!(classify_heuristically(b"\xb8\x01\0\0\0\x0f\xa2\xc3", 0, 5), Occurrence::Instruction);
         // add eax, 0xa20f; ret
-        assert_eq!(in_code(b"\x05\x0f\xa2\0\0\xc3", 0, 1), Found::Other);
+        assert_eq!(classify_heuristically(b"\x05\x0f\xa2\0\0\xc3", 0, 1), Occurrence::Unrelated);
         // mov eax, 0xa20f; ret
-        assert_eq!(in_function(b"\xb8\x0f\xa2\0\0\xc3", 0, 1), Found::Constant);
+        assert_eq!(classify_in_function(b"\xb8\x0f\xa2\0\0\xc3", 0, 1), Occurrence::Constant);
     }
 
     #[test]
-    fn tables_of_random_bytes_stay_as_they_are() {
-        let (mut random, mut text) = (Random::new(1), [0; 192]);
+    fn random_data_is_not_mistaken_for_cpuid() {
+        let mut random = Random::new(1);
+        let mut text = [0; 192];
         for _ in 0..5000 {
             random.fill(&mut text);
             text[128..130].copy_from_slice(CPUID);
-            assert_eq!(in_code(&text, 0, 128), Found::Other);
+            assert_eq!(classify_heuristically(&text, 0, 128), Occurrence::Unrelated);
         }
     }
 
     #[test]
     fn a_broken_file_causes_no_panic() {
         let whole = std::fs::read("/lib64/ld-linux-x86-64.so.2").expect("the C library has a loader");
-        assert!(!changes(&whole).is_empty(), "the loader asks for the processor");
-        let tables = whole.len() - 2048;
-        for at in (16..64).chain((tables..whole.len()).step_by(13)) {
+        assert!(!find_patches(&whole).is_empty(), "the loader asks for the processor");
+        // Corrupt the file header, and the section headers at the end.
+        let section_headers = whole.len() - 2048;
+        for offset in (16..64).chain((section_headers..whole.len()).step_by(13)) {
             let mut file = whole.clone();
-            file[at] = 0xff;
-            changes(&file);
-            changes(&file[..at]);
+            file[offset] = 0xff;
+            find_patches(&file);
+            find_patches(&file[..offset]);
         }
     }
 }

@@ -1,9 +1,13 @@
-//! The files that a test sees: a copy of the user's project, in which it can write without changing the real files.
+//! Gives a test a copy of the user's project, in which it can write without changing the real files.
+//!
+//! This takes two stages. A [`Workspace`] first opens the host directories that the test needs, because the machine's
+//! root will hide some of them. Once the machine has a disk, the workspace makes the copy there, and returns the mounts
+//! that put everything at the paths that the test expects.
 //!
 //! | module | contents |
 //! |---|---|
-//! | `copy` | copies the project, or shows its large parts through overlays |
-//! | `shell` | adds the user, the home directory, and all other directories in which the user can write |
+//! | `copy` | copies the project, and mounts its large parts through overlays |
+//! | `shell` | adds the user's account, the home directory, and all other directories in which the user can write |
 
 mod copy;
 mod shell;
@@ -15,7 +19,7 @@ use std::{
 
 use rustix::time::{ClockId, clock_gettime};
 
-use self::copy::{Copier, Survey};
+use self::copy::{Copier, CopySelection};
 pub use self::shell::Shell;
 use crate::{
     DISK, HERE, SYSTEM,
@@ -24,124 +28,181 @@ use crate::{
     root::{self, disk_layers::DiskLayers},
 };
 
-/// The machine hides this directory of the host behind its own.
+/// The temporary directory. A test's machine has its own, which hides the host's.
 const TMP: &str = "/tmp";
 
-/// The copy that a test asks for.
+/// Everything that is needed to give a test a writable copy of the user's project, before that copy is made.
 pub struct Workspace {
-    surroundings: Surroundings,
+    environment: Environment,
     pub(crate) copier: Copier,
-    /// The real time before which the run has made no file.
+    /// The real Unix time at which the workspace was opened. A file that is older was not changed by the run.
     pub(crate) began_ns: u64,
-    /// `None` if the overlays keep their writes in memory.
+    /// The directory on a real disk for the overlays' writes. `None` if the overlays keep their writes in memory.
     pub(crate) disk_layers: Option<DiskLayers>,
 }
 
-enum Surroundings {
-    /// The source of the copy is [`HERE`]. The rest of the host is read-only.
-    Isolated {
-        places: Vec<PathBuf>,
-        in_tmp: Vec<(PathBuf, Outside)>,
+/// The part of the host that a test sees around its copy of the project.
+enum Environment {
+    /// The project is copied from [`HERE`], and the rest of the host is read-only.
+    ReadOnlyHost {
+        /// The paths at which the copy should appear.
+        project_paths: Vec<PathBuf>,
+        /// The directories below the host's `/tmp` that the test needs, each with its path.
+        host_tmp_dirs: Vec<(PathBuf, Outside)>,
     },
-    Shell(Box<shell::Opened>),
+    /// The test sees what it would see in the user's shell, and can write wherever the user can.
+    Shell(Box<shell::OpenedShell>),
 }
 
-/// A copy on a disk.
+// RENAME LaidOut -> WorkspaceLayout
+/// Describes a copy of the project that was made on a machine's disk, and how to make it visible to programs.
 pub(crate) struct LaidOut {
+    // RENAME places -> project_paths
     /// The paths at which programs see the copy. The first one is their working directory.
     pub places: Vec<PathBuf>,
-    /// The sources and the targets of the mounts, for a process that sees the disk at [`DISK`].
+    /// The source and target of each bind mount to apply, in order, in a process that sees the disk at [`DISK`].
     pub mounts: Vec<(PathBuf, PathBuf)>,
-    /// The directories on the disk at which those of the host's `/tmp` are mounted.
-    pub of_host: Vec<PathBuf>,
+    /// The paths on the disk at which directories from the host's `/tmp` are mounted. On the real kernel, they still
+    /// need to be sealed.
+    pub host_tmp_mounts: Vec<PathBuf>,
+    /// The shift that was applied to the files' modification times.
     pub dates: Dates,
-    /// The user of a shell.
+    /// The user and groups that the test runs as, if it has the environment of the user's shell.
     pub identity: Option<Identity>,
 }
 
 impl Workspace {
-    /// An empty directory for `$HOME`.
+    /// An empty directory on the test's machine, for use as `$HOME`.
     pub const HOME: &str = "/disk/home";
 
-    /// Programs will see the copy at those of the `places` that exist, and the paths `in_tmp` of the host, read-only.
-    /// The machine hides these paths, so this comes first.
+    /// Prepares a copy of the files in [`HERE`], for a test that sees the rest of the host read-only.
+    ///
+    /// Programs will see the copy at [`HERE`], and at each of the `places` that exists or lies in `/tmp`. They also see
+    /// the host's paths `in_tmp`, read-only. Files for which `is_hidden` returns true are left out of the copy. Call
+    /// this before creating the machine, which hides the host's `/tmp`.
     pub fn open(places: Vec<PathBuf>, in_tmp: &[PathBuf], is_hidden: fn(&Path) -> bool) -> io::Result<Self> {
-        let opened = in_tmp.iter().map(|path| Ok((path.clone(), Outside::open(path)?)));
-        let in_tmp = opened.collect::<io::Result<_>>()?;
-        Ok(Self::new(Surroundings::Isolated { places, in_tmp }, Copier::new(is_hidden, false)))
+        let mut host_tmp_dirs = Vec::new();
+        for path in in_tmp {
+            host_tmp_dirs.push((path.clone(), Outside::open(path)?));
+        }
+        let environment = Environment::ReadOnlyHost { project_paths: places, host_tmp_dirs };
+        Ok(Self::new(environment, Copier::new(is_hidden, false)))
     }
 
-    /// Programs will see what they see in a shell. The machine hides some of that, so this comes first.
+    // RENAME of_shell -> for_shell
+    /// Prepares a copy of the project, for a test that sees what it would see in the user's shell.
+    ///
+    /// Files for which `is_hidden` returns true are left out of the copy. Call this before creating the machine, which
+    /// hides some of the host's directories.
     pub fn of_shell(shell: Shell, is_hidden: fn(&Path) -> bool) -> io::Result<Self> {
         let copier = Copier::new(is_hidden, true);
-        let survey = copier.survey(&shell.project);
-        Ok(Self::new(Surroundings::Shell(Box::new(shell.open(survey)?)), copier))
+        let selection = copier.select(&shell.project);
+        let opened = shell.open(selection)?;
+        Ok(Self::new(Environment::Shell(Box::new(opened)), copier))
     }
 
-    fn new(surroundings: Surroundings, copier: Copier) -> Self {
-        // File systems take their times from this clock.
+    fn new(environment: Environment, copier: Copier) -> Self {
+        // File systems take their timestamps from this clock.
         let now = clock_gettime(ClockId::RealtimeCoarse);
         let began_ns = now.tv_sec as u64 * 1_000_000_000 + now.tv_nsec as u64;
-        Self { surroundings, copier, began_ns, disk_layers: DiskLayers::create() }
+        Self { environment, copier, began_ns, disk_layers: DiskLayers::create() }
     }
 
-    /// Returns the names in [`HERE`] whose contents a test gets as a copy.
+    /// Returns the entries of [`HERE`] that a workspace from [`Workspace::open`] copies, rather than mounts.
     pub fn copied(is_hidden: fn(&Path) -> bool) -> Vec<PathBuf> {
-        let survey = Copier::new(is_hidden, false).survey(Path::new(HERE));
-        survey.copied().map(|(name, _)| Path::new(HERE).join(name)).collect()
+        let selection = Copier::new(is_hidden, false).select(Path::new(HERE));
+        selection.copied().map(|(name, _)| Path::new(HERE).join(name)).collect()
     }
 
-    /// Returns the names at the top of the project that this workspace will copy, and whether each is a directory.
+    // RENAME names -> copied_names
+    /// Returns the names of the project's top-level entries that this workspace copies, rather than mounts, and whether
+    /// each is a directory.
     pub fn names(&self) -> Vec<(PathBuf, bool)> {
-        let names = |survey: &Survey| survey.copied().map(|(name, is_directory)| (name.into(), is_directory)).collect();
-        match &self.surroundings {
-            Surroundings::Isolated { .. } => names(&self.copier.survey(Path::new(HERE))),
-            Surroundings::Shell(opened) => names(&opened.survey),
+        let copied_names = |selection: &CopySelection| {
+            selection.copied().map(|(name, is_directory)| (name.into(), is_directory)).collect()
+        };
+        match &self.environment {
+            Environment::ReadOnlyHost { .. } => copied_names(&self.copier.select(Path::new(HERE))),
+            Environment::Shell(opened) => copied_names(&opened.selection),
         }
     }
 
-    /// Makes the copy and `/tmp` on the disk that the harness finds at `disk`. `parts` has the other directories of
-    /// the machine, each with the place at which programs see it. With `date_ns`, all files are older than that.
+    /// Creates the copy of the project, a `/tmp` and a home directory, on the disk that the harness finds at `disk`.
+    ///
+    /// `machine_dirs` lists the machine's own writable directories, each as its path for the harness and its path for
+    /// programs. If `date_ns` is given, the files' modification times are shifted to lie before that Unix time.
     pub(crate) fn lay_out(
         self,
         disk: &Path,
-        parts: &[(PathBuf, PathBuf)],
+        machine_dirs: &[(PathBuf, PathBuf)],
         date_ns: Option<u64>,
     ) -> io::Result<LaidOut> {
-        let Self { surroundings, mut copier, disk_layers, .. } = self;
+        let Self { environment, copier, disk_layers, .. } = self;
         if let Some(disk_layers) = disk_layers {
-            disk_layers.attach(&layers())?;
+            disk_layers.attach(&layers_dir())?;
         }
-        let [project, tmp] = ["project", "tmp"].map(|name| disk.join(name));
-        [&project, &tmp, &disk.join("home")].into_iter().try_for_each(fs::create_dir)?;
-        root::share(&tmp)?;
-        let (places, in_tmp) = match surroundings {
-            Surroundings::Shell(opened) => return opened.lay_out(copier, disk, parts, date_ns),
-            Surroundings::Isolated { places, in_tmp } => (places, in_tmp),
-        };
-        let dates = copier.copy_project(Path::new(HERE), &copier.survey(Path::new(HERE)), &project, date_ns)?;
-        let on_disk = |path: &Path| path.strip_prefix(TMP).ok().map(|rest| tmp.join(rest));
-        let of_host = in_tmp.iter().filter_map(|(path, _)| on_disk(path)).collect();
-        for (path, outside) in in_tmp {
-            on_disk(&path).map_or(Ok(()), |place| outside.attach(&place))?;
+        for name in ["project", "tmp", "home"] {
+            fs::create_dir(disk.join(name))?;
         }
-        let exists = |place: &PathBuf| match on_disk(place) {
-            Some(place) => fs::create_dir_all(place).is_ok(),
-            None => root::depends_on_host(place) && place.parent().is_some() && place.is_dir(),
-        };
-        let mut places: Vec<PathBuf> = places.into_iter().filter(exists).chain([HERE.into()]).collect();
-        places.dedup();
-        // An earlier copy of the project may lie within its directory, which the first mount hides.
-        for rest in places.iter().filter_map(|place| place.strip_prefix(&places[0]).ok()) {
-            fs::create_dir_all(project.join(rest))?;
+        root::share(&disk.join("tmp"))?;
+
+        match environment {
+            Environment::Shell(opened) => opened.lay_out(copier, disk, machine_dirs, date_ns),
+            Environment::ReadOnlyHost { project_paths, host_tmp_dirs } => {
+                lay_out_on_read_only_host(copier, disk, project_paths, host_tmp_dirs, date_ns)
+            }
         }
-        let of_project = places.iter().map(|place| (Path::new(DISK).join("project"), place.clone()));
-        let mounts = [(Path::new(DISK).join("tmp"), TMP.into())].into_iter().chain(of_project).collect();
-        Ok(LaidOut { places, mounts, of_host, dates, identity: None })
     }
 }
 
-/// The directory with the layers of all overlays of a test.
-fn layers() -> PathBuf {
+/// Finishes [`Workspace::lay_out`] for an [`Environment::ReadOnlyHost`]. It copies [`HERE`] to the disk, mounts the
+/// `host_tmp_dirs` in the test's `/tmp`, and lists a mount of the copy for each of the `wanted_paths` that is usable.
+fn lay_out_on_read_only_host(
+    mut copier: Copier,
+    disk: &Path,
+    wanted_paths: Vec<PathBuf>,
+    host_tmp_dirs: Vec<(PathBuf, Outside)>,
+    date_ns: Option<u64>,
+) -> io::Result<LaidOut> {
+    let project_copy = disk.join("project");
+    let selection = copier.select(Path::new(HERE));
+    let dates = copier.copy_project(Path::new(HERE), &selection, &project_copy, date_ns)?;
+
+    // Converts a path in the test's `/tmp` to its path on the disk. Other paths give `None`.
+    let tmp_path_on_disk = |path: &Path| path.strip_prefix(TMP).ok().map(|relative| disk.join("tmp").join(relative));
+    let mut host_tmp_mounts = Vec::new();
+    for (path, directory) in host_tmp_dirs {
+        if let Some(mount_point) = tmp_path_on_disk(&path) {
+            directory.attach(&mount_point)?;
+            host_tmp_mounts.push(mount_point);
+        }
+    }
+
+    // A mount point can be created in the test's own `/tmp`. Anywhere else, it must already exist.
+    let mut project_paths = Vec::new();
+    for path in wanted_paths {
+        let has_mount_point = match tmp_path_on_disk(&path) {
+            Some(mount_point) => fs::create_dir_all(mount_point).is_ok(),
+            None => root::depends_on_host(&path) && path.parent().is_some() && path.is_dir(),
+        };
+        if has_mount_point {
+            project_paths.push(path);
+        }
+    }
+    project_paths.push(HERE.into());
+    project_paths.dedup();
+    // One path may lie inside the first, as for an earlier copy of the project. The first mount hides its mount point,
+    // so the copy needs one too.
+    for relative in project_paths.iter().filter_map(|path| path.strip_prefix(&project_paths[0]).ok()) {
+        fs::create_dir_all(project_copy.join(relative))?;
+    }
+
+    let mut mounts = vec![(Path::new(DISK).join("tmp"), TMP.into())];
+    mounts.extend(project_paths.iter().map(|path| (Path::new(DISK).join("project"), path.clone())));
+    Ok(LaidOut { places: project_paths, mounts, host_tmp_mounts, dates, identity: None })
+}
+
+/// The directory that contains the layers of all of a test's overlays.
+fn layers_dir() -> PathBuf {
     Path::new(SYSTEM).join("overlays")
 }

@@ -1,4 +1,7 @@
-//! Reads from `/proc/PID/pagemap` which pages of a mapping a process has touched since the shim dropped their entries.
+//! Reads from `/proc/PID/pagemap` which pages of a mapping a process has touched.
+//!
+//! The shim drops a mapping's page table entries after it has compared the mapping. So a page that has an entry again
+//! was read or written since then.
 
 #![allow(unsafe_code, reason = "no library has the `ioctl` PAGEMAP_SCAN")]
 
@@ -11,29 +14,35 @@ use std::{
 use super::{PAGE_BYTES, extents::Extents};
 use crate::root;
 
-/// The size of an entry of `pagemap`.
+/// The size of the entry that `pagemap` has for each page.
 const ENTRY_BYTES: usize = 8;
 
-/// `PM_PRESENT` and `PM_SWAP` of an entry. A page that the kernel is migrating has the second one.
-const IN_USE: u64 = 1 << 63 | 1 << 62;
+/// The bits `PM_PRESENT` and `PM_SWAP` of a `pagemap` entry. Either one means that the page was touched, because the
+/// kernel also reports a page as swapped while it migrates it.
+const PRESENT_OR_SWAPPED: u64 = 1 << 63 | 1 << 62;
 
-/// The request of Linux 6.7, and its categories `PAGE_IS_PRESENT` and `PAGE_IS_SWAPPED`.
+/// The `ioctl` that lists the ranges of pages that have given properties. It exists since Linux 6.7.
 const PAGEMAP_SCAN: libc::Ioctl = 0xc060_6610;
-const CATEGORIES: u64 = 1 << 3 | 1 << 4;
 
-/// The most ranges of one scan, and the most entries of one read.
-const BATCH: usize = 256;
-const ENTRIES_MAX: usize = 4096;
+/// The [`PAGEMAP_SCAN`] categories `PAGE_IS_PRESENT` and `PAGE_IS_SWAPPED`, which select the touched pages.
+const TOUCHED_CATEGORIES: u64 = 1 << 3 | 1 << 4;
 
-/// Whether page tables keep the entry of each touched page. A host with swap may take one away without a trace.
-pub fn keep_their_entries() -> bool {
+/// The most page ranges that one [`PAGEMAP_SCAN`] call returns.
+const REGIONS_PER_SCAN: usize = 256;
+
+/// The most `pagemap` entries that are fetched with one `read`.
+const ENTRIES_PER_READ: usize = 4096;
+
+/// Whether page tables keep an entry for every touched page, which is true if the host has no swap. With swap, the
+/// kernel may remove an entry without leaving a trace.
+pub fn are_reliable() -> bool {
     rustix::system::sysinfo().totalswap == 0
 }
 
-/// The page table that a process had when it was opened.
+/// An open `/proc/PID/pagemap`. It refers to the address space that the process had when the file was opened.
 pub struct PageTable(File);
 
-/// `struct pm_scan_arg`.
+/// Linux's `struct pm_scan_arg`, the argument of [`PAGEMAP_SCAN`].
 #[derive(Default)]
 #[repr(C)]
 struct ScanArguments {
@@ -52,58 +61,75 @@ struct ScanArguments {
 }
 
 impl PageTable {
+    /// Opens the page table of process `pid`. Returns `None` if that fails, or if the process has exited.
     pub fn open(pid: u32) -> Option<Self> {
-        File::open(root::real_folder(pid)?.join("pagemap")).ok().map(Self).filter(Self::exists)
+        let file = File::open(root::real_folder(pid)?.join("pagemap")).ok()?;
+        Some(Self(file)).filter(Self::is_alive)
     }
 
-    /// Whether the memory of the process is still there. It goes with an exit, a kill or `execve`.
-    pub fn exists(&self) -> bool {
+    /// Whether the address space still exists. It disappears when the process exits, is killed or calls `execve`.
+    pub fn is_alive(&self) -> bool {
         self.0.read_exact_at(&mut [0; ENTRY_BYTES], 0).is_ok()
     }
 
-    /// The touched ones of some pages of a file, which are mapped from an address on. `None` if they are unknown.
-    pub fn touched(&self, address: u64, pages: Range<u64>) -> Option<Vec<Range<u64>>> {
-        let first = address / PAGE_BYTES;
-        let in_memory = first..first + (pages.end - pages.start);
-        let found = self.scan(in_memory.clone()).or_else(|| self.read(in_memory.clone()))?;
-        let in_file = |page: u64| page - first + pages.start;
-        // A scan of memory that is gone succeeds, and finds nothing.
-        self.exists().then(|| found.within(in_memory).map(|part| in_file(part.start)..in_file(part.end)).collect())
+    /// Returns which of the `file_pages` that are mapped at `address` the process has touched, as page numbers in the
+    /// file. Returns `None` if the page table cannot be read.
+    pub fn touched(&self, address: u64, file_pages: Range<u64>) -> Option<Vec<Range<u64>>> {
+        let first_memory_page = address / PAGE_BYTES;
+        let memory_pages = first_memory_page..first_memory_page + (file_pages.end - file_pages.start);
+        let touched = self.scan(memory_pages.clone()).or_else(|| self.read_entries(memory_pages.clone()))?;
+        // A scan of an address space that is gone succeeds, and finds nothing.
+        if !self.is_alive() {
+            return None;
+        }
+        let to_file_page = |memory_page: u64| memory_page - first_memory_page + file_pages.start;
+        Some(touched.within(memory_pages).map(|range| to_file_page(range.start)..to_file_page(range.end)).collect())
     }
 
-    /// Asks the kernel for the pages with an entry. That skips the empty parts of the table.
+    /// Finds the virtual `pages` that have a page table entry, with [`PAGEMAP_SCAN`], which skips the empty parts of
+    /// the table. Returns `None` if the call fails, as it does on older kernels.
     fn scan(&self, mut pages: Range<u64>) -> Option<Extents> {
-        let (mut found, mut regions) = (Extents::default(), [[0_u64; 3]; BATCH]);
+        let mut touched = Extents::default();
+        // Each region is a `struct page_region`: a start address, an end address and the categories.
+        let mut buffer = [[0_u64; 3]; REGIONS_PER_SCAN];
         while !pages.is_empty() {
             let mut arguments = ScanArguments {
                 size: size_of::<ScanArguments>() as u64,
                 start: pages.start * PAGE_BYTES,
                 end: pages.end * PAGE_BYTES,
-                vec: regions.as_mut_ptr() as u64,
-                vec_len: BATCH as u64,
-                category_anyof_mask: CATEGORIES,
-                return_mask: CATEGORIES,
+                vec: buffer.as_mut_ptr() as u64,
+                vec_len: REGIONS_PER_SCAN as u64,
+                category_anyof_mask: TOUCHED_CATEGORIES,
+                return_mask: TOUCHED_CATEGORIES,
                 ..ScanArguments::default()
             };
-            // SAFETY: the kernel writes only to the arguments, and to at most `vec_len` regions of three numbers.
+            // SAFETY: the kernel writes only to the arguments, and to at most `vec_len` regions in the buffer.
             let count = unsafe { libc::ioctl(self.0.as_raw_fd(), PAGEMAP_SCAN, &raw mut arguments) };
-            let regions = regions.get(..usize::try_from(count).ok()?)?;
-            regions.iter().for_each(|[start, end, _]| found.add(start / PAGE_BYTES..end / PAGE_BYTES));
-            pages.start = regions.get(BATCH - 1).map_or(pages.end, |[_, end, _]| end / PAGE_BYTES);
+            let regions = buffer.get(..usize::try_from(count).ok()?)?;
+            for [start, end, _] in regions {
+                touched.add(start / PAGE_BYTES..end / PAGE_BYTES);
+            }
+            // If the buffer is full, there may be more regions after the last one.
+            pages.start = regions.get(REGIONS_PER_SCAN - 1).map_or(pages.end, |[_, end, _]| end / PAGE_BYTES);
         }
-        Some(found)
+        Some(touched)
     }
 
-    /// The same for older kernels, which give an entry for each page.
-    fn read(&self, pages: Range<u64>) -> Option<Extents> {
-        let (mut found, mut entries) = (Extents::default(), vec![[0; ENTRY_BYTES]; ENTRIES_MAX]);
-        for first in pages.clone().step_by(ENTRIES_MAX) {
-            let entries = &mut entries[..ENTRIES_MAX.min((pages.end - first) as usize)];
-            self.0.read_exact_at(entries.as_flattened_mut(), first * ENTRY_BYTES as u64).ok()?;
-            let used = (first..).zip(entries).filter(|(_, entry)| u64::from_ne_bytes(**entry) & IN_USE != 0);
-            used.for_each(|(page, _)| found.add(page..page + 1));
+    /// Finds the virtual `pages` that have a page table entry, by reading the `pagemap` entry of every page. This is
+    /// the fallback for kernels without [`PAGEMAP_SCAN`].
+    fn read_entries(&self, pages: Range<u64>) -> Option<Extents> {
+        let mut touched = Extents::default();
+        let mut buffer = vec![[0; ENTRY_BYTES]; ENTRIES_PER_READ];
+        for first_page in pages.clone().step_by(ENTRIES_PER_READ) {
+            let entries = &mut buffer[..ENTRIES_PER_READ.min((pages.end - first_page) as usize)];
+            self.0.read_exact_at(entries.as_flattened_mut(), first_page * ENTRY_BYTES as u64).ok()?;
+            for (page, entry) in (first_page..).zip(entries) {
+                if u64::from_ne_bytes(*entry) & PRESENT_OR_SWAPPED != 0 {
+                    touched.add(page..page + 1);
+                }
+            }
         }
-        Some(found)
+        Some(touched)
     }
 }
 
@@ -114,21 +140,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_ways_find_only_the_touched_pages() {
-        const PAGES: u64 = 3 * ENTRIES_MAX as u64;
-        let (length, protection) = ((PAGES * PAGE_BYTES) as usize, ProtFlags::READ | ProtFlags::WRITE);
-        // SAFETY: the kernel chooses the place.
+    fn scanning_and_reading_both_find_exactly_the_touched_pages() {
+        const PAGES: u64 = 3 * ENTRIES_PER_READ as u64;
+        let length = (PAGES * PAGE_BYTES) as usize;
+        let protection = ProtFlags::READ | ProtFlags::WRITE;
+        // SAFETY: the kernel chooses the address, so the mapping replaces nothing.
         let memory = unsafe { mmap_anonymous(std::ptr::null_mut(), length, protection, MapFlags::SHARED) };
         let memory = memory.expect("there is memory").cast::<u8>();
-        let wanted: Vec<_> = (0..PAGES).step_by(20).map(|page| page..page + 1).collect();
-        for pages in &wanted {
-            // SAFETY: the place is in the mapping.
+        let expected: Vec<_> = (0..PAGES).step_by(20).map(|page| page..page + 1).collect();
+        for pages in &expected {
+            // SAFETY: the address is within the mapping.
             unsafe { memory.add((pages.start * PAGE_BYTES) as usize).write_volatile(1) };
         }
+
         let table = PageTable(File::open("/proc/self/pagemap").expect("a process can read its own page table"));
-        assert_eq!(table.touched(memory as u64, 0..PAGES).as_ref(), Some(&wanted));
+        assert_eq!(table.touched(memory as u64, 0..PAGES).as_ref(), Some(&expected));
+
         let first = memory as u64 / PAGE_BYTES;
-        let read = table.read(first..first + PAGES).expect("the memory exists");
-        assert_eq!(Vec::from_iter(read.within(first..u64::MAX).map(|it| it.start - first..it.end - first)), wanted);
+        let touched = table.read_entries(first..first + PAGES).expect("the memory exists");
+        let relative: Vec<_> =
+            touched.within(first..u64::MAX).map(|range| range.start - first..range.end - first).collect();
+        assert_eq!(relative, expected);
     }
 }

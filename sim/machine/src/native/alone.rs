@@ -1,12 +1,15 @@
-//! One machine of a cluster on the real kernel, with a real folder as its disk, and a network without a way out.
+//! Runs one machine of a cluster on the real kernel, with a host directory as its disk, for `reenact open`.
 //!
-//! The files of a server name its peers, at addresses that the user's network may have, too. Here the machine has its
-//! own address and the loopback interface, and no route to any other.
+//! A server's files name its peers, at addresses that may also exist on the user's real network. So the machine gets
+//! its own address and the loopback interface, but no route to anywhere else.
 
 use std::{
     fs, io,
     net::Ipv4Addr,
-    os::unix::process::CommandExt as _,
+    os::unix::{
+        fs::{MetadataExt as _, lchown},
+        process::CommandExt as _,
+    },
     path::{Path, PathBuf},
     process::{Command, ExitStatus},
 };
@@ -21,70 +24,92 @@ use crate::{
     root::{self, etc::RealEtc},
 };
 
-/// The variable with the job of the isolated process, whose standard input belongs to the user.
-const JOB: &str = "REENACT_ALONE";
+/// The environment variable that passes the job to the isolated process. Its standard input cannot be used for that,
+/// because it stays connected to the user's terminal.
+const JOB_VARIABLE: &str = "REENACT_ALONE";
 
-/// The machine.
+/// One machine of a cluster that runs on the real kernel, cut off from all networks.
 pub struct Alone(RealEtc);
 
 impl Alone {
-    /// Runs a job in an isolated process of this program, with the user's terminal. There, [`role`](crate::role)
-    /// returns [`Role::Control`], and [`Alone::job`] the job.
+    /// Starts this executable as an isolated process on the user's terminal, and waits for it to exit. In that process,
+    /// [`role`](crate::role) returns [`Role::Control`], and [`Alone::job`] returns `job`.
     pub fn run(job: &str) -> Result<ExitStatus, MachineError> {
         let mut command = Command::new("/proc/self/exe");
-        set_role(command.env(JOB, job), Role::Control);
+        command.env(JOB_VARIABLE, job);
+        set_role(&mut command, Role::Control);
         isolate::isolate_for_user(&mut command, false);
-        command.status().map_err(control::refused)
+        command.status().map_err(control::spawn_error)
     }
 
-    /// The job, if [`Alone::run`] has started this process.
+    /// Returns the job that was passed to [`Alone::run`], or `None` if this process was started in some other way.
     pub fn job() -> Option<String> {
-        std::env::var(JOB).ok()
+        std::env::var(JOB_VARIABLE).ok()
     }
 
-    /// Makes this process the machine at a position among `hosts`.
+    /// Gives this isolated process the file system, hostname and address of the machine `hosts[position]`. The host
+    /// directory `disk` becomes its `/disk`, and the files `here` appear in `/here`.
     pub fn new(hosts: &[String], position: usize, disk: &Path, here: &[PathBuf]) -> Result<Self, MachineError> {
-        let root = root::make_with(here, false, |place| Ok(mount_bind(disk, place.join(&DISK[1..]))?));
-        let real_etc = root.tried("make the file system of the machine")?;
-        root::etc::set_hosts(hosts.iter().map(String::as_str)).tried("write the names of the hosts")?;
+        let mount_disk = |new_root: &Path| Ok(mount_bind(disk, new_root.join(&DISK[1..]))?);
+        let real_etc = root::build_with(here, false, mount_disk).tried("make the file system of the machine")?;
+        root::etc::write_cluster_hosts(hosts.iter().map(String::as_str)).tried("write the names of the hosts")?;
+
         let name = &hosts[position];
-        fs::write(Path::new(root::MADE).join("etc/hostname"), format!("{name}\n")).tried("name the machine")?;
+        fs::write(Path::new(root::SYNTHETIC_DIR).join("etc/hostname"), format!("{name}\n"))
+            .tried("name the machine")?;
         rustix::system::sethostname(name.as_bytes()).tried("name the machine")?;
-        isolate::raise_loopback().tried("switch on the loopback interface")?;
+
+        isolate::bring_up_loopback().tried("switch on the loopback interface")?;
         isolate::add_address(Ipv4Addr::from(ip_of(position as u32))).tried("give the machine its address")?;
         Ok(Self(real_etc))
     }
 
-    /// The command that runs a program as a user.
+    /// Builds a command that runs `program` on this machine, with `user` as its user and group ID.
     pub fn command(&self, program: &Program, user: u32) -> Command {
-        self.0.show_named(program);
+        self.0.expose_files_named_by(program);
         let mut command = program.command(Path::new(DISK));
-        match user {
-            0 => {}
-            _ if has_all_users() => _ = command.uid(user).gid(user),
-            _ => isolate::pretend_user(&mut command, user),
+        if user != 0 {
+            if has_multiple_users() {
+                command.uid(user).gid(user);
+            } else {
+                isolate::pretend_user(&mut command, user);
+            }
         }
         command
     }
 
-    /// Gives the files of the disk to their owners, by inode. Only root can do it. For others, they belong to the user
-    /// of each program.
+    /// Sets the owners of the files on the disk. Each of the `owners` is an inode and a user ID.
+    ///
+    /// This has an effect only if root started Reenact. Otherwise every file appears to belong to whichever user a
+    /// program runs as.
     pub fn give(&self, owners: &[(u64, u32)]) -> Result<(), MachineError> {
-        fn give(path: &Path, owners: &[(u64, u32)]) -> io::Result<()> {
-            let file = path.symlink_metadata()?;
-            let inode = std::os::unix::fs::MetadataExt::ino(&file);
-            if let Ok(found) = owners.binary_search_by_key(&inode, |(inode, _)| *inode) {
-                std::os::unix::fs::lchown(path, Some(owners[found].1), Some(owners[found].1))?;
-            }
-            if file.is_dir() { fs::read_dir(path)?.try_for_each(|entry| give(&entry?.path(), owners)) } else { Ok(()) }
+        if !has_multiple_users() {
+            return Ok(());
         }
         let mut owners = owners.to_vec();
         owners.sort_unstable();
-        if has_all_users() { give(Path::new(DISK), &owners).tried("give files to their owners") } else { Ok(()) }
+        chown_tree(Path::new(DISK), &owners).tried("give files to their owners")
     }
 }
 
-/// Whether the namespace has more users than the one who has made it.
-fn has_all_users() -> bool {
+/// Changes the user and the group of each file at or below `path` whose inode is listed in `owners`, which must be
+/// sorted.
+fn chown_tree(path: &Path, owners: &[(u64, u32)]) -> io::Result<()> {
+    let metadata = path.symlink_metadata()?;
+    if let Ok(index) = owners.binary_search_by_key(&metadata.ino(), |(inode, _)| *inode) {
+        let (_, owner) = owners[index];
+        lchown(path, Some(owner), Some(owner))?;
+    }
+    if metadata.is_dir() {
+        for entry in fs::read_dir(path)? {
+            chown_tree(&entry?.path(), owners)?;
+        }
+    }
+    Ok(())
+}
+
+/// Whether this process's user namespace maps more than one user ID, so that it can really switch users.
+fn has_multiple_users() -> bool {
+    // With a single user, the map is one line: the inner ID, the outer ID, and a count of 1.
     fs::read_to_string("/proc/self/uid_map").is_ok_and(|map| map.split_whitespace().skip(2).ne(["1"]))
 }

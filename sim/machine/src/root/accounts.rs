@@ -1,7 +1,9 @@
-//! The files that name users and groups. Those of the real machine depend on its
-//! packages.
+//! Generates the machines' `/etc/passwd`, `/etc/group` and `/etc/shadow`.
+//!
+//! The host's own files cannot be used, because their contents depend on which packages are installed.
 
-/// Users and groups, which have the same number. All are in Debian, or made by its packages for servers.
+/// The name, ID and home directory of each account on a machine. Every account is both a user and a group, with the
+/// same ID. All of them exist in Debian, or are created by its server packages.
 const ACCOUNTS: [(&str, u32, &str); 38] = [
     ("root", 0, "/disk"),
     ("daemon", 1, "/usr/sbin"),
@@ -43,14 +45,14 @@ const ACCOUNTS: [(&str, u32, &str); 38] = [
     ("nobody", 65534, "/nonexistent"),
 ];
 
-/// The names of all users, with their numbers.
+/// Returns the name and ID of every user that exists on a simulated machine.
 pub fn users() -> impl Iterator<Item = (&'static str, u32)> {
     ACCOUNTS.iter().map(|(name, id, _)| (*name, *id))
 }
 
-/// The files, by their names in `/etc`.
+/// Returns the name and contents of `passwd`, `group` and `shadow`, in that order.
 pub fn files() -> [(&'static str, String); 3] {
-    let lines = |line: fn(&(&str, u32, &str)) -> String| ACCOUNTS.iter().map(line).collect::<String>();
+    let lines = |format_line: fn(&(&str, u32, &str)) -> String| ACCOUNTS.iter().map(format_line).collect::<String>();
     [
         ("passwd", lines(|(name, id, home)| format!("{name}:x:{id}:{id}:{name}:{home}:/bin/sh\n"))),
         ("group", lines(|(name, id, _)| format!("{name}:x:{id}:\n"))),

@@ -1,10 +1,11 @@
-//! Keeps the writable layers of overlays on a disk of the host, if the kernel cannot keep them in memory.
+//! Stores the writable layers of overlays on one of the host's disks, if the kernel cannot keep them in memory.
 //!
-//! An unprivileged overlay needs `user.*` attributes in its upper layer, and tmpfs has them only since Linux 6.6.
-//! Without them the mount succeeds, but removing or replacing a directory of the lower layer fails with `EIO`.
+//! An unprivileged overlay needs `user.*` extended attributes in its upper layer, and tmpfs supports them only since
+//! Linux 6.6. Without them the mount succeeds, but removing or replacing a directory of the lower layer fails with
+//! `EIO`.
 //!
 //! Each isolated process gets a private directory, and holds a lock on it for as long as it lives. Its parent removes
-//! the directory afterwards. If the parent is killed too, the next command does.
+//! the directory afterwards. If the parent is killed too, the next Reenact command removes it.
 
 use std::{
     fs::{self, DirBuilder, File, Permissions},
@@ -24,93 +25,102 @@ use rustix::{
 
 use super::seal;
 
-/// The names of the private directories start with this text.
-const PREFIX: &str = "reenact-layers-";
+/// The name prefix of the directories in which isolated processes store their overlay layers on a disk.
+const DIRECTORY_PREFIX: &str = "reenact-layers-";
 
-/// The name of the mount point within a directory of layers.
+/// The name under which the on-disk directory is mounted inside a directory of overlay layers. If this entry exists,
+/// new overlays store their layers in it.
 pub const MOUNT_POINT: &str = "on-disk";
 
-/// A private directory on a disk that supports overlays.
+/// An isolated process's private directory on a real disk, for the writable layers of its overlays.
 pub struct DiskLayers {
-    /// A mount of the directory that is not attached yet.
-    tree: std::os::fd::OwnedFd,
+    /// A detached mount of the directory. It remains usable after the process has switched to its new root.
+    detached_mount: std::os::fd::OwnedFd,
+    /// The directory, opened and locked, which tells other processes that it is in use.
     lock: File,
 }
 
 impl DiskLayers {
-    /// Creates the directory. Returns `None` if the kernel needs none, or if no disk is suitable. The calling process
-    /// must be isolated, and must still see the files of the host.
+    /// Creates the directory. Returns `None` if overlays can keep their layers in memory, or if no disk is suitable.
+    /// The calling process must be isolated, and must still see the host's files.
     pub fn create() -> Option<Self> {
-        if tmpfs_has_user_attributes() {
+        if tmpfs_supports_user_xattrs() {
             return None;
         }
         remove_abandoned();
         // The trial mounts must not propagate to the host.
         mount_change("/", MountPropagationFlags::REC | MountPropagationFlags::PRIVATE).ok()?;
-        parents().iter().find_map(|parent| Self::create_in(parent).ok())
+        candidate_parents().iter().find_map(|parent| Self::create_in(parent).ok())
     }
 
+    /// Creates the directory in `parent`. Fails if overlays do not work on that file system.
     fn create_in(parent: &Path) -> io::Result<Self> {
         let (directory, lock) = new_locked_directory(parent)?;
-        try_overlay(&directory.join("trial"))?;
-        let tree = open_tree(CWD, &directory, OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC)?;
-        Ok(Self { tree, lock })
+        probe_overlay(&directory.join("trial"))?;
+        let flags = OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC;
+        let detached_mount = open_tree(CWD, &directory, flags)?;
+        Ok(Self { detached_mount, lock })
     }
 
-    /// Makes all later overlays with these `layers` write to the disk.
-    pub fn attach(self, layers: &Path) -> io::Result<()> {
-        let place = layers.join(MOUNT_POINT);
-        fs::create_dir_all(&place)?;
-        move_mount(&self.tree, "", CWD, &place, MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH)?;
+    /// Mounts the directory inside `layers_dir`, so that all later overlays that use `layers_dir` write to the disk.
+    pub fn attach(self, layers_dir: &Path) -> io::Result<()> {
+        let mount_point = layers_dir.join(MOUNT_POINT);
+        fs::create_dir_all(&mount_point)?;
+        move_mount(&self.detached_mount, "", CWD, &mount_point, MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH)?;
         // The overlays last until this process exits, so the lock must too.
         std::mem::forget(self.lock);
         Ok(())
     }
 }
 
-/// Removes this user's directories whose isolated process has exited.
+/// Removes this user's on-disk overlay layers whose isolated process has exited, and so released its lock.
 pub fn remove_abandoned() {
-    if tmpfs_has_user_attributes() {
+    if tmpfs_supports_user_xattrs() {
         return;
     }
     let user = rustix::process::geteuid().as_raw();
-    for entry in parents().iter().filter_map(|parent| fs::read_dir(parent).ok()).flatten().flatten() {
-        let is_ours = entry.file_name().to_string_lossy().starts_with(PREFIX)
+    for entry in candidate_parents().iter().filter_map(|parent| fs::read_dir(parent).ok()).flatten().flatten() {
+        let is_ours = entry.file_name().to_string_lossy().starts_with(DIRECTORY_PREFIX)
             && entry.metadata().is_ok_and(|file| file.is_dir() && file.uid() == user);
         if is_ours
             && let Ok(lock) = File::open(entry.path())
             && lock.try_lock().is_ok()
         {
             make_removable(&entry.path());
-            // The next command tries again.
+            // If this fails, the next command tries again.
             let _ = fs::remove_dir_all(entry.path());
         }
     }
 }
 
-/// Asks with an anonymous file, which lives in the kernel's own tmpfs.
-fn tmpfs_has_user_attributes() -> bool {
+/// Whether tmpfs supports `user.*` extended attributes. It tries to set one on a memfd, which lives in the kernel's
+/// internal tmpfs.
+fn tmpfs_supports_user_xattrs() -> bool {
     let file = memfd_create(c"trial", MemfdFlags::CLOEXEC);
     file.and_then(|file| fsetxattr(file, c"user.trial", b"y", XattrFlags::empty())).is_ok()
 }
 
-/// The candidates, best first. A simulated test sees neither the host's `/tmp` nor Reenact's output directory. In a
-/// container, that directory may be the only one on a real disk.
-fn parents() -> [PathBuf; 4] {
+/// The directories in which the layers may be stored, best first.
+///
+/// A simulated test sees neither the host's `/tmp` nor Reenact's output directory, `target/reenact`. In a container,
+/// the latter may be the only one on a real disk.
+fn candidate_parents() -> [PathBuf; 4] {
     ["/tmp".into(), "/var/tmp".into(), std::env::temp_dir(), "target/reenact".into()]
 }
 
+/// Creates a directory with a unique name in `parent`, and locks it. Returns its path, and the file that holds the
+/// lock.
 fn new_locked_directory(parent: &Path) -> io::Result<(PathBuf, File)> {
     fs::create_dir_all(parent)?;
     let parent = parent.canonicalize()?;
     loop {
         let now = clock_gettime(ClockId::Realtime);
-        let directory = parent.join(format!("{PREFIX}{}{:09}", now.tv_sec, now.tv_nsec));
+        let directory = parent.join(format!("{DIRECTORY_PREFIX}{}{:09}", now.tv_sec, now.tv_nsec));
         match DirBuilder::new().mode(0o700).create(&directory) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => continue,
             created => created?,
         }
-        // Until it is locked, another process may take the directory for abandoned and remove it.
+        // Until it is locked, another process may consider the directory abandoned, and remove it.
         let lock = match File::open(&directory) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             opened => opened?,
@@ -122,8 +132,9 @@ fn new_locked_directory(parent: &Path) -> io::Result<(PathBuf, File)> {
     }
 }
 
-/// Replaces a directory through an overlay. The type of a file system does not tell whether that works.
-fn try_overlay(trial: &Path) -> io::Result<()> {
+/// Checks that the file system can store overlay layers, by mounting an overlay in the new directory `trial` and
+/// replacing a directory through it. The file system's type alone does not tell whether that works.
+fn probe_overlay(trial: &Path) -> io::Result<()> {
     let lower = trial.join("tree");
     fs::create_dir_all(lower.join("replaced"))?;
     seal::mount_overlay(&lower, &lower, trial, MountFlags::empty(), true)?;
@@ -132,8 +143,8 @@ fn try_overlay(trial: &Path) -> io::Result<()> {
     replaced
 }
 
-/// Gives the owner access to all directories of a tree. The kernel creates the work directory of an overlay without
-/// any permissions, and a test may do the same.
+/// Gives the owner full access to every directory in a tree, so that the tree can be removed. The kernel creates an
+/// overlay's work directory without any permissions, and a test may do the same.
 fn make_removable(directory: &Path) {
     // If this fails, the removal fails too.
     let _ = fs::set_permissions(directory, Permissions::from_mode(0o700));

@@ -1,7 +1,7 @@
-//! The `/etc` of the machines: made files, and the settings of installed programs.
+//! Builds the machines' `/etc` from synthetic files and the configuration of the installed programs.
 //!
-//! The real `/etc` also describes the computer: its name, its time zone, its name servers, its limits. A machine gets
-//! none of that. It sees a real file only if the file belongs to a program, or if a command names it.
+//! The host's `/etc` also describes the host itself: its name, time zone, name servers and limits. None of that may
+//! reach a machine. So a machine sees a real file only if the file belongs to a program, or if a command names it.
 
 use std::{
     ffi::OsStr,
@@ -9,7 +9,7 @@ use std::{
     io,
     net::Ipv4Addr,
     os::unix::fs::{PermissionsExt as _, symlink},
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 use rustix::{
@@ -17,37 +17,41 @@ use rustix::{
     mount::{mount_bind, mount_bind_recursive},
 };
 
-use super::{MADE, accounts, write_all};
+use super::{SYNTHETIC_DIR, accounts, write_files};
 use crate::{Program, isolate, kernel::net::address::ip_of};
 
-/// The names of the loopback interface. The first line answers programs that take any family of addresses.
-const LOCAL_NAMES: &str = "127.0.0.1 localhost\n::1 localhost ip6-localhost ip6-loopback\n";
+/// The loopback entries at the start of `/etc/hosts`. Programs that accept any address family get the first line.
+const LOOPBACK_HOSTS: &str = "127.0.0.1 localhost\n::1 localhost ip6-localhost ip6-loopback\n";
 
-/// Without a name server, the C library must ask none. Otherwise an unknown name would be a temporary failure.
+/// The contents of `/etc/nsswitch.conf` on a machine without a name server. It keeps the C library from using DNS,
+/// which would report an unknown name as a temporary failure.
 const NSSWITCH: &str = "passwd: files\ngroup: files\nshadow: files\nhosts: files\nservices: files\nprotocols: files\n";
 
+/// The contents of `/etc/profile`, which gives login shells the same `PATH` as other programs.
 const PROFILE: &str = "export PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin\n";
 
-/// Root becomes any user, and the session changes no limit.
+/// The PAM rules for all services. Root can switch to any user without a password, and a session changes no limits.
 const PAM: &str = "auth sufficient pam_rootok.so\nauth required pam_deny.so\naccount required pam_permit.so\n\
                    password required pam_deny.so\nsession required pam_permit.so\n";
 
+/// The contents of `/etc/services`: the port numbers of common protocols and servers.
 const SERVICES: &str = "ftp 21/tcp\nssh 22/tcp\ntelnet 23/tcp\nsmtp 25/tcp mail\ndomain 53/tcp\ndomain 53/udp\n\
                         http 80/tcp www\nntp 123/udp\nimap2 143/tcp imap\nldap 389/tcp\nhttps 443/tcp\nrsync 873/tcp\n\
                         mysql 3306/tcp\nepmd 4369/tcp\npostgresql 5432/tcp postgres\namqp 5672/tcp\nredis 6379/tcp\n\
                         http-alt 8080/tcp webcache\n";
 
-/// The made files, besides those of `accounts`. Each machine has its own `hostname` and `machine-id`.
-const FILES: [(&str, &str); 13] = [
+/// The name and contents of each synthetic file in `/etc`, except for those from `accounts`. In a cluster, each machine
+/// mounts its own `hostname` and `machine-id` over these.
+const SYNTHETIC_FILES: [(&str, &str); 13] = [
     ("hostname", "machine\n"),
     ("machine-id", "00000000000000000000000000000001\n"),
-    ("hosts", LOCAL_NAMES),
+    ("hosts", LOOPBACK_HOSTS),
     ("resolv.conf", "\n"),
     ("nsswitch.conf", NSSWITCH),
     ("services", SERVICES),
     ("protocols", "ip 0 IP\nicmp 1 ICMP\nigmp 2 IGMP\ntcp 6 TCP\nudp 17 UDP\nipv6 41 IPv6\nipv6-icmp 58 IPv6-ICMP\n"),
     ("timezone", "Etc/UTC\n"),
-    // The format TZif, with no transition and the one zone UTC.
+    // A TZif file with no transitions, and UTC as its only zone.
     (
         "localtime",
         "TZif\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x01\0\0\0\x04\0\0\0\0\0\0UTC\0",
@@ -58,119 +62,156 @@ const FILES: [(&str, &str); 13] = [
     ("shells", "/bin/sh\n/bin/bash\n"),
 ];
 
-/// Real files that programs need, although no program has their name.
-const NEEDED: [&str; 7] =
+/// The files in the host's `/etc` that are always copied, because programs need them although they are not named after
+/// any program.
+const ALWAYS_COPIED: [&str; 7] =
     ["debian_version", "ld.so.cache", "ld.so.conf", "magic", "mime.types", "my.cnf", "os-release"];
 
-/// The beginnings of names whose files and folders describe the computer, its network, its users or its services.
+/// Name prefixes of the entries in the host's `/etc` that describe the host, its network, its users or its services.
+/// Machines do not see these entries.
 #[rustfmt::skip]
-const OF_THE_COMPUTER: [&str; 34] = [
+const HOST_SPECIFIC_PREFIXES: [&str; 34] = [
     "NetworkManager", "apparmor", "apt", "bash", "cloud", "containerd", "cron", "dbus", "dhcp", "dnf", "docker", "dpkg",
     "environment", "grub", "host", "init", "kernel", "locale", "log", "mod", "netplan", "network", "pam", "polkit",
     "profile", "rc", "resolv", "security", "selinux", "skel", "sudo", "sys", "udev", "yum",
 ];
 
-/// The real `/etc`, which the machines do not see.
+/// An open handle to the host's `/etc`. The machines' root hides that directory, but through this handle the harness
+/// can still copy files from it when a command needs them.
 pub struct RealEtc(File);
 
-/// Makes `/etc` below `place`.
-pub fn make(place: &Path) -> io::Result<RealEtc> {
-    let (folder, target) = (place.join(&MADE[1..]).join("etc"), place.join("etc"));
-    write_all(&folder, FILES)?;
-    write_all(&folder, accounts::files())?;
-    symlink("/proc/mounts", folder.join("mtab"))?;
-    mount_bind(&folder, &target)?;
+/// Builds the read-only `/etc` in the root that is being assembled at `new_root`. Returns a handle to the host's
+/// `/etc`.
+pub fn build(new_root: &Path) -> io::Result<RealEtc> {
+    // The harness writes the files in `writable_dir`. Programs see them through the read-only mount at `mount_point`.
+    let writable_dir = new_root.join(&SYNTHETIC_DIR[1..]).join("etc");
+    let mount_point = new_root.join("etc");
+    write_files(&writable_dir, SYNTHETIC_FILES)?;
+    write_files(&writable_dir, accounts::files())?;
+    symlink("/proc/mounts", writable_dir.join("mtab"))?;
+    mount_bind(&writable_dir, &mount_point)?;
+
     for entry in fs::read_dir("/etc")? {
-        let (real, name) = entry.map(|entry| (entry.path(), entry.file_name()))?;
-        let own = folder.join(&name);
-        if own.symlink_metadata().is_ok() || describes_computer(&name) {
+        let entry = entry?;
+        let name = entry.file_name();
+        let host_path = entry.path();
+        let machine_path = writable_dir.join(&name);
+        let is_synthetic = machine_path.symlink_metadata().is_ok();
+        if is_synthetic || is_host_specific(&name) {
             continue;
         }
-        if real.is_dir() && !real.is_symlink() {
-            fs::create_dir(own)?;
-            mount_bind_recursive(&real, target.join(&name))?;
-        } else if real.is_dir() || belongs_to_program(&name) {
-            // A file that this user may not read stays away.
-            let _ = fs::read_link(&real).map_or_else(|_| fs::copy(&real, &own).map(drop), |to| symlink(to, &own));
+        if host_path.is_dir() && !host_path.is_symlink() {
+            fs::create_dir(machine_path)?;
+            mount_bind_recursive(&host_path, mount_point.join(&name))?;
+        } else if host_path.is_dir() || belongs_to_program(&name) {
+            // A file that this user cannot read is left out.
+            let _ = copy_file_or_symlink(&host_path, &machine_path);
         }
     }
-    isolate::make_read_only(&target)?;
+    isolate::make_read_only(&mount_point)?;
     File::open("/etc").map(RealEtc)
 }
 
-fn describes_computer(name: &OsStr) -> bool {
-    let name = name.to_string_lossy();
-    // `syslog-ng` and `logstash` are programs, and `sysctl.d` and `logrotate.d` are not.
-    let is_server = ["syslog-ng", "logstash"].contains(&&*name);
-    !is_server && OF_THE_COMPUTER.iter().any(|beginning| name.starts_with(beginning))
+/// Copies a file. If `source` is a symlink, it copies the link rather than its target.
+fn copy_file_or_symlink(source: &Path, destination: &Path) -> io::Result<()> {
+    match fs::read_link(source) {
+        Ok(link_target) => symlink(link_target, destination),
+        Err(_) => fs::copy(source, destination).map(drop),
+    }
 }
 
-/// Whether a file has the name of an installed program with an ending, as `memcached.conf` has.
+/// Whether the entry with this name in the host's `/etc` describes the host, so that machines must not see it.
+fn is_host_specific(name: &OsStr) -> bool {
+    let name = name.to_string_lossy();
+    // These two servers happen to start with the prefixes that are meant for `sysctl.d` and `logrotate.d`.
+    let is_server = ["syslog-ng", "logstash"].contains(&&*name);
+    !is_server && HOST_SPECIFIC_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+}
+
+/// Whether programs are likely to need the file with this name in `/etc`. That is the case if it is named after an
+/// installed program, as `memcached.conf` is, or if it is listed in [`ALWAYS_COPIED`].
 fn belongs_to_program(name: &OsStr) -> bool {
     let name = name.to_string_lossy();
     let is_installed = |program: &str| {
-        ["/usr/bin", "/usr/sbin", "/usr/local/bin"].iter().any(|folder| Path::new(folder).join(program).is_file())
+        ["/usr/bin", "/usr/sbin", "/usr/local/bin"].iter().any(|bin_dir| Path::new(bin_dir).join(program).is_file())
     };
-    NEEDED.contains(&&*name) || name.split_once('.').is_some_and(|(program, _)| is_installed(program))
+    ALWAYS_COPIED.contains(&&*name) || name.split_once('.').is_some_and(|(program, _)| is_installed(program))
 }
 
-/// The files in `/etc` that a command names, as in `server -c /etc/mine.conf`.
+// RENAME named -> files_named_by
+/// Returns the entries of `/etc` that a program's arguments, variables or input mention. For example, it returns
+/// `mine.conf` for `server -c /etc/mine.conf`.
 pub fn named(program: &Program) -> impl Iterator<Item = &str> {
-    let variables = program.environment.iter().map(|(_, value)| value);
-    let texts = program.arguments.iter().chain(variables).chain([&program.input]);
-    let rests = texts.flat_map(|text| text.split("/etc/").skip(1));
-    rests.filter_map(|rest| rest.split(|c: char| !c.is_alphanumeric() && !"._-+@".contains(c)).next())
+    let variable_values = program.environment.iter().map(|(_, value)| value);
+    let texts = program.arguments.iter().chain(variable_values).chain([&program.input]);
+    let ends_file_name = |c: char| !c.is_alphanumeric() && !"._-+@".contains(c);
+    let after_etc = texts.flat_map(|text| text.split("/etc/").skip(1));
+    after_etc.filter_map(move |rest| rest.split(ends_file_name).next())
 }
 
 impl RealEtc {
-    /// Adds the real files that a command names.
-    pub fn show_named(&self, program: &Program) {
-        named(program).for_each(|name| self.show(name));
-    }
-
-    /// Adds a real file, unless there is a made one.
-    pub fn show(&self, name: &str) {
-        let own = Path::new(MADE).join("etc").join(name);
-        if own.symlink_metadata().is_err() {
-            // The program reports a file that is not there.
-            let _ = self.copy(name, &own);
+    /// Copies the files that `program` mentions from the host's `/etc` to the machines' `/etc`.
+    pub fn expose_files_named_by(&self, program: &Program) {
+        for name in named(program) {
+            self.show(name);
         }
     }
 
-    fn copy(&self, name: &str, to: &Path) -> io::Result<()> {
+    // RENAME show -> expose
+    /// Copies the file `name` from the host's `/etc` to the machines' `/etc`, unless they already have one by that
+    /// name.
+    pub fn show(&self, name: &str) {
+        let destination = backing_dir().join(name);
+        if destination.symlink_metadata().is_err() {
+            // If the copy fails, the program itself reports the missing file.
+            let _ = self.copy_regular_file(name, &destination);
+        }
+    }
+
+    /// Copies the file `name` from the host's `/etc`, with its permissions. Does nothing unless it is a regular file.
+    fn copy_regular_file(&self, name: &str, destination: &Path) -> io::Result<()> {
+        // Without `NONBLOCK`, opening a FIFO would wait for a writer.
         let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NONBLOCK;
-        let mut real = File::from(rustix::fs::openat(&self.0, name, flags, Mode::empty())?);
-        let found = real.metadata()?;
-        if found.is_file() {
-            io::copy(&mut real, &mut File::create(to)?)?;
-            fs::set_permissions(to, fs::Permissions::from_mode(found.permissions().mode() & 0o777))?;
+        let mut source = File::from(rustix::fs::openat(&self.0, name, flags, Mode::empty())?);
+        let metadata = source.metadata()?;
+        if metadata.is_file() {
+            io::copy(&mut source, &mut File::create(destination)?)?;
+            fs::set_permissions(destination, fs::Permissions::from_mode(metadata.permissions().mode() & 0o777))?;
         }
         Ok(())
     }
 }
 
-/// Gives the machines of a cluster their addresses, in order.
-pub fn set_hosts<'a>(names: impl Iterator<Item = &'a str>) -> io::Result<()> {
-    set_names(&(0..).zip(names).map(|(id, name)| format!("{} {name}\n", Ipv4Addr::from(ip_of(id)))).collect::<String>())
+/// The writable directory behind the machines' read-only `/etc`, through which the harness changes it.
+fn backing_dir() -> PathBuf {
+    Path::new(SYNTHETIC_DIR).join("etc")
 }
 
-/// Sets the further lines of `/etc/hosts`.
+/// Writes an `/etc/hosts` that gives the machines of a cluster their default addresses, in the order of `names`.
+pub fn write_cluster_hosts<'a>(names: impl Iterator<Item = &'a str>) -> io::Result<()> {
+    let lines: String = (0..).zip(names).map(|(id, name)| format!("{} {name}\n", Ipv4Addr::from(ip_of(id)))).collect();
+    set_names(&lines)
+}
+
+// RENAME set_names -> write_hosts_file
+/// Replaces the machines' `/etc/hosts` with the loopback entries, followed by `lines`.
 pub fn set_names(lines: &str) -> io::Result<()> {
-    fs::write(Path::new(MADE).join("etc/hosts"), format!("{LOCAL_NAMES}{lines}"))
+    fs::write(Path::new(SYNTHETIC_DIR).join("etc/hosts"), format!("{LOOPBACK_HOSTS}{lines}"))
 }
 
-/// The IPv4 addresses in `/etc/hosts`, each with its names.
+// RENAME names -> read_hosts_file
+/// Parses the machines' `/etc/hosts`, and returns each IPv4 address with its names.
 pub(crate) fn names() -> io::Result<Vec<(Ipv4Addr, Vec<String>)>> {
-    let entry = |line: &str| {
+    let parse_line = |line: &str| {
         let (address, names) = line.split_once(' ')?;
         Some((address.parse().ok()?, names.split(' ').map(str::to_owned).collect()))
     };
-    Ok(fs::read_to_string(Path::new(MADE).join("etc/hosts"))?.lines().filter_map(entry).collect())
+    let text = fs::read_to_string(Path::new(SYNTHETIC_DIR).join("etc/hosts"))?;
+    Ok(text.lines().filter_map(parse_line).collect())
 }
 
-/// Lets resolvers ask a name server for the names that `/etc/hosts` lacks.
+/// Configures the machines' resolvers to query the name server at `address` for names that are not in `/etc/hosts`.
 pub(crate) fn set_name_server(address: Ipv4Addr) -> io::Result<()> {
-    let folder = Path::new(MADE).join("etc");
-    fs::write(folder.join("resolv.conf"), format!("nameserver {address}\n"))?;
-    fs::write(folder.join("nsswitch.conf"), NSSWITCH.replace("hosts: files", "hosts: files dns"))
+    fs::write(backing_dir().join("resolv.conf"), format!("nameserver {address}\n"))?;
+    fs::write(backing_dir().join("nsswitch.conf"), NSSWITCH.replace("hosts: files", "hosts: files dns"))
 }

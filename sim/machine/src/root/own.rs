@@ -1,4 +1,8 @@
-//! The parts of the root that each machine of a cluster has for itself, from one start to the next power loss.
+//! The directories and files that each machine of a cluster has to itself, for the duration of one boot.
+//!
+//! All machines share one root file system. Each machine's disk, `/tmp`, `/proc` and so on are separate directories in
+//! it, which are mounted at their usual paths when one of its programs starts. A power loss replaces all of them.
+// RENAME-FILE per_machine
 
 use std::{
     fs, io,
@@ -8,71 +12,94 @@ use std::{
 
 use seeds::Seed;
 
-use super::{MADE, proc, share, write_all};
+use super::{SYNTHETIC_DIR, proc, share, write_files};
 use crate::{DISK, HERE, SYSTEM, isolate::View};
 
-/// The folders in which programs keep files, and where they see them.
+// RENAME WRITABLE -> WRITABLE_DIRS
+/// The directories in which a machine's programs can store files. Each has a name for [`MachineDirs::path`], and the
+/// path at which programs see it.
 pub const WRITABLE: [(&str, &str); 4] = [("disk", DISK), ("tmp", "/tmp"), ("run", "/run"), ("shm", "/dev/shm")];
 
-/// The folder and the files that describe the machine, and where programs see them.
-const DESCRIBING: [(&str, &str); 3] =
+/// The synthetic files and directories that identify a machine. Each has a name for [`MachineDirs::path`], and the path
+/// at which programs see it.
+const IDENTITY_PATHS: [(&str, &str); 3] =
     [("proc", "/proc"), ("hostname", "/etc/hostname"), ("machine-id", "/etc/machine-id")];
 
-/// One start of a machine.
+// RENAME Own -> MachineDirs
+/// Locates, creates and removes the private directories of one machine during one boot, such as its disk and `/tmp`.
 #[derive(Clone, Copy)]
 pub struct Own<'a> {
-    /// The name of the machine.
+    /// The machine's name.
     pub name: &'a str,
-    /// The number of the start, from 1 on.
+    /// The number of the boot, starting at 1.
     pub boot: u32,
 }
 
 impl Own<'_> {
-    /// The place of a part for the harness.
+    /// Returns the path at which the harness finds one of the machine's private directories or files. `part` is `disk`,
+    /// `tmp`, `run` or `shm`, or else the name of a synthetic entry such as `proc` or `hostname`.
     pub fn path(self, part: &str) -> PathBuf {
         let Self { name, boot } = self;
         match part {
             "disk" => Path::new(DISK).join(format!("{name}.{boot}")),
             "tmp" | "run" | "shm" => Path::new(SYSTEM).join(format!("{name}.{boot}.{part}")),
-            _ => self.description().join(part),
+            _ => self.synthetic_dir().join(part),
         }
     }
 
-    fn description(self) -> PathBuf {
-        Path::new(MADE).join(format!("{}.{}", self.name, self.boot))
+    /// The directory that contains the machine's synthetic files, such as its `/proc` and its hostname.
+    fn synthetic_dir(self) -> PathBuf {
+        Path::new(SYNTHETIC_DIR).join(format!("{}.{}", self.name, self.boot))
     }
 
-    /// Makes all parts, with an empty disk. `here_in_tmp` is the real place of the user's folder below `/tmp`.
+    // RENAME make -> create
+    /// Creates all of the machine's private directories and files. Its disk is empty.
+    ///
+    /// If the user's files lie below the host's `/tmp`, `here_in_tmp` is their directory, relative to `/tmp`.
     pub fn make(self, here_in_tmp: Option<&Path>) -> io::Result<()> {
-        WRITABLE.into_iter().try_for_each(|(part, _)| fs::create_dir(self.path(part)))?;
-        ["tmp", "shm"].into_iter().try_for_each(|part| share(&self.path(part)))?;
-        // Virtual environments and links name the real place of the user's folder, which this `/tmp` would hide.
-        if let Some(path) = here_in_tmp {
-            let link = self.path("tmp").join(path);
-            link.parent().map_or(Ok(()), fs::create_dir_all)?;
+        for (part, _) in WRITABLE {
+            fs::create_dir(self.path(part))?;
+        }
+        share(&self.path("tmp"))?;
+        share(&self.path("shm"))?;
+
+        // Virtual environments and symlinks refer to the real path of the user's files, which this `/tmp` would hide.
+        if let Some(relative) = here_in_tmp {
+            let link = self.path("tmp").join(relative);
+            if let Some(parent) = link.parent() {
+                fs::create_dir_all(parent)?;
+            }
             symlink(HERE, link)?;
         }
+
+        // The machine ID depends only on the name, so it is the same after every boot and with every seed.
         let [high, low] = ["high", "low"].map(|half| Seed::new(0).split(self.name).split(half).value());
         let files = [("hostname", format!("{}\n", self.name)), ("machine-id", format!("{high:016x}{low:016x}\n"))];
-        write_all(&self.description(), files)?;
-        proc::make(&self.path("proc"), self.name)
+        write_files(&self.synthetic_dir(), files)?;
+        proc::build(&self.path("proc"), self.name)
     }
 
-    /// Gives this start its `boot_id` and its time on the wall.
+    // RENAME begin -> write_boot_files
+    /// Writes this boot's `boot_id`, which is derived from the run's `seed`, and its wall-clock time to the machine's
+    /// `/proc`.
     pub fn begin(self, seed: Seed, boot_time_ns: u64) -> io::Result<()> {
         let seed = seed.split("boot").split(self.name).split(u64::from(self.boot));
-        proc::boot(&self.path("proc"), seed.value(), boot_time_ns)
+        proc::write_boot_files(&self.path("proc"), seed.value(), boot_time_ns)
     }
 
-    /// Removes all parts.
+    /// Removes all of the machine's private directories and files, including its disk.
     pub fn remove(self) -> io::Result<()> {
-        WRITABLE.into_iter().try_for_each(|(part, _)| fs::remove_dir_all(self.path(part)))?;
-        fs::remove_dir_all(self.description())
+        for (part, _) in WRITABLE {
+            fs::remove_dir_all(self.path(part))?;
+        }
+        fs::remove_dir_all(self.synthetic_dir())
     }
 
-    /// The root as the programs of the machine see it.
+    /// Returns the view that gives a program this machine's hostname, and mounts its private directories and files at
+    /// their usual paths.
     pub fn view(self) -> View {
-        let parts = WRITABLE.into_iter().chain(DESCRIBING).map(|(part, to)| (self.path(part), to));
-        View::new(self.name, &parts.collect::<Vec<_>>())
+        let mounts: Vec<_> =
+            WRITABLE.into_iter().chain(IDENTITY_PATHS).map(|(part, target)| (self.path(part), target)).collect();
+        View::new(self.name, &mounts)
     }
 }

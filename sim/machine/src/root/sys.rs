@@ -1,11 +1,12 @@
-//! The `/sys` of the machines: one processor, one node of memory, one disk and two interfaces.
+//! Builds the machines' `/sys`, which describes one CPU, one NUMA node, one disk and two network interfaces.
 
 use std::{fs, io, os::unix::fs::symlink, path::Path};
 
-use super::write_all;
+use super::write_files;
 
-/// The files, by folder.
-const FOLDERS: &[(&str, &[(&str, &str)])] = &[
+/// The fixed files in `/sys`, grouped by directory. Each file has a relative path, and contents without the final
+/// newline.
+const FILES_BY_DIRECTORY: &[(&str, &[(&str, &str)])] = &[
     (
         "devices/system/cpu",
         &[("kernel_max", "0"), ("offline", ""), ("online", "0"), ("possible", "0"), ("present", "0")],
@@ -50,25 +51,32 @@ const FOLDERS: &[(&str, &[(&str, &str)])] = &[
     ("class/net/eth0", &[("ifindex", "2"), ("mtu", "1500"), ("operstate", "up"), ("type", "1")]),
 ];
 
-/// The caches, as `cpuid` describes them: level, type, size, ways and sets.
-const CACHES: [[&str; 5]; 4] = [
+/// The files that describe each CPU cache, in the order of the values in [`CPU_CACHES`].
+const CACHE_FILE_NAMES: [&str; 5] = ["level", "type", "size", "ways_of_associativity", "number_of_sets"];
+
+/// The level, type, size, associativity and number of sets of each CPU cache. They match what `cpuid` reports.
+const CPU_CACHES: [[&str; 5]; 4] = [
     ["1", "Data", "32K", "8", "64"],
     ["1", "Instruction", "32K", "8", "64"],
     ["2", "Unified", "256K", "8", "512"],
     ["3", "Unified", "8192K", "16", "8192"],
 ];
 
-/// Makes `/sys` in a new folder.
-pub fn make(folder: &Path) -> io::Result<()> {
-    let line = |(name, text): (&'static str, &str)| (name, format!("{text}\n"));
-    for (path, files) in FOLDERS {
-        write_all(&folder.join(path), files.iter().copied().map(line))?;
+/// Creates the contents of `/sys` in the new directory `sys_dir`.
+pub fn build(sys_dir: &Path) -> io::Result<()> {
+    let with_newline = |(name, text): (&'static str, &str)| (name, format!("{text}\n"));
+    for (directory, files) in FILES_BY_DIRECTORY {
+        write_files(&sys_dir.join(directory), files.iter().copied().map(with_newline))?;
     }
-    for (index, values) in CACHES.into_iter().enumerate() {
-        let own = ["level", "type", "size", "ways_of_associativity", "number_of_sets"].into_iter().zip(values);
-        let files = own.chain([("coherency_line_size", "64"), ("shared_cpu_list", "0"), ("shared_cpu_map", "1")]);
-        write_all(&folder.join(format!("devices/system/cpu/cpu0/cache/index{index}")), files.map(line))?;
+
+    let common_cache_files = [("coherency_line_size", "64"), ("shared_cpu_list", "0"), ("shared_cpu_map", "1")];
+    for (index, values) in CPU_CACHES.into_iter().enumerate() {
+        let files = CACHE_FILE_NAMES.into_iter().zip(values).chain(common_cache_files);
+        write_files(&sys_dir.join(format!("devices/system/cpu/cpu0/cache/index{index}")), files.map(with_newline))?;
     }
-    ["dev/block", "fs/cgroup"].into_iter().try_for_each(|path| fs::create_dir_all(folder.join(path)))?;
-    symlink("../../block/sda/sda1", folder.join("dev/block/8:1"))
+
+    for directory in ["dev/block", "fs/cgroup"] {
+        fs::create_dir_all(sys_dir.join(directory))?;
+    }
+    symlink("../../block/sda/sda1", sys_dir.join("dev/block/8:1"))
 }

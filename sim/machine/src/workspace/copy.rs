@@ -1,8 +1,8 @@
-//! Copies a project onto the disk of a machine.
+//! Copies the user's project onto a machine's disk.
 //!
-//! Small directories are copied, so their files have times and syncs like any others there. A copy of a virtual
-//! environment or of a build directory would take longer than most tests. Such a directory gets an overlay, or is
-//! read-only if the host allows none.
+//! Small directories are really copied, so that timestamps and syncs work for their files as for any others on that
+//! disk. Copying a virtual environment or a build directory would take longer than most tests. Such a directory is
+//! mounted through an overlay instead, or read-only if the host does not allow overlays.
 
 use std::{
     collections::BTreeMap,
@@ -18,191 +18,273 @@ use rustix::{
     mount::{MountFlags, mount_bind_recursive},
 };
 
-use crate::{kernel::test_host::Dates, root};
+use super::layers_dir;
+use crate::{kernel::test_host::Dates, root::seal};
 
-/// The most files and bytes that are copied for each run.
-const BUDGET: Budget = Budget { files: 4000, bytes: 32 << 20 };
+/// The most files and bytes of a project that are copied for each run. Entries that do not fit are mounted instead.
+const COPY_BUDGET: Budget = Budget { files: 4000, bytes: 32 << 20 };
 
-/// With the surroundings of a shell, the files at the top of a project have this budget of their own. A test cannot
-/// remove or rename one that is not copied.
-const OF_TOP: Budget = Budget { files: u64::MAX, bytes: 256 << 20 };
+/// A separate, larger budget for the files at the top level of the project, for a test that has the environment of the
+/// user's shell. A file that is mounted rather than copied cannot be removed or renamed.
+const TOP_LEVEL_FILE_BUDGET: Budget = Budget { files: u64::MAX, bytes: 256 << 20 };
 
-/// The directories of tools, and the files that mark further ones.
-const OF_TOOLS: [&str; 2] = [".git", "node_modules"];
-const MARKS: [&str; 3] = ["pyvenv.cfg", "CACHEDIR.TAG", "conda-meta"];
+/// The size above which a single file is never copied, whichever budget applies.
+const FILE_BYTES_MAX: u64 = COPY_BUDGET.bytes;
 
-/// Builds write here, and so does Reenact. Its directories change between a run and its replay, so none is copied.
-const TARGET: &str = "target";
+/// The names of directories that Git and package managers maintain. They are mounted instead of copied.
+const TOOL_DIRECTORY_NAMES: [&str; 2] = [".git", "node_modules"];
 
-/// The rules of a copy.
+/// A directory that contains one of these entries is a virtual environment or a cache, and is mounted instead of
+/// copied.
+const TOOL_DIRECTORY_MARKERS: [&str; 3] = ["pyvenv.cfg", "CACHEDIR.TAG", "conda-meta"];
+
+/// The top-level directory to which builds and Reenact itself write. Its subdirectories change between a run and its
+/// replay, so none of them is copied.
+const TARGET_DIR: &str = "target";
+
+/// Decides which parts of a project are copied and which are mounted, and then does both.
 pub struct Copier {
+    /// Returns true for the paths that the test must not see.
     is_hidden: fn(&Path) -> bool,
-    /// Whether the test has the surroundings of a shell, in which it can write all files of its project.
-    is_of_shell: bool,
-    /// The first copy of each file with several names, by its device and inode. `None` if each name gets a copy of its
-    /// own, as on earlier versions of the kernel.
+    /// Whether the test has the environment of the user's shell, in which every file of the project must be writable.
+    is_for_shell: bool,
+    // RENAME links -> hard_links
+    /// The path of the first copy of each hard-linked file, by its device and inode, so that its other names can link
+    /// to that copy. `None` if each name gets a separate copy, as on earlier kernel versions.
     pub links: Option<BTreeMap<(u64, u64), PathBuf>>,
-    /// `None` if the files keep their real times, as on earlier versions of the kernel.
+    /// The shift to apply to modification times. `None` if files keep their real times, as on earlier kernel versions.
     dates: Option<Dates>,
 }
 
-/// The top of a project.
-pub struct Survey {
-    entries: Vec<Entry>,
-    /// The time of the newest file that is copied.
+/// The decision, for each top-level entry of a project, whether it is copied or mounted.
+pub struct CopySelection {
+    entries: Vec<TopLevelEntry>,
+    /// The latest modification time among the files that are copied.
     newest_ns: u64,
 }
 
-struct Entry {
+/// A file or directory at the top level of a project.
+struct TopLevelEntry {
     name: OsString,
     is_directory: bool,
+    /// Whether it is copied to the machine's disk. Otherwise it is mounted.
     is_copied: bool,
 }
 
+/// The number of files and bytes that may still be copied. Directories and symlinks count as files.
 #[derive(Clone, Copy)]
 struct Budget {
     files: u64,
     bytes: u64,
 }
 
-impl Survey {
-    /// The names that are copied, and whether each is a directory.
+/// The result of charging a file or a directory tree to a [`Budget`] into which it fits.
+struct Charged {
+    remaining: Budget,
+    /// The latest modification time among its regular files, or 0 if it has none.
+    newest_ns: u64,
+}
+
+impl CopySelection {
+    /// Returns the names of the top-level entries that are copied, and whether each is a directory.
     pub fn copied(&self) -> impl Iterator<Item = (&OsStr, bool)> {
         self.entries.iter().filter(|entry| entry.is_copied).map(|entry| (&*entry.name, entry.is_directory))
     }
 }
 
 impl Copier {
-    pub fn new(is_hidden: fn(&Path) -> bool, is_of_shell: bool) -> Self {
-        Self { is_hidden, is_of_shell, links: Some(BTreeMap::new()), dates: None }
+    pub fn new(is_hidden: fn(&Path) -> bool, is_for_shell: bool) -> Self {
+        Self { is_hidden, is_for_shell, links: Some(BTreeMap::new()), dates: None }
     }
 
-    /// Decides which names at the top of a project are copied.
-    pub fn survey(&self, project: &Path) -> Survey {
-        let (mut budgets, mut newest_ns) = ([BUDGET, OF_TOP], 0);
-        let entry = |path: PathBuf| {
+    /// Decides which top-level entries of `project` are copied. It goes through them in alphabetical order, and selects
+    /// each one that fits entirely in the remaining budget, except for `target` and the directories of tools.
+    pub fn select(&self, project: &Path) -> CopySelection {
+        let mut selection = CopySelection { entries: Vec::new(), newest_ns: 0 };
+        let mut general_budget = COPY_BUDGET;
+        let mut file_budget = TOP_LEVEL_FILE_BUDGET;
+        for path in self.visible_entries(project) {
             let is_directory = path.is_dir();
-            let budget = &mut budgets[usize::from(self.is_of_shell && !is_directory)];
-            let is_wanted = !(path.ends_with(TARGET) && is_directory || is_of_tool(&path));
-            let fitting = is_wanted.then(|| self.after(*budget, &path)).flatten();
-            if let Some((left, own_ns)) = fitting {
-                (*budget, newest_ns) = (left, newest_ns.max(own_ns));
+            let budget = if self.is_for_shell && !is_directory { &mut file_budget } else { &mut general_budget };
+            let is_always_mounted = (is_directory && path.ends_with(TARGET_DIR)) || is_tool_directory(&path);
+
+            let mut is_copied = false;
+            if !is_always_mounted && let Some(charged) = self.charge(*budget, &path) {
+                is_copied = true;
+                *budget = charged.remaining;
+                selection.newest_ns = selection.newest_ns.max(charged.newest_ns);
             }
-            Entry { name: path.file_name().unwrap_or_default().into(), is_directory, is_copied: fitting.is_some() }
+            let name = path.file_name().unwrap_or_default().into();
+            selection.entries.push(TopLevelEntry { name, is_directory, is_copied });
+        }
+        selection
+    }
+
+    /// Subtracts the file or the directory tree at `path` from `budget`. Returns `None` if it does not fit, or cannot
+    /// be inspected. A tool's directory counts as one empty file, because it is mounted.
+    fn charge(&self, budget: Budget, path: &Path) -> Option<Charged> {
+        let metadata = path.symlink_metadata().ok()?;
+        let bytes = if metadata.is_file() { metadata.len() } else { 0 };
+        if bytes > FILE_BYTES_MAX {
+            return None;
+        }
+        let mut total = Charged {
+            remaining: Budget { files: budget.files.checked_sub(1)?, bytes: budget.bytes.checked_sub(bytes)? },
+            newest_ns: if metadata.is_file() { modified_ns(&metadata) } else { 0 },
         };
-        let entries = self.entries(project).into_iter().map(entry).collect();
-        Survey { entries, newest_ns }
-    }
 
-    /// If a file or a directory fits into a budget, returns the rest of that, and the time of its newest file.
-    fn after(&self, budget: Budget, path: &Path) -> Option<(Budget, u64)> {
-        let file = path.symlink_metadata().ok()?;
-        let (bytes, own_ns) = if file.is_file() { (file.len(), modified_ns(&file)) } else { (0, 0) };
-        let left = Budget { files: budget.files.checked_sub(1)?, bytes: budget.bytes.checked_sub(bytes)? };
-        if !file.is_dir() || is_of_tool(path) {
-            return (bytes <= BUDGET.bytes).then_some((left, own_ns));
-        }
-        self.entries(path).iter().try_fold((left, 0), |(left, newest_ns), path| {
-            self.after(left, path).map(|(left, own_ns)| (left, own_ns.max(newest_ns)))
-        })
-    }
-
-    /// The entries of a directory in a fixed order, because programs see the inodes of the copies.
-    fn entries(&self, folder: &Path) -> Vec<PathBuf> {
-        let all = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
-        let mut all: Vec<PathBuf> = all.filter(|path| !(self.is_hidden)(path)).collect();
-        all.sort();
-        all
-    }
-
-    /// Fills the directory `to`. With `date_ns`, all files are older than that. Returns how their times have moved.
-    pub fn copy_project(&mut self, from: &Path, survey: &Survey, to: &Path, date_ns: Option<u64>) -> io::Result<Dates> {
-        self.dates = date_ns.map(|date_ns| Dates::new(date_ns, survey.newest_ns));
-        for Entry { name, is_copied, .. } in &survey.entries {
-            let (from, to) = (from.join(name), to.join(name));
-            match is_copied {
-                true => self.copy(&from, &to)?,
-                false if name == TARGET && from.is_dir() => self.show_each(&from, &to)?,
-                false => self.show(&from, &to)?,
+        if metadata.is_dir() && !is_tool_directory(path) {
+            for child in self.visible_entries(path) {
+                let charged = self.charge(total.remaining, &child)?;
+                total.remaining = charged.remaining;
+                total.newest_ns = total.newest_ns.max(charged.newest_ns);
             }
         }
-        // The first failure creates it, and must not change what later runs see.
-        if to.join(TARGET).symlink_metadata().is_err() {
-            fs::create_dir(to.join(TARGET)).and_then(|()| set_time(&to.join(TARGET), 0))?;
+        Some(total)
+    }
+
+    /// Returns the entries of a directory that are not hidden from the test. They are sorted, because the order of
+    /// copying determines the inodes that programs see.
+    fn visible_entries(&self, directory: &Path) -> Vec<PathBuf> {
+        let paths = fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
+        let mut visible: Vec<PathBuf> = paths.filter(|path| !(self.is_hidden)(path)).collect();
+        visible.sort();
+        visible
+    }
+
+    /// Fills the empty directory `destination` with the top-level entries of `project`, by copying or mounting each as
+    /// `selection` says.
+    ///
+    /// If `date_ns` is given, modification times are shifted to lie before that Unix time. Returns the shift.
+    pub fn copy_project(
+        &mut self,
+        project: &Path,
+        selection: &CopySelection,
+        destination: &Path,
+        date_ns: Option<u64>,
+    ) -> io::Result<Dates> {
+        self.dates = date_ns.map(|date_ns| Dates::new(date_ns, selection.newest_ns));
+        for TopLevelEntry { name, is_copied, .. } in &selection.entries {
+            let from = project.join(name);
+            let to = destination.join(name);
+            if *is_copied {
+                self.copy(&from, &to)?;
+            } else if name == TARGET_DIR && from.is_dir() {
+                self.mount_children(&from, &to)?;
+            } else {
+                self.mount(&from, &to)?;
+            }
+        }
+
+        // Reenact creates `target` when it saves the first failure. That must not change what later runs see, so the
+        // copy always has one.
+        let target_dir = destination.join(TARGET_DIR);
+        if target_dir.symlink_metadata().is_err() {
+            fs::create_dir(&target_dir)?;
+            set_file_times(&target_dir, 0)?;
         }
         Ok(self.dates.unwrap_or_default())
     }
 
-    /// Copies with modes, times and hard links. Sockets and pipes stay away, and so do files that the user cannot read.
+    /// Copies a file or a directory tree, with its modes, modification times and hard links. The directories of tools
+    /// are mounted instead. Sockets, FIFOs and files that the user cannot read are left out.
     fn copy(&mut self, from: &Path, to: &Path) -> io::Result<()> {
-        let file = from.symlink_metadata()?;
-        if file.is_symlink() || is_of_tool(from) {
-            return self.show(from, to);
-        } else if file.is_dir() {
+        let metadata = from.symlink_metadata()?;
+        if metadata.is_symlink() || is_tool_directory(from) {
+            return self.mount(from, to);
+        }
+        if metadata.is_dir() {
             fs::create_dir(to)?;
-            for path in self.entries(from) {
-                self.copy(&path, &to.join(path.file_name().unwrap_or_default()))?;
+            for child in self.visible_entries(from) {
+                self.copy(&child, &to.join(child.file_name().unwrap_or_default()))?;
             }
-            fs::set_permissions(to, file.permissions())?;
-            // The real time changes whenever a tool writes its cache there.
-            return set_time(to, 0);
-        } else if !file.is_file() || File::open(from).is_err() {
+            fs::set_permissions(to, metadata.permissions())?;
+            // A directory's real time is not used, because it changes whenever a tool writes its cache there.
+            return set_file_times(to, 0);
+        }
+        if !metadata.is_file() || File::open(from).is_err() {
             return Ok(());
         }
-        if let Some(links) = self.links.as_mut().filter(|_| file.nlink() > 1) {
-            let first = links.entry((file.dev(), file.ino())).or_insert_with(|| to.to_owned());
-            if first != to {
-                return fs::hard_link(first, to);
+
+        if metadata.nlink() > 1
+            && let Some(first_copies) = &mut self.links
+        {
+            let first_copy = first_copies.entry((metadata.dev(), metadata.ino())).or_insert_with(|| to.to_owned());
+            if first_copy != to {
+                return fs::hard_link(first_copy, to);
             }
         }
         fs::copy(from, to)?;
-        set_time(to, self.dates.unwrap_or_default().shown_ns(modified_ns(&file)))
+        set_file_times(to, self.dates.unwrap_or_default().shown_ns(modified_ns(&metadata)))
     }
 
-    fn show_each(&mut self, from: &Path, to: &Path) -> io::Result<()> {
+    /// Creates the directory `to`, and mounts each visible entry of `from` in it separately. For a test with the
+    /// environment of the user's shell, small files are copied instead.
+    fn mount_children(&mut self, from: &Path, to: &Path) -> io::Result<()> {
         fs::create_dir(to)?;
-        for path in self.entries(from) {
-            let place = to.join(path.file_name().unwrap_or_default());
-            let is_small = self.is_of_shell && path.is_file() && self.after(BUDGET, &path).is_some();
-            if is_small { self.copy(&path, &place) } else { self.show(&path, &place) }?;
+        for child in self.visible_entries(from) {
+            let destination = to.join(child.file_name().unwrap_or_default());
+            if self.is_for_shell && child.is_file() && self.charge(COPY_BUDGET, &child).is_some() {
+                self.copy(&child, &destination)?;
+            } else {
+                self.mount(&child, &destination)?;
+            }
         }
-        set_time(to, 0)
+        set_file_times(to, 0)
     }
 
-    /// Mounts a directory or a file through an overlay if the host allows that. Otherwise the mount is read-only.
-    fn show(&self, from: &Path, to: &Path) -> io::Result<()> {
+    /// Makes `from` visible at `to` without copying its contents. A symlink is simply recreated.
+    ///
+    /// A directory gets a writable overlay, and so does a file if the test has the environment of the user's shell.
+    /// Otherwise, or if the host does not allow overlays, the mount is read-only.
+    fn mount(&self, from: &Path, to: &Path) -> io::Result<()> {
         if from.is_symlink() {
             symlink(fs::read_link(from)?, to)?;
-            return self.dates.map_or(Ok(()), |_| set_time(to, 0));
-        }
-        let layers = super::layers();
-        let overlay = |from: &Path, to: &Path| root::seal::overlay(from, to, &layers, MountFlags::empty());
-        if from.is_dir() {
+            if self.dates.is_some() {
+                set_file_times(to, 0)?;
+            }
+        } else if from.is_dir() {
             fs::create_dir(to)?;
-            return overlay(from, to).map(drop).or_else(|_| Ok(mount_bind_recursive(from, to)?));
+            if seal::overlay(from, to, &layers_dir(), MountFlags::empty()).is_err() {
+                mount_bind_recursive(from, to)?;
+            }
+        } else {
+            fs::write(to, "")?;
+            let writable = if self.is_for_shell { overlay_file(from) } else { None };
+            mount_bind_recursive(writable.as_deref().unwrap_or(from), to)?;
         }
-        fs::write(to, "")?;
-        // Only a directory can have an overlay, so the file comes from that of its directory.
-        let writable = || {
-            let place = root::seal::new_directory(&layers).ok()?;
-            overlay(from.parent()?, &place).ok().and(Some(place.join(from.file_name()?)))
-        };
-        Ok(mount_bind_recursive(self.is_of_shell.then(writable).flatten().as_deref().unwrap_or(from), to)?)
+        Ok(())
     }
 }
 
-fn is_of_tool(path: &Path) -> bool {
-    let is_marked =
-        || OF_TOOLS.iter().any(|name| path.ends_with(name)) || MARKS.iter().any(|it| path.join(it).exists());
-    !path.is_symlink() && path.is_dir() && is_marked()
+/// Returns a path at which `file` can be written without changing the original, or `None` if that cannot be arranged.
+/// Only a directory can have an overlay, so this mounts one for the file's parent.
+fn overlay_file(file: &Path) -> Option<PathBuf> {
+    let layers_dir = layers_dir();
+    let mount_point = seal::create_numbered_directory(&layers_dir).ok()?;
+    seal::overlay(file.parent()?, &mount_point, &layers_dir, MountFlags::empty()).ok()?;
+    Some(mount_point.join(file.file_name()?))
 }
 
-fn modified_ns(file: &Metadata) -> u64 {
-    u64::try_from(file.mtime()).unwrap_or(0).saturating_mul(1_000_000_000).saturating_add(file.mtime_nsec() as u64)
+/// Whether `path` is a directory that a tool maintains, such as `.git`, `node_modules`, a virtual environment or a
+/// cache.
+fn is_tool_directory(path: &Path) -> bool {
+    if path.is_symlink() || !path.is_dir() {
+        return false;
+    }
+    TOOL_DIRECTORY_NAMES.iter().any(|name| path.ends_with(name))
+        || TOOL_DIRECTORY_MARKERS.iter().any(|marker| path.join(marker).exists())
 }
 
-/// Sets the times of a file, or of a link itself. For zero, programs see the time of installed files.
-pub fn set_time(path: &Path, ns: u64) -> io::Result<()> {
-    let time = Timespec { tv_sec: (ns / 1_000_000_000) as i64, tv_nsec: (ns % 1_000_000_000) as i64 };
+/// Returns a file's modification time as a Unix time in nanoseconds. Seconds before 1970 count as zero.
+fn modified_ns(metadata: &Metadata) -> u64 {
+    let seconds = u64::try_from(metadata.mtime()).unwrap_or(0);
+    seconds.saturating_mul(1_000_000_000).saturating_add(metadata.mtime_nsec() as u64)
+}
+
+/// Sets the access and modification times of `path`, without following a symlink. If `unix_ns` is 0, programs see the
+/// same synthetic time as for installed files.
+pub fn set_file_times(path: &Path, unix_ns: u64) -> io::Result<()> {
+    let time = Timespec { tv_sec: (unix_ns / 1_000_000_000) as i64, tv_nsec: (unix_ns % 1_000_000_000) as i64 };
     Ok(utimensat(CWD, path, &Timestamps { last_access: time, last_modification: time }, AtFlags::SYMLINK_NOFOLLOW)?)
 }

@@ -1,0 +1,105 @@
+//! Builds the root file system for a confined command, such as a build.
+//!
+//! The command sees the host's directories at their real paths, but behind overlays, which hide the host's sockets and
+//! FIFOs and discard writes. Only the directories that it is allowed to change are mounted directly.
+
+use std::{
+    fs, io,
+    os::unix::fs::symlink,
+    path::{Path, PathBuf},
+};
+
+use rustix::mount::{MountFlags, mount, mount_bind_recursive};
+
+use super::{
+    STAGING_DIR, bind_host_directories, create_devices,
+    disk_layers::DiskLayers,
+    mount_real_proc, mount_staging_root, protect_kernel_settings,
+    seal::{Overlay, mask_special_files, seal},
+    share, staged, switch_to_staged_root,
+};
+use crate::{cluster::Outside, isolate};
+
+/// The top-level directories that are set up separately for a confined command, instead of being sealed copies of the
+/// host's.
+const REPLACED_DIRS: [&str; 4] = ["dev", "proc", "sys", LAYERS_DIR];
+
+/// The top-level directory for the overlays' layers, which receive the writes that must not reach the host.
+const LAYERS_DIR: &str = ".reenact";
+
+/// A directory in memory in which a confined command can leave files. It disappears with the command's namespace.
+pub const MEMORY_DIR: &str = "/.reenact/memory";
+
+/// Builds the file system for a confined command, and makes it this process's root.
+///
+/// Writes to the `writable` directories reach the host, and writes to the `scratch` directories go to overlays, which
+/// are returned. All of these paths must exist, and must be free of symlinks.
+pub fn build(writable: &[PathBuf], scratch: &[PathBuf]) -> io::Result<Vec<Overlay>> {
+    // The staged root hides `/sys`, so that must be opened first.
+    let sys = Outside::open(Path::new("/sys"))?;
+    let disk_layers = DiskLayers::create();
+    mount_staging_root()?;
+    if let Some(disk_layers) = disk_layers {
+        disk_layers.attach(&staged(LAYERS_DIR))?;
+    }
+    fs::create_dir_all(staged(MEMORY_DIR))?;
+    share(&staged(MEMORY_DIR))?;
+
+    set_up_dev_and_proc()?;
+    sys.attach(&staged("sys"))?;
+    for directory in bind_host_directories(&REPLACED_DIRS)? {
+        seal(&directory, &staged(LAYERS_DIR))?;
+    }
+    let scratch_overlays = bind_writable_directories(writable, scratch)?;
+
+    switch_to_staged_root()?;
+    Ok(scratch_overlays)
+}
+
+/// Creates `/dev` and `/proc` in the staged root.
+fn set_up_dev_and_proc() -> io::Result<()> {
+    for directory in ["dev", "dev/pts", "dev/shm", "proc"] {
+        fs::create_dir(staged(directory))?;
+    }
+    share(&staged("dev/shm"))?;
+    create_devices(false)?;
+    // A new `devpts` instance contains none of the user's terminals. If the host refuses it, the command just has no
+    // terminals.
+    if mount("devpts", staged("dev/pts"), "devpts", MountFlags::empty(), c"newinstance,ptmxmode=666").is_ok() {
+        symlink("pts/ptmx", staged("dev/ptmx"))?;
+    }
+    mount_real_proc(&staged("proc"))?;
+    protect_kernel_settings(&staged("proc"))
+}
+
+/// Mounts the `writable` directories in the staged root directly, and the `scratch` directories behind overlays.
+/// Returns those overlays, with the paths that they will have after the switch to the new root.
+fn bind_writable_directories(writable: &[PathBuf], scratch: &[PathBuf]) -> io::Result<Vec<Overlay>> {
+    // Sorting puts each directory before those inside it.
+    let mut directories: Vec<&PathBuf> = scratch.iter().chain(writable).collect();
+    directories.sort();
+    directories.dedup();
+
+    let mut overlays = Vec::new();
+    for directory in directories {
+        let target = Path::new(STAGING_DIR).join(directory.strip_prefix("/").unwrap_or(directory));
+        // The target does not exist yet if it lies in `/dev/shm`.
+        fs::create_dir_all(&target)?;
+        mount_bind_recursive(directory, &target)?;
+        if writable.contains(directory) {
+            mask_special_files(&target)?;
+        } else {
+            // The directory needs its own overlay, because an overlay cannot write below another user's directory.
+            isolate::make_read_only(&target)?;
+            for Overlay { mount_point, upper_layer } in seal(&target, &staged(LAYERS_DIR))? {
+                overlays.push(Overlay { mount_point: unstaged(&mount_point), upper_layer: unstaged(&upper_layer) });
+            }
+        }
+    }
+    Ok(overlays)
+}
+
+/// Converts a path in the staging directory to the path that it will have once that directory is the root.
+fn unstaged(path: &Path) -> PathBuf {
+    Path::new("/").join(path.strip_prefix(STAGING_DIR).unwrap_or(path))
+}
