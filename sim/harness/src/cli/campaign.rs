@@ -1,18 +1,18 @@
-//! Many runs: the worker processes, the totals, and the files of failures.
+//! The building blocks of every command that runs many plans, such as `run`, `fuzz` and `confirm`.
 //!
 //! | module | contents |
 //! |---|---|
-//! | `pool` | worker processes, and the confirmation of failures |
-//! | `proof` | what some runs prove, and their exit status |
-//! | `planned` | makes plans while the pool runs them, and stops after a failed set-up |
-//! | `tally` | totals by scenario, for `run` |
-//! | `coverage` | totals of a campaign, for `fuzz` |
-//! | `blame` | runs the plan of a violation without its faults |
-//! | `round` | runs the failing round of a plan alone |
-//! | `keep` | writes the plan and the report of a failure |
-//! | `known` | failures that a team knows |
-//! | `intervals` | sets of seeds |
-//! | `interrupt` | signals that stop the program |
+//! | `pool` | runs plans in worker processes, and reruns failures to check that they reproduce |
+//! | `exit_status` | decides whether a set of runs passed, failed or tested too little |
+//! | `planned` | generates plans while the pool runs them, and stops early if the setup fails |
+//! | `tally` | totals per scenario, for `run` |
+//! | `coverage` | totals over all runs, which a corpus also stores |
+//! | `blame` | reruns a failing plan without its faults |
+//! | `round` | reruns only the round in which a plan failed |
+//! | `save` | writes the plan and the reports of a failure |
+//! | `known` | matches failures against those that the user listed as known |
+//! | `intervals` | compact sets of seeds |
+//! | `interrupt` | handles Ctrl-C and SIGTERM |
 
 pub mod blame;
 pub mod coverage;
@@ -33,19 +33,22 @@ use std::{
 
 use xxhash_rust::xxh3::Xxh3;
 
-/// Returns the name of this build in kept plans: the version, and a hash of the program. Steps and traces are
-/// comparable only within one build.
+/// The buffer size for hashing the executable. Reading it into memory all at once would cost more than a small run.
+const HASH_BUFFER_BYTES: usize = 1 << 16;
+
+// RENAME build -> build_id
+/// Identifies this build of Reenact by its release number and a hash of its executable. Saved plans and corpora record
+/// this text, because trace steps and trace hashes are comparable only within one build.
 ///
-/// The function reads the whole program, so a command that may not need the name calls it lazily.
+/// This reads the whole executable, so call it lazily if a command may not need the result.
 pub fn build() -> String {
     let mut hash = Xxh3::new();
     if let Ok(file) = File::open("/proc/self/exe") {
-        // A copy of the whole program in memory would cost more than a small run.
-        let mut program = BufReader::with_capacity(1 << 16, file);
-        while let Ok(bytes @ [_, ..]) = program.fill_buf() {
+        let mut executable = BufReader::with_capacity(HASH_BUFFER_BYTES, file);
+        while let Ok(bytes @ [_, ..]) = executable.fill_buf() {
             let length = bytes.len();
             hash.update(bytes);
-            program.consume(length);
+            executable.consume(length);
         }
     }
     format!("{} {:016x}", super::RELEASE, hash.digest())

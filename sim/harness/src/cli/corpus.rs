@@ -1,25 +1,29 @@
-//! `corpus`: shows, cleans and merges the failures that campaigns have kept.
+//! The corpus, which is the directory in which campaigns save their failures and progress, and the `corpus` command,
+//! which shows, prunes and merges corpora.
 //!
-//! `list` and `show` change nothing, so they may run beside a campaign.
+//! `list` and `show` change nothing, so they can run while a campaign does. Corpora of earlier releases must stay
+//! readable, so the JSON keys, file names and hashes in these modules must not change.
 //!
 //! | module | contents |
 //! |---|---|
-//! | `folder` | the files of a corpus, its campaigns, and its lock |
-//! | `shard` | the finished seeds of one part of a campaign |
-//! | `failure` | one failure |
-//! | `places` | decides whether a run is kept, and where |
-//! | `sorted` | the status of failures: new, ongoing, known, rare or resolved |
-//! | `sightings` | how often campaigns have seen the cause of a failure |
+//! | `directory` | the layout of a corpus, its lock, and the start and end of campaigns |
+//! | `header` | the description of a campaign, which decides whether it can be resumed |
+//! | `shard_state` | the seeds that one shard of a campaign finished, and their totals |
+//! | `failure` | the files of one saved failure |
+//! | `placement` | decides whether and where to save a failing run, and saves it |
+//! | `status` | classifies failures as new, ongoing, known, rare or resolved |
+//! | `sightings` | counts how often campaigns saw the cause of a failure |
 //! | `reader` | reads files that may be damaged |
-//! | `prune`, `merge` | the commands that change a corpus |
+//! | `prune`, `merge` | the subcommands that change a corpus |
 
 pub mod failure;
 pub mod folder;
+pub mod header;
 mod merge;
-pub mod places;
+pub mod placement;
 mod prune;
 pub mod reader;
-pub mod shard;
+pub mod shard_state;
 mod sightings;
 pub mod sorted;
 
@@ -29,7 +33,7 @@ use comfy_table::{CellAlignment, Table, presets};
 use serde_json::json;
 
 use self::{
-    failure::{ORIGINAL, REPORT, SHRUNK},
+    failure::{ORIGINAL_PLAN_FILE, SHRUNK_PLAN_FILE, TEXT_REPORT_FILE},
     folder::Folder,
     reader::Reader,
     sorted::{Overview, Sorted},
@@ -44,30 +48,40 @@ use crate::{
     },
 };
 
-/// The directory of the corpus unless `--corpus` names another one.
-pub const DEFAULT: &str = "target/reenact/corpus";
+/// The corpus directory of a command that names neither `--corpus` nor a system file.
+pub const DEFAULT_DIR: &str = "target/reenact/corpus";
 
-/// The corpus of a command: the named one, or one for each system file.
-pub fn dir(named: Option<&Path>, system_file: Option<&Path>) -> PathBuf {
-    match (named, system_file) {
-        (Some(named), _) => named.to_owned(),
+/// Returns the corpus directory that a command uses: the value of `--corpus` if there is one, and otherwise a default
+/// that depends on the name of the system file.
+pub fn resolve_dir(corpus_option: Option<&Path>, system_file: Option<&Path>) -> PathBuf {
+    match (corpus_option, system_file) {
+        (Some(dir), _) => dir.to_owned(),
         (None, Some(file)) => Path::new("target/reenact/corpus-of").join(file.file_stem().unwrap_or_default()),
-        (None, None) => DEFAULT.into(),
+        (None, None) => DEFAULT_DIR.into(),
     }
 }
 
-/// The system whose campaign or failures a directory has, if it is a corpus.
+// RENAME system_of -> detect_system
+/// Returns the system that the corpus in `dir` tests, according to its current campaign or else its saved plans.
+/// Returns `None` if `dir` is not a readable corpus of one of `systems`.
 pub fn system_of(systems: Systems, dir: &Path) -> Option<&'static AnySystem> {
-    let (folder, reader) = (Folder::open(systems, dir).ok()?, &mut Reader::read_only());
-    let of_campaign = folder.header(reader).ok()?.and_then(|header| header.identity.system(systems));
-    of_campaign
-        .or_else(|| folder.failures(reader).ok()?.iter().find_map(|failure| Some(failure.plans().next()?.1.system)))
+    let corpus = Folder::open(systems, dir).ok()?;
+    let mut reader = Reader::read_only();
+    if let Some(header) = corpus.current_campaign(&mut reader).ok()?
+        && let Some(system) = header.identity.system(systems)
+    {
+        return Some(system);
+    }
+    let failures = corpus.failures(&mut reader).ok()?;
+    failures.iter().find_map(|failure| Some(failure.smallest_plan()?.system))
 }
 
-/// Returns the FNV-1a hash of a text, for the names of failures and of sources of plans. Corpora store these hashes, so
-/// the function must not change.
-pub fn hash(text: &str) -> u64 {
-    text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3))
+/// Returns the 64-bit FNV-1a hash of a text. Corpora store these hashes in directory names and campaign identities, so
+/// the function must never change.
+pub fn stable_hash(text: &str) -> u64 {
+    const OFFSET_BASIS: u64 = 0xcbf2_9ce4_8422_2325;
+    const PRIME: u64 = 0x0000_0100_0000_01b3;
+    text.bytes().fold(OFFSET_BASIS, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(PRIME))
 }
 
 /// Arguments of `corpus`.
@@ -93,7 +107,7 @@ enum Command {
 #[derive(clap::Args)]
 pub struct CorpusArg {
     /// Directory of the corpus
-    #[arg(long, value_name = "DIR", default_value = DEFAULT)]
+    #[arg(long, value_name = "DIR", default_value = DEFAULT_DIR)]
     corpus: PathBuf,
 }
 
@@ -109,12 +123,15 @@ pub struct NamedCorpus {
 }
 
 impl NamedCorpus {
+    /// Returns the corpus directory that the arguments select. Fails if they name a system file that is not valid.
     fn dir(&self, systems: Systems) -> Result<PathBuf, Refused> {
-        if let Some(folder) = self.system.as_ref().filter(|path| path.is_dir()) {
-            return Err(Refused(format!("{} is a directory; name a corpus with --corpus", folder.display())));
+        if let Some(path) = &self.system {
+            if path.is_dir() {
+                return Err(Refused(format!("{} is a directory; name a corpus with --corpus", path.display())));
+            }
+            Tested::of_file(systems, Some(path))?;
         }
-        self.system.as_deref().map(|file| Tested::of_file(systems, Some(file))).transpose()?;
-        Ok(dir(self.corpus.as_deref(), self.system.as_deref()))
+        Ok(resolve_dir(self.corpus.as_deref(), self.system.as_deref()))
     }
 }
 
@@ -136,7 +153,7 @@ struct ShowArgs {
     corpus: NamedCorpus,
 }
 
-/// Runs a subcommand.
+/// Runs a subcommand of `corpus`, and returns its exit status.
 pub fn corpus(systems: Systems, args: Args) -> anyhow::Result<u8> {
     match args.command {
         Command::List(args) => list(systems, &args.corpus.dir(systems)?, args.json),
@@ -146,10 +163,11 @@ pub fn corpus(systems: Systems, args: Args) -> anyhow::Result<u8> {
     }
 }
 
+/// Runs `corpus list`, which prints the current campaign and all saved failures, as a table or as JSON.
 fn list(systems: Systems, dir: &Path, is_json: bool) -> anyhow::Result<u8> {
-    let folder = Folder::open(systems, dir)?;
+    let corpus = Folder::open(systems, dir)?;
     let mut reader = Reader::read_only();
-    let overview = Overview::of(&folder, &mut reader)?;
+    let overview = Overview::of(&corpus, &mut reader)?;
     if is_json {
         let summary = overview.summary.as_ref().map(
             |summary| json!({ "campaign": summary.campaign, "seeds": summary.seeds, "end": summary.end.to_string() }),
@@ -162,17 +180,20 @@ fn list(systems: Systems, dir: &Path, is_json: bool) -> anyhow::Result<u8> {
         output::print(&format!("{object}\n"));
         return Ok(exit::PASSED);
     }
+
     print_notes(&reader);
     if let Some(summary) = &overview.summary {
-        let identity = &summary.campaign.identity;
-        let (number, build, plans) = (summary.campaign.number, &identity.build, identity.describe());
+        let number = summary.campaign.number;
+        let build = &summary.campaign.identity.build;
+        let plans = summary.campaign.identity.describe_plans();
         output::print(&format!("campaign {number}, build {build}, {plans}: {}\n", counted(summary.seeds, "seed")));
     }
-    match overview.failures.is_empty() {
-        true => output::print("no failures\n"),
-        false => output::print(&table(&overview.failures)),
+    if overview.failures.is_empty() {
+        output::print("no failures\n");
+    } else {
+        output::print(&failure_table(&overview.failures));
     }
-    for failure in overview.failures.iter().map(|sorted| &sorted.failure) {
+    for Sorted { failure, .. } in &overview.failures {
         if let Some(cause) = failure.record.cause.as_ref().filter(|cause| !cause.is_empty()) {
             output::print(&format!("{} needs {}\n", failure.name(), output::text::inline(&cause.join(", "))));
         }
@@ -180,43 +201,48 @@ fn list(systems: Systems, dir: &Path, is_json: bool) -> anyhow::Result<u8> {
     Ok(exit::PASSED)
 }
 
-fn table(failures: &[Sorted]) -> String {
+/// Formats the table of `corpus list`, with one row per saved failure.
+fn failure_table(failures: &[Sorted]) -> String {
     let mut table = Table::new();
     table.load_preset(presets::NOTHING);
     table.set_header(["status", "class", "seeds", "steps", "shrunk", "failure"]);
-    for column in 2..5 {
+    let numeric_columns = 2..5;
+    for column in numeric_columns {
         table.column_mut(column).expect("the header has six columns").set_cell_alignment(CellAlignment::Right);
     }
+
     for Sorted { failure, status, count, .. } in failures {
         let record = &failure.record;
-        let shrunk = match &record.shrunk {
+        let shrunk_steps = match &record.shrunk {
             None => "-".to_owned(),
-            Some(shrunk) if shrunk.trouble.is_some() => "no".to_owned(),
+            Some(shrunk) if shrunk.error.is_some() => "no".to_owned(),
             Some(shrunk) if shrunk.is_done => shrunk.plan_steps.to_string(),
             Some(shrunk) => format!("<={}", shrunk.plan_steps),
         };
-        // Campaigns count seeds by fingerprint, and learn the causes of only a few.
-        let is_shared =
+        // Campaigns count seeds per fingerprint, so the count is only an upper bound if several failures share one.
+        let shares_fingerprint =
             failures.iter().filter(|other| other.failure.record.fingerprint == record.fingerprint).count() > 1;
         table.add_row([
             status.as_str().to_owned(),
             record.class.to_string(),
-            if is_shared && *count > 0 { format!("<={count}") } else { count.to_string() },
+            if shares_fingerprint && *count > 0 { format!("<={count}") } else { count.to_string() },
             record.plan_steps.to_string(),
-            shrunk,
+            shrunk_steps,
             failure.name(),
         ]);
     }
     format!("{}\n", table.trim_fmt())
 }
 
+/// Runs `corpus show`, which prints one failure's status, report and shrunk plan, and the command that reproduces it.
 fn show(systems: Systems, dir: &Path, name: &str) -> anyhow::Result<u8> {
-    let folder = Folder::open(systems, dir)?;
+    let corpus = Folder::open(systems, dir)?;
     let mut reader = Reader::read_only();
-    let overview = Overview::of(&folder, &mut reader)?;
+    let overview = Overview::of(&corpus, &mut reader)?;
     print_notes(&reader);
-    let Sorted { failure, status, count, .. } = find(&overview.failures, name, dir)?;
+    let Sorted { failure, status, count, .. } = find_failure(&overview.failures, name, dir)?;
     let record = &failure.record;
+
     output::print(&format!(
         "{}: {} of this campaign; found first in campaign {}\n",
         status.as_str(),
@@ -226,64 +252,83 @@ fn show(systems: Systems, dir: &Path, name: &str) -> anyhow::Result<u8> {
     if record.is_unconfirmed {
         output::print("not reproduced: the workers that repeated the run were killed\n");
     }
-    match std::fs::read_to_string(failure.folder.join(REPORT)) {
+    match std::fs::read_to_string(failure.folder.join(TEXT_REPORT_FILE)) {
         Ok(report) => output::print_guarded(&report),
         Err(_) => output::print_guarded(&format!(
             "{}: {} seed {}\n  {}\n",
             record.class, record.scenario, record.seed, record.detail
         )),
     }
-    let (original, shrunk) = (failure.folder.join(ORIGINAL), failure.folder.join(SHRUNK));
+
+    let shrunk_path = failure.folder.join(SHRUNK_PLAN_FILE);
     if failure.shrunk.is_some()
-        && let Ok(plan) = std::fs::read_to_string(&shrunk)
+        && let Ok(plan) = std::fs::read_to_string(&shrunk_path)
     {
         output::print_guarded(&format!("\n{plan}\n"));
     }
     output::print(&format!("{}\n", failure.reproduce()));
     if let (None, Some(plan)) = (&failure.shrunk, &failure.original) {
-        let (command, original, shrunk) = (&plan.system.command, called::word(&original), called::word(&shrunk));
+        let command = &plan.system.command;
+        let original = called::word(&failure.folder.join(ORIGINAL_PLAN_FILE));
+        let shrunk = called::word(&shrunk_path);
         output::print(&format!("Shrink:    {command} shrink {original} -o {shrunk}\n"));
     }
     Ok(exit::PASSED)
 }
 
-/// Finds a failure by its directory, its fingerprint, or the beginning of either.
-fn find<'a>(failures: &'a [Sorted], name: &str, dir: &Path) -> Result<&'a Sorted, Refused> {
-    let name = name.trim_end_matches('/').rsplit_once("failures/").map_or(name, |(_, name)| name).trim_end_matches('/');
-    let names = |sorted: &Sorted| [sorted.failure.name(), sorted.failure.record.fingerprint.clone()];
-    if let Some(found) = failures.iter().find(|sorted| names(sorted).iter().any(|known| known == name)) {
-        return Ok(found);
+/// Finds the failure that the user named by its directory, its fingerprint, or an unambiguous prefix of either. The
+/// path of the corpus, `dir`, is only for error messages.
+fn find_failure<'a>(failures: &'a [Sorted], name: &str, dir: &Path) -> Result<&'a Sorted, Refused> {
+    // The user may paste the whole path of the failure's directory.
+    let name = name.trim_end_matches('/');
+    let name = name.rsplit_once("failures/").map_or(name, |(_, name)| name);
+
+    let names = |Sorted { failure, .. }: &Sorted| [failure.name(), failure.record.fingerprint.clone()];
+    if let Some(exact) = failures.iter().find(|candidate| names(candidate).iter().any(|full| full == name)) {
+        return Ok(exact);
     }
-    let list =
-        |failures: &[&Sorted]| failures.iter().map(|sorted| sorted.failure.name()).collect::<Vec<_>>().join(", ");
-    let begins = |sorted: &&Sorted| names(sorted).iter().any(|known| known.starts_with(name));
-    match failures.iter().filter(begins).collect::<Vec<_>>()[..] {
-        // Several plans of one cause are one failure.
-        [one, ref more @ ..] if more.iter().all(|it| it.failure.record.label() == one.failure.record.label()) => {
-            Ok(one)
+
+    let matches: Vec<&Sorted> =
+        failures.iter().filter(|candidate| names(candidate).iter().any(|full| full.starts_with(name))).collect();
+    let Some(first) = matches.first() else {
+        if failures.is_empty() {
+            return Err(Refused(format!("{} has no failures", dir.display())));
         }
-        [] if failures.is_empty() => Err(Refused(format!("{} has no failures", dir.display()))),
-        [] => Err(Refused(format!(
+        return Err(Refused(format!(
             "{} has no failure whose name begins with `{name}`; it has {}",
             dir.display(),
-            list(&failures.iter().collect::<Vec<_>>())
-        ))),
-        ref several => Err(Refused(format!("several failures begin with `{name}`: {}", list(several)))),
+            join_names(failures)
+        )));
+    };
+    // Several plans with the same fingerprint and cause count as one failure.
+    let label = first.failure.record.label();
+    if matches.iter().all(|other| other.failure.record.label() == label) {
+        Ok(first)
+    } else {
+        Err(Refused(format!("several failures begin with `{name}`: {}", join_names(matches))))
     }
 }
 
-/// The error of a command that cannot write to the corpus.
-pub fn unusable(error: anyhow::Error) -> anyhow::Error {
-    match error.is::<Refused>() {
-        true => error,
-        false => Refused(format!(
-            "cannot use the corpus: {error:#}\nAll results so far are kept. Remove the cause and run the same command to resume"
-        ))
-        .into(),
-    }
+/// Lists the directory names of failures, separated by commas.
+fn join_names<'a>(failures: impl IntoIterator<Item = &'a Sorted>) -> String {
+    let names: Vec<String> = failures.into_iter().map(|classified| classified.failure.name()).collect();
+    names.join(", ")
 }
 
-/// Prints the problems of files that could not be read.
+/// Converts an error from reading or writing the corpus into a [`Refused`], which gives exit status 2, and tells the
+/// user how to resume. An error that already is one is returned unchanged.
+pub fn into_usage_error(error: anyhow::Error) -> anyhow::Error {
+    if error.is::<Refused>() {
+        return error;
+    }
+    Refused(format!(
+        "cannot use the corpus: {error:#}\nAll results so far are kept. Remove the cause and run the same command to \
+         resume"
+    ))
+    .into()
+}
+
+/// Prints a note for each damaged or unusable corpus file that `reader` came across.
 fn print_notes(reader: &Reader) {
     for note in &reader.notes {
         output::print(&format!("note: {}\n", output::text::inline(note)));

@@ -1,12 +1,13 @@
-//! `defects`: searches for each historic defect with random plans.
+//! `defects`: measures how quickly random plans find each historic bug that can be enabled in the system.
 //!
-//! A search switches on one defect and runs random plans, seed after seed, until a run fails or the time is up. The
-//! defect counts as found if the same plan passes without it. The result is the number of seeds and CPU seconds, and
-//! the checker that noticed the defect. A later build can repeat the searches of a result file, which shows whether a
-//! checker has stopped working.
+//! A *search* enables one defect and runs random plans, seed after seed, until a run fails or time runs out. The defect
+//! counts as found if the same plan passes without it. The result is the number of seeds and CPU seconds that this
+//! took, and the checker that caught the defect. With `--compare`, a later build repeats the searches in a result file,
+//! which shows whether a checker has stopped working.
 //!
-//! Searches from the same seed share processes, because a system may serve many defects with one run. Each search
-//! counts the CPU time that it would need alone. The found seeds do not depend on the number of processes.
+//! The searches run in child processes. Those that start from the same seed share one, because a system may be able to
+//! try many defects in one run. Each search is charged the CPU time that it would need alone, and the seeds that it
+//! finds do not depend on the number of processes.
 
 mod processes;
 mod report;
@@ -14,11 +15,12 @@ mod search;
 
 pub use search::{CONTROLS, Tried, with_other_details};
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use self::{
-    processes::{Task, search_all},
-    report::{Expected, Results, Row},
+    processes::{SearchTask, run_searches},
+    report::{Expectation, Results, Row},
+    search::SearchLimits,
 };
 use crate::{
     any::{AnySystem, Systems},
@@ -26,7 +28,8 @@ use crate::{
     system::System,
 };
 
-const HELP: &str = "\
+/// The text at the end of `defects --help`, which explains the exit statuses.
+const EXIT_STATUS_HELP: &str = "\
 Exit status:
   0  the searches are complete; with --compare, every defect was found again
   1  a plan fails even without a defect; with --compare, a defect was not found again
@@ -34,12 +37,12 @@ Exit status:
   3  a search failed; with --compare, the time was too short
   4  nothing ran";
 
-/// The distance between two base seeds.
-const STRIDE: u64 = 1_000_000;
+/// With `--bases`, the independent searches for one defect start this many seeds apart: at 1, 1,000,001, and so on.
+const BASE_SEED_STRIDE: u64 = 1_000_000;
 
 /// Arguments of `defects`.
 #[derive(clap::Args)]
-#[command(after_help = HELP)]
+#[command(after_help = EXIT_STATUS_HELP)]
 pub struct Args {
     /// Searches with this system file
     #[arg(value_name = "SYSTEM.toml")]
@@ -94,55 +97,68 @@ pub struct Args {
     is_zoo: bool,
 }
 
-/// The end of a command: its exit status.
+/// The result of a command: its exit status, or the error that stopped it.
 pub type Ended = anyhow::Result<u8>;
 
-/// A request for a search for mutations.
+/// The options of `defects --mutations`, which plants small artificial bugs (mutations) in the system and checks
+/// whether random plans catch them.
 #[derive(Clone, Debug)]
 pub struct Mutations {
-    /// The number of mutations.
+    /// The number of mutations to try.
     pub count: u32,
-    /// The seed that chooses the mutations.
+    /// The seed that selects the mutations.
     pub seed: u64,
-    /// The CPU seconds of the search for each mutation.
+    /// The CPU seconds to spend searching for each mutation.
     pub seconds: u64,
-    /// The number of processes.
+    /// The number of processes that search in parallel.
     pub jobs: usize,
-    /// Whether to print JSON.
+    /// Whether to print the results as JSON.
     pub json: bool,
-    /// The part of the mutations for which this process searches.
+    /// In a child process, selects the part of the mutations that it searches for. `None` in the main process.
     pub part: Option<usize>,
 }
 
 impl Mutations {
-    /// Returns the command-line arguments that make another program do this search.
+    /// Returns the command-line arguments that make another executable run the same search. They omit `part`.
     pub fn arguments(&self) -> Vec<String> {
-        let numbers = [
+        let options = [
             ("--mutations", u64::from(self.count)),
             ("--seed", self.seed),
             ("--seconds", self.seconds),
             ("--jobs", self.jobs as u64),
         ];
-        let numbers = numbers.into_iter().flat_map(|(name, number)| [name.to_owned(), number.to_string()]);
-        ["defects".to_owned()].into_iter().chain(numbers).chain(self.json.then(|| "--json".to_owned())).collect()
+        let mut arguments = vec!["defects".to_owned()];
+        for (name, value) in options {
+            arguments.extend([name.to_owned(), value.to_string()]);
+        }
+        if self.json {
+            arguments.push("--json".to_owned());
+        }
+        arguments
     }
 }
 
-/// `zoo`: the earlier name of the command.
+/// Runs the `defects` command for the system `S` under its earlier name, `zoo`.
 pub fn zoo<S: System>(args: Args) -> Ended {
     search_as_zoo(Systems::new(&[AnySystem::of::<S>()]), args)
 }
 
+// RENAME search_as_zoo -> run_zoo_command
+/// Runs the `defects` command under its earlier name, `zoo`. It prints a hint about the new name, and its JSON keeps
+/// the old version key.
 pub(super) fn search_as_zoo(systems: Systems, args: Args) -> anyhow::Result<u8> {
     output::hint("the command `zoo` is now called `defects`");
     search_for(systems, Args { is_zoo: true, ..args })
 }
 
-/// Searches for the defects and prints the results.
+/// Runs the `defects` command for the system `S`: searches for each of its historic bugs, and prints the results.
 pub fn defects<S: System>(args: Args) -> Ended {
     search_for(Systems::new(&[AnySystem::of::<S>()]), args)
 }
 
+// RENAME search_for -> run_command
+/// Runs the `defects` command, and returns its exit status. Depending on the arguments, it searches for mutations,
+/// serves as a child process, repeats earlier searches, or performs new ones.
 pub(super) fn search_for(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let tested = Tested::of_file(systems, args.system.as_deref())?;
     let system = tested.system;
@@ -150,113 +166,156 @@ pub(super) fn search_for(systems: Systems, args: Args) -> anyhow::Result<u8> {
         let Args { seed, seconds, json, part, .. } = args;
         return system.typed.mutations(&Mutations { count, seed, seconds, jobs: jobs(args.jobs), json, part });
     }
+
     let mut defects = input::defects_of(system, &args.defect)?;
-    if let Some(first) = args.from {
-        worker::end_with_parent(args.parent);
-        for search in search::search(&tested, &defects, first, args.seconds, args.runs, args.by.as_deref())? {
-            output::print(&format!("{}\n", serde_json::to_string(&search)?));
-        }
-        return Ok(exit::PASSED);
+    if let Some(first_seed) = args.from {
+        return search_as_child(&tested, &defects, first_seed, &args);
     }
     if defects.is_empty() {
         defects = system.defects.iter().map(|defect| defect.id().to_owned()).collect();
     }
     if let Some(file) = &args.compare {
-        let refused = |problem: String| input::Refused(format!("{}: {problem}", file.display()));
-        let text = std::fs::read_to_string(file)
-            .map_err(|error| input::Refused(format!("cannot read {}: {error}", file.display())))?;
-        let before: Results = serde_json::from_str(&text)
-            .map_err(|error| refused(format!("this is not a result of the command `defects`: {error}")))?;
-        before.check(system, &args.defect).map_err(refused)?;
-        return compare(&before, &defects, &args);
+        let earlier = read_results(file, system, &args.defect)?;
+        return compare(&earlier, &defects, &args);
     }
+
     if let Some(out) = &args.out {
         input::out_file("--out", out)?;
     }
-    let mut results = Results::new(args.seconds);
-    let task = |defect: &String, base: u64| Task {
-        system: args.system.clone(),
-        defect: defect.clone(),
-        first: base * STRIDE + 1,
-        seconds: args.seconds,
-        runs: None,
-        by: None,
-    };
-    let (searches, mut errors) = search_all(defects.iter().map(|defect| task(defect, 0)).collect(), jobs(args.jobs));
-    for (defect, search) in defects.iter().zip(searches) {
-        let expected = system.scenario_of(defect).map(|(_, history)| history.check.to_owned());
-        results.rows.push(Row { defect: defect.clone(), expected, searches: search.into_iter().collect() });
-    }
-    let found: Vec<usize> = (0..results.rows.len()).filter(|row| results.rows[*row].is_found()).collect();
-    let further: Vec<(usize, u64)> =
-        (1..args.bases).flat_map(|base| found.iter().map(move |row| (*row, base))).collect();
-    let tasks = further.iter().map(|(row, base)| task(&results.rows[*row].defect, *base)).collect();
-    let (searches, more_errors) = search_all(tasks, jobs(args.jobs));
-    errors.extend(more_errors);
-    for ((row, _), search) in further.into_iter().zip(searches) {
-        results.rows[row].searches.extend(search);
-    }
-    match args.json {
-        true => output::print(&format!("{}\n", results.json(serde_json::to_string, args.is_zoo)?)),
-        false => output::print(&results.table(system)),
+    let (results, errors) = measure(system, &defects, &args);
+    if args.json {
+        output::print(&format!("{}\n", results.to_json(serde_json::to_string, args.is_zoo)?));
+    } else {
+        output::print(&results.to_table(system));
     }
     if let Some(out) = &args.out {
-        keep::write(out, &(results.json(serde_json::to_string_pretty, args.is_zoo)? + "\n"))?;
+        keep::write(out, &(results.to_json(serde_json::to_string_pretty, args.is_zoo)? + "\n"))?;
     }
-    check_errors(errors)?;
+    fail_on_search_errors(errors)?;
     Ok(if results.has_failure_without_defect() { exit::VIOLATION } else { exit::PASSED })
 }
 
-/// Repeats the searches of a result file. A defect counts as lost only if its search ran all its
-/// seeds.
-fn compare(before: &Results, defects: &[String], args: &Args) -> anyhow::Result<u8> {
-    let rows = before.rows.iter().filter(|row| defects.contains(&row.defect));
-    let expected: Vec<(&Row, Expected<'_>)> = rows.filter_map(|row| Some((row, row.expected(args.within)?))).collect();
-    if expected.is_empty() {
+/// The body of a child process of `defects`. It searches for `defects` from `first_seed` on, and prints one line of
+/// JSON per defect for its parent to read.
+fn search_as_child(tested: &Tested, defects: &[String], first_seed: u64, args: &Args) -> anyhow::Result<u8> {
+    worker::end_with_parent(args.parent);
+    let limits =
+        SearchLimits { first_seed, cpu_seconds_max: args.seconds, runs_max: args.runs, only_check: args.by.clone() };
+    for search in search::search_for_defects(tested, defects, &limits)? {
+        output::print(&format!("{}\n", serde_json::to_string(&search)?));
+    }
+    Ok(exit::PASSED)
+}
+
+/// Searches for each defect from seed 1, and for those that it finds, again from the other base seeds. Returns the
+/// results, and the errors of any searches whose process failed.
+fn measure(system: &AnySystem, defects: &[String], args: &Args) -> (Results, Vec<anyhow::Error>) {
+    let task = |defect: &String, base: u64| SearchTask {
+        system_file: args.system.clone(),
+        defect: defect.clone(),
+        limits: SearchLimits {
+            first_seed: base * BASE_SEED_STRIDE + 1,
+            cpu_seconds_max: args.seconds,
+            runs_max: None,
+            only_check: None,
+        },
+    };
+
+    let mut results = Results::new(args.seconds);
+    let first_tasks = defects.iter().map(|defect| task(defect, 0)).collect();
+    let (searches, mut errors) = run_searches(first_tasks, jobs(args.jobs));
+    for (defect, search) in defects.iter().zip(searches) {
+        let expected_check = system.scenario_of(defect).map(|(_, history)| history.check.to_owned());
+        results.rows.push(Row { defect: defect.clone(), expected_check, searches: search.into_iter().collect() });
+    }
+
+    // Order the tasks by base seed, because only adjacent tasks can share a process.
+    let mut row_indexes = Vec::new();
+    let mut further_tasks = Vec::new();
+    for base in 1..args.bases {
+        for (index, row) in results.rows.iter().enumerate().filter(|(_, row)| row.is_found()) {
+            row_indexes.push(index);
+            further_tasks.push(task(&row.defect, base));
+        }
+    }
+    let (searches, further_errors) = run_searches(further_tasks, jobs(args.jobs));
+    errors.extend(further_errors);
+    for (index, search) in row_indexes.into_iter().zip(searches) {
+        results.rows[index].searches.extend(search);
+    }
+    (results, errors)
+}
+
+/// Reads the result file given to `--compare`, and checks that this build can repeat its searches. `selected` holds the
+/// values of `--defect`.
+fn read_results(file: &Path, system: &AnySystem, selected: &[String]) -> Result<Results, input::Refused> {
+    let invalid = |problem: String| input::Refused(format!("{}: {problem}", file.display()));
+    let text = std::fs::read_to_string(file)
+        .map_err(|error| input::Refused(format!("cannot read {}: {error}", file.display())))?;
+    let results: Results = serde_json::from_str(&text)
+        .map_err(|error| invalid(format!("this is not a result of the command `defects`: {error}")))?;
+    results.check_compatible(system, selected).map_err(invalid)?;
+    Ok(results)
+}
+
+/// Runs `defects --compare`: repeats the earlier searches that found their defect quickly, and checks that the same
+/// checker finds it again. A defect counts as lost only if its search ran all its seeds without running out of time.
+fn compare(earlier: &Results, defects: &[String], args: &Args) -> anyhow::Result<u8> {
+    let selected_rows = earlier.rows.iter().filter(|row| defects.contains(&row.defect));
+    let expectations: Vec<(&Row, Expectation<'_>)> =
+        selected_rows.filter_map(|row| Some((row, row.expectation(args.within)?))).collect();
+    if expectations.is_empty() {
         output::print("nothing ran: no search in the file found its defect within --within seeds\n");
         return Ok(exit::NOTHING);
     }
-    let task = |(row, expected): &(&Row, Expected<'_>)| Task {
-        system: args.system.clone(),
+
+    let tasks = expectations.iter().map(|(row, expectation)| SearchTask {
+        system_file: args.system.clone(),
         defect: row.defect.clone(),
-        first: expected.first,
-        seconds: args.seconds,
-        runs: Some(expected.runs),
-        by: Some(expected.check.to_owned()),
-    };
-    let (searches, errors) = search_all(expected.iter().map(task).collect(), jobs(args.jobs));
-    let (mut found, mut lost, mut out_of_time) = (0, 0, 0);
-    for ((row, expected), search) in expected.iter().zip(searches) {
+        limits: SearchLimits {
+            first_seed: expectation.first_seed,
+            cpu_seconds_max: args.seconds,
+            runs_max: Some(expectation.runs_max),
+            only_check: Some(expectation.check.to_owned()),
+        },
+    });
+    let (searches, errors) = run_searches(tasks.collect(), jobs(args.jobs));
+
+    let mut found = 0;
+    let mut lost = 0;
+    let mut out_of_time = 0;
+    for ((row, expectation), search) in expectations.iter().zip(searches) {
         let Some(search) = search else { continue };
-        let (defect, check, runs) = (&row.defect, expected.check, search.runs);
-        let text = match &search.found {
-            Some(finding) => {
-                found += 1;
-                format!("{defect}: {check} found it at seed {}", finding.seed)
-            }
-            None if runs < expected.runs => {
-                out_of_time += 1;
-                let all = expected.runs;
-                format!("{defect}: {check} has not found it in {runs} of {all} runs; try more --seconds")
-            }
-            None => {
-                lost += 1;
-                format!("{defect}: {check} no longer finds it in {runs} runs")
-            }
+        let defect = &row.defect;
+        let Expectation { check, runs_max, .. } = *expectation;
+        let runs = search.runs;
+        let text = if let Some(finding) = &search.found {
+            found += 1;
+            format!("{defect}: {check} found it at seed {}", finding.seed)
+        } else if runs < runs_max {
+            out_of_time += 1;
+            format!("{defect}: {check} has not found it in {runs} of {runs_max} runs; try more --seconds")
+        } else {
+            lost += 1;
+            format!("{defect}: {check} no longer finds it in {runs} runs")
         };
         output::print(&format!("{text}\n"));
     }
-    output::print(&format!("{found} of {} defects found again\n", expected.len()));
-    check_errors(errors)?;
-    Ok(match (lost, out_of_time) {
-        (0, 0) => exit::PASSED,
-        (0, _) => exit::VOID,
-        _ => exit::VIOLATION,
-    })
+    output::print(&format!("{found} of {} defects found again\n", expectations.len()));
+
+    fail_on_search_errors(errors)?;
+    if lost > 0 {
+        Ok(exit::VIOLATION)
+    } else if out_of_time > 0 {
+        Ok(exit::VOID)
+    } else {
+        Ok(exit::PASSED)
+    }
 }
 
-/// Fails if a search failed.
-fn check_errors(errors: Vec<anyhow::Error>) -> anyhow::Result<()> {
+/// Returns the first of the errors from searches whose process failed, with their number as context. Call it after
+/// printing the results of the other searches.
+fn fail_on_search_errors(errors: Vec<anyhow::Error>) -> anyhow::Result<()> {
     let count = errors.len();
     match errors.into_iter().next() {
         Some(first) => {

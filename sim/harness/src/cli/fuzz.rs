@@ -1,25 +1,26 @@
-//! `fuzz`: a campaign of random plans, which keeps, groups and shrinks the failures.
+//! `fuzz`: runs a campaign of random plans, and saves, groups and shrinks the failures.
 //!
-//! A seed is finished when its failure is on the disk and its line is in the journal. If the
-//! process is killed at any moment, no failure is lost, and the same command resumes the campaign.
-//! The campaign begins with the canary, a plan that must fail. If it passes, this build would not
-//! notice a failure, and the campaign stops.
+//! A seed counts as finished only once its failure is on disk and its run is in the journal. So if the process is
+//! killed at any time, no failure is lost, and the same command resumes the campaign.
+//!
+//! If the system has a *canary*, a plan that must fail, the campaign runs that first. If it passes, this build cannot
+//! detect failures, and the campaign stops.
 //!
 //! | module | contents |
 //! |---|---|
-//! | `source` | makes the plan of a seed |
-//! | `shard` | the seeds of one process |
-//! | `earlier` | replays the failures of earlier campaigns |
-//! | `shrinking` | shrinks the failures of the campaign |
-//! | `cause` | finds the kinds of steps, crash points and choices that a shrunk failure needs |
-//! | `baseline` | compares the kinds of facts with those of an earlier campaign |
-//! | `reporter` | progress and results, for people or as JSON |
-//! | `cases` | results for CI servers |
+//! | `source` | provides the plan for each seed |
+//! | `shard` | divides the seeds among several processes |
+//! | `replays` | replays the failures of earlier campaigns |
+//! | `shrinking` | shrinks the failures of this campaign |
+//! | `cause` | finds the step kinds, crash points and choices that a shrunk failure needs |
+//! | `baseline` | detects kinds of events that became much rarer than in an earlier campaign |
+//! | `reporter` | prints progress and results, as text or JSON |
+//! | `cases` | turns the results into test cases for CI servers |
 
 mod baseline;
 mod cases;
 mod cause;
-mod earlier;
+mod replays;
 mod reporter;
 pub mod shard;
 mod shrinking;
@@ -36,9 +37,9 @@ use anyhow::Context;
 
 use self::{
     baseline::{Baseline, BaselineArgs},
-    reporter::{Conclusion, Reporter},
+    reporter::{FinalReport, Reporter},
     shard::Shard,
-    source::Source,
+    source::PlanSource,
 };
 use crate::{
     any::{AnyPlan, Systems},
@@ -53,11 +54,13 @@ use crate::{
         },
         corpus::{
             self,
-            folder::{Folder, Header, Novelty, SavedFailure, Wanted},
+            folder::{CampaignRequest, Folder},
+            header::Header,
+            into_usage_error,
+            placement::{Novelty, SaveOutcome},
             reader::Reader,
-            shard::{State, Writer},
+            shard_state::{ShardState, ShardWriter},
             sorted::Overview,
-            unusable,
         },
         exit,
         focus::{Focus, Until},
@@ -74,19 +77,20 @@ use crate::{
     verdict::Class,
 };
 
-/// One of this many passing runs is repeated in a second process.
-const REPEAT_ONE_OF: u64 = 20;
+/// A campaign repeats about one in this many runs in a second process even if they pass, to check determinism.
+const SPOT_CHECK_ONE_IN: u64 = 20;
 
-/// The number of seeds with which a campaign tries the canary, a plan that must fail.
+/// A campaign tries its canary, a plan that must fail, with up to this many seeds. One failure is enough.
 const CANARY_SEEDS: u64 = 3;
 
-/// The greatest number of seeds that are counted for the progress bar.
-const COUNTED_MAX: u64 = 10_000_000;
+/// The largest `--seeds` range whose remaining seeds are counted for a progress bar. A larger one gets a spinner.
+const PROGRESS_BAR_SEEDS_MAX: u64 = 10_000_000;
 
-/// The title of the job summary.
-const TITLE: &str = "Reenact: campaign";
+/// The heading of the campaign's job summary on a CI server.
+const CI_SUMMARY_TITLE: &str = "Reenact: campaign";
 
-const HELP: &str = "\
+/// The text below the options in `fuzz --help`. It explains resuming, shrinking and the exit statuses.
+const AFTER_HELP: &str = "\
 The same command resumes a campaign that was stopped, even by `kill -9`. `corpus list` shows the failures.
 Shards that share a directory must use the same shard count.
 
@@ -107,13 +111,13 @@ Exit status, for all runs of the campaign so far:
 
 /// Arguments of `fuzz`.
 #[derive(clap::Args)]
-#[command(after_help = HELP)]
+#[command(after_help = AFTER_HELP)]
 pub struct Args {
     /// Tests the installed programs of this system file
     #[arg(value_name = "SYSTEM.toml")]
     system: Option<PathBuf>,
     /// Starts no new runs after this much wall-clock time [default: until interrupted]
-    #[arg(long, value_name = "M", value_parser = minutes, conflicts_with = "seeds")]
+    #[arg(long, value_name = "M", value_parser = parse_minutes, conflicts_with = "seeds")]
     minutes: Option<Duration>,
     /// Seeds to run, both ends included [default: all after the previous campaign]
     #[arg(long, value_name = "A..B")]
@@ -162,7 +166,8 @@ pub struct Args {
     canary: Option<PathBuf>,
 }
 
-fn minutes(text: &str) -> Result<Duration, String> {
+/// Parses the value of `--minutes`, a positive number that may have a fraction.
+fn parse_minutes(text: &str) -> Result<Duration, String> {
     let minutes = text.parse::<f64>().map_err(|_| format!("`{text}` is not a number of minutes"))?;
     if !(minutes > 0.0 && minutes < 1e9) {
         return Err("the time must be more than zero and less than a billion minutes".to_owned());
@@ -170,258 +175,366 @@ fn minutes(text: &str) -> Result<Duration, String> {
     Ok(Duration::from_secs_f64(minutes * 60.0))
 }
 
-/// Runs the campaign and prints the results.
+/// Runs the `fuzz` command: starts or resumes a campaign, prints its results, and returns the exit status.
 pub fn fuzz(systems: Systems, args: Args) -> anyhow::Result<u8> {
-    let shard = shard(args.shard.as_deref())?;
-    let source = Source::new(systems, args.system.as_deref(), &args.paths, &args.plan, &args.defect)?;
-    let source = source.with_focus(&args.focus)?.with_known(systems, &args.known)?;
+    let shard = resolve_shard(args.shard.as_deref())?;
+    let source = PlanSource::new(systems, args.system.as_deref(), &args.paths, &args.plan, &args.defect)?
+        .with_focus(&args.focus)?
+        .with_known(systems, &args.known)?;
     let system = source.tested.system;
     let server = args.server.server()?;
     let baseline = args.baseline.open(&source, shard)?;
     interrupt::listen()?;
     let reporter = Reporter::new(args.json);
 
-    let folder = Folder::create(systems, &corpus::dir(args.corpus.as_deref(), args.system.as_deref()))?;
+    let corpus = Folder::create(systems, &corpus::resolve_dir(args.corpus.as_deref(), args.system.as_deref()))?;
     let mut reader = Reader::repairing();
-    let entered = folder.lock().map_err(anyhow::Error::from).and_then(|lock| {
-        let wanted = Wanted { identity: source.identity(), search: source.search(), place: &|name| source.place(name) };
-        let header = folder.enter(&wanted, args.new_build, &lock, &mut reader)?;
-        // Renames damaged failures while the lock keeps other processes away.
-        folder.failures(&mut reader)?;
-        let writer = folder.shard(&header, shard, &mut reader)?;
-        Ok((header, writer))
-    });
-    reader.notes.iter().for_each(|note| reporter.note(note));
-    let (header, writer) = entered.map_err(unusable)?;
+    let opened = open_campaign(&corpus, &source, shard, args.new_build, &mut reader);
+    // Report the damaged files even if opening failed, because they may have been renamed.
+    reporter.notes(&reader.notes);
+    let (header, writer) = opened.map_err(into_usage_error)?;
 
-    let pool = Pool { repeat_one_of: REPEAT_ONE_OF, report: true, ..args.pool.pool(system, true) };
-    let pool = source.setup().map_or(pool, |setup| pool.around(setup));
-    let mut campaign = Campaign { folder, header, shard, source, pool, writer, reporter };
-    campaign.reporter.started(&campaign.folder, &campaign.header, shard, campaign.writer.state.done.len());
-    let canary = match &args.canary {
-        Some(file) => Some(input::any_plan_file(systems, file)?),
-        None => {
-            system.canary.map(|text| system.typed.parse(system, text)).transpose().context("the canary is invalid")?
-        }
+    let mut pool = Pool { repeat_one_of: SPOT_CHECK_ONE_IN, report: true, ..args.pool.pool(system, true) };
+    if let Some(setup) = source.setup() {
+        pool = pool.around(setup);
+    }
+    reporter.started(&corpus, &header, shard, writer.state.finished.len());
+    let mut campaign = Campaign { corpus, header, shard, source, pool, writer, reporter };
+
+    let canary = match (&args.canary, system.canary) {
+        (Some(file), _) => Some(input::any_plan_file(systems, file)?),
+        (None, Some(text)) => Some(system.typed.parse(system, text).context("the canary is invalid")?),
+        (None, None) => None,
     };
     if let Some(canary) = canary
-        && !campaign.fails(&canary)?
+        && !campaign.canary_fails(&canary)?
         && !interrupt::happened()
     {
         campaign.reporter.canary_passed();
-        server.report(TITLE, "The canary passed.", &[cases::canary(false)])?;
+        server.report(CI_SUMMARY_TITLE, "The canary passed.", &[cases::for_canary(false)])?;
         return Ok(exit::VOID);
     }
-    earlier::replay(&mut campaign).map_err(unusable)?;
-    let budget = (!args.no_shrink).then_some(Duration::from_secs(args.shrink_seconds));
-    let has_failed_setup = campaign.run(Ends { seeds: args.seeds, time: args.minutes, until: &args.until }, budget)?;
-    if let Some(budget) = budget {
-        shrinking::shrink(&campaign, budget, usize::MAX).map_err(unusable)?;
+
+    replays::replay_saved_failures(&mut campaign).map_err(into_usage_error)?;
+    let shrink_budget = if args.no_shrink { None } else { Some(Duration::from_secs(args.shrink_seconds)) };
+    let setup_failed =
+        campaign.run(&Limits { seeds: args.seeds, time: args.minutes, until: &args.until, shrink_budget })?;
+    if let Some(budget) = shrink_budget {
+        shrinking::shrink_pending(&campaign, budget, usize::MAX).map_err(into_usage_error)?;
     }
-    campaign.conclude(&server, &baseline, has_failed_setup)
+    campaign.conclude(&server, &baseline, setup_failed)
 }
 
-fn shard(text: Option<&str>) -> Result<Shard, Refused> {
-    match text {
+/// Returns the shard that the value of `--shard` selects. Without that option, there is a single shard with all seeds.
+fn resolve_shard(option: Option<&str>) -> Result<Shard, Refused> {
+    match option {
         None => Ok(Shard::default()),
-        Some("auto") => Shard::detect(|name| std::env::var(name).ok()).map_err(Refused),
+        Some("auto") => Shard::from_env(|name| std::env::var(name).ok()).map_err(Refused),
         Some(text) => text.parse().map_err(|error| Refused(format!("--shard: {error}"))),
     }
 }
 
-/// A running campaign.
-struct Campaign {
-    folder: Folder,
-    header: Header,
+/// Starts or resumes the campaign for `source` under the corpus lock, and opens this process's shard for writing.
+/// `new_build` allows replacing a campaign that has a different build or plans.
+fn open_campaign(
+    corpus: &Folder,
+    source: &PlanSource,
     shard: Shard,
-    source: Source,
+    new_build: bool,
+    reader: &mut Reader,
+) -> anyhow::Result<(Header, ShardWriter)> {
+    let lock = corpus.lock()?;
+    let request = CampaignRequest {
+        identity: source.identity(),
+        search: source.describe_search(),
+        locate_file: &|name| source.locate_file(name),
+    };
+    let header = corpus.start_or_resume(&request, new_build, &lock, reader)?;
+    // Reading the failures renames the damaged ones, which is safe only while the lock keeps other processes out.
+    corpus.failures(reader)?;
+    let writer = corpus.open_shard(&header, shard, reader)?;
+    Ok((header, writer))
+}
+
+/// The state of a running `fuzz` command, which performs one shard of a campaign.
+struct Campaign {
+    /// The directory in which failures and progress are saved.
+    corpus: Folder,
+    /// The campaign's number and identity, as stored in the corpus.
+    header: Header,
+    /// The subset of the seeds that this process runs.
+    shard: Shard,
+    source: PlanSource,
     pool: Pool,
-    writer: Writer,
+    /// Records this shard's finished seeds in the corpus.
+    writer: ShardWriter,
     reporter: Reporter,
 }
 
-/// The limits at which a campaign begins no further run.
-struct Ends<'a> {
+/// The command-line options that decide when a campaign stops, and how long it spends on shrinking.
+struct Limits<'a> {
+    /// The range from `--seeds`. Without it, the campaign continues after the previous one and has no last seed.
     seeds: Option<Seeds>,
+    /// The wall-clock time from `--minutes`, after which no new run starts.
     time: Option<Duration>,
+    /// The `--until` option, which stops the campaign at the first failure whose report contains a given text.
     until: &'a Until,
+    /// The wall-clock time for shrinking one failure, or `None` with `--no-shrink`.
+    shrink_budget: Option<Duration>,
+}
+
+/// Tracks whether a campaign should start another run, pause to shrink a failure, or stop. The pool's threads consult
+/// it while the main thread updates it, hence the atomics.
+struct Pacing {
+    /// When this process began to run seeds.
+    started: Instant,
+    /// The wall-clock time after which no new run starts.
+    time_limit: Option<Duration>,
+    /// The wall-clock time spent on shrinking since `started`.
+    time_shrinking: Duration,
+    /// Whether the corpus may contain a failure that is waiting to be shrunk.
+    has_failure_to_shrink: AtomicBool,
+    /// Whether a run found the failure that `--until` describes.
+    is_until_reached: AtomicBool,
+}
+
+impl Pacing {
+    /// Whether the campaign should start no more runs, because `--until` was reached or `--minutes` ran out.
+    fn is_over(&self) -> bool {
+        self.is_until_reached.load(Ordering::Relaxed)
+            || self.time_limit.is_some_and(|limit| self.started.elapsed() >= limit)
+    }
+
+    /// Whether to pause the runs and shrink a failure. Shrinking finds no new bugs, so it is postponed while it has
+    /// taken more than half of the time.
+    fn should_shrink(&self) -> bool {
+        self.has_failure_to_shrink.load(Ordering::Relaxed) && 2 * self.time_shrinking <= self.started.elapsed()
+    }
 }
 
 impl Campaign {
-    /// Whether a plan fails with one of a few seeds.
-    fn fails(&self, plan: &AnyPlan) -> anyhow::Result<bool> {
-        let mut fails = false;
-        let jobs = (1..=CANARY_SEEDS).map(|seed| Job::new(seed, &AnyPlan { seed, ..plan.clone() }));
+    /// Runs the canary, a plan that must fail, and returns whether any of [`CANARY_SEEDS`] seeds gave a violation.
+    fn canary_fails(&self, canary: &AnyPlan) -> anyhow::Result<bool> {
+        let mut failed = false;
+        let jobs = (1..=CANARY_SEEDS).map(|seed| Job::new(seed, &AnyPlan { seed, ..canary.clone() }));
         Pool { jobs: 1, repeat_one_of: 0, ..self.pool }.run(jobs, |done| {
-            fails |= done.result.verdict.class.is_violation();
-            if fails { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            failed |= done.result.verdict.class.is_violation();
+            if failed { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         })?;
-        Ok(fails)
+        Ok(failed)
     }
 
-    /// Runs the seeds that are left. New failures are shrunk meanwhile, each for at most `budget`. Returns whether
-    /// a failed set-up has ended the runs.
-    fn run(&mut self, Ends { seeds, time, until }: Ends<'_>, budget: Option<Duration>) -> anyhow::Result<bool> {
-        let began = Instant::now();
-        let mut shrinking = Duration::ZERO;
-        let Seeds { first, last } = seeds.unwrap_or(Seeds { first: self.header.first_seed, last: u64::MAX });
-        let is_counted = seeds.is_some() && last - first < COUNTED_MAX;
-        // Earlier processes may have used another shard count in this directory.
-        let mut others = self.folder.shards(&self.header, &mut Reader::read_only())?;
-        others.retain(|state| state.shard != self.shard);
-        let has_verdict = |state: &State| state.totals.runs > state.totals.count(Class::Harness);
-        let is_untried = self.pool.system.needs_file && !others.iter().chain([&self.writer.state]).any(has_verdict);
-        let runs_before = self.writer.state.totals.runs;
-        // An earlier process may have left failures to shrink.
-        let has_new_failure = AtomicBool::new(budget.is_some());
-        let is_found = AtomicBool::new(false);
-        loop {
-            let is_over = || is_found.load(Ordering::Relaxed) || time.is_some_and(|time| began.elapsed() >= time);
-            // Shrinking takes at most half of the time, because it finds nothing new.
-            let may_shrink = || has_new_failure.load(Ordering::Relaxed) && 2 * shrinking <= began.elapsed();
-            let done = self.writer.state.clone();
-            let is_done = |seed: u64| done.has_done(seed) || others.iter().any(|state| state.has_done(seed));
-            let left = || self.shard.seeds(first, last).filter(|seed| !is_done(*seed));
-            self.reporter.begins(is_counted.then(|| left().count() as u64));
+    /// Runs this shard's remaining seeds until a limit is reached, and pauses now and then to shrink a new failure.
+    /// Returns `true` if it stopped early because the system's setup failed in the first run.
+    fn run(&mut self, limits: &Limits<'_>) -> anyhow::Result<bool> {
+        let mut pacing = Pacing {
+            started: Instant::now(),
+            time_limit: limits.time,
+            time_shrinking: Duration::ZERO,
+            // An earlier process may have left failures to shrink.
+            has_failure_to_shrink: AtomicBool::new(limits.shrink_budget.is_some()),
+            is_until_reached: AtomicBool::new(false),
+        };
 
-            let options = RunOptions { without_hash: !self.reporter.prints_hashes(), ..RunOptions::default() };
-            let tries_setup = is_untried && done.totals.runs == runs_before;
-            let runs = Runs { pool: self.pool, options, plan_of: &|seed| self.source.plan(seed), tries_setup };
-            let mut seeds = left().take_while(|_| !is_over() && !may_shrink());
-            let mut trouble = None;
-            let mut results = Results {
-                folder: &self.folder,
-                header: &self.header,
-                source: &self.source,
-                pool: self.pool,
-                writer: &mut self.writer,
-                reporter: &self.reporter,
-            };
-            let has_failed_setup = runs.run(&mut seeds, &mut |plan, done| {
-                is_found.fetch_or(until.is_reached(&self.header.identity.known, &plan, &done), Ordering::Relaxed);
-                match results.add(&plan, done) {
-                    Ok(kept) if budget.is_some() && kept.as_ref().is_some_and(|kept| kept.novelty == Novelty::New) => {
-                        has_new_failure.store(true, Ordering::Relaxed);
-                    }
-                    Ok(_) => {}
-                    Err(error) => trouble = Some(error),
-                }
-                let stops = trouble.is_some() || is_found.load(Ordering::Relaxed);
-                if stops { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-            })?;
-            self.reporter.ends();
-            if let Some(error) = trouble {
-                return Err(unusable(error));
+        // Earlier processes may have used another shard count in this corpus, and so finished some of our seeds.
+        let mut other_shards = self.corpus.shard_states(&self.header, &mut Reader::read_only())?;
+        other_shards.retain(|state| state.shard != self.shard);
+
+        // Once any run of the campaign has reached a verdict, the setup is known to work.
+        let has_verdict = |state: &ShardState| state.totals.runs > state.totals.count(Class::Harness);
+        let is_setup_untested =
+            self.pool.system.needs_file && !other_shards.iter().chain([&self.writer.state]).any(has_verdict);
+        let runs_before = self.writer.state.totals.runs;
+
+        loop {
+            let stop_if_setup_fails = is_setup_untested && self.writer.state.totals.runs == runs_before;
+            let setup_failed = self.run_batch(limits, &pacing, &other_shards, stop_if_setup_fails)?;
+            let Some(budget) = limits.shrink_budget else { return Ok(setup_failed) };
+            if setup_failed || pacing.is_over() || interrupt::happened() || !pacing.should_shrink() {
+                return Ok(setup_failed);
             }
-            self.writer.checkpoint().map_err(unusable)?;
-            match budget.filter(|_| !has_failed_setup && !is_over() && !interrupt::happened() && may_shrink()) {
-                None => return Ok(has_failed_setup),
-                Some(budget) => {
-                    let since = Instant::now();
-                    let has_more = shrinking::shrink(self, budget, 1).map_err(unusable)?;
-                    has_new_failure.store(has_more, Ordering::Relaxed);
-                    shrinking += since.elapsed();
-                }
-            }
+
+            let shrinking_started = Instant::now();
+            let has_more = shrinking::shrink_pending(self, budget, 1).map_err(into_usage_error)?;
+            pacing.has_failure_to_shrink.store(has_more, Ordering::Relaxed);
+            pacing.time_shrinking += shrinking_started.elapsed();
         }
     }
 
-    /// Prints the results, and returns the exit status.
-    fn conclude(&self, server: &Server, baseline: &Baseline, has_failed_setup: bool) -> anyhow::Result<u8> {
+    /// Runs and records the seeds that no shard has finished, until none is left or `pacing` says to stop or to shrink.
+    /// Returns `true` if it stopped early because the system's setup failed in the first run.
+    fn run_batch(
+        &mut self,
+        limits: &Limits<'_>,
+        pacing: &Pacing,
+        other_shards: &[ShardState],
+        stop_if_setup_fails: bool,
+    ) -> anyhow::Result<bool> {
+        let Seeds { first, last } = limits.seeds.unwrap_or(Seeds { first: self.header.first_seed, last: u64::MAX });
+        // The pool's threads pick seeds from a copy of the state, because this thread keeps changing the original.
+        let state_before = self.writer.state.clone();
+        let is_finished =
+            |seed: u64| state_before.has_finished(seed) || other_shards.iter().any(|state| state.has_finished(seed));
+        let remaining_seeds = || self.shard.seeds(first, last).filter(|seed| !is_finished(*seed));
+        let is_countable = limits.seeds.is_some() && last - first < PROGRESS_BAR_SEEDS_MAX;
+        self.reporter.start_progress(is_countable.then(|| remaining_seeds().count() as u64));
+
+        let runner = Runs {
+            pool: self.pool,
+            options: RunOptions { without_hash: !self.reporter.prints_hashes(), ..RunOptions::default() },
+            plan_of: &|seed| self.source.plan(seed),
+            tries_setup: stop_if_setup_fails,
+        };
+        let mut handler = ResultHandler {
+            corpus: &self.corpus,
+            header: &self.header,
+            source: &self.source,
+            pool: self.pool,
+            writer: &mut self.writer,
+            reporter: &self.reporter,
+        };
+        let mut seeds = remaining_seeds().take_while(|_| !pacing.is_over() && !pacing.should_shrink());
+        let mut save_error = None;
+        let setup_failed = runner.run(&mut seeds, &mut |plan, done| {
+            if limits.until.is_reached(&self.header.identity.known, &plan, &done) {
+                pacing.is_until_reached.store(true, Ordering::Relaxed);
+            }
+            match handler.handle(&plan, done) {
+                Ok(Some(saved)) if saved.novelty == Novelty::New && limits.shrink_budget.is_some() => {
+                    pacing.has_failure_to_shrink.store(true, Ordering::Relaxed);
+                }
+                Ok(_) => {}
+                Err(error) => save_error = Some(error),
+            }
+            if save_error.is_some() || pacing.is_until_reached.load(Ordering::Relaxed) {
+                return ControlFlow::Break(());
+            }
+            ControlFlow::Continue(())
+        })?;
+        self.reporter.finish_progress();
+
+        if let Some(error) = save_error {
+            return Err(into_usage_error(error));
+        }
+        self.writer.checkpoint().map_err(into_usage_error)?;
+        Ok(setup_failed)
+    }
+
+    /// Prints the final report, writes the results for CI servers, updates the baseline if requested, and returns the
+    /// exit status. All of these cover the whole campaign so far, not just the runs of this process.
+    fn conclude(&self, server: &Server, baseline: &Baseline, setup_failed: bool) -> anyhow::Result<u8> {
+        let tested = &self.source.tested;
+        let system = tested.system;
         let mut reader = Reader::read_only();
-        let overview = Overview::of(&self.folder, &mut reader).map_err(unusable)?;
-        reader.notes.iter().for_each(|note| self.reporter.note(note));
-        // A shard reports its own runs. A process without shards reports all runs of the campaign.
+        let overview = Overview::of(&self.corpus, &mut reader).map_err(into_usage_error)?;
+        self.reporter.notes(&reader.notes);
+
+        // A shard reports only its own runs, whereas an unsharded process reports all runs in the corpus.
         let totals = match &overview.summary {
             Some(summary) if self.shard.count == 1 => &summary.totals,
             _ => &self.writer.state.totals,
         };
-        let tested = &self.source.tested;
-        let system = self.source.tested.system;
-        let of_all_shards = overview.summary.as_ref().map_or(totals, |summary| &summary.totals);
-        let obligations = &of_all_shards.obligations(system);
-        // A focus leaves out most steps on purpose.
-        let is_broad = self.source.is_random() && tested.focus().is_empty();
-        let gaps = if is_broad { gaps::gaps(system, tested.setup(), of_all_shards) } else { Vec::new() };
-        let is_whole = !self.source.is_random() || self.folder.has_whole_search(&self.header, system)?;
-        let rarer = &baseline.rarer(totals);
-        let proof = proof::Runs::new(system, totals)
-            .among(of_all_shards)
-            .with_gaps(is_whole.then_some(&gaps))
-            .with_failures(overview.violations() + rarer.len() as u64)
-            .with_changed_files(self.folder.changed_files(&self.header, &|name| self.source.place(name))?)
+        let campaign_totals = overview.summary.as_ref().map_or(totals, |summary| &summary.totals);
+        let obligations = campaign_totals.obligations(system);
+        // `--focus` leaves out most steps on purpose.
+        let expects_full_coverage = self.source.is_random() && tested.focus().is_empty();
+        let gaps = if expects_full_coverage { gaps::find(system, tested.setup(), campaign_totals) } else { Vec::new() };
+        let is_whole_search = !self.source.is_random() || self.corpus.covers_whole_search(&self.header, system)?;
+        let rarer_facts = baseline.rarer_facts(totals);
+
+        let assessment = proof::Runs::new(system, totals)
+            .with_campaign_totals(campaign_totals)
+            .with_gaps(is_whole_search.then_some(&gaps))
+            .with_other_failures(overview.open_violations() + rarer_facts.len() as u64)
+            .with_changed_files(self.corpus.changed_files(&self.header, &|name| self.source.locate_file(name))?)
             .proof();
-        let status = if interrupt::happened() { exit::INTERRUPTED } else { proof.status };
+        let status = if interrupt::happened() { exit::INTERRUPTED } else { assessment.status };
+
+        // The backend needs only the setup, so any plan will do.
         let setup = self.source.plan(0).unwrap_or_else(|unplanned| unplanned.recording);
-        let summary = tested.system.backend.summary(&setup, &totals.coverage(), &totals.evidence);
-        let summary = &[summary, crate::explored::lines(&totals.explored()), obligations::lines(obligations)].concat();
-        let known = &self.header.identity.known;
-        let conclusion = Conclusion {
+        let mut summary_lines = system.backend.summary(&setup, &totals.coverage(), &totals.evidence);
+        summary_lines.extend(crate::explored::lines(&totals.explored()));
+        summary_lines.extend(obligations::lines(&obligations));
+        let report = FinalReport {
             overview: &overview,
             totals,
             gaps: &gaps,
-            rarer,
-            is_whole,
-            proof: &proof,
-            obligations,
-            summary,
-            known,
-            has_failed_setup,
+            rarer_facts: &rarer_facts,
+            is_whole_search,
+            assessment: &assessment,
+            obligations: &obligations,
+            summary_lines: &summary_lines,
+            known: &self.header.identity.known,
+            setup_failed,
             status,
         };
-        // The report is the last line of `--json`, and comes even if the baseline cannot be written.
-        let updated = baseline.update(system.name, totals, status == exit::PASSED);
-        updated.iter().flatten().for_each(|note| self.reporter.note(note));
-        self.reporter.report(&conclusion, self.shard);
-        let mut cases = cases::cases(&overview, &proof, system.canary.is_some());
-        cases.extend(rarer.iter().map(|(fact, sentence)| cases::of_rare_fact(fact, sentence)));
-        server.report(TITLE, &reporter::text(&conclusion), &cases)?;
-        updated.map(|_| status)
+
+        // The report must be the last line of `--json`, and must appear even if the baseline cannot be written.
+        let baseline_update = baseline.update(system.name, totals, status == exit::PASSED);
+        if let Ok(Some(note)) = &baseline_update {
+            self.reporter.note(note);
+        }
+        self.reporter.final_report(&report, self.shard);
+
+        let mut cases = cases::for_campaign(&overview, &assessment, system.canary.is_some());
+        cases.extend(rarer_facts.iter().map(|(fact, message)| cases::for_rarer_fact(fact, message)));
+        server.report(CI_SUMMARY_TITLE, &report.to_text(), &cases)?;
+        baseline_update?;
+        Ok(status)
     }
 }
 
-/// Takes the results of runs, in the order in which they finish.
-struct Results<'a> {
-    folder: &'a Folder,
+/// Saves and reports a campaign's runs as they finish. It borrows individual fields of [`Campaign`], so that it can
+/// update the shard while the pool's threads generate plans.
+struct ResultHandler<'a> {
+    corpus: &'a Folder,
     header: &'a Header,
-    source: &'a Source,
+    source: &'a PlanSource,
     pool: Pool,
-    writer: &'a mut Writer,
+    writer: &'a mut ShardWriter,
     reporter: &'a Reporter,
 }
 
-impl Results<'_> {
-    /// Writes a finished run to the disk, and reports it.
-    fn add(&mut self, plan: &AnyPlan, mut done: Done) -> anyhow::Result<Option<SavedFailure>> {
-        self.source.weigh(done.number, &mut done.result);
-        let used = self.source.take_used_files(plan, &mut done.result);
-        // The run must not count before the corpus knows its files.
-        if self.writer.state.used.add(used, &|name| self.source.place(name)) {
+impl ResultHandler<'_> {
+    /// Processes a finished run: saves its failure if it has one, then marks its seed as finished, and then reports it.
+    /// Returns what the corpus did with the failure.
+    fn handle(&mut self, plan: &AnyPlan, mut done: Done) -> anyhow::Result<Option<SaveOutcome>> {
+        // A recording run that replaces a seed's plan has a seed of its own, so go by the job number.
+        let seed = done.number;
+        self.source.validate_pass(seed, &mut done.result);
+
+        // The run must not count until the corpus has recorded the files that it used.
+        let used_files = self.source.take_used_files(plan, &mut done.result);
+        let has_new_files = self.writer.state.used_files.add(used_files, &|name| self.source.locate_file(name));
+        if has_new_files {
             self.writer.checkpoint()?;
         }
+
         let is_failure = coverage::is_kept(done.result.verdict.class);
-        let is_twice = !is_failure && !done.is_unconfirmed && self.pool.is_repeated(done.number);
-        // A recording run has a seed of its own.
-        let ran = Ran { seed: done.number, ..Ran::new(plan, &done.result, is_twice, &self.header.identity.known) };
-        // The result without faults belongs to one plan, so a run that replaces the kept one needs its own. An error is
-        // ignored here, because `keep` reports a corpus that cannot be read.
-        let is_wanted = || self.folder.wants(plan, &done, self.header).unwrap_or(false);
-        if ran.class.is_violation() && !ran.is_known && is_wanted() {
+        let is_spot_checked = !is_failure && !done.is_unconfirmed && self.pool.is_spot_checked(seed);
+        let run = Ran { seed, ..Ran::new(plan, &done.result, is_spot_checked, &self.header.identity.known) };
+
+        // Every plan that gets saved needs its own run without faults, even if it replaces another. An unreadable
+        // corpus is ignored here, because saving reports it.
+        if run.class.is_violation()
+            && !run.is_known
+            && self.corpus.would_save(plan, &done, self.header).unwrap_or(false)
+        {
             done.blame = blame::find(&self.pool, plan, &done.result.verdict, &[])?;
         }
-        let done = &done;
-        let kept = match is_failure {
-            false => None,
-            true => match self.folder.keep(plan, done, self.header) {
-                Ok(kept) => Some(kept),
-                Err(error) => {
-                    self.reporter.print_unsaved(plan, done);
-                    return Err(error);
-                }
-            },
-        };
-        self.writer.add(&ran)?;
-        self.reporter.ran((&ran, plan), done, kept.as_ref());
-        Ok(kept)
+
+        let saved = if is_failure { Some(self.save_failure(plan, &done)?) } else { None };
+        self.writer.add(&run)?;
+        self.reporter.run_finished(&run, plan, &done, saved.as_ref());
+        Ok(saved)
+    }
+
+    /// Offers a failing run to the corpus. If saving fails, this prints its report and plan, so that they are not lost.
+    fn save_failure(&self, plan: &AnyPlan, done: &Done) -> anyhow::Result<SaveOutcome> {
+        let saved = self.corpus.save_run(plan, done, self.header);
+        if saved.is_err() {
+            self.reporter.print_unsaved(plan, done);
+        }
+        saved
     }
 }

@@ -1,7 +1,7 @@
-//! Runs the plan of a violation once more without its faults.
+//! Reruns a failing plan without its faults, to find out whether they are to blame.
 //!
-//! A failure that needs no fault is often a mistake of the system file or of its client. No text of a message shows
-//! that as reliably as this experiment.
+//! A failure that needs no fault is often a mistake in the system file or its client. This control run detects such
+//! mistakes more reliably than any inspection of error messages could.
 
 use std::ops::ControlFlow;
 
@@ -13,29 +13,45 @@ use crate::{
     verdict::Verdict,
 };
 
-/// Runs a plan without its faults, and compares the result with `verdict`, which the whole plan gave. `without_checks`
-/// are the checkers that the first run left out. Returns `None` if the verdict is no violation, the system cannot
-/// remove faults, or the user interrupts the run.
+// RENAME find -> run_without_faults
+/// Runs `plan` without its faults, and compares the result with `verdict`, the result of the complete plan.
+/// `without_checks` names the checkers that were disabled in that run.
+///
+/// Returns `None` if `verdict` is not a violation, the system cannot remove faults, or the pool is stopped.
 pub fn find(
     pool: &Pool,
     plan: &AnyPlan,
     verdict: &Verdict,
     without_checks: &[String],
 ) -> std::io::Result<Option<Blame>> {
-    let backend = plan.system.backend;
-    let Some(calm) = verdict.class.is_violation().then(|| backend.without_faults(plan)).flatten() else {
+    if !verdict.class.is_violation() {
         return Ok(None);
-    };
-    let text = |plan: &AnyPlan| AnyPlan { recorded: None, ..plan.clone() }.to_string();
-    let mut other = (text(&calm) == text(plan)).then(|| verdict.clone());
-    if other.is_none() {
-        let options = RunOptions { without_checks: without_checks.to_vec(), ..RunOptions::default() };
-        let pool = Pool { jobs: 1, confirm: false, repeat_one_of: 0, forward_stderr: false, ..*pool };
-        pool.run(std::iter::once(Job { options, ..Job::new(0, &calm) }), |done| {
-            other = Some(done.result.verdict);
-            ControlFlow::Continue(())
-        })?;
     }
-    let advice = |other: &Verdict| other.class.is_violation().then(|| backend.advice_without_faults(plan, other));
-    Ok(other.map(|other| Blame::new(verdict, &other, advice(&other).flatten())))
+    let backend = plan.system.backend;
+    let Some(control_plan) = backend.without_faults(plan) else { return Ok(None) };
+
+    let plan_text = |plan: &AnyPlan| AnyPlan { recorded: None, ..plan.clone() }.to_string();
+    let control = if plan_text(&control_plan) == plan_text(plan) {
+        // The plan has no faults, so the failing run is its own control run.
+        Some(verdict.clone())
+    } else {
+        run_once(pool, &control_plan, without_checks)?
+    };
+    let Some(control) = control else { return Ok(None) };
+
+    let advice = if control.class.is_violation() { backend.advice_without_faults(plan, &control) } else { None };
+    Ok(Some(Blame::new(verdict, &control, advice)))
+}
+
+/// Runs a plan in a worker and returns its verdict, without checking that a failure reproduces. Returns `None` if the
+/// pool is stopped first.
+fn run_once(pool: &Pool, plan: &AnyPlan, without_checks: &[String]) -> std::io::Result<Option<Verdict>> {
+    let options = RunOptions { without_checks: without_checks.to_vec(), ..RunOptions::default() };
+    let pool = Pool { jobs: 1, confirm: false, repeat_one_of: 0, forward_stderr: false, ..*pool };
+    let mut verdict = None;
+    pool.run(std::iter::once(Job { options, ..Job::new(0, plan) }), |done| {
+        verdict = Some(done.result.verdict);
+        ControlFlow::Continue(())
+    })?;
+    Ok(verdict)
 }

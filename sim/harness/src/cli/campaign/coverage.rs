@@ -1,10 +1,13 @@
-//! The coverage of a campaign, as totals that add up over runs, shards and restarts.
+//! Counts what the runs of a command exercised, and how they ended.
+//!
+//! Each run becomes a [`RunRecord`], which is added to the [`Totals`]. Totals can be merged, so a campaign can sum them
+//! across shards and restarts. A corpus stores both types as JSON, so their keys must not change.
 //!
 //! | module | contents |
 //! |---|---|
-//! | `states` | the distinct abstract states, and an estimate of how many are still unseen |
-//! | `gaps` | what the campaign never reached |
-//! | `released` | reads the runs and the totals in the corpora of earlier releases |
+//! | `states` | counts distinct abstract states, and estimates the chance of reaching a new one |
+//! | `gaps` | lists what no run reached |
+//! | `released` | reads records and totals from the corpora of earlier releases |
 
 pub mod gaps;
 mod released;
@@ -29,11 +32,16 @@ use crate::{
     verdict::Class,
 };
 
-/// The name under which totals count the runs that lack what the failure of their plan needed, in place of their class.
-/// No generator is to blame for them, so they do not count as unarmed.
+/// The key in [`Totals::classes`] for runs of a saved plan that did not meet the conditions of its recorded failure.
+/// They are counted separately from unarmed runs, because the plan generator is not at fault.
 pub const LACKING: &str = "lacking";
 
-/// One run of a campaign, as the journal keeps it.
+/// A scenario tests too little if more than one in this many of its runs is unarmed (misses what it is meant to test).
+const UNARMED_TOLERATED_ONE_IN: u64 = 5;
+
+// RENAME Ran -> RunRecord
+/// The parts of one run's plan and result that go into the [`Totals`]. A campaign appends one record per finished seed
+/// to its journal file.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Ran {
@@ -43,32 +51,34 @@ pub struct Ran {
     pub class: Class,
     /// The fingerprint of the failure; empty for a pass.
     pub fingerprint: String,
-    /// The scenario, and the history that the plan re-enacts.
-    pub drawn_for: (String, String),
-    /// Whether the run passed and was repeated in a second process.
-    pub is_twice: bool,
-    /// Whether the team knows the failure.
+    /// The scenario that generated the plan, and the historic incident that the plan re-enacts (empty if none).
+    #[serde(rename = "drawn_for")]
+    pub scenario_and_history: (String, String),
+    /// Whether the run did not fail, but was repeated in a second process as a spot check for determinism.
+    #[serde(rename = "is_twice")]
+    pub is_spot_checked: bool,
+    /// Whether the run ended in a failure that the user listed as known.
     #[serde(default)]
     pub is_known: bool,
-    /// Whether the run lacks something that the recorded failure of its plan needed.
+    /// Whether this is the run of a saved plan that did not meet the conditions of the plan's recorded failure.
     #[serde(default)]
     pub is_lacking: bool,
-    /// The kinds of steps, crash points and choices that may have caused the failure, if its fingerprint may stand for
-    /// several bugs.
+    /// The step kinds, crash points and choices that may have caused the failure. `None` if the fingerprint is enough
+    /// to identify the bug.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ingredients: Option<Vec<String>>,
     /// The kinds of steps in the plan.
     pub steps: BTreeSet<String>,
-    /// The statistics of the run.
+    /// The counters that the run reported.
     pub stats: RunStats,
-    /// The evidence of the run, without the files that it used.
+    /// The rows that say what the run did and checked, except for those that name the host files it used.
     #[serde(default)]
     pub(crate) evidence: Evidence,
 }
 
 impl Ran {
-    /// The run of a plan.
-    pub(crate) fn new(plan: &AnyPlan, result: &RunResult, is_twice: bool, known: &[known::KnownEntry]) -> Self {
+    /// Builds the record of a finished run. `known` lists the failures that the user accepts.
+    pub(crate) fn new(plan: &AnyPlan, result: &RunResult, is_spot_checked: bool, known: &[known::KnownEntry]) -> Self {
         let verdict = &result.verdict;
         let mut evidence = result.evidence.clone();
         evidence.take_used_files();
@@ -76,8 +86,8 @@ impl Ran {
             seed: plan.seed,
             class: verdict.class,
             fingerprint: verdict.fingerprint.clone(),
-            drawn_for: (plan.scenario.clone(), plan.history.clone().unwrap_or_default()),
-            is_twice,
+            scenario_and_history: (plan.scenario.clone(), plan.history.clone().unwrap_or_default()),
+            is_spot_checked,
             is_known: known::accepts(known, plan, result),
             is_lacking: verdict.check == NEEDS_MET,
             ingredients: known::ingredients(known, plan, result),
@@ -87,106 +97,123 @@ impl Ran {
         }
     }
 
-    /// The name under which totals count the run.
+    /// Returns the key under which [`Totals::classes`] counts this run: [`KNOWN`], [`LACKING`], or else the name of its
+    /// verdict class.
     pub fn class_name(&self) -> &'static str {
-        match self {
-            Self { is_known: true, .. } => KNOWN,
-            Self { is_lacking: true, .. } => LACKING,
-            Self { class, .. } => class.as_str(),
+        if self.is_known {
+            KNOWN
+        } else if self.is_lacking {
+            LACKING
+        } else {
+            self.class.as_str()
         }
     }
 
-    /// The fingerprint under which the corpus keeps the run, if it does.
-    pub fn failure(&self) -> Option<&str> {
+    /// Returns the run's fingerprint, unless the run passed or was unarmed.
+    pub fn failure_fingerprint(&self) -> Option<&str> {
         is_kept(self.class).then_some(&self.fingerprint)
     }
 }
 
-/// Whether the corpus keeps runs of this class.
+// RENAME is_kept -> should_save
+/// Whether a run with this verdict class is saved to disk as a failure. That includes violations and runs without a
+/// verdict, but neither passes nor unarmed runs, which merely missed what they were meant to test.
 pub fn is_kept(class: Class) -> bool {
     !matches!(class, Class::Pass | Class::Unarmed)
 }
 
-/// The totals of many runs.
+/// Counters summed over many runs: how the runs ended, and which faults, steps and checkers they exercised. Commands
+/// derive their summary and their exit status from these.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, remote = "Self")]
 pub struct Totals {
     /// The number of runs.
     pub runs: u64,
-    /// The number of runs that passed and were repeated in a second process.
+    // RENAME twice -> spot_checks
+    /// The number of runs that did not fail, but were repeated in a second process to check determinism.
+    #[serde(rename = "twice")]
     pub twice: u64,
-    /// The number of runs in each class. Known failures count as a class of their own.
+    /// The number of runs per verdict class. [`KNOWN`] and [`LACKING`] count as classes of their own.
     pub classes: BTreeMap<String, u64>,
-    /// The number of runs with each known failure, by fingerprint.
+    /// The number of runs that hit each known failure, by fingerprint. This includes runs that continued afterwards.
     pub known: BTreeMap<String, u64>,
-    /// Steps of all traces.
+    /// The number of steps in all traces. These are the simulator's steps, not the plan's.
     pub steps: u64,
-    /// Events that checkers saw.
+    /// The number of events that the checkers saw.
     pub events: u64,
-    /// Client operations that succeeded.
+    /// The number of client operations that succeeded.
     pub operations: u64,
-    /// Simulated time, in nanoseconds.
+    /// The simulated time of all runs.
     pub simulated_ns: u64,
     /// How often each kind of fault took effect.
     pub faults: BTreeMap<String, u64>,
-    /// The number of plans that have each kind of step.
+    /// The number of plans that contained each kind of step.
     pub steps_planned: BTreeMap<String, u64>,
     /// How many steps of each kind took effect.
     pub steps_done: BTreeMap<String, u64>,
-    /// The evidence of all runs.
+    /// The summed rows that say what the runs did and checked.
     pub(crate) evidence: Evidence,
-    /// How often runs passed each failpoint and each coverage mark.
+    /// How often the runs passed each failpoint and each coverage mark.
     pub points_reached: BTreeMap<String, u64>,
     /// How often each failpoint fired.
     pub points_fired: BTreeMap<String, u64>,
-    /// How often each fact was reported.
+    /// How often the runs reported each kind of fact (an event such as `file-renamed`).
     pub facts: BTreeMap<String, u64>,
-    /// Requests of clients and operators, by kind.
+    /// How many client and operator requests of each kind were sent, and how many succeeded.
     pub operations_by_kind: BTreeMap<String, Asked>,
-    /// The number of plans that set each knob.
+    /// The number of plans that set each knob (a plan setting).
     pub knobs: BTreeMap<String, u64>,
     /// The number of runs in which each checker had at least one event to check.
     pub checks: BTreeMap<String, u64>,
-    /// For each scenario and history, the number of runs, and how many of them were unarmed.
-    pub drawn: BTreeMap<String, (u64, u64)>,
-    /// The distinct abstract states.
+    /// For each scenario, the number of runs and how many of them were unarmed. Plans that re-enact a historic incident
+    /// are counted separately, under the scenario's name followed by the incident's.
+    #[serde(rename = "drawn")]
+    pub by_scenario: BTreeMap<String, (u64, u64)>,
+    /// The distinct abstract states that the system was in.
     pub states: States,
 }
 
 impl Totals {
-    /// Adds a run.
-    pub fn add(&mut self, ran: &Ran) {
-        let stats = &ran.stats;
-        let coverage = &ran.stats.coverage;
+    /// Counts one run.
+    pub fn add(&mut self, run: &Ran) {
+        let stats = &run.stats;
+        let coverage = &stats.coverage;
+
         self.runs += 1;
-        self.twice += u64::from(ran.is_twice);
-        *self.classes.entry(ran.class_name().to_owned()).or_default() += 1;
-        count(&mut self.known, ran.is_known.then_some(&ran.fingerprint));
-        count(&mut self.known, ran.evidence.known());
+        self.twice += u64::from(run.is_spot_checked);
+        *self.classes.entry(run.class_name().to_owned()).or_default() += 1;
+        if run.is_known {
+            increment_each(&mut self.known, [&run.fingerprint]);
+        }
+        increment_each(&mut self.known, run.evidence.known());
+
         self.steps += stats.steps;
         self.events += stats.events;
         self.operations += stats.operations_committed;
         self.simulated_ns += stats.simulated_ns;
-        sum(&mut self.faults, &stats.faults_fired);
-        count(&mut self.steps_planned, &ran.steps);
-        count(&mut self.knobs, &stats.knobs_set);
-        sum(&mut self.steps_done, &coverage.steps_done);
-        sum(&mut self.points_reached, &coverage.points_reached);
-        self.evidence.add(&ran.evidence);
-        self.evidence.extend(fact_shares::rows(coverage).filter(|_| ran.class == Class::Pass).map(|row| (row, 1)));
-        sum(&mut self.points_fired, &coverage.points_fired);
-        sum(&mut self.facts, &coverage.facts);
-        sum_asked(&mut self.operations_by_kind, &coverage.operations_by_kind);
-        self.states.add(ran.seed, coverage.states.iter().copied());
-        count(&mut self.checks, &stats.checks_reached);
-        let (scenario, history) = &ran.drawn_for;
-        let drawn_for = if history.is_empty() { scenario.clone() } else { format!("{scenario} {history}") };
-        let (drawn, unarmed) = self.drawn.entry(drawn_for).or_default();
-        *drawn += 1;
-        *unarmed += u64::from(ran.class == Class::Unarmed && !ran.is_lacking);
+        add_counts(&mut self.faults, &stats.faults_fired);
+        increment_each(&mut self.steps_planned, &run.steps);
+        increment_each(&mut self.knobs, &stats.knobs_set);
+        add_counts(&mut self.steps_done, &coverage.steps_done);
+        add_counts(&mut self.points_reached, &coverage.points_reached);
+        self.evidence.add(&run.evidence);
+        if run.class == Class::Pass {
+            self.evidence.extend(fact_shares::rows(coverage).map(|row| (row, 1)));
+        }
+        add_counts(&mut self.points_fired, &coverage.points_fired);
+        add_counts(&mut self.facts, &coverage.facts);
+        add_request_counts(&mut self.operations_by_kind, &coverage.operations_by_kind);
+        self.states.add(run.seed, coverage.states.iter().copied());
+        increment_each(&mut self.checks, &stats.checks_reached);
+
+        let (scenario, history) = &run.scenario_and_history;
+        let key = if history.is_empty() { scenario.clone() } else { format!("{scenario} {history}") };
+        let (runs, unarmed) = self.by_scenario.entry(key).or_default();
+        *runs += 1;
+        *unarmed += u64::from(run.class == Class::Unarmed && !run.is_lacking);
     }
 
-    /// Adds the totals of another shard.
+    /// Adds the totals of other runs, such as those of another shard.
     pub fn merge(&mut self, other: &Totals) {
         self.runs += other.runs;
         self.twice += other.twice;
@@ -194,52 +221,54 @@ impl Totals {
         self.events += other.events;
         self.operations += other.operations;
         self.simulated_ns += other.simulated_ns;
-        sum(&mut self.classes, &other.classes);
-        sum(&mut self.known, &other.known);
-        sum(&mut self.faults, &other.faults);
-        sum(&mut self.steps_planned, &other.steps_planned);
-        sum(&mut self.steps_done, &other.steps_done);
-        sum(&mut self.points_reached, &other.points_reached);
+        add_counts(&mut self.classes, &other.classes);
+        add_counts(&mut self.known, &other.known);
+        add_counts(&mut self.faults, &other.faults);
+        add_counts(&mut self.steps_planned, &other.steps_planned);
+        add_counts(&mut self.steps_done, &other.steps_done);
+        add_counts(&mut self.points_reached, &other.points_reached);
         self.evidence.add(&other.evidence);
-        sum(&mut self.points_fired, &other.points_fired);
-        sum(&mut self.facts, &other.facts);
-        sum_asked(&mut self.operations_by_kind, &other.operations_by_kind);
-        sum(&mut self.knobs, &other.knobs);
-        sum(&mut self.checks, &other.checks);
-        for (drawn_for, (drawn, unarmed)) in &other.drawn {
-            let known = self.drawn.entry(drawn_for.clone()).or_default();
-            *known = (known.0 + drawn, known.1 + unarmed);
+        add_counts(&mut self.points_fired, &other.points_fired);
+        add_counts(&mut self.facts, &other.facts);
+        add_request_counts(&mut self.operations_by_kind, &other.operations_by_kind);
+        add_counts(&mut self.knobs, &other.knobs);
+        add_counts(&mut self.checks, &other.checks);
+        for (scenario, (other_runs, other_unarmed)) in &other.by_scenario {
+            let (runs, unarmed) = self.by_scenario.entry(scenario.clone()).or_default();
+            *runs += other_runs;
+            *unarmed += other_unarmed;
         }
         self.states.merge(&other.states);
     }
 
-    /// The number of runs in a class.
+    /// Returns the number of runs in a verdict class, not counting [`KNOWN`] and [`LACKING`] runs.
     pub fn count(&self, class: Class) -> u64 {
         self.classes.get(class.as_str()).copied().unwrap_or(0)
     }
 
-    /// The number of violations that are not known.
+    /// Returns the number of runs that ended in a violation which is not listed as known.
     pub fn failed(&self) -> u64 {
         Class::ALL.iter().filter(|class| class.is_violation()).map(|class| self.count(*class)).sum()
     }
 
-    /// The properties that must hold in some run, and that no run has reached.
+    /// Returns the tested programs' assertions that must hold in at least one run, but held in none.
     pub fn missed_properties(&self) -> Vec<crate::properties::Property> {
-        let all = crate::properties::of_evidence(&self.evidence).into_iter();
-        all.filter(|property| property.is_missed()).collect()
+        let properties = crate::properties::of_evidence(&self.evidence);
+        properties.into_iter().filter(|property| property.is_missed()).collect()
     }
 
-    /// The obligations that the runs have reported.
+    /// Returns the obligations that the runs reported (things in the system file that at least one run must exercise),
+    /// each with whether it was met.
     pub(crate) fn obligations(&self, system: &AnySystem) -> Vec<Obligation> {
         obligations::of(system, &self.evidence)
     }
 
-    /// Returns the crash points that the runs have aimed at, and the pairs of a cluster condition and an activity.
+    /// Returns what the runs targeted with faults: crash points, and pairs of a cluster condition and an activity.
     pub(crate) fn explored(&self) -> Vec<crate::explored::Explored> {
         crate::explored::of(&self.evidence)
     }
 
-    /// The sum of what the runs reached, without their states.
+    /// Returns the summed counters as the [`Coverage`] type that a single run reports. Its `states` are left empty.
     pub fn coverage(&self) -> Coverage {
         Coverage {
             points_reached: self.points_reached.clone(),
@@ -251,34 +280,43 @@ impl Totals {
         }
     }
 
-    /// The scenarios and histories that have too many unarmed runs.
+    // RENAME unarmed -> unarmed_scenarios
+    /// Returns the scenarios (keys of [`Totals::by_scenario`]) in which too many runs were unarmed, that is, missed
+    /// what they were meant to test.
     pub fn unarmed(&self) -> impl Iterator<Item = &str> {
-        let unarmed = self.drawn.iter().filter(|(_, (drawn, unarmed))| self.are_too_many(*unarmed, *drawn));
-        unarmed.map(|(name, _)| name.as_str())
+        self.by_scenario
+            .iter()
+            .filter(|(_, (runs, unarmed))| self.are_too_many_unarmed(*unarmed, *runs))
+            .map(|(name, _)| name.as_str())
     }
 
-    /// Whether more than a fifth of the runs of a scenario are unarmed. A generator can miss its events by chance, but
-    /// if it misses them often, it tests nothing. A single unarmed run counts only if all runs are unarmed.
-    pub fn are_too_many(&self, unarmed: u64, drawn: u64) -> bool {
-        unarmed * 5 > drawn && (unarmed > 1 || self.count(Class::Unarmed) == self.runs)
+    /// Whether a scenario proves nothing because `unarmed` of its `runs` missed what they were meant to test.
+    ///
+    /// A generated plan can miss its events by chance, so up to a fifth of the runs may. A single unarmed run is also
+    /// tolerated, unless the runs of all scenarios were unarmed.
+    pub fn are_too_many_unarmed(&self, unarmed: u64, runs: u64) -> bool {
+        unarmed * UNARMED_TOLERATED_ONE_IN > runs && (unarmed > 1 || self.count(Class::Unarmed) == self.runs)
     }
 }
 
-fn sum(totals: &mut BTreeMap<String, u64>, more: &BTreeMap<String, u64>) {
+/// Adds each counter in `more` to the counter with the same name in `totals`.
+fn add_counts(totals: &mut BTreeMap<String, u64>, more: &BTreeMap<String, u64>) {
     for (name, count) in more {
         *totals.entry(name.clone()).or_default() += count;
     }
 }
 
-fn sum_asked(totals: &mut BTreeMap<String, Asked>, more: &BTreeMap<String, Asked>) {
-    for (kind, asked) in more {
+/// Adds the numbers of sent and of successful requests in `more` to `totals`, for each kind of request.
+fn add_request_counts(totals: &mut BTreeMap<String, Asked>, more: &BTreeMap<String, Asked>) {
+    for (kind, requests) in more {
         let total = totals.entry(kind.clone()).or_default();
-        total.asked += asked.asked;
-        total.succeeded += asked.succeeded;
+        total.asked += requests.asked;
+        total.succeeded += requests.succeeded;
     }
 }
 
-fn count<'a>(totals: &mut BTreeMap<String, u64>, names: impl IntoIterator<Item = &'a String>) {
+/// Adds 1 to the counter of each name.
+fn increment_each<'a>(totals: &mut BTreeMap<String, u64>, names: impl IntoIterator<Item = &'a String>) {
     for name in names {
         *totals.entry(name.clone()).or_default() += 1;
     }
@@ -288,15 +326,14 @@ fn count<'a>(totals: &mut BTreeMap<String, u64>, names: impl IntoIterator<Item =
 mod tests {
     use super::*;
 
-    fn ran(seed: u64, class: Class) -> Ran {
+    fn record(seed: u64, class: Class) -> Ran {
         let stats = RunStats { steps: 10, faults_fired: [("bounce".to_owned(), seed)].into(), ..RunStats::default() };
-        let drawn_for = ("s".to_owned(), "h".to_owned());
         Ran {
             seed,
             class,
             fingerprint: String::new(),
-            drawn_for,
-            is_twice: false,
+            scenario_and_history: ("s".to_owned(), "h".to_owned()),
+            is_spot_checked: false,
             is_known: false,
             is_lacking: false,
             ingredients: None,
@@ -307,14 +344,14 @@ mod tests {
     }
 
     #[test]
-    fn the_totals_of_parts_add_up_to_the_whole() {
+    fn merged_totals_equal_the_totals_of_all_runs() {
         let mut whole = Totals::default();
         let mut one = Totals::default();
         let mut two = Totals::default();
         for seed in 1..=10 {
-            let ran = ran(seed, if seed == 7 { Class::Unarmed } else { Class::Pass });
-            whole.add(&ran);
-            if seed % 2 == 0 { one.add(&ran) } else { two.add(&ran) }
+            let run = record(seed, if seed == 7 { Class::Unarmed } else { Class::Pass });
+            whole.add(&run);
+            if seed % 2 == 0 { one.add(&run) } else { two.add(&run) }
         }
         one.merge(&two);
         assert_eq!(one, whole);
@@ -324,15 +361,17 @@ mod tests {
     }
 
     #[test]
-    fn a_history_is_unarmed_if_more_than_a_fifth_of_its_runs_are() {
-        let of = |classes: &[Class]| {
+    fn scenario_is_unarmed_if_more_than_a_fifth_of_its_runs_are() {
+        let unarmed_scenario = |classes: &[Class]| {
             let mut totals = Totals::default();
-            (1..).zip(classes).for_each(|(seed, class)| totals.add(&ran(seed, *class)));
+            for (seed, class) in (1..).zip(classes) {
+                totals.add(&record(seed, *class));
+            }
             totals.unarmed().next().map(str::to_owned)
         };
-        assert_eq!(of(&[Class::Unarmed]).as_deref(), Some("s h"));
-        assert_eq!(of(&[Class::Unarmed, Class::Pass]), None);
-        assert_eq!(of(&[Class::Unarmed, Class::Unarmed, Class::Pass]).as_deref(), Some("s h"));
-        assert_eq!(of(&[Class::Harness, Class::Safety, Class::Harness]), None);
+        assert_eq!(unarmed_scenario(&[Class::Unarmed]).as_deref(), Some("s h"));
+        assert_eq!(unarmed_scenario(&[Class::Unarmed, Class::Pass]), None);
+        assert_eq!(unarmed_scenario(&[Class::Unarmed, Class::Unarmed, Class::Pass]).as_deref(), Some("s h"));
+        assert_eq!(unarmed_scenario(&[Class::Harness, Class::Safety, Class::Harness]), None);
     }
 }

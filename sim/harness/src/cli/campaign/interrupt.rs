@@ -1,7 +1,7 @@
-//! Signals that stop the program: Ctrl-C, and SIGTERM from schedulers.
+//! Handles the signals that stop a command: SIGINT from Ctrl-C, and SIGTERM from job schedulers.
 //!
-//! After the first signal, a command saves its results and ends. A second signal ends the program
-//! at once.
+//! The first signal only sets a flag, so that the command can save its results before it exits. A second signal
+//! terminates the process immediately.
 
 use std::{
     sync::atomic::{AtomicBool, Ordering},
@@ -16,37 +16,42 @@ use signal_hook::{
 
 use crate::cli::exit;
 
-/// Signals within this time count as one, because the command `timeout` signals both the process
-/// and its group.
-const TOGETHER: Duration = Duration::from_secs(1);
+/// Signals that arrive within this time after the first do not force an exit. The `timeout` command signals both the
+/// process and its group, so one request to stop can arrive twice.
+const DUPLICATE_SIGNAL_WINDOW: Duration = Duration::from_secs(1);
 
-static HAPPENED: AtomicBool = AtomicBool::new(false);
+/// Set once this process receives SIGINT or SIGTERM, so that commands can wind down and save their results.
+static IS_INTERRUPTED: AtomicBool = AtomicBool::new(false);
+
+/// Set while a [`Cancellation`] exists, to abort the recording runs of plans that are no longer needed.
 static IS_CANCELLED: AtomicBool = AtomicBool::new(false);
 
-/// Listens for signals from now on.
+/// Starts a thread that handles SIGINT and SIGTERM. Poll [`happened`] to find out whether one arrived.
 pub fn listen() -> std::io::Result<()> {
     let mut signals = Signals::new([SIGINT, SIGTERM])?;
     thread::spawn(move || {
-        let mut first = None;
+        let mut first_signal_at = None;
         for _ in signals.forever() {
-            if first.get_or_insert_with(Instant::now).elapsed() > TOGETHER {
+            if first_signal_at.get_or_insert_with(Instant::now).elapsed() > DUPLICATE_SIGNAL_WINDOW {
                 std::process::exit(i32::from(exit::INTERRUPTED));
             }
-            HAPPENED.store(true, Ordering::Relaxed);
+            IS_INTERRUPTED.store(true, Ordering::Relaxed);
         }
     });
     Ok(())
 }
 
-/// Whether a signal has arrived.
+/// Whether this process received SIGINT or SIGTERM since the call to [`listen`].
 pub fn happened() -> bool {
-    HAPPENED.load(Ordering::Relaxed)
+    IS_INTERRUPTED.load(Ordering::Relaxed)
 }
 
-/// Stops the recording runs that other threads make for further plans, until this is dropped.
+/// While this guard exists, the recording runs that other threads perform to generate further plans are aborted. `run`
+/// uses it to stop promptly once a failure makes those plans unnecessary.
 pub(crate) struct Cancellation(());
 
 impl Cancellation {
+    /// Aborts this process's recording runs until the returned guard is dropped.
     pub fn begin() -> Self {
         IS_CANCELLED.store(true, Ordering::Relaxed);
         Self(())
@@ -59,7 +64,9 @@ impl Drop for Cancellation {
     }
 }
 
-/// Whether the command no longer needs the runs that this process is making.
+// RENAME stops_runs -> should_abort_runs
+/// Whether the runs that this process is performing should be aborted, because the user interrupted the command or the
+/// command no longer needs their results.
 #[doc(hidden)]
 pub fn stops_runs() -> bool {
     happened() || IS_CANCELLED.load(Ordering::Relaxed)

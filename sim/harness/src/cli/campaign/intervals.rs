@@ -1,16 +1,17 @@
-//! A set of numbers as intervals, so that millions of finished seeds fit a line.
+//! A set of numbers that is stored as intervals, so that millions of finished seeds fit on one line of a corpus file.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// A set of numbers, as intervals that neither overlap nor touch.
+/// A set of numbers, stored as inclusive intervals that neither overlap nor touch.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "Vec<(u64, u64)>", into = "Vec<(u64, u64)>")]
 pub struct Intervals {
-    /// The last number of each interval, by its first.
-    last: BTreeMap<u64, u64>,
-    count: u64,
+    /// Maps the first number of each interval to its last.
+    last_by_first: BTreeMap<u64, u64>,
+    /// The number of elements in all intervals together.
+    len: u64,
 }
 
 impl Intervals {
@@ -19,61 +20,73 @@ impl Intervals {
         if self.contains(number) {
             return false;
         }
-        self.count += 1;
-        let before = number.checked_sub(1).and_then(|before| self.last.range(..=before).next_back());
-        let first = before.filter(|(_, last)| **last + 1 == number).map_or(number, |(first, _)| *first);
-        let after = number.checked_add(1).and_then(|after| self.last.remove(&after));
-        self.last.insert(first, after.unwrap_or(number));
+        self.len += 1;
+
+        // Join the intervals that end just before the number and start just after it.
+        let first = match self.last_by_first.range(..number).next_back() {
+            Some((first, last)) if *last + 1 == number => *first,
+            _ => number,
+        };
+        let last = number.checked_add(1).and_then(|next| self.last_by_first.remove(&next)).unwrap_or(number);
+        self.last_by_first.insert(first, last);
         true
     }
 
-    /// Whether the set has a number.
     pub fn contains(&self, number: u64) -> bool {
-        self.last.range(..=number).next_back().is_some_and(|(_, last)| *last >= number)
+        self.last_by_first.range(..=number).next_back().is_some_and(|(_, last)| *last >= number)
     }
 
-    /// The number of elements.
+    /// Returns the number of elements, not of intervals.
     pub fn len(&self) -> u64 {
-        self.count
+        self.len
     }
 
-    /// The greatest element.
+    /// Returns the greatest element, or `None` if the set is empty.
     pub fn greatest(&self) -> Option<u64> {
-        self.last.values().next_back().copied()
+        self.last_by_first.values().next_back().copied()
     }
 
-    /// The intervals, both ends included.
+    /// Returns the first and last number of each interval, in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = (u64, u64)> {
-        self.last.iter().map(|(first, last)| (*first, *last))
+        self.last_by_first.iter().map(|(first, last)| (*first, *last))
     }
 
-    /// The number of elements that both sets have.
-    pub fn common(&self, other: &Intervals) -> u64 {
-        let overlap = |(a, b): (u64, u64), (c, d): (u64, u64)| b.min(d).checked_sub(a.max(c)).map_or(0, |n| n + 1);
-        // There are few intervals, because runs finish nearly in order.
-        self.iter().flat_map(|one| other.iter().map(move |two| overlap(one, two))).sum()
+    /// Returns the number of elements that are in both sets.
+    pub fn intersection_len(&self, other: &Intervals) -> u64 {
+        // Comparing all pairs is cheap: runs finish nearly in order, so there are few intervals.
+        self.iter().flat_map(|ours| other.iter().map(move |theirs| overlap_len(ours, theirs))).sum()
     }
 
-    /// Adds the elements of another set.
-    pub fn add(&mut self, other: &Intervals) {
-        let all: Vec<(u64, u64)> = self.iter().chain(other.iter()).collect();
-        *self = Self::from(all);
+    /// Adds all elements of another set.
+    pub fn merge(&mut self, other: &Intervals) {
+        let intervals: Vec<(u64, u64)> = self.iter().chain(other.iter()).collect();
+        *self = Self::from(intervals);
     }
 }
 
+/// Returns how many numbers lie in both inclusive intervals.
+fn overlap_len((first, last): (u64, u64), (other_first, other_last): (u64, u64)) -> u64 {
+    let start = first.max(other_first);
+    let end = last.min(other_last);
+    if start <= end { end - start + 1 } else { 0 }
+}
+
 impl From<Vec<(u64, u64)>> for Intervals {
-    fn from(mut all: Vec<(u64, u64)>) -> Self {
-        all.retain(|(first, last)| first <= last);
-        all.sort_unstable();
+    /// Builds a set from inclusive intervals, which may be unsorted, overlapping or empty.
+    fn from(mut intervals: Vec<(u64, u64)>) -> Self {
+        intervals.retain(|(first, last)| first <= last);
+        intervals.sort_unstable();
+
         let mut joined: Vec<(u64, u64)> = Vec::new();
-        for (first, last) in all {
+        for (first, last) in intervals {
             match joined.last_mut() {
                 Some((_, end)) if first <= end.saturating_add(1) => *end = last.max(*end),
                 _ => joined.push((first, last)),
             }
         }
-        let count = joined.iter().map(|(first, last)| (last - first).saturating_add(1)).sum();
-        Self { last: joined.into_iter().collect(), count }
+
+        let len = joined.iter().map(|(first, last)| (last - first).saturating_add(1)).sum();
+        Self { last_by_first: joined.into_iter().collect(), len }
     }
 }
 
@@ -88,24 +101,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_order_of_insertion_does_not_matter() {
-        let mut some = Intervals::default();
+    fn insertion_order_does_not_matter() {
+        let mut set = Intervals::default();
         for number in [5, 1, 3, 2, u64::MAX, 0, 9, 8] {
-            assert!(some.insert(number));
-            assert!(!some.insert(number));
+            assert!(set.insert(number));
+            assert!(!set.insert(number));
         }
-        assert_eq!(some.iter().collect::<Vec<_>>(), [(0, 3), (5, 5), (8, 9), (u64::MAX, u64::MAX)]);
-        assert_eq!((some.len(), some.contains(4), some.contains(8)), (8, false, true));
-        let text = serde_json::to_string(&some).expect("numbers are valid JSON");
-        assert_eq!(serde_json::from_str::<Intervals>(&text).expect("the text was just written"), some);
+        assert_eq!(set.iter().collect::<Vec<_>>(), [(0, 3), (5, 5), (8, 9), (u64::MAX, u64::MAX)]);
+        assert_eq!((set.len(), set.contains(4), set.contains(8)), (8, false, true));
+        let text = serde_json::to_string(&set).expect("numbers are valid JSON");
+        assert_eq!(serde_json::from_str::<Intervals>(&text).expect("the text was just written"), set);
     }
 
     #[test]
-    fn sets_are_joined_and_compared() {
-        let (a, b) = (Intervals::from(vec![(1, 5), (8, 9)]), Intervals::from(vec![(6, 7), (9, 10)]));
-        assert_eq!(a.common(&b), 1);
+    fn sets_can_be_intersected_and_merged() {
+        let a = Intervals::from(vec![(1, 5), (8, 9)]);
+        let b = Intervals::from(vec![(6, 7), (9, 10)]);
+        assert_eq!(a.intersection_len(&b), 1);
         let mut both = a.clone();
-        both.add(&b);
+        both.merge(&b);
         assert_eq!((both.iter().collect::<Vec<_>>(), both.len()), (vec![(1, 10)], 10));
     }
 }

@@ -1,8 +1,9 @@
-//! Writes the files of a failure: its plan with the recorded outcome, a report as text, a page that
-//! explains it, and the state in which the run failed.
+//! Saves a failure to disk: its plan with the recorded outcome, a text report, an HTML report, and the state in which
+//! the run failed.
 //!
-//! Every file is written under another name first and then renamed, so that it is either complete
-//! or absent.
+//! Every file is first written under a temporary name and then renamed, so it is either complete or absent. Other
+//! modules use [`write_atomically`] for their files, too.
+// RENAME-FILE save
 
 use std::{
     fs::{File, OpenOptions},
@@ -19,77 +20,90 @@ use crate::{
     report::page::Others,
 };
 
-/// The extension of a file that is still being written.
-pub const PARTIAL: &str = "partial";
+/// The extension of the temporary file that [`write_atomically`] fills before it renames it. A killed process can leave
+/// such a file behind.
+pub const PARTIAL_EXTENSION: &str = "partial";
 
-/// The files of a failure.
+/// The paths of the files that were saved for a failure.
 #[derive(Clone, Debug)]
 pub struct FailureFiles {
-    /// The plan, with `[recorded]`.
+    /// The plan, with its outcome in `[recorded]`.
     pub plan: PathBuf,
-    /// The report as text.
+    /// The text report.
     pub report: PathBuf,
-    /// The page, unless the run gave no data for it.
+    /// The HTML report, unless the run collected no data for it.
     pub page: Option<PathBuf>,
-    /// The state in which the run failed, if the system can start from it.
+    /// The state in which the run failed, if the `open` command can start the system from it.
     pub state: Option<PathBuf>,
-    /// The time for `replay --stop-at`, if the failure is a hang.
+    /// The time to pass to `replay --stop-at`, if the failure is a hang.
     pub hangs_at: Option<Nanos>,
 }
 
-/// Writes the files of a failure to a directory, and creates the directory if necessary. Files of the same plan are
-/// replaced.
-pub fn keep(out: &Path, plan: &AnyPlan, done: &Done, build: &str) -> anyhow::Result<FailureFiles> {
+// RENAME keep -> save_failure
+/// Writes the plan, reports and state of a failed run to `out_dir`, and creates that directory if necessary.
+///
+/// The files are named after the plan's scenario, seed and defects, so they replace those of an earlier run of it.
+pub fn keep(out_dir: &Path, plan: &AnyPlan, done: &Done, build: &str) -> anyhow::Result<FailureFiles> {
     let Done { result, history, blame, .. } = done;
-    std::fs::create_dir_all(out).with_context(|| format!("cannot create the directory {}", out.display()))?;
+    let backend = plan.system.backend;
+    std::fs::create_dir_all(out_dir).with_context(|| format!("cannot create the directory {}", out_dir.display()))?;
+
     let defects: String = plan.defects.iter().chain(&plan.test_defects).map(|defect| format!("-{defect}")).collect();
     let name = if plan.is_recording && plan.scenario == HAND_WRITTEN { "recording" } else { &plan.scenario };
     let stem = format!("{name}-{}{defects}", plan.seed);
-    let file = |extension: &str| out.join(format!("{stem}.{extension}"));
+    let file = |extension: &str| out_dir.join(format!("{stem}.{extension}"));
     let page = history.as_ref().map(|_| file("html"));
-    let state = result.state.as_ref().filter(|_| plan.system.backend.can_open(plan)).map(|_| file("state"));
-    let since_steps = |ns: u64| Nanos::millis(ns.saturating_sub(result.stats.began_ns) / Nanos::millis(1).0);
-    let hangs_at = plan.system.backend.hangs_at_ns(result).map(since_steps);
-    let kept = FailureFiles { plan: file("toml"), report: file("txt"), page, state, hangs_at };
-    write(&kept.plan, &plan.kept(result, build))?;
-    write(&kept.report, &any_failure::blamed_report(plan, done))?;
-    if let (Some(page), Some(history)) = (&kept.page, history) {
-        report::write(page, &kept.plan, plan, result, history, &Others::default(), blame.as_ref())?;
+    let state = if result.state.is_some() && backend.can_open(plan) { Some(file("state")) } else { None };
+    let hangs_at = backend.hangs_at_ns(result).map(|time_ns| {
+        // `--stop-at` counts from the time at which the plan's steps began.
+        let elapsed_ns = time_ns.saturating_sub(result.stats.began_ns);
+        Nanos::millis(elapsed_ns / Nanos::millis(1).0)
+    });
+    let files = FailureFiles { plan: file("toml"), report: file("txt"), page, state, hangs_at };
+
+    write(&files.plan, &plan.kept(result, build))?;
+    write(&files.report, &any_failure::blamed_report(plan, done))?;
+    if let (Some(page), Some(history)) = (&files.page, history) {
+        report::write(page, &files.plan, plan, result, history, &Others::default(), blame.as_ref())?;
     }
-    if let (Some(path), Some(state)) = (&kept.state, &result.state) {
+    if let (Some(path), Some(state)) = (&files.state, &result.state) {
         write(path, state)?;
     }
-    Ok(kept)
+    Ok(files)
 }
 
-/// Replaces a file as a whole. If that fails, for example because the disk is full, the old content
-/// stays. Links are followed. Pipes and devices are written directly.
+// RENAME write -> write_atomically
+/// Creates or replaces a file atomically and durably. If writing fails, for example because the disk is full, the old
+/// content remains. Symbolic links are followed, and pipes and devices are written directly.
 pub fn write(path: &Path, text: &str) -> anyhow::Result<()> {
-    let target = std::fs::canonicalize(path);
-    let path = target.as_deref().unwrap_or(path);
+    let resolved = std::fs::canonicalize(path);
+    let path = resolved.as_deref().unwrap_or(path);
     if path.metadata().is_ok_and(|existing| !existing.is_file()) {
         let written = OpenOptions::new().write(true).open(path).and_then(|mut file| file.write_all(text.as_bytes()));
         return written.with_context(|| format!("cannot write {}", path.display()));
     }
-    let partial = path.with_extension(format!("{}.{PARTIAL}", std::process::id()));
-    let written = File::create(&partial)
-        .and_then(|mut file| {
-            file.write_all(text.as_bytes())?;
-            file.sync_all()
-        })
-        .and_then(|()| std::fs::rename(&partial, path));
+
+    let partial = path.with_extension(format!("{}.{PARTIAL_EXTENSION}", std::process::id()));
+    let written = write_and_sync(&partial, text).and_then(|()| std::fs::rename(&partial, path));
     if written.is_err() {
-        // The error of the write is the one to report.
+        // Ignore a failed cleanup, so that the original error is reported.
         let _ = std::fs::remove_file(&partial);
     }
     written.with_context(|| format!("cannot write {}", path.display()))?;
-    sync_folder_of(path)
+    sync_parent_dir(path)
 }
 
-/// Makes the name of a new file durable.
-pub fn sync_folder_of(path: &Path) -> anyhow::Result<()> {
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    File::open(folder).and_then(|folder| folder.sync_all()).with_context(|| format!("cannot sync {}", folder.display()))
+/// Creates or truncates a file, writes `text` to it, and waits until that is on disk.
+fn write_and_sync(path: &Path, text: &str) -> std::io::Result<()> {
+    let mut file = File::create(path)?;
+    file.write_all(text.as_bytes())?;
+    file.sync_all()
+}
+
+/// Syncs the directory that contains `path`, so that a newly created or renamed entry survives a power loss.
+pub fn sync_parent_dir(path: &Path) -> anyhow::Result<()> {
+    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    File::open(dir).and_then(|dir| dir.sync_all()).with_context(|| format!("cannot sync {}", dir.display()))
 }
 
 #[cfg(test)]
@@ -97,10 +111,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_write_keeps_links_and_devices() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
-        let file = folder.path().join("file");
-        let link = folder.path().join("link");
+    fn atomic_write_does_not_replace_links_or_devices() {
+        let dir = tempfile::tempdir().expect("a temporary folder");
+        let file = dir.path().join("file");
+        let link = dir.path().join("link");
         std::fs::write(&file, "before").expect("the folder is writable");
         std::os::unix::fs::symlink(&file, &link).expect("the folder is writable");
         write(&link, "after").expect("the link leads to a writable file");

@@ -1,9 +1,11 @@
-//! Failures that a team knows. They are reported, but no command fails because of them.
+//! Matches failures against those that the user listed as known, in the system file's `known` key or with `--known`.
+//! Commands still report a known failure, but do not fail because of it.
 //!
-//! An entry is a part of a fingerprint. It may go on with a cause, as in `lost-write when kill, db count = 1`. It then
-//! accepts only runs that have all these *ingredients*, which are kinds of steps, crash points and choices.
+//! An entry is part of a fingerprint, optionally followed by a *cause*, as in `lost-write when kill, db count = 1`. The
+//! cause lists *ingredients*: step kinds, crash points and choices. An entry with a cause accepts only the runs that
+//! include all of its ingredients.
 //!
-//! `entry` parses an entry into a matcher, and `pattern` compares it with fingerprints.
+//! `entry` parses an entry, and `pattern` compares the part before the cause with fingerprints.
 
 mod entry;
 mod pattern;
@@ -21,100 +23,121 @@ use crate::{
     verdict::Class,
 };
 
-/// The name under which totals count known failures, in place of their class.
+/// The label for known failures. Run totals count them under this name instead of their verdict class.
 pub const KNOWN: &str = "known";
 
-/// Stands between the fingerprint and the cause in an entry.
-const WHEN: &str = " when ";
+/// Separates the fingerprint from the cause in a `known` entry, as in `lost-write when kill`.
+const CAUSE_SEPARATOR: &str = " when ";
 
-/// The longest fingerprint for which the advice fits one line. For a longer one, it says that a part is enough.
-const SHORT_MAX: usize = 80;
+/// The longest fingerprint, in bytes, that [`accept_advice`] suggests on a single line. For a longer one, the advice
+/// adds that a few of its words are enough.
+const ONE_LINE_FINGERPRINT_MAX: usize = 80;
 
-/// Whether one of the entries matches the failure of a run.
+/// Whether a run ended in a violation that one of the `known` entries accepts.
 pub fn accepts(entries: &[KnownEntry], plan: &AnyPlan, result: &RunResult) -> bool {
     let verdict = &result.verdict;
-    let ingredients = have_causes(entries).then(|| ingredients(entries, plan, result)).flatten().unwrap_or_default();
+    let ingredients =
+        if any_has_cause(entries) { ingredients(entries, plan, result).unwrap_or_default() } else { Vec::new() };
     is_known(entries, verdict.class, &verdict.fingerprint, &ingredients)
 }
 
-/// The ingredients of a failure. For a system whose fingerprints usually tell failures apart, such as the store, they
-/// are the kinds of its steps if an entry has a cause, and `None` otherwise.
+/// Returns the step kinds, crash points and choices that may have caused a run's failure.
+///
+/// Some systems, such as the store, report none, because their fingerprints usually identify a bug. For them, this
+/// returns the plan's step kinds if the run is a violation and an entry has a cause to compare them with, and `None`
+/// otherwise.
 pub fn ingredients(entries: &[KnownEntry], plan: &AnyPlan, result: &RunResult) -> Option<Vec<String>> {
-    let needs_steps = result.verdict.class.is_violation() && have_causes(entries);
-    plan.ingredients(result).or_else(|| needs_steps.then(|| plan.kinds_of_steps()))
+    let needs_step_kinds = result.verdict.class.is_violation() && any_has_cause(entries);
+    plan.ingredients(result).or_else(|| needs_step_kinds.then(|| plan.kinds_of_steps()))
 }
 
-/// Whether one of the entries accepts only some of the runs with its fingerprint.
-pub fn have_causes(entries: &[KnownEntry]) -> bool {
+/// Whether any entry has a `when` clause, so that matching it requires the ingredients of a run.
+pub fn any_has_cause(entries: &[KnownEntry]) -> bool {
     entries.iter().any(KnownEntry::may_have_cause)
 }
 
-/// Whether one of the entries matches a failure with this class, fingerprint and ingredients. Only a violation can be
-/// known.
+/// Whether an entry accepts a failure with this class and fingerprint, in a run with these ingredients (step kinds,
+/// crash points and choices). Only violations can be known.
 pub fn is_known(entries: &[KnownEntry], class: Class, fingerprint: &str, ingredients: &[String]) -> bool {
     class.is_violation() && entries.iter().any(|entry| entry.accepts(class, fingerprint, ingredients))
 }
 
-/// Whether one of the entries accepts this fingerprint in some runs.
+/// Whether a failure with this fingerprint could be accepted as known, depending on its class and cause.
 pub fn may_accept(entries: &[KnownEntry], fingerprint: &str) -> bool {
-    entries.iter().any(|entry| entry.is_class() || entry.is_about(fingerprint))
+    entries.iter().any(|entry| entry.is_class() || entry.matches_fingerprint(fingerprint))
 }
 
-/// Whether one of the entries accepts this fingerprint in every run. A run can decide this before it ends.
+/// Whether an entry without a cause matches this fingerprint. The failure is then known whatever else happens, so a run
+/// can rely on the answer before it ends.
 pub fn always_accepts(entries: &[KnownEntry], fingerprint: &str) -> bool {
     entries.iter().any(|entry| entry.always_accepts(fingerprint))
 }
 
-/// Whether one entry is about both fingerprints, so that they may be two wordings of one failure.
+/// Whether a single entry matches both fingerprints, which suggests that they are two wordings of the same failure.
 pub fn share_an_entry(entries: &[KnownEntry], one: &str, other: &str) -> bool {
-    entries.iter().any(|entry| entry.is_about(one) && entry.is_about(other))
+    entries.iter().any(|entry| entry.matches_fingerprint(one) && entry.matches_fingerprint(other))
 }
 
-/// The entries that match none of the fingerprints in `met`.
-pub fn unmet<'a>(entries: &'a [KnownEntry], met: &BTreeMap<String, u64>) -> Vec<&'a str> {
-    let is_met = |entry: &KnownEntry| entry.is_class() || met.keys().any(|fingerprint| entry.is_about(fingerprint));
-    entries.iter().filter(|entry| !is_met(entry)).map(KnownEntry::text).collect()
+// RENAME unmet -> unused_entries
+/// Returns the text of each entry that matches none of the fingerprints in `hits`, the known failures that occurred.
+/// Entries for a whole class are never returned.
+pub fn unmet<'a>(entries: &'a [KnownEntry], hits: &BTreeMap<String, u64>) -> Vec<&'a str> {
+    let is_used =
+        |entry: &KnownEntry| entry.is_class() || hits.keys().any(|fingerprint| entry.matches_fingerprint(fingerprint));
+    entries.iter().filter(|entry| !is_used(entry)).map(KnownEntry::text).collect()
 }
 
-/// Warns about each of these known failures that is accepted only by a prefix of its name, or that is a hang for which
-/// no entry asks, because it may be a new bug. The warnings go to standard error, so that they also appear with
-/// `--json`.
+// RENAME warn_about_prefixes -> warn_about_loose_matches
+/// Warns about each fingerprint that the entries accept only by the loose rules of release 0.5.0, because it may be a
+/// new bug. That applies to a test case matched by a prefix of its name, and to a hang that no entry mentions.
+///
+/// The warnings go to standard error, so that they also appear with `--json`.
 pub fn warn_about_prefixes<'a>(entries: &[KnownEntry], fingerprints: impl IntoIterator<Item = &'a String>) {
-    for warning in fingerprints.into_iter().flat_map(|fingerprint| prefix_warnings(entries, fingerprint)) {
-        output::print_error(&warning);
+    for fingerprint in fingerprints {
+        for warning in loose_match_warnings(entries, fingerprint) {
+            output::print_error(&warning);
+        }
     }
 }
 
-fn prefix_warnings(entries: &[KnownEntry], fingerprint: &str) -> Vec<String> {
-    let warning = |entry: &KnownEntry| {
-        let (old, exact) = (quoted(entry.text()), quoted(&entry.exact_entry(fingerprint)?));
-        let how = match pattern::is_hang(fingerprint) {
-            true => "a case that hangs only by the rules of release 0.5.0",
-            false => "a case only by a prefix of its name",
+/// Returns a warning for each entry that matches the fingerprint only by the loose rules of release 0.5.0. Returns none
+/// if another entry matches it properly.
+fn loose_match_warnings(entries: &[KnownEntry], fingerprint: &str) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for entry in entries.iter().filter(|entry| entry.matches_fingerprint(fingerprint)) {
+        let Some(exact) = entry.exact_entry_if_loose(fingerprint) else { return Vec::new() };
+        let loose = quoted(entry.text());
+        let exact = quoted(&exact);
+        let how = if pattern::is_hang(fingerprint) {
+            "a case that hangs only by the rules of release 0.5.0"
+        } else {
+            "a case only by a prefix of its name"
         };
-        Some(format!("warning: the `known` entry {old} accepts {how}; if that failure is known too, add {exact}"))
-    };
-    // If any entry names the case properly, the others do not matter.
-    let warnings: Option<Vec<String>> =
-        entries.iter().filter(|entry| entry.is_about(fingerprint)).map(warning).collect();
-    warnings.unwrap_or_default()
+        warnings.push(format!(
+            "warning: the `known` entry {loose} accepts {how}; if that failure is known too, add {exact}"
+        ));
+    }
+    warnings
 }
 
-/// Whether known failures have ended every run that might have passed.
-pub fn hide_everything(met: &BTreeMap<String, u64>, passed: u64, failed: u64) -> bool {
-    !met.is_empty() && passed + failed == 0
+/// Whether known failures kept the runs from testing anything else: some occurred, and no run passed or found another
+/// violation. `hits` counts the runs per known fingerprint.
+pub fn only_known_failures(hits: &BTreeMap<String, u64>, passed: u64, failed: u64) -> bool {
+    !hits.is_empty() && passed + failed == 0
 }
 
-/// Lines about the known failures of some runs. `met` has the number of runs for each fingerprint.
-pub fn lines(entries: &[KnownEntry], met: &BTreeMap<String, u64>, passed: u64, failed: u64) -> String {
+// RENAME lines -> summary_lines
+/// Returns the part of a command's summary that lists the known failures that occurred, and the entries that no run
+/// hit. `hits` counts the runs per known fingerprint; `passed` and `failed` count the passes and the other violations.
+pub fn lines(entries: &[KnownEntry], hits: &BTreeMap<String, u64>, passed: u64, failed: u64) -> String {
     let mut text = String::new();
-    for (fingerprint, runs) in met {
+    for (fingerprint, runs) in hits {
         text.push_str(&format!("known failure: {} ({})\n", inline(fingerprint), counted(*runs, "run")));
     }
-    for entry in unmet(entries, met) {
+    for entry in unmet(entries, hits) {
         text.push_str(&format!("no run hit the known failure {}; if it is fixed, remove the entry\n", quoted(entry)));
     }
-    if hide_everything(met, passed, failed) {
+    if only_known_failures(hits, passed, failed) {
         text.push_str(
             "every run ended in a known failure, so nothing else was tested; leave out the faults that cause them\n",
         );
@@ -122,27 +145,33 @@ pub fn lines(entries: &[KnownEntry], met: &BTreeMap<String, u64>, passed: u64, f
     text
 }
 
-/// The entry for a fingerprint and a cause, which may be empty.
-pub fn with_cause(fingerprint: &str, cause: &[String]) -> String {
-    if cause.is_empty() { fingerprint.to_owned() } else { format!("{fingerprint}{WHEN}{}", cause.join(", ")) }
+/// Formats a `known` entry as `FINGERPRINT when A, B`, or as the fingerprint alone if `cause` is empty.
+pub fn format_entry(fingerprint: &str, cause: &[String]) -> String {
+    if cause.is_empty() {
+        fingerprint.to_owned()
+    } else {
+        format!("{fingerprint}{CAUSE_SEPARATOR}{}", cause.join(", "))
+    }
 }
 
-/// The line that says how a team accepts a failure.
+// RENAME advice -> accept_advice
+/// Returns the `Accept:` line of a report, which tells the user what to add to `known` to tolerate a failure.
 pub fn advice(fingerprint: &str, cause: &[String]) -> String {
-    let entry = quoted(&with_cause(fingerprint, cause));
-    if fingerprint.len() <= SHORT_MAX || pattern::names_a_case(fingerprint) {
+    let entry = quoted(&format_entry(fingerprint, cause));
+    if fingerprint.len() <= ONE_LINE_FINGERPRINT_MAX || pattern::names_test_case(fingerprint) {
         return format!("Accept:    add {entry} to `known` in `[run]` of the system file\n");
     }
     let part = if cause.is_empty() { "a few of its words are" } else { "before `when`, a few of its words are" };
     format!("Accept:    add this entry to `known` in `[run]` of the system file; {part} enough:\n           {entry}\n")
 }
 
-/// The line that replaces the advice for `known` if the cause of a failure is not known yet. An entry with the
-/// fingerprint alone would accept other bugs, too.
+// RENAME SHRINK_FIRST -> SHRINK_FIRST_ADVICE
+/// The `Accept:` line for a failure whose cause has not been determined yet. It suggests no `known` entry, because the
+/// fingerprint alone would also accept other bugs.
 pub const SHRINK_FIRST: &str =
     "Accept:    to tolerate this failure, run `shrink`; it prints an entry for `known` in the system file\n";
 
-/// An entry as TOML.
+/// Formats a `known` entry as a TOML string that the user can paste into the system file.
 fn quoted(entry: &str) -> String {
     let mut text = String::new();
     quote(&inline(entry), &mut text);

@@ -1,11 +1,11 @@
-//! Makes the plans of `run` and `fuzz` while the pool runs them.
+//! Generates the plans for `run` and `fuzz` on demand, while the pool runs them.
 //!
-//! If a seed has no plan because a recording run has failed, that run takes its place. So its failure is reported and
-//! kept like any other.
+//! Generating a plan can require a recording run. If that run fails, its plan takes the place of the seed's, so that
+//! the failure is reported and saved like any other.
 //!
-//! A set-up that fails in the first run mostly fails in all, and each of them may wait for a simulated minute. So the
-//! first job decides whether the others count. They run beside it, but their results wait for its result. The output is
-//! thus the same for any number of workers.
+//! If the system's setup fails in the first run, it usually fails in all of them, and each may wait for a simulated
+//! minute. So the first job decides whether the others count. They run in parallel with it, but their results are held
+//! back until it finishes. The output is therefore the same for any number of workers.
 
 use std::{collections::BTreeMap, ops::ControlFlow};
 
@@ -23,71 +23,102 @@ use crate::{
     verdict::Class,
 };
 
-/// The message of a command that has ended early because the set-up failed in its first run.
+/// The line that `run` and `fuzz` print when they stop early because the system's setup failed in the first run.
 pub const SETUP_FAILED: &str = "setup failed in the first run, so the other seeds were not tried";
 
-/// The runs of a command.
+// RENAME Runs -> PlanRunner
+/// Runs numbered jobs in a pool of workers, and generates each job's plan only when a worker is ready for it.
 pub struct Runs<'a> {
+    /// The settings of the worker processes.
     pub pool: Pool,
+    /// The options for every run.
     pub options: RunOptions,
-    /// Makes the plan of a job from its number.
+    // RENAME plan_of -> generate_plan
+    /// Generates the plan for a job number.
     pub plan_of: &'a (dyn Fn(u64) -> Planned + Sync),
-    /// Whether a failed set-up of the first job ends all runs.
+    // RENAME tries_setup -> stop_if_setup_fails
+    /// Whether to abandon all other jobs if the first one fails while it sets up the system, before any plan step.
     pub tries_setup: bool,
 }
 
 impl Runs<'_> {
-    /// Runs the jobs with these numbers, like [`Pool::run`]. Returns whether a failed set-up has ended them.
+    /// Runs the jobs with these numbers, and passes each plan and its result to `on_done`, which can stop the runs.
+    /// Returns `true` if they stopped because the system's setup failed in the first job.
     pub fn run(
         &self,
         numbers: &mut (dyn Iterator<Item = u64> + Send),
         on_done: &mut dyn FnMut(AnyPlan, Done) -> ControlFlow<()>,
     ) -> std::io::Result<bool> {
         let mut numbers = numbers.peekable();
-        let mut awaited = numbers.peek().copied().filter(|_| self.tries_setup);
-        // A recording run may end in another way the next time, so each plan is made only once.
-        let running = Mutex::new(BTreeMap::new());
+        let mut awaited_first_job = numbers.peek().copied().filter(|_| self.tries_setup);
+
+        // Remember each plan instead of generating it again, because a recording run may end differently next time.
+        let running_plans = Mutex::new(BTreeMap::new());
         let jobs = numbers.map(|number| {
             let planned = (self.plan_of)(number);
             let job = Job::new(number, planned.as_ref().unwrap_or_else(|unplanned| &unplanned.recording));
-            running.lock().insert(number, planned);
+            running_plans.lock().insert(number, planned);
             Job { options: self.options.clone(), ..job }
         });
-        let mut waiting = Vec::new();
-        let mut has_failed = false;
+
+        let mut held_back = Vec::new();
+        let mut setup_failed = false;
         self.pool.run(jobs, |done| {
-            let planned = running.lock().remove(&done.number).expect("each job has a plan");
-            let (plan, done) = finished(planned, done);
-            if awaited.is_some_and(|first| first != done.number) {
-                waiting.push((plan, done));
+            let planned = running_plans.lock().remove(&done.number).expect("each job has a plan");
+            let (plan, done) = finish_job(planned, done);
+            if awaited_first_job.is_some_and(|first| first != done.number) {
+                held_back.push((plan, done));
                 return ControlFlow::Continue(());
             }
-            has_failed = awaited.take().is_some() && is_failed_setup(&done.result);
-            let mut others = std::mem::take(&mut waiting).into_iter();
+
+            let is_first_job = awaited_first_job.take().is_some();
+            setup_failed = is_first_job && is_setup_failure(&done.result);
+            let released = std::mem::take(&mut held_back);
             on_done(plan, done)?;
-            if has_failed { ControlFlow::Break(()) } else { others.try_for_each(|(plan, done)| on_done(plan, done)) }
+            if setup_failed {
+                return ControlFlow::Break(());
+            }
+            for (plan, done) in released {
+                on_done(plan, done)?;
+            }
+            ControlFlow::Continue(())
         })?;
-        // Results are left if the user has interrupted the first job.
-        let _ = waiting.into_iter().try_for_each(|(plan, done)| on_done(plan, done));
-        Ok(has_failed)
+
+        // Results are still held back if the user interrupted the first job.
+        for (plan, done) in held_back {
+            if on_done(plan, done).is_break() {
+                break;
+            }
+        }
+        Ok(setup_failed)
     }
 }
 
-/// Returns the plan that has run, and its result. If a recording run took the place of the plan, the class of the
-/// result is always `harness`.
-fn finished(planned: Planned, mut done: Done) -> (AnyPlan, Done) {
-    let plan = planned.unwrap_or_else(|unplanned| {
-        if done.result.verdict.class != Class::Harness {
-            (done.result, done.history) = (RunResult::harness("survey", unplanned.why), None);
+/// Returns the plan that a job ran, and its result with the planner's evidence added.
+///
+/// If the seed had no plan, the job repeated the failed recording run instead. The class of that result is always
+/// `harness`, which means that there is no verdict.
+fn finish_job(planned: Planned, mut done: Done) -> (AnyPlan, Done) {
+    let plan = match planned {
+        Ok(plan) => plan,
+        Err(unplanned) => {
+            if done.result.verdict.class != Class::Harness {
+                done.result = RunResult::harness("survey", unplanned.why);
+                done.history = None;
+            }
+            unplanned.recording
         }
-        unplanned.recording
-    });
-    plan.of_planner.iter().for_each(|row| explored::add_planned(row, &mut done.result));
+    };
+    for row in &plan.of_planner {
+        explored::add_planned(row, &mut done.result);
+    }
     (plan, done)
 }
 
-fn is_failed_setup(RunResult { verdict, stats, .. }: &RunResult) -> bool {
-    // These outcomes come from the pool, which does not know how far the run came.
-    let is_unknown = stats.steps == 0 && [NOT_REPEATABLE, RUN_TIMEOUT, WORKER_LOST].contains(&verdict.check.as_str());
-    verdict.class == Class::Harness && stats.began_ns == 0 && !is_unknown
+/// Whether a run ended without a verdict while it was still setting up the system, before the plan's steps began.
+fn is_setup_failure(result: &RunResult) -> bool {
+    let RunResult { verdict, stats, .. } = result;
+    // The pool creates these results itself, and does not know how far the run got.
+    let is_from_pool = stats.steps == 0 && [NOT_REPEATABLE, RUN_TIMEOUT, WORKER_LOST].contains(&verdict.check.as_str());
+    verdict.class == Class::Harness && stats.began_ns == 0 && !is_from_pool
 }

@@ -1,18 +1,17 @@
-//! The pool of worker processes.
+//! Runs plans in a pool of worker processes, and checks that their failures reproduce.
 //!
-//! Each worker does one run at a time, so an abort, an endless loop or a leak affects only one run.
-//! The pool replaces a worker after a panic, a timeout or an exit, and when it holds too much
-//! memory.
+//! Each worker performs one run at a time, so an abort, an infinite loop or a leak affects only that run. The pool
+//! replaces a worker after a failure, a panic, a timeout or an exit, and when it uses too much memory.
 //!
-//! A failure counts only if it repeats in a fresh process. If it does not, the run has no
-//! verdict. The pool can also repeat some of the runs that pass. If another program kills
-//! a worker, for example because memory is short, the pool tries once more. If that worker is
-//! killed too, the first outcome stands and is marked as unconfirmed. A run that fails without the hash of its
-//! trace is repeated twice with it, so that two hashes can be compared.
+//! A failure counts only if it reproduces in a fresh process; otherwise the run has no verdict. The pool can also
+//! repeat a sample of the passing runs, as a spot check for determinism. If a run skips the trace hash to save time and
+//! then fails, the pool repeats it twice with hashing, so that there are two hashes to compare.
 //!
-//! The pool starts workers from `/proc/self/exe`, because a rebuild replaces the file of the
-//! program. Workers are in a process group of their own, so Ctrl-C in a terminal reaches only this
-//! process.
+//! If another program kills a worker, for example because memory is short, the pool retries once. If both attempts to
+//! reproduce a result are killed, the first result stands and is marked as unconfirmed.
+//!
+//! Workers start from `/proc/self/exe`, because a rebuild replaces the executable file. Each has its own process group,
+//! so Ctrl-C in a terminal reaches only this process.
 
 mod process;
 
@@ -47,154 +46,169 @@ use crate::{
     verdict::Class,
 };
 
-/// The pool replaces a worker that holds more memory than this after a run, in bytes.
-const MEMORY_MAX: u64 = 512 << 20;
+/// The pool replaces a worker process whose resident memory exceeds this after a run.
+const WORKER_MEMORY_BYTES_MAX: u64 = 512 << 20;
 
-/// The line that the pool appends to the standard error of an unconfirmed failure.
-const UNCONFIRMED: &str = "\nreenact: not reproduced: the workers that repeated the run were killed twice, perhaps \
-                           because memory was short\n";
+/// The note that the pool appends to a run's standard error if it could not check that the run reproduces.
+const UNCONFIRMED_NOTE: &str = "\nreenact: not reproduced: the workers that repeated the run were killed twice, \
+                                perhaps because memory was short\n";
 
-/// How often a waiting pool checks whether it was stopped.
-const STOP_CHECK: Duration = Duration::from_millis(50);
+/// How often a thread that waits for a worker's reply checks whether the pool was stopped.
+const STOP_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The least and the greatest time that a run gets after its timeout, so that it can say what was busy.
-const GRACE: (Duration, Duration) = (Duration::from_secs(3), Duration::from_secs(20));
+/// The shortest time that the pool waits beyond the run timeout before it kills a worker. This grace period lets the
+/// run report what was busy.
+const GRACE_PERIOD_MIN: Duration = Duration::from_secs(3);
 
-/// The name that reports show instead of a checker if a run does not repeat.
+/// The longest time that the pool waits beyond the run timeout before it kills a worker.
+const GRACE_PERIOD_MAX: Duration = Duration::from_secs(20);
+
+/// 2^64 divided by the golden ratio, the multiplier for Fibonacci hashing. It scatters the job numbers that the pool
+/// picks for spot checks.
+const FIBONACCI_MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
+
+/// The checker name in the verdict of a run that gave a different result when it was repeated in a fresh process.
 pub const NOT_REPEATABLE: &str = "not-repeatable";
 
-/// The name that reports show instead of a checker if a worker process dies.
+/// The checker name in the verdict of a run whose worker process died before it replied.
 pub const WORKER_LOST: &str = "worker-lost";
 
-/// The limits that are watched in real time. Two runs that reach one of them have no verdict, and stop at different
-/// steps.
-const LIMITS: [&str; 2] = [RUN_TIMEOUT, DISK_SPACE];
+/// The checker names of runs that were stopped for exceeding the timeout or the disk space limit. Both limits are
+/// watched in real time, so two runs of one plan stop at different steps, and the pool does not compare their traces.
+const REAL_TIME_LIMIT_CHECKS: [&str; 2] = [RUN_TIMEOUT, DISK_SPACE];
 
-/// Settings of the pool.
+/// The settings for running plans in worker processes. The processes themselves exist only during [`Pool::run`], so
+/// callers freely copy and adjust this value.
 #[derive(Clone, Copy)]
 pub struct Pool {
-    /// The system of the command. Each plan names its own.
+    /// The system that the command tests. Workers are told its name at startup, although each plan also names its own.
     pub system: &'static AnySystem,
-    /// The number of workers.
+    // RENAME jobs -> workers
+    /// The number of worker processes that run in parallel.
     pub jobs: usize,
-    /// The real time after which a run is stopped and reported.
+    /// The wall-clock time after which a run is stopped and reported as having no verdict.
     pub run_timeout: Duration,
-    /// Whether failures are repeated in a fresh process.
+    // RENAME confirm -> confirm_failures
+    /// Whether each failing run is repeated in a fresh process, to check that it reproduces.
     pub confirm: bool,
-    /// One of this many runs is repeated even if it passes; 0 for none.
+    // RENAME repeat_one_of -> spot_check_one_in
+    /// About one in this many runs is repeated even if it passes, to check determinism. 0 disables these spot checks.
     pub repeat_one_of: u64,
     /// Whether this process also prints the standard error of its workers.
     pub forward_stderr: bool,
-    /// Whether runs depend on the kernel's randomness, which a test needs.
+    /// Whether workers deliberately let the kernel's randomness affect their runs. Reenact's own tests use this to
+    /// provoke nondeterminism.
     pub leak_entropy: bool,
-    /// Whether the run that confirms a failure also collects the data of a report.
+    // RENAME report -> collect_report
+    /// Whether the second run of a failure, which checks that it reproduces, also collects the data for a report.
     pub report: bool,
-    /// The program of the workers, if it is not this one.
+    // RENAME program -> other_executable
+    /// Another build of Reenact to start as the workers, for `compare` and `confirm`. `None` uses this one.
     pub program: Option<&'static Path>,
-    /// The lines of standard error that are forwarded, if not all are.
+    /// Selects the lines of standard error to print if `forward_stderr` is set. `None` prints all of them.
     pub log_filter: Option<&'static LogFilter>,
-    /// The time at which all runs are stopped, as by an interruption.
+    // RENAME ends -> deadline
+    /// The time at which the pool abandons all runs, as if the user had interrupted it.
     pub ends: Option<Instant>,
-    /// The name and the value of a further environment variable for the workers; see [`Pool::around`].
+    // RENAME surroundings -> extra_env
+    /// The name and value of an extra environment variable for the workers; see [`Pool::with_directory_listing`].
     pub surroundings: Option<(&'static str, &'static str)>,
 }
 
-/// A finished job.
+// RENAME Done -> FinishedJob
+/// The result of one job in the pool, after any repetition that checked whether it reproduces.
 #[derive(Debug)]
 pub struct Done {
-    /// The number of the job.
+    /// The number that the caller gave the job.
     pub number: u64,
-    /// The result. If the worker was lost, its class is `harness`.
+    /// The result of the run. Its class is `harness` if the worker died or timed out, or the run did not reproduce.
     pub result: RunResult,
-    /// The data of a report, if the job or the pool asked for it.
+    /// The data for an HTML report, if the job or the pool requested it.
     pub history: Option<Box<RunHistory>>,
-    /// The end of the worker's standard error during the run.
+    /// The tail of the worker's standard error during the run.
     pub stderr: String,
-    /// Whether the workers that repeated the run were killed.
+    /// Whether the pool could not check that the run reproduces, because the workers that repeated it were killed.
     pub is_unconfirmed: bool,
-    /// The result of the plan without its faults, once a command has tried that.
+    /// The result of running the same plan without its faults. The pool leaves this empty, and commands fill it in.
     pub(crate) blame: Option<Blame>,
-    /// The operations that the violation concerns, as text.
+    // RENAME concerned -> involved_operations
+    /// The client operations that are involved in the violation, as lines for the text report.
     pub(crate) concerned: Vec<String>,
-    /// Whether another program killed the worker.
+    /// Whether the worker died of a SIGKILL that the pool did not send, for example from the OOM killer.
     is_killed: bool,
 }
 
 impl Done {
+    /// Wraps the result of a single run, and moves its report data to [`FinishedJob::history`].
     pub(crate) fn new(number: u64, mut result: RunResult, stderr: String) -> Self {
         let history = result.history.take();
-        // The story of a subject includes its operations.
+        // The story of the failure's subject already includes the operations on it.
         let has_story = result.story.as_ref().is_some_and(|story| !story.lines.is_empty());
-        let concerned = history.as_deref().filter(|_| !has_story).map_or_else(Vec::new, concerned::lines);
+        let concerned = match history.as_deref() {
+            Some(history) if !has_story => concerned::lines(history),
+            _ => Vec::new(),
+        };
         Self { number, result, history, stderr, is_unconfirmed: false, blame: None, concerned, is_killed: false }
     }
 }
 
+/// A job's result on its way from a pool thread to the thread that called [`Pool::run`].
+struct Delivery {
+    /// The finished job, or the error that prevented a worker from starting.
+    result: std::io::Result<Done>,
+    /// Never sends anything. Dropping it tells the pool thread that the result was handled.
+    handled: mpsc::Sender<()>,
+}
+
 impl Pool {
-    /// Returns a pool whose workers see the directory of the plan's system file as it is listed now. So a file that
-    /// appears there later changes no run.
+    // RENAME around -> with_directory_listing
+    /// Returns a pool whose workers receive the current listing of the directory that contains the plan's system file.
+    /// Files that appear there later then cannot change a run.
     pub(crate) fn around(self, plan: &AnyPlan) -> Self {
-        let surroundings = plan.system.typed.surroundings(plan).map(|(name, value)| (name, &*value.leak()));
-        Self { surroundings, ..self }
+        let variable = plan.system.typed.surroundings(plan).map(|(name, value)| (name, &*value.leak()));
+        Self { surroundings: variable, ..self }
     }
 
-    /// Whether an interruption or the end of the budget has stopped all runs.
+    /// Whether the pool will run nothing more, because the user interrupted the command or the deadline passed.
     pub fn is_over(&self) -> bool {
-        interrupt::happened() || self.ends.is_some_and(|ends| Instant::now() >= ends)
+        interrupt::happened() || self.ends.is_some_and(|deadline| Instant::now() >= deadline)
     }
 
-    /// Whether further results are not needed.
-    fn is_stopped(&self, stop: &AtomicBool) -> bool {
+    /// Whether the pool's threads should abandon their jobs: `stop` is set, the user interrupted the command, or the
+    /// deadline passed.
+    fn should_stop(&self, stop: &AtomicBool) -> bool {
         stop.load(Ordering::Relaxed) || self.is_over()
     }
 
-    /// Runs all jobs. `on_done` receives the results in the order in which runs finish, and can
-    /// stop the pool.
+    /// Runs all jobs in worker processes. `on_done` receives the results on the calling thread, in the order in which
+    /// they finish, and can stop the pool.
     pub fn run(
         &self,
         mut jobs: impl Iterator<Item = Job> + Send,
         mut on_done: impl FnMut(Done) -> ControlFlow<()>,
     ) -> std::io::Result<()> {
-        self.run_all(&mut jobs, &mut on_done)
+        self.run_dyn(&mut jobs, &mut on_done)
     }
 
-    /// Runs all jobs, and passes each result to `on_done`. It has no type parameters, so that the code for threads and
-    /// channels is compiled only once.
-    fn run_all(
+    /// Implements [`Pool::run`]: starts one thread per worker process, and passes their results to `on_done`. It has no
+    /// type parameters, so that the code for threads and channels is compiled only once.
+    fn run_dyn(
         &self,
         jobs: &mut (dyn Iterator<Item = Job> + Send),
         on_done: &mut dyn FnMut(Done) -> ControlFlow<()>,
     ) -> std::io::Result<()> {
-        let jobs = Mutex::new(jobs);
-        let stop = AtomicBool::new(false);
-        let jobs = &jobs;
-        let stop = &stop;
+        let jobs = &Mutex::new(jobs);
+        let stop = &AtomicBool::new(false);
         std::thread::scope(|scope| {
-            let (sender, done) = mpsc::channel();
+            let (sender, deliveries) = mpsc::channel();
             for _ in 0..self.jobs.max(1) {
                 let sender = sender.clone();
-                scope.spawn(move || {
-                    let mut worker = None;
-                    while !self.is_stopped(stop) {
-                        let next = jobs.lock().unwrap_or_else(PoisonError::into_inner).next();
-                        let Some(job) = next else { break };
-                        let Some(result) = self.run_job(&mut worker, &job, stop).transpose() else { continue };
-                        let may_stop = result.as_ref().is_ok_and(|done| is_failure(done.result.verdict.class));
-                        let (pending, handled) = mpsc::channel::<()>();
-                        // The receiver is gone if `on_done` has stopped the pool.
-                        if sender.send((result, pending)).is_err() {
-                            break;
-                        }
-                        // The next job may need a long recording run, which is wasted if this failure stops the pool.
-                        if may_stop {
-                            let _ = handled.recv();
-                        }
-                    }
-                    worker.map(Worker::wait);
-                });
+                scope.spawn(move || self.feed_worker(jobs, &sender, stop));
             }
             drop(sender);
-            for (result, _pending) in done {
+
+            // `_handled` lives until the end of the iteration, so a waiting thread sees `stop` when it wakes up.
+            for Delivery { result, handled: _handled } in deliveries {
                 let flow = match result {
                     Ok(done) => on_done(done),
                     Err(error) => {
@@ -211,107 +225,159 @@ impl Pool {
         })
     }
 
-    /// Runs a job, and repeats it in a fresh process if necessary. `None` if the pool was stopped.
+    /// The body of one pool thread. It takes jobs from the shared iterator, runs them in its own worker process and
+    /// delivers the results, until no job is left or the pool stops.
+    fn feed_worker(
+        &self,
+        jobs: &Mutex<&mut (dyn Iterator<Item = Job> + Send)>,
+        deliveries: &mpsc::Sender<Delivery>,
+        stop: &AtomicBool,
+    ) {
+        let mut worker = None;
+        while !self.should_stop(stop) {
+            let next_job = jobs.lock().unwrap_or_else(PoisonError::into_inner).next();
+            let Some(job) = next_job else { break };
+            let Some(result) = self.run_job(&mut worker, &job, stop).transpose() else { continue };
+
+            let may_stop_pool = result.as_ref().is_ok_and(|done| is_failure(done.result.verdict.class));
+            let (handled, handled_receiver) = mpsc::channel();
+            // The receiver is gone if `on_done` stopped the pool.
+            if deliveries.send(Delivery { result, handled }).is_err() {
+                break;
+            }
+            // The next job may need a long recording run, which would be wasted if this failure stops the pool.
+            if may_stop_pool {
+                let _ = handled_receiver.recv();
+            }
+        }
+        if let Some(worker) = worker {
+            let _ = worker.wait();
+        }
+    }
+
+    /// Runs a job. If it fails or is due for a spot check, runs it again in a fresh process and compares the results,
+    /// as far as the pool's settings ask for that. Returns `None` if the pool was stopped.
     fn run_job(&self, worker: &mut Option<Worker>, job: &Job, stop: &AtomicBool) -> std::io::Result<Option<Done>> {
+        let is_spot_checked = self.is_spot_checked(job.number);
         let mut job = Job { limit: Some(self.run_timeout), ..job.clone() };
-        job.options.without_hash &= !self.is_repeated(job.number);
-        let Some(first) = self.attempt_unless_killed(worker, &job, stop)? else { return Ok(None) };
+        if is_spot_checked {
+            job.options.without_hash = false;
+        }
+        let Some(first) = self.run_retrying_if_killed(worker, &job, stop)? else { return Ok(None) };
+
         // A system may hash its trace anyway, and a lost worker has no trace.
         let lacks_hash = job.options.without_hash && first.result.trace_hash == 0 && first.result.stats.steps > 0;
         job.options.without_hash = false;
         if lacks_hash && coverage::is_kept(first.result.verdict.class) {
-            return Ok(self.run_job(worker, &job, stop)?.map(|hashed| compared_without_hash(first, hashed)));
+            let hashed = self.run_job(worker, &job, stop)?;
+            return Ok(hashed.map(|hashed| reconcile_with_hashed(first, hashed)));
         }
-        let has_failed = is_failure(first.result.verdict.class);
-        if first.is_killed || !(self.confirm && has_failed || self.is_repeated(job.number)) {
+
+        let failed = is_failure(first.result.verdict.class);
+        let needs_second_run = (self.confirm && failed) || is_spot_checked;
+        if first.is_killed || !needs_second_run {
             return Ok(Some(first));
         }
+        // Dropping the worker makes the second run start a fresh process.
         *worker = None;
-        job.options.report |= self.report && has_failed;
-        let second = self.attempt_unless_killed(worker, &job, stop)?;
-        Ok(second.map(|second| compared(first, second)))
+        job.options.report |= self.report && failed;
+        let second = self.run_retrying_if_killed(worker, &job, stop)?;
+        Ok(second.map(|second| reconcile(first, second)))
     }
 
-    /// Runs the job a second time if another program killed the worker.
-    fn attempt_unless_killed(
+    /// Runs a job in a worker, and retries once if another program kills that worker. Returns `None` if the pool was
+    /// stopped.
+    fn run_retrying_if_killed(
         &self,
         worker: &mut Option<Worker>,
         job: &Job,
         stop: &AtomicBool,
     ) -> std::io::Result<Option<Done>> {
-        match self.attempt(worker, job, stop)? {
-            Some(done) if done.is_killed => self.attempt(worker, job, stop),
+        match self.run_once(worker, job, stop)? {
+            Some(done) if done.is_killed => self.run_once(worker, job, stop),
             done => Ok(done),
         }
     }
 
-    /// Whether the job with this number is repeated even if it passes.
-    pub fn is_repeated(&self, number: u64) -> bool {
-        // Fibonacci hashing makes the choice independent of shards, which take every n-th number.
-        self.repeat_one_of > 0 && (number.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32).is_multiple_of(self.repeat_one_of)
+    /// Whether the job with this number runs twice even if it passes, to check that runs are deterministic.
+    pub fn is_spot_checked(&self, number: u64) -> bool {
+        // Hashing makes the choice independent of shards, which take every n-th number.
+        let hash = number.wrapping_mul(FIBONACCI_MULTIPLIER) >> 32;
+        self.repeat_one_of > 0 && hash.is_multiple_of(self.repeat_one_of)
     }
 
-    fn attempt(&self, slot: &mut Option<Worker>, job: &Job, stop: &AtomicBool) -> std::io::Result<Option<Done>> {
+    /// Sends a job to the worker in `slot`, starting one if there is none, and waits for the reply. The worker goes
+    /// back into `slot` only if it can be reused.
+    ///
+    /// A timeout or the worker's death gives a result of class `harness`. Returns `None` if the pool was stopped.
+    fn run_once(&self, slot: &mut Option<Worker>, job: &Job, stop: &AtomicBool) -> std::io::Result<Option<Done>> {
         let mut worker = match slot.take() {
             Some(worker) => worker,
             None => Worker::spawn(self)?,
         };
-        worker.send(&match self.program {
-            // An earlier build knows the system of a plan by its other keys.
-            Some(_) => Job {
-                plan: job.plan.replacen(&format!("\n{TESTS} = \"{}\"\n", self.system.name), "\n", 1),
-                ..job.clone()
-            },
-            None => job.clone(),
-        });
-        let deadline = Instant::now() + self.run_timeout + (self.run_timeout / 10).clamp(GRACE.0, GRACE.1);
+        worker.send(&self.adapt_to_worker(job));
+
+        let grace_period = (self.run_timeout / 10).clamp(GRACE_PERIOD_MIN, GRACE_PERIOD_MAX);
+        let kill_at = Instant::now() + self.run_timeout + grace_period;
         loop {
-            let left = deadline.saturating_duration_since(Instant::now());
-            match worker.lines.recv_timeout(left.min(STOP_CHECK)) {
+            let time_left = kill_at.saturating_duration_since(Instant::now());
+            match worker.stdout_lines.recv_timeout(time_left.min(STOP_POLL_INTERVAL)) {
                 Ok(ref line) if let Some(text) = line.strip_prefix(activity::PREFIX) => activity::set(text),
                 Ok(line) => match serde_json::from_str::<Reply>(&line) {
-                    Ok(reply) if reply.number == job.number => {
-                        let result = reply.result;
-                        let is_reusable = !reply.panicked && reply.resident_bytes <= MEMORY_MAX;
-                        let stderr = if is_reusable && !is_failure(result.verdict.class) {
-                            let stderr = worker.stderr_so_far();
-                            *slot = Some(worker);
-                            stderr
-                        } else {
-                            // Standard error may arrive after the reply. It is complete when the
-                            // process has ended.
-                            worker.end()
-                        };
-                        return Ok(Some(Done::new(job.number, result, stderr)));
-                    }
-                    // Text that the run itself printed.
-                    _ => worker.note(&line),
+                    Ok(reply) if reply.number == job.number => return Ok(Some(accept_reply(reply, worker, slot))),
+                    // The run itself printed this line.
+                    _ => worker.append_to_stderr(&line),
                 },
-                Err(mpsc::RecvTimeoutError::Timeout) if self.is_stopped(stop) => return Ok(None),
-                Err(mpsc::RecvTimeoutError::Timeout) if left.is_zero() => {
+                Err(mpsc::RecvTimeoutError::Timeout) if self.should_stop(stop) => return Ok(None),
+                Err(mpsc::RecvTimeoutError::Timeout) if time_left.is_zero() => {
                     let detail =
                         format!("the run did not end within {:?} of real time and was stopped", self.run_timeout);
-                    let stderr = worker.end();
+                    let stderr = worker.kill();
                     return Ok(Some(Done::new(job.number, RunResult::harness(RUN_TIMEOUT, detail), stderr)));
                 }
                 Err(mpsc::RecvTimeoutError::Timeout) => {}
                 Err(mpsc::RecvTimeoutError::Disconnected) => {
                     let (status, stderr) = worker.wait();
-                    let result = RunResult::harness(WORKER_LOST, cause_of_death(status.as_ref().ok(), &stderr));
+                    let result = RunResult::harness(WORKER_LOST, describe_worker_death(status.as_ref().ok(), &stderr));
                     let is_killed = status.is_ok_and(|status| status.signal() == Some(SIGKILL));
                     return Ok(Some(Done { is_killed, ..Done::new(job.number, result, stderr) }));
                 }
             }
         }
     }
+
+    /// Returns the job as it is sent to a worker. If the workers are another build, this removes the plan's `tests`
+    /// key, because an earlier build recognises a plan's system by its other keys.
+    fn adapt_to_worker(&self, job: &Job) -> Job {
+        if self.program.is_none() {
+            return job.clone();
+        }
+        let plan = job.plan.replacen(&format!("\n{TESTS} = \"{}\"\n", self.system.name), "\n", 1);
+        Job { plan, ..job.clone() }
+    }
 }
 
-/// Why a worker died, according to its exit status and its standard error.
-fn cause_of_death(status: Option<&ExitStatus>, stderr: &str) -> String {
+/// Turns a worker's reply into a finished job. Puts the worker back into `slot` for the next job, or kills it if the
+/// run failed, panicked or left it with too much memory.
+fn accept_reply(reply: Reply, worker: Worker, slot: &mut Option<Worker>) -> Done {
+    let is_healthy = !reply.panicked && reply.resident_bytes <= WORKER_MEMORY_BYTES_MAX;
+    let stderr = if is_healthy && !is_failure(reply.result.verdict.class) {
+        let stderr = worker.stderr_so_far();
+        *slot = Some(worker);
+        stderr
+    } else {
+        // Standard error may arrive after the reply, and is complete only once the process is gone.
+        worker.kill()
+    };
+    Done::new(reply.number, reply.result, stderr)
+}
+
+/// Explains why a worker process died, based on its exit status and its standard error.
+fn describe_worker_death(status: Option<&ExitStatus>, stderr: &str) -> String {
     let Some(status) = status else { return "the worker process died for an unknown reason".to_owned() };
-    // Some hosts write core dumps and others do not. The fingerprint must be the same.
+    // This text goes into the fingerprint, which must not depend on whether the host writes core dumps.
     let status_text = status.to_string().replace(" (core dumped)", "");
-    let why = if stderr.contains("memory allocation of ") {
+    let reason = if stderr.contains("memory allocation of ") {
         "out of memory; "
     } else if stderr.contains("has overflowed its stack") {
         "stack overflow; "
@@ -320,55 +386,90 @@ fn cause_of_death(status: Option<&ExitStatus>, stderr: &str) -> String {
     } else {
         ""
     };
-    format!("{why}the worker process died: {status_text}")
+    format!("{reason}the worker process died: {status_text}")
 }
 
-/// Whether the pool confirms runs of this class, and replaces their worker.
+/// Whether the pool treats a verdict class as a failure: a violation, or an error of the harness. After such a run, it
+/// replaces the worker, and can repeat the run to check that it reproduces.
 fn is_failure(class: Class) -> bool {
     class.is_violation() || class == Class::Harness
 }
 
-/// Combines the results of a job that first failed without a trace hash, and then ran again with one.
-fn compared_without_hash(first: Done, hashed: Done) -> Done {
-    let is_settled = ends_alike(&first.result, &hashed.result) || hashed.result.verdict.check == NOT_REPEATABLE;
-    if is_settled { hashed } else { compared(first, hashed) }
+/// Combines the results of a job that first failed with trace hashing off, and was then repeated with it on. Returns
+/// the hashed result if the verdicts agree, and otherwise treats the two like any pair of runs that differ.
+fn reconcile_with_hashed(unhashed: Done, hashed: Done) -> Done {
+    if have_same_verdict(&unhashed.result, &hashed.result) || hashed.result.verdict.check == NOT_REPEATABLE {
+        hashed
+    } else {
+        reconcile(unhashed, hashed)
+    }
 }
 
-fn ends_alike(RunResult { verdict: a, .. }: &RunResult, RunResult { verdict: b, .. }: &RunResult) -> bool {
-    (a.class, &a.fingerprint, a.step) == (b.class, &b.fingerprint, b.step)
+/// Whether two runs ended with the same class and fingerprint, at the same step of their traces.
+fn have_same_verdict(first: &RunResult, second: &RunResult) -> bool {
+    first.verdict.class == second.verdict.class
+        && first.verdict.fingerprint == second.verdict.fingerprint
+        && first.verdict.step == second.verdict.step
 }
 
-/// Combines the results of a job that ran in two processes. If they differ, the run has no verdict.
-fn compared(first: Done, second: Done) -> Done {
+/// Whether both runs were stopped by the run timeout, or both by the disk space limit.
+fn hit_same_real_time_limit(first: &RunResult, second: &RunResult) -> bool {
+    let hit = |run: &RunResult, limit: &str| run.verdict.class == Class::Harness && run.verdict.check == limit;
+    REAL_TIME_LIMIT_CHECKS.iter().any(|limit| hit(first, limit) && hit(second, limit))
+}
+
+/// Combines the results of running one job in two processes.
+///
+/// If they agree, this returns the first with the report data of the second. If they differ, the job has no verdict.
+/// If the second worker was killed, the first result stands and is marked as unconfirmed.
+fn reconcile(first: Done, second: Done) -> Done {
     if second.is_killed {
         let mut stderr = first.stderr;
-        stderr.push_str(UNCONFIRMED);
+        stderr.push_str(UNCONFIRMED_NOTE);
         return Done { stderr, is_unconfirmed: true, ..first };
     }
-    let a = &first.result;
-    let b = &second.result;
-    let reach =
-        |limit: &&str| [a, b].iter().all(|run| (run.verdict.class, &*run.verdict.check) == (Class::Harness, limit));
-    if ends_alike(a, b) && a.trace_hash == b.trace_hash || LIMITS.iter().any(reach) {
-        let concerned = if second.history.is_some() { second.concerned } else { first.concerned };
-        let result = RunResult { story: second.result.story.or(first.result.story), ..first.result };
-        return Done { result, history: second.history.or(first.history), concerned, ..first };
+
+    let is_identical =
+        have_same_verdict(&first.result, &second.result) && first.result.trace_hash == second.result.trace_hash;
+    if !is_identical && !hit_same_real_time_limit(&first.result, &second.result) {
+        return not_repeatable(first, second);
     }
-    let describe = |RunResult { verdict, trace_hash, .. }: &RunResult| {
-        let what =
-            if verdict.check.is_empty() { String::new() } else { format!(" `{}` {}", verdict.check, verdict.detail) };
-        format!("{}{what} at step {}, trace {trace_hash:016x}", verdict.class, verdict.step)
-    };
-    let what = if is_failure(a.verdict.class) { "a failure did not repeat" } else { "a run gave another outcome" };
-    let detail = format!("{what} in a fresh process\nfirst:  {}\nsecond: {}", describe(a), describe(b));
+
+    let operations = if second.history.is_some() { second.concerned } else { first.concerned };
+    let result = RunResult { story: second.result.story.or(first.result.story), ..first.result };
+    Done { result, history: second.history.or(first.history), concerned: operations, ..first }
+}
+
+/// Builds the [`NOT_REPEATABLE`] result for a job whose two runs differed. Its detail describes both of them.
+fn not_repeatable(first: Done, second: Done) -> Done {
+    let problem =
+        if is_failure(first.result.verdict.class) { "a failure did not repeat" } else { "a run gave another outcome" };
+    let detail = format!(
+        "{problem} in a fresh process\nfirst:  {}\nsecond: {}",
+        describe_outcome(&first.result),
+        describe_outcome(&second.result)
+    );
+
     let mut result = RunResult::harness(NOT_REPEATABLE, detail);
-    (result.last_events, result.timeline) = (first.result.last_events, first.result.timeline);
-    // The run may never fail again, but its state shows the failure.
-    (result.state, result.notes) = match first.result.state {
-        Some(state) => (Some(state), first.result.notes),
-        None => (second.result.state, second.result.notes),
-    };
+    result.last_events = first.result.last_events;
+    result.timeline = first.result.timeline;
+    // The run may never fail again, so keep the state that shows the failure.
+    if first.result.state.is_some() {
+        result.state = first.result.state;
+        result.notes = first.result.notes;
+    } else {
+        result.state = second.result.state;
+        result.notes = second.result.notes;
+    }
     Done::new(first.number, result, first.stderr)
+}
+
+/// Describes a run by its verdict, trace step and trace hash, to show how it differs from another run of the same plan.
+fn describe_outcome(result: &RunResult) -> String {
+    let RunResult { verdict, trace_hash, .. } = result;
+    let failure =
+        if verdict.check.is_empty() { String::new() } else { format!(" `{}` {}", verdict.check, verdict.detail) };
+    format!("{}{failure} at step {}, trace {trace_hash:016x}", verdict.class, verdict.step)
 }
 
 #[cfg(test)]
@@ -381,34 +482,34 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_without_a_hash_must_repeat_with_one() {
-        let both = compared_without_hash(done("broken", 0), done("broken", 7));
+    fn unhashed_failure_must_reproduce_with_hashing() {
+        let both = reconcile_with_hashed(done("broken", 0), done("broken", 7));
         assert_eq!((both.result.verdict.check.as_str(), both.result.trace_hash), ("check", 7));
         let mut passes = done("", 7);
         passes.result.verdict.class = Class::Pass;
-        assert_eq!(compared_without_hash(done("broken", 0), passes).result.verdict.check, NOT_REPEATABLE);
+        assert_eq!(reconcile_with_hashed(done("broken", 0), passes).result.verdict.check, NOT_REPEATABLE);
     }
 
     #[test]
-    fn two_runs_that_use_up_their_time_may_stop_at_different_places() {
+    fn two_timed_out_runs_may_have_different_traces() {
         let stopped = |detail, trace_hash| {
             Done::new(3, RunResult { trace_hash, ..RunResult::harness(RUN_TIMEOUT, detail) }, String::new())
         };
-        assert_eq!(compared(stopped("a is busy", 7), stopped("b is busy", 8)).result.verdict.detail, "a is busy");
+        assert_eq!(reconcile(stopped("a is busy", 7), stopped("b is busy", 8)).result.verdict.detail, "a is busy");
     }
 
     #[test]
-    fn a_failure_that_repeats_stands() {
-        let both = compared(done("broken", 7), done("broken", 7));
+    fn reproduced_failure_keeps_its_verdict() {
+        let both = reconcile(done("broken", 7), done("broken", 7));
         assert_eq!((both.number, both.result.verdict.check.as_str()), (3, "check"));
     }
 
     #[test]
-    fn a_failure_that_does_not_repeat_is_a_failure_of_the_harness() {
+    fn failure_that_does_not_reproduce_has_no_verdict() {
         for other in [done("broken", 8), done("whole", 7)] {
             let mut first = done("broken", 7);
             first.result.state = Some("files".to_owned());
-            let both = compared(first, other);
+            let both = reconcile(first, other);
             assert_eq!(both.result.state.as_deref(), Some("files"));
             assert_eq!(both.result.verdict.class, Class::Harness);
             assert_eq!(both.result.verdict.check, "not-repeatable");
@@ -417,9 +518,9 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_whose_confirmation_was_killed_stands_as_unconfirmed() {
+    fn failure_is_unconfirmed_if_its_second_run_is_killed() {
         let killed = Done { is_killed: true, ..done("worker-lost", 0) };
-        let both = compared(done("broken", 7), killed);
+        let both = reconcile(done("broken", 7), killed);
         assert_eq!((both.result.verdict.detail.as_str(), both.result.trace_hash), ("broken", 7));
         assert!(both.is_unconfirmed && both.stderr.starts_with("text\nreenact: not reproduced: "), "{}", both.stderr);
     }

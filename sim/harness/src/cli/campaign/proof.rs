@@ -1,6 +1,8 @@
-//! Decides what some runs prove, and so the exit status of every command that runs plans.
+//! Decides the exit status of every command that runs plans.
 //!
-//! "No violation" is not yet a pass. The runs must also leave no [`Doubt`] that they have tested what they claim to.
+//! Finding no violation is not enough to pass: the runs must also have tested what they claim to test. An [`Assessor`]
+//! therefore looks for every [`InconclusiveReason`], and the status is 3 if there is one and no run failed.
+// RENAME-FILE exit_status
 
 use super::{
     coverage::{
@@ -21,214 +23,269 @@ use crate::{
     verdict::Class,
 };
 
-/// The name of the test suite, for CI servers, whose cases are about all runs together.
-pub const CAMPAIGN: &str = "campaign";
+/// The name of the test suite, in JUnit and other CI reports, for results that concern all runs together.
+pub const CAMPAIGN_SUITE: &str = "campaign";
 
-/// The runs of a command, with everything that decides what they prove.
+// RENAME Runs -> Assessor
+/// Collects everything that determines the exit status of a set of runs. Build one, and call [`Assessor::assess`].
 pub struct Runs<'a> {
     system: &'a AnySystem,
+    /// The totals of the runs to assess.
     totals: &'a Totals,
-    /// The runs that may meet obligations. A shard also counts those of the other shards in its corpus.
-    of_all_shards: &'a Totals,
-    /// The things that random plans have never reached. `None` if the runs are only a part of a search.
+    /// The totals of all shards in the corpus, or simply `totals` if there are no shards. If any shard exercised
+    /// something, it counts as tested.
+    campaign_totals: &'a Totals,
+    /// The steps, knobs, faults and other features that random plans never reached. `None` if these runs are only part
+    /// of a search, so that other shards may still reach them.
     gaps: Option<&'a [Gap]>,
+    /// The number of failures from other sources than `totals`, such as saved plans that still fail.
     other_failures: u64,
+    /// A message for each host file that changed after a run used it.
     changed_files: Vec<String>,
 }
 
-/// A reason why runs without a violation prove nothing.
+// RENAME Doubt -> InconclusiveReason
+/// A reason why a set of runs does not count as a pass even without a violation. It leads to exit status 3.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Doubt {
-    /// This number of runs has no verdict.
+    /// This many runs ended without a verdict.
     NoVerdict(u64),
-    /// Too many runs of this scenario have missed their events.
+    /// Too many runs of this scenario missed the events that they were meant to test.
     Unarmed(String),
-    /// Known failures have ended all runs.
+    /// Known failures occurred, and no run passed or found anything else.
     OnlyKnown,
-    /// No run has passed, or no run of some plan has had what its failure needed.
+    /// No run passed, or one of the saved plans never met the conditions of its recorded failure.
     NoPass,
-    /// This number of runs may have had the failure of their plan, hidden by a new excuse or by an entry of `known`.
-    Hidden(u64),
-    /// No process has reported a fact, and no checker has had anything to check.
+    /// In this many runs of a saved plan, its failure may have occurred unnoticed. Either an event newly relaxed the
+    /// checker (an excuse), or a `known` entry accepted the failure.
+    FailureMayBeHidden(u64),
+    // RENAME Silent -> NothingChecked
+    /// No process reported a fact, and no checker had anything to check.
     Silent,
-    /// The system file declares something that cannot be checked.
-    Impossible(Obligation),
-    /// A large search has never reached this step, knob or fault.
+    /// The system file declares something that no run can exercise.
+    ImpossibleObligation(Obligation),
+    /// A large campaign never reached this step, knob or fault.
     NeverReached(Gap),
-    /// This assertion has held in no run of a large search.
+    /// This assertion in a tested program must hold at least once, but held in no run of a large campaign.
     NeverHeld(Property),
-    /// A file of the build has changed between two runs, as this sentence says.
-    Changed(String),
+    /// A host file changed after a run used it, so the runs tested different builds. The message names the file.
+    FileChanged(String),
 }
 
-/// The status of some runs, and their doubts.
+// RENAME Proof -> Assessment
+/// The exit status of a set of runs, with the reasons why they do not count as a pass.
 pub struct Proof {
+    /// One of the constants in [`exit`].
     pub status: u8,
+    // RENAME doubts -> inconclusive_reasons
+    /// The reasons why the runs tested too little. They are listed even if a violation determines the status.
     pub doubts: Vec<Doubt>,
 }
 
 impl<'a> Runs<'a> {
+    /// Starts the assessment of runs that stand alone: no other shards, no unreached features, and no other failures.
     pub fn new(system: &'a AnySystem, totals: &'a Totals) -> Self {
-        Self { system, totals, of_all_shards: totals, gaps: Some(&[]), other_failures: 0, changed_files: Vec::new() }
+        Self { system, totals, campaign_totals: totals, gaps: Some(&[]), other_failures: 0, changed_files: Vec::new() }
     }
 
-    /// Declares that the runs are one shard of a campaign, whose totals are `of_all_shards`.
-    pub fn among(self, of_all_shards: &'a Totals) -> Self {
-        Self { of_all_shards, ..self }
+    /// Declares that the runs are one shard of a campaign, and gives the totals of all its shards.
+    pub fn with_campaign_totals(self, campaign_totals: &'a Totals) -> Self {
+        Self { campaign_totals, ..self }
     }
 
-    /// Sets the things that the random plans of the campaign have never reached. `None` means that other shards may
-    /// still reach them.
+    /// Sets the steps, knobs, faults and other features that the campaign's random plans never reached. Pass `None` if
+    /// other shards may still reach them.
     pub fn with_gaps(self, gaps: Option<&'a [Gap]>) -> Self {
         Self { gaps, ..self }
     }
 
-    /// Sets the number of failures that are not known, including those of runs that the totals lack.
-    pub fn with_failures(self, other_failures: u64) -> Self {
+    /// Sets the number of failures that the totals may not include, such as saved plans that still fail. Any such
+    /// failure gives exit status 1, so leave out the known ones.
+    pub fn with_other_failures(self, other_failures: u64) -> Self {
         Self { other_failures, ..self }
     }
 
-    /// Sets the sentences that name each file which has changed since a run used it.
+    /// Sets the messages about host files that changed after a run used them. Any such change prevents a pass.
     pub fn with_changed_files(self, changed_files: Vec<String>) -> Self {
         Self { changed_files, ..self }
     }
 
-    /// Returns the exit status and the doubts of the runs. A failure that is not known takes precedence over all
-    /// doubts.
+    // RENAME proof -> assess
+    /// Determines the exit status. A failure that is not listed as known takes precedence over everything else.
     pub fn proof(&self) -> Proof {
-        let doubts = if self.totals.runs == 0 { Vec::new() } else { self.doubts() };
-        let status = match () {
-            () if self.totals.failed() + self.other_failures > 0 => exit::VIOLATION,
-            () if self.totals.runs == 0 => exit::NOTHING,
-            () if doubts.is_empty() => exit::PASSED,
-            () => exit::VOID,
+        let reasons = if self.totals.runs == 0 { Vec::new() } else { self.find_inconclusive_reasons() };
+        let status = if self.totals.failed() + self.other_failures > 0 {
+            exit::VIOLATION
+        } else if self.totals.runs == 0 {
+            exit::NOTHING
+        } else if reasons.is_empty() {
+            exit::PASSED
+        } else {
+            exit::VOID
         };
-        Proof { status, doubts }
+        Proof { status, doubts: reasons }
     }
 
-    fn doubts(&self) -> Vec<Doubt> {
+    /// Returns every reason why the runs tested too little to pass, in the order in which they are printed.
+    fn find_inconclusive_reasons(&self) -> Vec<Doubt> {
         let totals = self.totals;
-        let passed = self.totals.count(Class::Pass);
+        let passed = totals.count(Class::Pass);
+        let failed = totals.failed();
+        let mut reasons = Vec::new();
+
         let without_verdict = totals.count(Class::Harness) + totals.count(Class::Inconclusive);
-        let mut doubts = Vec::from_iter((without_verdict > 0).then_some(Doubt::NoVerdict(without_verdict)));
-        doubts.extend(totals.unarmed().map(|name| Doubt::Unarmed(name.to_owned())));
-        if known::hide_everything(&totals.known, passed, totals.failed()) {
-            doubts.push(Doubt::OnlyKnown);
-        } else if passed + totals.failed() == 0 && doubts.is_empty() {
-            doubts.push(Doubt::NoPass);
+        if without_verdict > 0 {
+            reasons.push(Doubt::NoVerdict(without_verdict));
         }
-        let evidence = &totals.evidence;
-        let of_all_shards = &self.of_all_shards.evidence;
-        let is_untested = |(row, _): (&Row, u64)| matches!(row, Row::OfPlan(position, false) if of_all_shards.count(&Row::OfPlan(*position, true)) == 0);
-        doubts.extend((doubts.is_empty() && evidence.rows().any(is_untested)).then_some(Doubt::NoPass));
-        doubts.extend(Some(evidence.count(&Row::Hidden)).filter(|runs| *runs > 0).map(Doubt::Hidden));
+        reasons.extend(totals.unarmed().map(|name| Doubt::Unarmed(name.to_owned())));
+        if known::only_known_failures(&totals.known, passed, failed) {
+            reasons.push(Doubt::OnlyKnown);
+        }
+        // `NoPass` says least about the cause, so it is given only if none of the reasons above applies.
+        if reasons.is_empty() && (passed + failed == 0 || self.has_untested_plan()) {
+            reasons.push(Doubt::NoPass);
+        }
+
+        let hidden = totals.evidence.count(&Row::Hidden);
+        if hidden > 0 {
+            reasons.push(Doubt::FailureMayBeHidden(hidden));
+        }
         // A system without checkers tests only that no process fails.
-        let is_silent = totals.checks.is_empty() && totals.facts.is_empty() && !self.system.checks.is_empty();
-        doubts.extend((is_silent && passed > 0).then_some(Doubt::Silent));
-        let obligations = self.of_all_shards.obligations(self.system);
-        doubts.extend(obligations::impossible(&obligations).cloned().map(Doubt::Impossible));
-        if let Some(gaps) = self.gaps.filter(|_| self.of_all_shards.runs >= gaps::RUNS_MIN) {
-            doubts.extend(gaps.iter().filter(|gap| gap.is_hole()).cloned().map(Doubt::NeverReached));
-            doubts.extend(self.of_all_shards.missed_properties().into_iter().map(Doubt::NeverHeld));
+        let nothing_checked = totals.checks.is_empty() && totals.facts.is_empty() && !self.system.checks.is_empty();
+        if nothing_checked && passed > 0 {
+            reasons.push(Doubt::Silent);
         }
-        doubts.extend(self.changed_files.iter().cloned().map(Doubt::Changed));
-        doubts
+
+        let obligations = self.campaign_totals.obligations(self.system);
+        reasons.extend(obligations::impossible(&obligations).cloned().map(Doubt::ImpossibleObligation));
+        if let Some(gaps) = self.gaps
+            && self.campaign_totals.runs >= gaps::RUNS_MIN
+        {
+            reasons.extend(gaps.iter().filter(|gap| gap.is_hole()).cloned().map(Doubt::NeverReached));
+            reasons.extend(self.campaign_totals.missed_properties().into_iter().map(Doubt::NeverHeld));
+        }
+        reasons.extend(self.changed_files.iter().cloned().map(Doubt::FileChanged));
+        reasons
+    }
+
+    /// Whether one of the saved plans given to `fuzz --plan` ran, but no shard had a run of it that proved anything.
+    fn has_untested_plan(&self) -> bool {
+        self.totals.evidence.rows().any(|(row, _)| match row {
+            Row::OfPlan(position, false) => self.campaign_totals.evidence.count(&Row::OfPlan(*position, true)) == 0,
+            _ => false,
+        })
     }
 }
 
 impl Proof {
-    /// Returns the status of several kept plans, each of which must prove something. The plan of a known failure may
-    /// fail as long as another plan passes.
-    pub fn together(all: &[Proof]) -> u8 {
-        let has_pass = all.iter().any(|proof| proof.status == exit::PASSED);
-        let is_accepted = |proof: &&Proof| has_pass && proof.status == exit::VOID && proof.doubts == [Doubt::OnlyKnown];
-        let statuses = all.iter().filter(|proof| !is_accepted(proof)).map(|proof| proof.status);
-        statuses.fold(exit::PASSED, Self::worse)
+    // RENAME together -> combined_status
+    /// Returns the exit status for replaying several saved plans, which is the worst of their statuses. A plan that
+    /// only hit known failures is ignored, as long as another plan passed.
+    pub fn together(assessments: &[Proof]) -> u8 {
+        let any_passed = assessments.iter().any(|assessment| assessment.status == exit::PASSED);
+        let is_ignored = |assessment: &Proof| {
+            any_passed && assessment.status == exit::VOID && assessment.doubts == [Doubt::OnlyKnown]
+        };
+        assessments
+            .iter()
+            .filter(|assessment| !is_ignored(assessment))
+            .map(|assessment| assessment.status)
+            .fold(exit::PASSED, Self::worse_status)
     }
 
-    /// Returns the status of two sets of runs, each of which must prove something.
-    pub fn worse(one: u8, other: u8) -> u8 {
+    /// Returns the worse of two exit statuses. From best to worst: passed, nothing ran, inconclusive, violation.
+    pub fn worse_status(one: u8, other: u8) -> u8 {
         exit::worse(&[exit::PASSED, exit::NOTHING, exit::VOID, exit::VIOLATION], one, other)
     }
 
-    /// Returns a failed case for each doubt, because CI servers show skipped runs as a success. Runs without a verdict
-    /// have cases of their own.
+    /// Returns a failed test case for each reason why the runs are inconclusive, because CI servers would show skipped
+    /// runs as a success. Runs without a verdict are left out, since they have their own test cases.
     pub fn cases(&self) -> impl Iterator<Item = Case> {
-        self.doubts.iter().filter(|doubt| !matches!(doubt, Doubt::NoVerdict(_))).map(|doubt| match doubt {
-            Doubt::Impossible(own) => {
-                Case { headline: own.line(), ..Case::void("obligations", &own.title(), &own.line()) }
+        self.doubts.iter().filter_map(|reason| match reason {
+            Doubt::NoVerdict(_) => None,
+            Doubt::ImpossibleObligation(obligation) => {
+                let line = obligation.line();
+                let case = Case::void("obligations", &obligation.title(), &line);
+                Some(Case { headline: line, ..case })
             }
-            _ => Case::void(CAMPAIGN, &doubt.title(), doubt.explanation()),
+            _ => Some(Case::void(CAMPAIGN_SUITE, &reason.title(), reason.explanation())),
         })
     }
 
-    /// Returns the kinds of the doubts, each once, for `--json`.
+    // RENAME doubt_kinds -> inconclusive_kinds
+    /// Returns the `doubts` field of `--json`: the distinct kinds of reasons why the runs are inconclusive.
     pub(crate) fn doubt_kinds(&self) -> Vec<&'static str> {
         let mut kinds: Vec<_> = self.doubts.iter().map(Doubt::kind).collect();
         kinds.dedup();
         kinds
     }
 
-    /// Returns a line for each doubt, unless a failure takes precedence over the doubts.
+    /// Returns one line for each reason why the runs are inconclusive, or an empty string if the status is not 3.
     pub fn lines(&self) -> String {
-        let shown = self.doubts.iter().filter(|_| self.status == exit::VOID);
-        shown.map(|doubt| format!("{}\n", doubt.line())).collect()
+        if self.status != exit::VOID {
+            return String::new();
+        }
+        self.doubts.iter().map(|reason| format!("{}\n", reason.line())).collect()
     }
 }
 
 impl Doubt {
-    /// Returns the kind of the doubt as `--json` names it.
+    /// Returns the identifier for this kind of reason in the `doubts` field of `--json`.
     fn kind(&self) -> &'static str {
         match self {
             Self::NoVerdict(_) => "no-verdict",
             Self::Unarmed(_) => "unarmed",
             Self::OnlyKnown => "only-known",
             Self::NoPass => "no-pass",
-            Self::Hidden(_) => "hidden",
+            Self::FailureMayBeHidden(_) => "hidden",
             Self::Silent => "nothing-checked",
-            Self::Impossible(_) => "cannot-be-met",
+            Self::ImpossibleObligation(_) => "cannot-be-met",
             Self::NeverReached(_) => "never-reached",
             Self::NeverHeld(_) => "never-held",
-            Self::Changed(_) => "another-build",
+            Self::FileChanged(_) => "another-build",
         }
     }
 
-    /// Returns the title and the explanation of the doubt, on one line.
+    /// Formats the reason as one line for the terminal, with a title and an explanation.
     pub fn line(&self) -> String {
         match self {
-            Self::Impossible(own) => own.line(),
+            Self::ImpossibleObligation(obligation) => obligation.line(),
             _ => format!("{}: {}", self.title(), self.explanation()),
         }
     }
 
-    /// Returns the name of the doubt's test case, by which a CI server recognises it in a later job.
+    /// Returns a short title for the reason. It also names the test case by which a CI server tracks it across jobs.
     fn title(&self) -> String {
-        inline(&match self {
+        let title = match self {
             Self::NoVerdict(runs) => format!("{} without a verdict", counted(*runs, "run")),
             Self::Unarmed(name) => format!("unarmed: {name}"),
             Self::OnlyKnown => "only known failures".to_owned(),
             Self::NoPass => "no pass".to_owned(),
-            Self::Hidden(runs) => format!("{} with a new excuse", counted(*runs, "run")),
+            Self::FailureMayBeHidden(runs) => format!("{} with a new excuse", counted(*runs, "run")),
             Self::Silent => "nothing checked".to_owned(),
-            Self::Impossible(own) => own.title(),
+            Self::ImpossibleObligation(obligation) => obligation.title(),
             Self::NeverReached(gap) => format!("never reached: {} {}", gap.what.as_str(), gap.name),
             Self::NeverHeld(property) => format!("never held: {} {}", property.kind, property.name),
-            Self::Changed(change) => format!("another build: {change}"),
-        })
+            Self::FileChanged(change) => format!("another build: {change}"),
+        };
+        inline(&title)
     }
 
+    /// Returns the text after the title, which tells the user why the runs are inconclusive or what to do about it.
     fn explanation(&self) -> &'static str {
         match self {
             Self::NoVerdict(_) => "they prove nothing",
             Self::Unarmed(_) => "too many runs did not reach their trigger, so they prove nothing",
             Self::OnlyKnown => "every run ended in a known failure, so nothing else was tested",
             Self::NoPass => "no run has tested what its plan is about, so the runs prove nothing",
-            Self::Hidden(_) => "the failure of the plan may be behind it, so the other passes prove nothing",
+            Self::FailureMayBeHidden(_) => {
+                "the failure of the plan may be behind it, so the other passes prove nothing"
+            }
             Self::Silent => "no process reported a fact, and no checker had anything to check",
-            Self::Impossible(_) => "correct the system file",
+            Self::ImpossibleObligation(_) => "correct the system file",
             Self::NeverReached(_) => "no run of this campaign reached it, and no reason is known",
             Self::NeverHeld(_) => "no run of this campaign reached it, so the workload or the assertion is wrong",
-            Self::Changed(_) => "the earlier runs say nothing about the present files; add --new-build",
+            Self::FileChanged(_) => "the earlier runs say nothing about the present files; add --new-build",
         }
     }
 }
@@ -238,22 +295,22 @@ mod tests {
     use super::*;
     use crate::{cli::campaign::coverage::LACKING, counter::Counter, run::Target};
 
-    /// The totals of one scenario with these numbers of runs in each class.
+    /// Builds the totals of one scenario, from the number of runs in each class.
     fn totals(classes: &[(&str, u64)]) -> Totals {
         let mut totals = Totals { runs: classes.iter().map(|(_, runs)| runs).sum(), ..Totals::default() };
         totals.classes = classes.iter().map(|(class, runs)| ((*class).to_owned(), *runs)).collect();
         totals.known.extend(totals.classes.get(known::KNOWN).map(|runs| ("f".to_owned(), *runs)));
-        totals.drawn.insert("s".to_owned(), (totals.runs, totals.count(Class::Unarmed)));
+        totals.by_scenario.insert("s".to_owned(), (totals.runs, totals.count(Class::Unarmed)));
         totals.checks.insert("c".to_owned(), 1);
         totals
     }
 
-    fn proof(totals: &Totals) -> Proof {
+    fn assess(totals: &Totals) -> Proof {
         Runs::new(AnySystem::of::<Counter>(), totals).proof()
     }
 
     #[test]
-    fn a_violation_outranks_doubts_and_only_a_pass_gives_status_0() {
+    fn violation_takes_precedence_and_status_0_requires_a_pass() {
         for (classes, status) in [
             (&[][..], exit::NOTHING),
             (&[("pass", 3)], exit::PASSED),
@@ -271,9 +328,10 @@ mod tests {
             (&[(LACKING, 3)], exit::VOID),
             (&[(LACKING, 3), ("pass", 1)], exit::PASSED),
         ] {
-            let proof = proof(&totals(classes));
-            assert_eq!(proof.status, status, "{classes:?}");
-            let has_failed_case = proof.cases().next().is_some() || matches!(proof.doubts[..], [Doubt::NoVerdict(_)]);
+            let assessment = assess(&totals(classes));
+            assert_eq!(assessment.status, status, "{classes:?}");
+            let has_failed_case =
+                assessment.cases().next().is_some() || matches!(assessment.doubts[..], [Doubt::NoVerdict(_)]);
             assert!(status != exit::VOID || has_failed_case, "{classes:?}");
         }
     }
@@ -281,32 +339,34 @@ mod tests {
     #[test]
     fn scenarios_with_one_unarmed_run_each_prove_nothing() {
         let mut two = totals(&[("unarmed", 2)]);
-        two.drawn = [("a".to_owned(), (1, 1)), ("b".to_owned(), (1, 1))].into();
-        assert_eq!(proof(&two).status, exit::VOID);
+        two.by_scenario = [("a".to_owned(), (1, 1)), ("b".to_owned(), (1, 1))].into();
+        assert_eq!(assess(&two).status, exit::VOID);
     }
 
     #[test]
-    fn runs_without_a_fact_and_a_check_prove_nothing() {
-        let silent = |classes| proof(&Totals { checks: <_>::default(), ..totals(classes) }).status;
+    fn runs_that_report_and_check_nothing_are_inconclusive() {
+        let silent = |classes| assess(&Totals { checks: <_>::default(), ..totals(classes) }).status;
         assert_eq!([silent(&[("pass", 3)]), silent(&[("pass", 3), ("crash", 1)])], [exit::VOID, exit::VIOLATION]);
     }
 
     #[test]
-    fn only_a_whole_large_search_fails_because_of_a_hole() {
-        let hole = [Gap { what: Target::Step, name: "cut".to_owned(), reason: None }];
+    fn unreached_step_counts_only_in_a_large_and_complete_search() {
+        let unreached = [Gap { what: Target::Step, name: "cut".to_owned(), reason: None }];
         let status = |runs, gaps| {
             Runs::new(AnySystem::of::<Counter>(), &totals(&[("pass", runs)])).with_gaps(gaps).proof().status
         };
-        assert_eq!([status(200, Some(&hole)), status(199, Some(&hole)), status(200, None)], [3, 0, 0]);
+        assert_eq!([status(200, Some(&unreached)), status(199, Some(&unreached)), status(200, None)], [3, 0, 0]);
     }
 
     #[test]
-    fn each_kept_plan_must_prove_something() {
-        let together =
-            |classes: &[&str]| Proof::together(&Vec::from_iter(classes.iter().map(|it| proof(&totals(&[(it, 1)])))));
-        assert_eq!(together(&["pass", LACKING]), exit::VOID);
-        assert_eq!(together(&["pass", "known"]), exit::PASSED);
-        assert_eq!(together(&["known", "known"]), exit::VOID);
-        assert_eq!(together(&["safety", LACKING]), exit::VIOLATION);
+    fn each_saved_plan_must_prove_something() {
+        let combined = |classes: &[&str]| {
+            let assessments: Vec<_> = classes.iter().map(|class| assess(&totals(&[(class, 1)]))).collect();
+            Proof::together(&assessments)
+        };
+        assert_eq!(combined(&["pass", LACKING]), exit::VOID);
+        assert_eq!(combined(&["pass", "known"]), exit::PASSED);
+        assert_eq!(combined(&["known", "known"]), exit::VOID);
+        assert_eq!(combined(&["safety", LACKING]), exit::VIOLATION);
     }
 }

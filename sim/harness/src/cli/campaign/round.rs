@@ -1,6 +1,7 @@
-//! Tries the round in which a plan has failed on its own.
+//! Reruns only the round in which a plan failed, as a cheap first attempt at a smaller reproduction.
 //!
-//! A plan may chain dozens of rounds, and most failures need only one. That costs a single short run to find out.
+//! A generated plan may chain dozens of rounds: groups of steps that combine a cluster condition, an activity and a
+//! fault. Most failures need only one of them, and a single short run shows whether that is the case.
 
 use std::ops::ControlFlow;
 
@@ -16,25 +17,37 @@ use crate::{
     run::RunOptions,
 };
 
-/// Returns the failing round as a plan, with its run, if it fails in the same way as the whole plan did in `done`.
+// RENAME alone -> run_failing_round
+/// Runs the round (a self-contained group of steps) in which `plan` failed, as a plan of its own. `done` is the run of
+/// the whole plan, and `without_checks` names the checkers that were disabled in it.
+///
+/// Returns the shorter plan and its run if it fails with the same fingerprint, and is not accepted as a known failure.
 pub fn alone(
     pool: &Pool,
     plan: &AnyPlan,
     done: &Done,
     without_checks: &[String],
 ) -> std::io::Result<Option<(AnyPlan, Done)>> {
-    let is_violation = done.result.verdict.class.is_violation();
-    let Some(round) = is_violation.then(|| plan.system.backend.failing_round(plan, &done.result)).flatten() else {
+    if !done.result.verdict.class.is_violation() {
         return Ok(None);
-    };
+    }
+    let Some(round) = plan.system.backend.failing_round(plan, &done.result) else { return Ok(None) };
+
     let options = RunOptions { without_checks: without_checks.to_vec(), ..RunOptions::default() };
     let job = Job { options, ..Job::new(done.number, &round) };
-    let mut same = None;
-    Pool { jobs: 1, repeat_one_of: 0, ..*pool }.run(std::iter::once(job), |other| {
-        same = Some(other).filter(|other| other.result.verdict.fingerprint == done.result.verdict.fingerprint);
+    let mut round_run = None;
+    Pool { jobs: 1, repeat_one_of: 0, ..*pool }.run(std::iter::once(job), |finished| {
+        round_run = Some(finished);
         ControlFlow::Continue(())
     })?;
-    // The round may have a cause that an entry of `known` names, although the whole plan did not.
-    let same = same.filter(|same| !known::accepts(&plan.body.known_failures, &round, &same.result));
-    Ok(same.map(|same| (round, same)))
+    let Some(round_run) = round_run else { return Ok(None) };
+
+    if round_run.result.verdict.fingerprint != done.result.verdict.fingerprint {
+        return Ok(None);
+    }
+    // The round may match the cause of a `known` entry, although the whole plan did not.
+    if known::accepts(&plan.body.known_failures, &round, &round_run.result) {
+        return Ok(None);
+    }
+    Ok(Some((round, round_run)))
 }

@@ -1,7 +1,7 @@
-//! The totals of `run`, by scenario and by history.
+//! Counts the results of the `run` command per scenario, for its summary table and for `--json`.
 //!
-//! A history whose runs do not reach their triggers proves nothing, so the totals count those runs
-//! apart.
+//! Plans that re-enact a historic incident (their *history*) get a row of their own. A row whose runs too often miss
+//! what they were meant to test proves nothing, so these *unarmed* runs are counted separately, along with the reasons.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,85 +15,94 @@ use crate::{
     verdict::{self, Class},
 };
 
-/// The totals of all runs so far.
+/// The counters from which the `run` command prints its summary.
 #[derive(Debug, Default)]
 pub struct Tally {
-    /// The rows by scenario and history. The history is empty for plans that re-enact none.
+    /// The counters for each scenario and re-enacted incident. The incident is empty for plans that re-enact none.
     pub rows: BTreeMap<(String, String), Row>,
-    /// The sums of all runs.
+    /// The sums over all runs.
     pub totals: Totals,
-    /// The steps that did nothing.
+    /// The plan steps that had no effect, by kind and reason.
     pub idle_steps: Causes,
-    /// The steps that did nothing in runs that were unarmed because no fault had an effect.
+    // RENAME disarming_steps -> idle_steps_in_unarmed_runs
+    /// The plan steps that had no effect, only from runs that proved nothing because none of their faults took effect.
     pub disarming_steps: Causes,
-    /// Why runs were unarmed.
+    /// The explanations of the runs that were unarmed, that is, missed what they were meant to test.
     pub why_unarmed: Causes,
 }
 
-/// Counts texts by their cause. Texts that differ only in their numbers count as one cause.
+// RENAME Causes -> MessageCounts
+/// Counts how often each message occurred, treating messages that differ only in their numbers as the same. It maps
+/// each normalised message to its count and one example.
 #[derive(Debug, Default)]
 pub struct Causes(BTreeMap<String, (u64, String)>);
 
 impl Causes {
-    fn add(&mut self, text: String) {
-        let (count, example) = self.0.entry(verdict::normal(&text)).or_insert_with(|| (0, text.clone()));
+    /// Counts one occurrence of a message.
+    fn add(&mut self, message: String) {
+        let (count, example) = self.0.entry(verdict::normal(&message)).or_insert_with(|| (0, message.clone()));
         *count += 1;
-        // The example does not depend on the order in which runs finish.
-        *example = text.min(std::mem::take(example));
+        // Keep the smallest message, so that the example does not depend on the order in which runs finish.
+        if message < *example {
+            *example = message;
+        }
     }
 
-    /// Each cause with its count and one of its texts, the most frequent one first.
+    /// Returns the count and an example of each message, the most frequent first.
     pub fn sorted(&self) -> Vec<&(u64, String)> {
-        let mut all: Vec<_> = self.0.values().collect();
-        all.sort_by_key(|(count, _)| std::cmp::Reverse(*count));
-        all
+        let mut messages: Vec<_> = self.0.values().collect();
+        messages.sort_by_key(|(count, _)| std::cmp::Reverse(*count));
+        messages
     }
 }
 
-/// The totals of some runs.
+// RENAME Row -> TallyRow
+/// The counters for one row of the summary table of `run`, usually the runs of one scenario. `--json` prints them, too.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Row {
+    // RENAME drawn -> runs
     /// The number of runs.
+    #[serde(rename = "drawn")]
     pub drawn: u64,
-    /// The number of runs that reached every trigger.
+    /// The number of runs that reached all of their triggers, the events that a run must reach to count as a pass.
     pub armed: u64,
-    /// The number of runs in each class. Known failures count as a class of their own.
+    /// The number of runs per verdict class. Known failures count as a class of their own.
     pub classes: BTreeMap<&'static str, u64>,
-    /// Steps of all traces.
+    /// The number of steps in all traces. These are the simulator's steps, not the plan's.
     pub steps: u64,
-    /// Events that checkers saw.
+    /// The number of events that the checkers saw.
     pub events: u64,
-    /// Client operations that succeeded.
+    /// The number of client operations that succeeded.
     pub operations: u64,
-    /// Simulated time, in nanoseconds.
+    /// The simulated time of all runs.
     pub simulated_ns: u64,
     /// How often each kind of fault took effect.
     pub faults: BTreeMap<String, u64>,
-    /// How often a step of a kind did nothing, by kind and reason.
+    /// How often a plan step had no effect, by kind and reason.
     pub idle_steps: BTreeMap<String, u64>,
     /// The checkers that had at least one event to check.
     pub checks: BTreeSet<String>,
 }
 
 impl Row {
-    /// The number of runs in a class.
+    /// Returns the number of runs in a verdict class, not counting known failures.
     pub fn count(&self, class: Class) -> u64 {
         self.classes.get(class.as_str()).copied().unwrap_or(0)
     }
 
-    /// The number of runs in the classes that `is_counted` accepts.
+    /// Returns the number of runs in the verdict classes for which `is_counted` is true.
     pub fn count_if(&self, is_counted: impl Fn(Class) -> bool) -> u64 {
         Class::ALL.iter().filter(|class| is_counted(**class)).map(|class| self.count(*class)).sum()
     }
 
-    /// Adds the totals of other runs.
+    /// Adds the counters of another row to this one.
     pub fn add(&mut self, other: &Row) {
         self.drawn += other.drawn;
         self.armed += other.armed;
         self.steps += other.steps;
         self.events += other.events;
         self.operations += other.operations;
-        // A program that waits for ever may have waited for years.
+        // A program that waits forever can use up years of simulated time.
         self.simulated_ns = self.simulated_ns.saturating_add(other.simulated_ns);
         for (class, count) in &other.classes {
             *self.classes.entry(class).or_default() += count;
@@ -109,29 +118,31 @@ impl Row {
 }
 
 impl Tally {
-    /// Adds a run.
+    /// Counts a finished run, both in the totals and in the row of its scenario.
     pub(crate) fn add(&mut self, plan: &AnyPlan, result: &RunResult) {
-        let key = (plan.row().to_owned(), plan.history.clone().unwrap_or_default());
         let stats = &result.stats;
         let class = result.verdict.class;
-        let ran = Ran::new(plan, result, false, &plan.body.known_failures);
-        self.totals.add(&ran);
+        let run = Ran::new(plan, result, false, &plan.body.known_failures);
+        self.totals.add(&run);
         if class == Class::Unarmed {
             self.why_unarmed.add(result.verdict.detail.clone());
         }
+
         let mut idle_steps = BTreeMap::new();
         for idle in &stats.idle_steps {
             *idle_steps.entry(format!("`{}`: {}", idle.kind, verdict::normal(&idle.why))).or_default() += 1;
-            let text = format!("`{}`: {}", idle.kind, idle.why);
+            let message = format!("`{}`: {}", idle.kind, idle.why);
             if class == Class::Unarmed && result.verdict.check == FAULTS_TOOK_EFFECT {
-                self.disarming_steps.add(text.clone());
+                self.disarming_steps.add(message.clone());
             }
-            self.idle_steps.add(text);
+            self.idle_steps.add(message);
         }
+
+        let key = (plan.row().to_owned(), plan.history.clone().unwrap_or_default());
         self.rows.entry(key).or_default().add(&Row {
             drawn: 1,
             armed: u64::from(result.is_armed() && !matches!(class, Class::Unarmed | Class::Harness)),
-            classes: BTreeMap::from([(ran.class_name(), 1)]),
+            classes: BTreeMap::from([(run.class_name(), 1)]),
             steps: stats.steps,
             events: stats.events,
             operations: stats.operations_committed,
@@ -142,16 +153,21 @@ impl Tally {
         });
     }
 
-    /// The totals of all rows.
+    /// Returns the sum of all rows.
     pub fn total(&self) -> Row {
         let mut total = Row::default();
-        self.rows.values().for_each(|row| total.add(row));
+        for row in self.rows.values() {
+            total.add(row);
+        }
         total
     }
 
-    /// Scenarios and histories whose triggers were reached too seldom.
+    // RENAME unarmed -> unarmed_rows
+    /// Returns the scenario and incident of each row in which too many runs missed what they were meant to test.
     pub fn unarmed(&self) -> impl Iterator<Item = &(String, String)> {
-        let is_unarmed = |row: &Row| self.totals.are_too_many(row.count(Class::Unarmed), row.drawn);
-        self.rows.iter().filter(move |(_, row)| is_unarmed(row)).map(|(key, _)| key)
+        self.rows
+            .iter()
+            .filter(|(_, row)| self.totals.are_too_many_unarmed(row.count(Class::Unarmed), row.drawn))
+            .map(|(key, _)| key)
     }
 }

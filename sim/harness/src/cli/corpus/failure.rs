@@ -1,22 +1,22 @@
-//! One failure of a corpus: a directory with its plans, its report, and its record.
+//! Reads and writes one failure in a corpus: a directory with its plans, its reports, and its record, `verdict.json`.
 //!
-//! The directory is created under another name and then renamed, so that it is either complete or absent. Later, each
-//! file is replaced as a whole. Every change needs the lock of the corpus.
+//! The directory is filled under a temporary name and then renamed, so it is either complete or absent. After that,
+//! each file is replaced atomically. Every change requires the corpus lock.
 
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
 use super::{
-    folder::{Header, Identity},
-    reader::{self, FORMAT, Form, Reader},
+    header::{Header, Identity},
+    reader::{self, CorpusFile, FORMAT_VERSION, Reader},
 };
 use crate::{
     any::{AnyPlan, Systems},
     cli::{
         called,
         campaign::{
-            keep::{self, PARTIAL},
+            keep::{self, PARTIAL_EXTENSION},
             known,
             pool::Done,
         },
@@ -28,223 +28,259 @@ use crate::{
     verdict::Class,
 };
 
-/// The name of the file with the plan that has failed.
-pub const ORIGINAL: &str = "original.toml";
-/// The name of the file with the smallest plan so far that fails in the same way.
-pub const SHRUNK: &str = "shrunk.toml";
-/// The name of the file with the report as text.
-pub const REPORT: &str = "report.txt";
-/// The name of the file with the page that explains the failure.
+/// The file in a failure's directory that holds the plan as it first failed, before shrinking.
+pub const ORIGINAL_PLAN_FILE: &str = "original.toml";
+
+/// The file in a failure's directory that holds the smallest plan found so far that fails in the same way.
+pub const SHRUNK_PLAN_FILE: &str = "shrunk.toml";
+
+/// The file in a failure's directory that holds the text report of the original plan.
+pub const TEXT_REPORT_FILE: &str = "report.txt";
+
+// RENAME PAGE -> HTML_REPORT_FILE
+/// The file in a failure's directory that holds the HTML report of the original plan.
 pub const PAGE: &str = "report.html";
-/// The name of the file with the record of the failure, which programs read.
-pub const VERDICT: &str = "verdict.json";
 
-/// The campaign number of a failure that comes from another corpus. Its own number would be valid only there.
-pub const MERGED: u64 = 0;
+/// The file in a failure's directory that holds its [`FailureRecord`].
+const RECORD_FILE: &str = "verdict.json";
 
-/// The length of the readable part of a directory's name.
-const NAME_MAX: usize = 72;
+/// The campaign number of a failure that was merged from another corpus, whose numbers mean nothing in this one. A
+/// record that was rebuilt after damage also has this number. Real campaigns are numbered from 1.
+pub const UNKNOWN_CAMPAIGN: u64 = 0;
 
-/// The content of `verdict.json`.
+/// The most characters of a fingerprint that appear in the name of a failure's directory, before the hash.
+const READABLE_NAME_LEN_MAX: usize = 72;
+
+/// The number of hex digits in a [`short_hash`].
+const SHORT_HASH_LEN: usize = 8;
+
+/// The metadata of a failure in a corpus: its verdict, where it was found, and the results of shrinking and replaying
+/// it. This is the content of `verdict.json`, and part of the output of `--json`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Record {
-    /// The version of the file.
+pub struct FailureRecord {
+    /// The format version. Its key also identifies the kind of file.
     pub reenact_failure: u64,
-    /// The fingerprint.
+    /// The identifier by which failures are grouped, such as `acknowledged/lost-write`.
     pub fingerprint: String,
-    /// The class of the verdict.
+    /// The class of the verdict, such as `safety` or `crash`.
     pub class: Class,
-    /// The checker that reported the failure.
+    /// The name of the checker that reported the failure.
     pub check: String,
-    /// The detail of the verdict.
+    /// The checker's description of what went wrong.
     pub detail: String,
-    /// The campaign that found the failure first.
+    /// The number of the campaign that first found this bug, possibly with another plan, or [`UNKNOWN_CAMPAIGN`].
     pub first_campaign: u64,
-    /// The campaign that found the kept plan.
+    /// The number of the campaign that found the saved plan, or [`UNKNOWN_CAMPAIGN`].
     pub campaign: u64,
-    /// The build that ran the kept plan.
+    /// The build of Reenact that ran the saved plan.
     pub build: String,
-    /// The scenario of the kept plan.
+    /// The scenario that generated the saved plan.
     pub scenario: String,
-    /// The seed of the kept plan, as text, because some JSON readers round large numbers.
+    /// The seed of the saved plan. It is a string, because some JSON readers round large numbers.
     pub seed: String,
-    /// The defects that were switched on.
+    /// The historic bugs that the plan enables in the system.
     pub defects: Vec<String>,
-    /// The step of the trace at which the verdict was reached.
+    /// The step of the trace (not of the plan) at which the run failed.
     pub step: u64,
-    /// The simulated time of that step, in nanoseconds.
+    /// The simulated time at which the run failed.
     pub time_ns: u64,
-    /// The number of steps of the kept plan.
+    /// The number of steps in the original plan.
     pub plan_steps: usize,
-    /// The result of shrinking.
+    /// The result of the last attempt to shrink the plan, if there was one.
     pub shrunk: Option<Shrunk>,
-    /// Whether the workers that repeated the run were killed.
+    /// Whether Reenact could not check that the failure reproduces, because the workers that repeated it were killed.
     #[serde(default)]
     pub is_unconfirmed: bool,
-    /// The result of the kept plan without its faults.
+    /// The result of running the original plan without its faults, if that was tried.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) without_faults: Option<Blame>,
-    /// The kinds of steps, crash points and choices of the kept plan that may have caused the failure. `None` if the
-    /// fingerprint alone tells bugs apart.
+    /// The step kinds, crash points and choices in the original plan that may have caused the failure. `None` if the
+    /// fingerprint is enough to identify the bug.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ingredients: Option<Vec<String>>,
-    /// The ingredients that the shrunk plan still needs. `None` if they are not known.
+    /// The step kinds, crash points and choices that the failure still needs after shrinking. They distinguish bugs
+    /// with the same fingerprint. `None` if they have not been determined.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<Vec<String>>,
-    /// The latest replay by a later campaign.
+    /// The most recent replay of the saved plans by a later campaign.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replay: Option<Replay>,
 }
 
-/// A replay of the plans of a failure.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Replay {
-    /// The digest of the campaign's identity. Unlike its number, that is valid in any corpus.
-    pub with: String,
-    /// The result.
-    pub result: Replayed,
+impl CorpusFile for FailureRecord {
+    const VERSION_KEY: &str = "reenact_failure";
 }
 
-/// The result of a replay. Of the results of two plans, the greater one counts.
+/// Records that a later campaign ran a saved failure's plans again, to see whether the bug still exists.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Replay {
+    /// The [`Identity::digest`] of the replaying campaign. Unlike a campaign number, it stays valid after a merge.
+    #[serde(rename = "with")]
+    pub identity_digest: String,
+    /// Whether the plans still failed.
+    pub result: ReplayResult,
+}
+
+/// Whether a saved failure still occurred when a later campaign replayed its plans. The variants are ordered: if the
+/// runs of one failure disagree, the greatest result counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Replayed {
-    /// No plan fails, and one has passed with all that the failure needed.
+pub enum ReplayResult {
+    /// No plan failed, and at least one passed under the conditions of the original failure.
     Gone,
-    /// No run proves anything, or one has another failure, which may hide this one.
+    /// No run proved anything, or one ended in a different failure that may hide this one.
     Unknown,
-    /// The original plan has the failure, and the shrunk one does not.
+    /// The original plan reproduced the failure, but the shrunk plan did not.
     OnlyOriginalFails,
-    /// The smallest plan has the failure.
+    /// The smallest saved plan reproduced the failure.
     Fails,
 }
 
-impl Replayed {
-    /// Whether the failure still exists.
-    pub fn fails(self) -> bool {
+impl ReplayResult {
+    /// Whether either of the saved plans reproduced the failure.
+    pub fn still_fails(self) -> bool {
         self >= Self::OnlyOriginalFails
     }
 }
 
-/// The result of shrinking a failure.
+/// The statistics that a failure's record keeps about shrinking its plan. The shrunk plan itself is in `shrunk.toml`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Shrunk {
-    /// The number of steps that are left.
+    /// The number of plan steps that are left.
     pub plan_steps: usize,
-    /// The number of plans that the search ran.
+    /// The number of candidate plans that were run.
     pub attempts: u64,
-    /// Whether the search tried every simplification. It stops early if the time runs out.
+    /// Whether shrinking tried every simplification, rather than running out of time.
     pub is_done: bool,
-    /// The real time of the search, in seconds.
+    /// The wall-clock seconds spent on shrinking. An error counts as the whole budget, so that it is not retried.
     pub spent_s: u64,
-    /// The build with which the shrunk plan fails.
+    /// The build of Reenact that shrank the plan.
     pub build: String,
-    /// Why the search failed, if it did.
-    pub trouble: Option<String>,
+    /// Why the plan could not be shrunk, if it could not.
+    #[serde(rename = "trouble")]
+    pub error: Option<String>,
 }
 
-impl Form for Record {
-    const KEY: &str = "reenact_failure";
-}
-
-/// A failure with its directory.
+/// A failure that is saved in a corpus, as loaded from its directory.
 #[derive(Clone)]
-pub struct Failure {
-    /// The directory.
+pub struct CorpusFailure {
+    // RENAME folder -> dir
+    /// The failure's own directory, below `failures/`.
     pub folder: PathBuf,
-    /// The record.
-    pub record: Record,
-    /// The original plan. `None` if it is absent or cannot be used.
+    /// The content of `verdict.json`.
+    pub record: FailureRecord,
+    /// The plan as it first failed. `None` if the file is missing, damaged, or not readable by this build.
     pub original: Option<AnyPlan>,
-    /// The shrunk plan. `None` if it is absent or cannot be used.
+    /// The smallest plan so far with the same failure. `None` if the file is missing, damaged, or not readable by this
+    /// build.
     pub shrunk: Option<AnyPlan>,
 }
 
-impl Failure {
-    /// Reads a failure. If the record is damaged, a new one is made from the plan's `[recorded]`
-    /// table.
-    pub fn read(systems: Systems, folder: &Path, reader: &mut Reader) -> anyhow::Result<Option<Self>> {
-        let record = reader.json::<Record>(&folder.join(VERDICT))?;
-        let fingerprint = record.as_ref().map(|record| record.fingerprint.as_str());
-        let original = read_plan(systems, &folder.join(ORIGINAL), fingerprint, reader)?;
+impl CorpusFailure {
+    /// Loads the failure in `dir`. If its record is missing or damaged, this rebuilds it from a plan's `[recorded]`
+    /// table, and a repairing reader also saves the result. Returns `None` if no plan is usable for that.
+    pub fn read(systems: Systems, dir: &Path, reader: &mut Reader) -> anyhow::Result<Option<Self>> {
+        let stored_record = reader.read_json::<FailureRecord>(&dir.join(RECORD_FILE))?;
+        let fingerprint = stored_record.as_ref().map(|record| record.fingerprint.as_str());
+        let original = read_plan(systems, &dir.join(ORIGINAL_PLAN_FILE), fingerprint, reader)?;
         let fingerprint = fingerprint.or_else(|| Some(&original.as_ref()?.recorded.as_ref()?.fingerprint));
-        let shrunk = read_plan(systems, &folder.join(SHRUNK), fingerprint, reader)?;
-        let has_record = record.is_some();
-        let Some(mut record) = record.or_else(|| record_of_plan(original.as_ref().or(shrunk.as_ref())?)) else {
-            reader.damaged(folder, "the directory has neither a record nor a plan with an outcome");
+        let shrunk = read_plan(systems, &dir.join(SHRUNK_PLAN_FILE), fingerprint, reader)?;
+
+        let is_rebuilt = stored_record.is_none();
+        let record = stored_record.or_else(|| FailureRecord::from_plan(original.as_ref().or(shrunk.as_ref())?));
+        let Some(mut record) = record else {
+            reader.report_damage(dir, "the directory has neither a record nor a plan with an outcome");
             return Ok(None);
         };
-        record.shrunk = record.shrunk.filter(|known| known.trouble.is_some() || shrunk.is_some());
-        let failure = Self { folder: folder.to_owned(), record, original, shrunk };
-        if reader.is_repairing() && !has_record {
-            failure.save()?;
+        // If the shrunk plan is lost, forget that shrinking succeeded.
+        record.shrunk = record.shrunk.filter(|statistics| statistics.error.is_some() || shrunk.is_some());
+
+        let failure = Self { folder: dir.to_owned(), record, original, shrunk };
+        if reader.is_repairing() && is_rebuilt {
+            failure.save_record()?;
         }
         Ok(Some(failure))
     }
 
-    /// Writes the record.
-    pub fn save(&self) -> anyhow::Result<()> {
-        reader::write(&self.folder.join(VERDICT), &self.record)
+    /// Writes `verdict.json`. The caller must hold the corpus lock.
+    pub fn save_record(&self) -> anyhow::Result<()> {
+        reader::write_json(&self.folder.join(RECORD_FILE), &self.record)
     }
 
-    /// The name of the directory.
+    /// Returns the name of the failure's directory, by which commands refer to it.
     pub fn name(&self) -> String {
         self.folder.file_name().unwrap_or_default().to_string_lossy().into_owned()
     }
 
-    /// Returns the key of the failure in `still_fail`: its fingerprint, or the name of its directory if other bugs may
-    /// have this fingerprint.
-    pub fn key(&self) -> String {
-        if self.record.is_one_of_many() { self.name() } else { self.record.fingerprint.clone() }
+    /// Returns the key under which a campaign notes, in `still_fail`, that replaying this failure reproduced it. That
+    /// is the fingerprint, or the directory name if other bugs may share the fingerprint.
+    pub fn still_fail_key(&self) -> String {
+        let may_share_fingerprint = self.record.ingredients.is_some() && self.record.campaign != UNKNOWN_CAMPAIGN;
+        if may_share_fingerprint { self.name() } else { self.record.fingerprint.clone() }
     }
 
-    /// Whether the run of another record should replace the kept one. A plan of another build may
-    /// no longer fail. Within one build, a confirmed failure is better than an unconfirmed one, and
-    /// then the one with fewer steps.
-    pub fn yields_to(&self, other: &Record) -> bool {
-        let rank = |record: &Record| (record.is_unconfirmed, record.step);
+    /// Whether another run with the same fingerprint is a better example of this failure than the saved original plan.
+    ///
+    /// It is if the saved plan is lost, or comes from another build and so may no longer fail. Within one build, a run
+    /// that was reproduced beats one that was not, and then the run that failed at the earlier trace step wins.
+    pub fn should_be_replaced_by(&self, other: &FailureRecord) -> bool {
+        let rank = |record: &FailureRecord| (record.is_unconfirmed, record.step);
         self.original.is_none() || self.record.build != other.build || rank(other) < rank(&self.record)
     }
 
-    /// The plans that can be used, the shrunk one first.
+    /// Returns the usable plans with their paths: first the shrunk plan, then the original.
     pub fn plans(&self) -> impl Iterator<Item = (PathBuf, &AnyPlan)> {
-        let path = |name, plan: &Option<AnyPlan>| plan.as_ref().map(|_| self.folder.join(name));
-        let paths = [path(SHRUNK, &self.shrunk), path(ORIGINAL, &self.original)];
-        paths.into_iter().flatten().zip(self.shrunk.iter().chain(&self.original))
+        [(SHRUNK_PLAN_FILE, &self.shrunk), (ORIGINAL_PLAN_FILE, &self.original)]
+            .into_iter()
+            .filter_map(|(file, plan)| plan.as_ref().map(|plan| (self.folder.join(file), plan)))
     }
 
-    /// Gives a failure that was kept without ingredients the kinds of its steps, so that an entry with a cause can
-    /// accept it.
-    pub fn complete_ingredients(&mut self) {
+    /// Returns the shrunk plan if it is usable, and otherwise the original.
+    pub fn smallest_plan(&self) -> Option<&AnyPlan> {
+        self.shrunk.as_ref().or(self.original.as_ref())
+    }
+
+    /// Whether this build could read the shrunk plan, the original plan, or both.
+    pub fn has_plan(&self) -> bool {
+        self.smallest_plan().is_some()
+    }
+
+    /// If the failure was saved without ingredients (the features of its plan that may have caused it), fills in its
+    /// plans' step kinds as ingredients and cause. A `known` entry with a `when` clause can then match it.
+    pub fn fill_in_ingredients(&mut self) {
         if self.record.ingredients.is_none() {
-            self.record.ingredients = self.plans().last().map(|(_, plan)| plan.kinds_of_steps());
+            self.record.ingredients = self.original.as_ref().or(self.shrunk.as_ref()).map(AnyPlan::kinds_of_steps);
             self.record.cause = self.shrunk.as_ref().map(AnyPlan::kinds_of_steps);
         }
     }
 
-    /// The command that repeats the failure.
+    // RENAME reproduce -> reproduce_line
+    /// Returns the `Reproduce:` line with the command that replays this failure. It names the shrunk plan, unless the
+    /// last replay showed that only the original still fails.
     pub fn reproduce(&self) -> String {
-        let is_outdated = self.record.replay.as_ref().is_some_and(|it| it.result == Replayed::OnlyOriginalFails);
-        match if is_outdated { self.plans().last() } else { self.plans().next() } {
+        let only_original_fails =
+            self.record.replay.as_ref().is_some_and(|replay| replay.result == ReplayResult::OnlyOriginalFails);
+        let plan = if only_original_fails { self.plans().last() } else { self.plans().next() };
+        match plan {
             Some((path, plan)) => format!("Reproduce: {} replay {}", plan.system.command, called::word(&path)),
             None => format!("no plan can be read; it was {} seed {}", self.record.scenario, self.record.seed),
         }
     }
 }
 
-impl Record {
-    /// The record of a run of a campaign.
+impl FailureRecord {
+    /// Builds the record for a run that just failed in the campaign described by `header`.
     pub fn new(plan: &AnyPlan, done: &Done, header: &Header) -> Self {
-        let (verdict, campaign) = (&done.result.verdict, header.number);
+        let verdict = &done.result.verdict;
         let ingredients = known::ingredients(&header.identity.known, plan, &done.result);
         Self {
-            reenact_failure: FORMAT,
+            reenact_failure: FORMAT_VERSION,
             fingerprint: verdict.fingerprint.clone(),
             class: verdict.class,
             check: verdict.check.clone(),
             detail: verdict.detail.clone(),
-            first_campaign: campaign,
-            campaign,
+            first_campaign: header.number,
+            campaign: header.number,
             build: header.identity.build.clone(),
             scenario: plan.scenario.clone(),
             seed: plan.seed.to_string(),
@@ -255,89 +291,121 @@ impl Record {
             shrunk: None,
             is_unconfirmed: done.is_unconfirmed,
             without_faults: done.blame.clone(),
+            // With no ingredients to remove, the cause is known without shrinking.
             cause: ingredients.clone().filter(Vec::is_empty),
             ingredients,
             replay: None,
         }
     }
 
-    /// Returns the result of the failure's latest replay, if a campaign with this identity has made it.
-    pub fn replayed(&self, identity: &Identity) -> Option<Replayed> {
-        self.replay.as_ref().filter(|replay| replay.with == identity.digest()).map(|replay| replay.result)
+    /// Rebuilds a lost record, as far as possible, from a saved plan. Returns `None` if it has no `[recorded]` table.
+    fn from_plan(plan: &AnyPlan) -> Option<Self> {
+        let recorded = plan.recorded.clone()?;
+        Some(Self {
+            reenact_failure: FORMAT_VERSION,
+            fingerprint: recorded.fingerprint,
+            class: recorded.class,
+            check: recorded.check,
+            detail: String::new(),
+            first_campaign: UNKNOWN_CAMPAIGN,
+            campaign: UNKNOWN_CAMPAIGN,
+            build: recorded.build,
+            scenario: plan.scenario.clone(),
+            seed: plan.seed.to_string(),
+            defects: plan.defects.clone(),
+            step: recorded.step,
+            time_ns: 0,
+            plan_steps: plan.body.steps.len(),
+            shrunk: None,
+            is_unconfirmed: false,
+            without_faults: None,
+            ingredients: None,
+            cause: None,
+            replay: None,
+        })
     }
 
-    /// Lowers `first_campaign` to that of the earliest failure with the same cause, so that this one does not count as
-    /// new. `kin` are the failures with the same fingerprint. Their plans stay, because two bugs can need the same
-    /// ingredients. Corpora of earlier releases have no causes, so there the fingerprint decides.
-    pub fn date_back(&mut self, kin: &[Failure]) {
-        let is_alike = |other: &&Self| match &self.cause {
-            Some(cause) if other.ingredients.is_none() => cause.is_empty(),
-            cause => cause.is_some() && *cause == other.cause,
-        };
-        let alike = kin.iter().map(|other| &other.record).filter(is_alike);
-        self.first_campaign = alike.map(|other| other.first_campaign).fold(self.first_campaign, u64::min);
+    /// Returns the result of the failure's most recent replay, if a campaign with this identity (build, system file and
+    /// plans) performed it.
+    pub fn replay_result(&self, identity: &Identity) -> Option<ReplayResult> {
+        self.replay.as_ref().filter(|replay| replay.identity_digest == identity.digest()).map(|replay| replay.result)
     }
 
-    /// Whether one of the entries of `known` matches.
-    pub fn is_accepted(&self, entries: &[known::KnownEntry]) -> bool {
+    /// Lowers `first_campaign` to that of the earliest saved failure with the same fingerprint and cause, so that an
+    /// old bug is not reported as new. The older plans stay in the corpus, because two bugs can have the same cause.
+    ///
+    /// Corpora of earlier releases record no causes. Such a failure matches if this one's cause is empty.
+    pub fn inherit_first_campaign(&mut self, same_fingerprint: &[CorpusFailure]) {
+        let Some(cause) = &self.cause else { return };
+        for CorpusFailure { record: other, .. } in same_fingerprint {
+            let has_same_cause =
+                if other.ingredients.is_none() { cause.is_empty() } else { other.cause.as_ref() == Some(cause) };
+            if has_same_cause {
+                self.first_campaign = self.first_campaign.min(other.first_campaign);
+            }
+        }
+    }
+
+    /// Whether one of the user's `known` entries accepts this failure.
+    pub fn is_known(&self, entries: &[known::KnownEntry]) -> bool {
         known::is_known(entries, self.class, &self.fingerprint, self.ingredients.as_deref().unwrap_or_default())
     }
 
-    /// Whether another failure has the same fingerprint, and all ingredients of this failure's cause.
+    /// Whether `other` is probably the same bug: it has the same fingerprint, and its plan includes every step kind,
+    /// crash point and choice in this failure's cause. Always false if this failure's cause is not known yet.
     pub fn explains(&self, other: &Self) -> bool {
-        let both = self.cause.as_ref().zip(other.ingredients.as_ref());
-        self.fingerprint == other.fingerprint
-            && both.is_some_and(|(cause, all)| cause.iter().all(|it| all.contains(it)))
+        let (Some(cause), Some(ingredients)) = (&self.cause, &other.ingredients) else { return false };
+        self.fingerprint == other.fingerprint && cause.iter().all(|needed| ingredients.contains(needed))
     }
 
-    /// Whether a run with this failure's fingerprint and with these ingredients may have the same cause. That is always
-    /// so if the cause is not known.
-    pub fn may_cause(&self, ingredients: &[String]) -> bool {
+    /// Whether a run that failed with the same fingerprint could have hit this bug, because its `ingredients` (step
+    /// kinds, crash points and choices) include the whole cause. Always true if the cause is not known yet.
+    pub fn could_explain(&self, ingredients: &[String]) -> bool {
         self.cause.iter().flatten().all(|needed| ingredients.contains(needed))
     }
 
-    /// Whether other bugs may have this failure's fingerprint, so that only its own plan shows whether it still exists.
-    pub fn is_one_of_many(&self) -> bool {
-        self.ingredients.is_some() && self.campaign != MERGED
-    }
-
-    /// Whether this failure's fingerprint may have several causes, and shrinking has not yet found its own.
-    pub fn needs_shrinking(&self) -> bool {
+    /// Whether several bugs may share this failure's fingerprint, and shrinking has not yet found the steps and choices
+    /// that tell them apart.
+    pub fn is_cause_pending(&self) -> bool {
         self.ingredients.is_some() && self.cause.is_none()
     }
 
-    /// The fingerprint with the cause, if that is known.
+    /// Returns the name under which reports show the bug: its fingerprint, followed by its cause if that is known, as
+    /// in `acknowledged/lost-write when kill`.
     pub fn label(&self) -> String {
-        known::with_cause(&self.fingerprint, self.cause.as_deref().unwrap_or_default())
+        known::format_entry(&self.fingerprint, self.cause.as_deref().unwrap_or_default())
     }
 
-    /// Writes the files of a run to an existing directory, which will be called `name` in the end.
-    pub fn write(&self, (folder, name): (&Path, &Path), plan: &AnyPlan, done: &Done) -> anyhow::Result<()> {
+    /// Writes the original plan, the reports and this record to the existing directory `dir`. The HTML report refers to
+    /// the plan in `final_dir`, which differs from `dir` if that is temporary and will be renamed.
+    pub fn write_files(&self, dir: &Path, final_dir: &Path, plan: &AnyPlan, done: &Done) -> anyhow::Result<()> {
         let Done { result, history, blame, .. } = done;
-        keep::write(&folder.join(ORIGINAL), &plan.kept(result, &self.build))?;
-        keep::write(&folder.join(REPORT), &blamed_report(plan, done))?;
+        keep::write(&dir.join(ORIGINAL_PLAN_FILE), &plan.kept(result, &self.build))?;
+        keep::write(&dir.join(TEXT_REPORT_FILE), &blamed_report(plan, done))?;
         if let Some(history) = history {
-            let file = name.join(ORIGINAL);
-            page::write(&folder.join(PAGE), &file, plan, result, history, &Others::default(), blame.as_ref())?;
+            let plan_path = final_dir.join(ORIGINAL_PLAN_FILE);
+            page::write(&dir.join(PAGE), &plan_path, plan, result, history, &Others::default(), blame.as_ref())?;
         }
-        // The record is the last file, so that a reader who finds it finds the others, too.
-        reader::write(&folder.join(VERDICT), self)
+        // The record comes last, so that a process that finds it also finds the other files.
+        reader::write_json(&dir.join(RECORD_FILE), self)
     }
 }
 
-/// Reads a plan of a failure. A plan that is incomplete or has another fingerprint is damaged. A
-/// plan with unknown names belongs to another build and stays as it is.
+/// Reads one of a failure's plan files. Returns `None` if it is missing or unusable.
+///
+/// A plan that is malformed, has no recorded outcome, or records another fingerprint is reported as damaged. A plan
+/// with unknown names or another format version probably belongs to another build, so it is noted but never renamed.
 fn read_plan(
     systems: Systems,
     path: &Path,
-    fingerprint: Option<&str>,
+    expected_fingerprint: Option<&str>,
     reader: &mut Reader,
 ) -> anyhow::Result<Option<AnyPlan>> {
-    let Some(bytes) = reader.bytes(path)? else { return Ok(None) };
+    let Some(bytes) = reader.read_bytes(path)? else { return Ok(None) };
     let problem = match text_of(&bytes).and_then(|text| systems.parse(text)) {
         Ok(plan) => match &plan.recorded {
             None => "the file is damaged: it has no recorded outcome".to_owned(),
-            Some(recorded) if fingerprint.is_some_and(|wanted| wanted != recorded.fingerprint) => {
+            Some(recorded) if expected_fingerprint.is_some_and(|expected| expected != recorded.fingerprint) => {
                 format!("the plan belongs to another failure: {}", recorded.fingerprint)
             }
             Some(_) => return Ok(Some(plan)),
@@ -348,66 +416,49 @@ fn read_plan(
         }
         Err(error) => format!("the file is damaged: {error}"),
     };
-    reader.damaged(path, &problem);
+    reader.report_damage(path, &problem);
     Ok(None)
 }
 
-/// Rebuilds the record of a failure from the `[recorded]` table of its plan, if the plan has one.
-fn record_of_plan(plan: &AnyPlan) -> Option<Record> {
-    let recorded = plan.recorded.clone()?;
-    Some(Record {
-        reenact_failure: FORMAT,
-        fingerprint: recorded.fingerprint,
-        class: recorded.class,
-        check: recorded.check,
-        detail: String::new(),
-        first_campaign: 0,
-        campaign: 0,
-        build: recorded.build,
-        scenario: plan.scenario.clone(),
-        seed: plan.seed.to_string(),
-        defects: plan.defects.clone(),
-        step: recorded.step,
-        time_ns: 0,
-        plan_steps: plan.body.steps.len(),
-        shrunk: None,
-        is_unconfirmed: false,
-        without_faults: None,
-        ingredients: None,
-        cause: None,
-        replay: None,
-    })
-}
-
-/// The directory of a fingerprint: its readable beginning, and a hash of all of it.
-pub fn folder_name(fingerprint: &str) -> String {
+/// Returns the directory name for the first failure with a fingerprint: the start of the fingerprint, reduced to
+/// characters that are safe in a path, and then a hash of all of it.
+pub fn dir_name(fingerprint: &str) -> String {
     let mut name = String::new();
-    for c in fingerprint.chars() {
-        match c.is_ascii_alphanumeric() || c == '.' || c == '-' {
-            true => name.push(c.to_ascii_lowercase()),
-            false if name.ends_with('_') => {}
-            false => name.push('_'),
+    for character in fingerprint.chars() {
+        if character.is_ascii_alphanumeric() || character == '.' || character == '-' {
+            name.push(character.to_ascii_lowercase());
+        } else if !name.ends_with('_') {
+            name.push('_');
         }
-        if name.len() >= NAME_MAX {
+        if name.len() >= READABLE_NAME_LEN_MAX {
             break;
         }
     }
-    let hash = super::hash(fingerprint);
     let name = name.trim_matches(['_', '.', '-']);
-    format!("{name}{}{:08x}", if name.is_empty() { "" } else { "-" }, (hash ^ (hash >> 32)) as u32)
+    let separator = if name.is_empty() { "" } else { "-" };
+    format!("{name}{separator}{:08x}", short_hash(fingerprint))
 }
 
-/// Whether a directory has the name of the first failure with a fingerprint, or that of a further one.
-pub fn is_folder_of(path: &Path, fingerprint: &str) -> bool {
-    let is_further =
-        |rest: &str| rest.len() == 9 && rest.starts_with('-') && u32::from_str_radix(&rest[1..], 16).is_ok();
+/// Hashes a text to the 32 bits that end the name of a failure's directory. Corpora depend on the exact value.
+pub fn short_hash(text: &str) -> u32 {
+    let hash = super::stable_hash(text);
+    (hash ^ (hash >> 32)) as u32
+}
+
+/// Whether `path` is named like the directory of a failure with this fingerprint. The first such failure gets
+/// [`dir_name`], and further ones append `-` and another hash.
+pub fn is_dir_for_fingerprint(path: &Path, fingerprint: &str) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
-    name.strip_prefix(&folder_name(fingerprint)).is_some_and(|rest| rest.is_empty() || is_further(rest))
+    let Some(suffix) = name.strip_prefix(&dir_name(fingerprint)) else { return false };
+    let is_hash = |text: &str| text.len() == SHORT_HASH_LEN && u32::from_str_radix(text, 16).is_ok();
+    suffix.is_empty() || suffix.strip_prefix('-').is_some_and(is_hash)
 }
 
-/// Whether a file or directory was left incomplete by a process that ended.
-pub fn is_unfinished(name: &str) -> bool {
-    name.starts_with(".new-") || name.ends_with(&format!(".{PARTIAL}"))
+/// Whether `path` has the temporary name of a file or failure directory that is still being written, or whose writer
+/// died before it could rename it.
+pub fn is_temporary(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    name.starts_with(".new-") || name.ends_with(&format!(".{PARTIAL_EXTENSION}"))
 }
 
 #[cfg(test)]
@@ -415,20 +466,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_fingerprint_has_a_safe_folder_name_of_its_own() {
-        let name = folder_name("one-lease: two at once at `../../etc`\n/ü");
+    fn each_fingerprint_gets_a_distinct_and_safe_directory_name() {
+        let name = dir_name("one-lease: two at once at `../../etc`\n/ü");
         assert!(name.starts_with("one-lease_two_at_once_at_"));
         assert!(name.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-".contains(&b)), "{name}");
         let long = "x".repeat(500);
-        assert!(folder_name(&long).len() < 100);
-        assert_ne!(folder_name(&long), folder_name(&format!("{long}y")));
-        assert_eq!(folder_name("").len(), 8);
-        assert!(!folder_name("...").starts_with('.'));
+        assert!(dir_name(&long).len() < 100);
+        assert_ne!(dir_name(&long), dir_name(&format!("{long}y")));
+        assert_eq!(dir_name("").len(), 8);
+        assert!(!dir_name("...").starts_with('.'));
     }
 
     #[test]
-    fn folders_of_released_corpora_keep_their_names() {
-        assert_eq!(super::super::hash("foobar"), 0x8594_4171_f739_67e8);
-        assert_eq!(folder_name("foobar"), "foobar-72ad2699");
+    fn directory_names_match_those_in_released_corpora() {
+        assert_eq!(super::super::stable_hash("foobar"), 0x8594_4171_f739_67e8);
+        assert_eq!(dir_name("foobar"), "foobar-72ad2699");
     }
 }

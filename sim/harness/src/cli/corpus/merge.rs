@@ -1,10 +1,11 @@
 //! `corpus merge`: copies the failures and the finished seeds of other corpora into one.
 //!
-//! Of two plans for one failure, the better original and the smaller shrunk one stay. Seeds are
-//! merged if both campaigns have the same build and the same source of plans; a seed that both have
-//! counts once. The other corpora do not change, and a second merge changes nothing.
+//! If both corpora contain the same failure, the merge keeps the better original plan and the smaller shrunk plan.
+//! Seeds are merged only if both campaigns have the same build and source of plans, and a seed that both ran counts
+//! once. The source corpora are not modified, and repeating a merge changes nothing.
 //!
-//! If a failure cannot be copied, the seeds of its corpus are left out: they would count as seeds without it.
+//! If a failure cannot be copied, none of the seeds from its corpus are merged, because the target would then count
+//! those seeds without containing their failure.
 
 use std::{
     collections::BTreeSet,
@@ -15,13 +16,16 @@ use anyhow::Context;
 
 use super::{
     CorpusArg,
-    failure::{Failure, MERGED, ORIGINAL, REPORT, Record, SHRUNK, is_folder_of},
-    folder::{Folder, Header},
-    print_notes,
-    reader::{self, FORMAT, Reader},
-    shard::State,
+    failure::{
+        CorpusFailure, FailureRecord, ORIGINAL_PLAN_FILE, SHRUNK_PLAN_FILE, TEXT_REPORT_FILE, UNKNOWN_CAMPAIGN,
+        is_dir_for_fingerprint,
+    },
+    folder::Folder,
+    header::Header,
+    into_usage_error, print_notes,
+    reader::{self, FORMAT_VERSION, Reader},
+    shard_state::ShardState,
     sorted::Overview,
-    unusable,
 };
 use crate::{
     any::Systems,
@@ -38,13 +42,14 @@ use crate::{
     obligations,
 };
 
-const HELP: &str = "\
+/// The text at the end of `corpus merge --help`, which explains the exit status.
+const EXIT_STATUS_HELP: &str = "\
 The exit status is that of `fuzz` for the merged campaign. A source of another build adds no seeds, and counts with
 its own status. The status is 2 if a failure cannot be copied.";
 
 /// Arguments of `corpus merge`.
 #[derive(clap::Args)]
-#[command(after_help = HELP)]
+#[command(after_help = EXIT_STATUS_HELP)]
 pub struct Args {
     /// Corpora to copy from
     #[arg(value_name = "FROM", required = true)]
@@ -53,222 +58,307 @@ pub struct Args {
     corpus: CorpusArg,
 }
 
-/// Merges the corpora.
+/// Runs `corpus merge`, and returns the exit status of the merged campaign.
 pub fn merge(systems: Systems, args: &Args) -> anyhow::Result<u8> {
     let sources = args.from.iter().map(|dir| Folder::open(systems, dir)).collect::<Result<Vec<_>, _>>()?;
-    let into = Folder::create(systems, &args.corpus.corpus)?;
+    let target = Folder::create(systems, &args.corpus.corpus)?;
     for source in &sources {
-        if input::is_same(source.dir(), into.dir()) {
+        if input::is_same(source.dir(), target.dir()) {
             return Err(Refused(format!("{}: a corpus cannot be merged into itself", source.dir().display())).into());
         }
     }
-    let lock = into.lock()?;
-    let (mut lost, mut violations) = (Vec::new(), 0);
+
+    let lock = target.lock()?;
+    let mut uncopied = Vec::new();
+    let mut source_violations = 0;
     for source in &sources {
-        // The failure of a corpus counts even if its seeds belong to another build.
-        violations += Overview::of(source, &mut Reader::read_only()).map_err(unusable)?.violations();
-        lost.extend(merge_one(&into, source).map_err(unusable)?);
+        // A source's violations count even if its seeds belong to another build.
+        let overview = Overview::of(source, &mut Reader::read_only()).map_err(into_usage_error)?;
+        source_violations += overview.open_violations();
+        uncopied.extend(merge_corpus(&target, source).map_err(into_usage_error)?);
     }
     drop(lock);
-    // The merged campaign says nothing about a source of another build, so that source has its own status.
-    let mut foreign = Vec::new();
+
+    // The merged campaign says nothing about a source from another build, so such a source is assessed on its own.
+    let mut incompatible = Vec::new();
     for source in &sources {
-        foreign.extend(is_foreign(&into, source).map_err(unusable)?.then_some(source));
+        if is_incompatible(&target, source).map_err(into_usage_error)? {
+            incompatible.push(source);
+        }
     }
-    let mut status = if foreign.len() < sources.len() { conclude(&into, violations)? } else { exit::PASSED };
-    for source in foreign {
+    let mut status = exit::PASSED;
+    if incompatible.len() < sources.len() {
+        status = report_status(&target, source_violations)?;
+    }
+    for source in incompatible {
         output::print(&format!("{} alone, since it has another campaign:\n", source.dir().display()));
-        status = Proof::worse(status, conclude(source, 0)?);
+        status = Proof::worse_status(status, report_status(source, 0)?);
     }
-    if lost.is_empty() {
+
+    if uncopied.is_empty() {
         return Ok(status);
     }
-    let lost: String = lost.iter().map(|folder| format!("\n  in {}", folder.display())).collect();
+    let dirs: String = uncopied.iter().map(|dir| format!("\n  in {}", dir.display())).collect();
     let remedy = "merge with the build that found them, or remove their directories";
-    Err(Refused(format!("cannot copy failures, because none of their plans can be read; {remedy}{lost}")).into())
+    Err(Refused(format!("cannot copy failures, because none of their plans can be read; {remedy}{dirs}")).into())
 }
 
-/// Prints what the merged campaign has proved, and returns its status. Only the sum of all shards shows that.
-fn conclude(into: &Folder, violations_of_sources: u64) -> anyhow::Result<u8> {
-    let overview = Overview::of(into, &mut Reader::read_only())?;
-    let (system, totals) = (overview.system, overview.summary.as_ref().map(|it| it.totals.clone()).unwrap_or_default());
-    let mut gaps = Some(Vec::new());
-    if let Some(header) = overview.summary.as_ref().map(|it| &it.campaign).filter(|it| it.expects_everything(system)) {
-        gaps = into
-            .has_whole_search(header, system)?
-            .then(|| gaps::gaps_of_corpus(system, &header.search.left_out, &totals));
-    }
-    let runs = Runs::new(system, &totals).with_gaps(gaps.as_deref());
-    let proof = runs.with_failures(overview.violations() + violations_of_sources).proof();
-    let lines = [crate::explored::lines(&totals.explored()), obligations::lines(&totals.obligations(system))].concat();
-    let others = proof.lines();
-    let others = others.lines().filter(|line| !lines.iter().any(|shown| shown == line)).map(str::to_owned);
-    output::print(&any_failure::summed_up(&[lines.clone(), others.collect()].concat(), ""));
+/// Prints what the current campaign in a corpus tested across all its shards, and returns the exit status that `fuzz`
+/// would give it. `other_violations` counts violations from other corpora, which also cause status 1.
+fn report_status(corpus: &Folder, other_violations: u64) -> anyhow::Result<u8> {
+    let overview = Overview::of(corpus, &mut Reader::read_only())?;
+    let system = overview.system;
+    let totals = overview.summary.as_ref().map(|summary| summary.totals.clone()).unwrap_or_default();
+    let gaps = match overview.summary.as_ref().map(|summary| &summary.campaign) {
+        Some(header) if header.expects_everything(system) => {
+            if corpus.covers_whole_search(header, system)? {
+                Some(gaps::gaps_of_corpus(system, &header.search.left_out, &totals))
+            } else {
+                None
+            }
+        }
+        _ => Some(Vec::new()),
+    };
+    let assessment = Runs::new(system, &totals)
+        .with_gaps(gaps.as_deref())
+        .with_other_failures(overview.open_violations() + other_violations)
+        .proof();
+
+    let mut lines = crate::explored::lines(&totals.explored());
+    lines.extend(obligations::lines(&totals.obligations(system)));
+    // The lines about obligations may already include some of the reasons why the campaign is inconclusive.
+    let mut reasons: Vec<String> = assessment.lines().lines().map(str::to_owned).collect();
+    reasons.retain(|reason| !lines.contains(reason));
+    lines.extend(reasons);
+    output::print(&any_failure::summed_up(&lines, ""));
     if !overview.failures.is_empty() {
         output::print(&format!("failures: {}\n", overview.counts()));
     }
-    Ok(proof.status)
+    Ok(assessment.status)
 }
 
-/// Merges one corpus, and returns the directories of the failures that cannot be copied.
-fn merge_one(into: &Folder, source: &Folder) -> anyhow::Result<Vec<PathBuf>> {
+/// Merges the failures and seeds of one corpus into `target`, and prints a line about the result. Returns the
+/// directories of the failures that could not be copied.
+fn merge_corpus(target: &Folder, source: &Folder) -> anyhow::Result<Vec<PathBuf>> {
     let mut reader = Reader::read_only();
     let failures = source.failures(&mut reader)?;
     let mut new = 0;
     for failure in &failures {
-        new += u64::from(merge_failure(into, failure)?);
+        if merge_failure(target, failure)? {
+            new += 1;
+        }
     }
-    let mut fingerprints: BTreeSet<String> =
-        failures.iter().map(|failure| failure.record.fingerprint.clone()).collect();
-    // The campaign also knows failures whose records are damaged.
-    if let Some(header) = source.header(&mut Reader::read_only())? {
-        fingerprints.extend(source.summary(&header, &mut Reader::read_only())?.failures.into_keys());
-    }
-    let (ours, mut lost) = (reader::paths_in(&into.failures_dir())?, reader::paths_in(&source.failures_dir())?);
-    fingerprints.retain(|fingerprint| !ours.iter().any(|path| is_folder_of(path, fingerprint)));
-    let is_unreadable = |it: &&Failure| it.record.ingredients.is_some() && it.plans().next().is_none();
-    lost.retain(|path| {
-        fingerprints.iter().any(|fingerprint| is_folder_of(path, fingerprint))
-            || failures.iter().filter(is_unreadable).any(|failure| failure.folder == *path)
-    });
-    let seeds = match lost.len() {
-        0 => merge_seeds(into, source, &mut reader)?,
+
+    let uncopied = find_uncopied(target, source, &failures)?;
+    let seeds = match uncopied.len() {
+        0 => merge_seeds(target, source, &mut reader)?,
         count => format!("{count} not copied, so no seeds added"),
     };
     print_notes(&reader);
     output::print(&format!("{}: {} failures, {new} of them new; {seeds}\n", source.dir().display(), failures.len()));
-    Ok(lost)
+    Ok(uncopied)
 }
 
-/// Merges one failure, and returns whether it is new.
-fn merge_failure(into: &Folder, failure: &Failure) -> anyhow::Result<bool> {
+/// Returns the failure directories in `source` that the merge lost, because none of their plans is readable. `failures`
+/// are the ones that could be loaded from `source`.
+///
+/// A failure is lost if `target` has nothing with its fingerprint, or if that fingerprint can stand for several bugs.
+fn find_uncopied(target: &Folder, source: &Folder, failures: &[CorpusFailure]) -> anyhow::Result<Vec<PathBuf>> {
+    let mut missing_fingerprints: BTreeSet<String> =
+        failures.iter().map(|failure| failure.record.fingerprint.clone()).collect();
+    // The campaign's totals also list the fingerprints of failures whose records are damaged.
+    if let Some(header) = source.current_campaign(&mut Reader::read_only())? {
+        missing_fingerprints.extend(source.summarize(&header, &mut Reader::read_only())?.failures.into_keys());
+    }
+    let target_dirs = reader::list_dir(&target.failures_dir())?;
+    missing_fingerprints.retain(|fingerprint| !target_dirs.iter().any(|dir| is_dir_for_fingerprint(dir, fingerprint)));
+
+    let is_irreplaceable = |failure: &&CorpusFailure| failure.record.ingredients.is_some() && !failure.has_plan();
+    let mut uncopied = reader::list_dir(&source.failures_dir())?;
+    uncopied.retain(|dir| {
+        missing_fingerprints.iter().any(|fingerprint| is_dir_for_fingerprint(dir, fingerprint))
+            || failures.iter().filter(is_irreplaceable).any(|failure| failure.folder == *dir)
+    });
+    Ok(uncopied)
+}
+
+/// Copies a failure from another corpus into `target`, or updates the matching failure that is already there. Returns
+/// whether it added a new directory.
+fn merge_failure(target: &Folder, incoming: &CorpusFailure) -> anyhow::Result<bool> {
     let mut reader = Reader::repairing();
-    let kin = into.kin(&failure.record.fingerprint, &mut reader)?;
+    let same_fingerprint = target.failures_with_fingerprint(&incoming.record.fingerprint, &mut reader)?;
     print_notes(&reader);
-    let run = |record: &Record| record.ingredients.clone().map(|all| (all, record.build.clone(), record.seed.clone()));
-    let known = kin.iter().find(|known| run(&known.record) == run(&failure.record)).cloned();
-    let folder = known.as_ref().map_or_else(|| into.free_place(&failure.record, &kin), |known| known.folder.clone());
-    let Some(known) = known else {
-        if failure.plans().next().is_none() {
-            return Ok(false);
-        }
-        let record = Record { first_campaign: MERGED, campaign: MERGED, ..failure.record.clone() };
-        into.make_failure(&folder, |new| {
-            copy_plans(failure, new)?;
-            Failure { folder: new.to_owned(), record, ..failure.clone() }.save()
-        })?;
-        return Ok(true);
-    };
-    let mut merged = known.clone();
-    let is_better =
-        known.original.is_none() || known.record.build == failure.record.build && known.yields_to(&failure.record);
-    if is_better && failure.original.is_some() {
-        copy_original(failure, &folder)?;
-        let (first_campaign, campaign) = (known.record.first_campaign, known.record.campaign);
-        let shrunk = known.record.shrunk.clone();
-        merged.record = Record { first_campaign, campaign, shrunk, ..failure.record.clone() };
+    if let Some(existing) = same_fingerprint.iter().find(|saved| is_same_failure(&saved.record, &incoming.record)) {
+        update_failure(target, existing, incoming)?;
+        return Ok(false);
     }
-    let size = |failure: &Failure| {
-        let shrunk = failure.record.shrunk.as_ref().filter(|shrunk| shrunk.trouble.is_none());
-        shrunk.map_or(usize::MAX, |shrunk| shrunk.plan_steps)
-    };
-    if size(failure) < size(&known) {
-        copy_file(failure, SHRUNK, &folder)?;
-        (merged.record.shrunk, merged.record.cause) = (failure.record.shrunk.clone(), failure.record.cause.clone());
+    if !incoming.has_plan() {
+        return Ok(false);
     }
-    let header = into.header(&mut Reader::read_only())?;
-    let is_replayed = |record: &Record| header.as_ref().is_some_and(|it| record.replayed(&it.identity).is_some());
-    if is_replayed(&failure.record) && !is_replayed(&merged.record) && merged.record.seed == failure.record.seed {
-        merged.record.replay.clone_from(&failure.record.replay);
-    }
-    if merged.record != known.record {
-        merged.save()?;
-    }
-    Ok(false)
+
+    let dir = target.unused_failure_dir(&incoming.record, &same_fingerprint);
+    let record =
+        FailureRecord { first_campaign: UNKNOWN_CAMPAIGN, campaign: UNKNOWN_CAMPAIGN, ..incoming.record.clone() };
+    target.create_failure_dir(&dir, |staging_dir| {
+        copy_plans(incoming, staging_dir)?;
+        CorpusFailure { folder: staging_dir.to_owned(), record, ..incoming.clone() }.save_record()
+    })?;
+    Ok(true)
 }
 
-/// Copies the plans that can be used, and the report.
-fn copy_plans(failure: &Failure, to: &Path) -> anyhow::Result<()> {
+/// Whether two records with the same fingerprint belong in the same directory. If the fingerprint identifies the bug,
+/// they always do. Otherwise each plan has its own directory, so they must describe the very same run.
+fn is_same_failure(one: &FailureRecord, other: &FailureRecord) -> bool {
+    let is_same_run = one.build == other.build && one.seed == other.seed;
+    one.ingredients == other.ingredients && (one.ingredients.is_none() || is_same_run)
+}
+
+/// Improves a failure in `target` with the same failure from another corpus. It takes over a better original plan, a
+/// smaller shrunk plan, and the result of a replay that the target's campaign lacks.
+fn update_failure(target: &Folder, existing: &CorpusFailure, incoming: &CorpusFailure) -> anyhow::Result<()> {
+    let mut merged = existing.clone();
+
+    let is_better_original = existing.original.is_none()
+        || (existing.record.build == incoming.record.build && existing.should_be_replaced_by(&incoming.record));
+    if is_better_original && incoming.original.is_some() {
+        copy_original(incoming, &existing.folder)?;
+        merged.record = FailureRecord {
+            first_campaign: existing.record.first_campaign,
+            campaign: existing.record.campaign,
+            shrunk: existing.record.shrunk.clone(),
+            ..incoming.record.clone()
+        };
+    }
+
+    let shrunk_steps = |failure: &CorpusFailure| match &failure.record.shrunk {
+        Some(shrunk) if shrunk.error.is_none() => shrunk.plan_steps,
+        _ => usize::MAX,
+    };
+    if shrunk_steps(incoming) < shrunk_steps(existing) {
+        copy_file(incoming, SHRUNK_PLAN_FILE, &existing.folder)?;
+        merged.record.shrunk.clone_from(&incoming.record.shrunk);
+        merged.record.cause.clone_from(&incoming.record.cause);
+    }
+
+    if let Some(header) = target.current_campaign(&mut Reader::read_only())?
+        && incoming.record.replay_result(&header.identity).is_some()
+        && merged.record.replay_result(&header.identity).is_none()
+        && merged.record.seed == incoming.record.seed
+    {
+        merged.record.replay.clone_from(&incoming.record.replay);
+    }
+
+    if merged.record != existing.record {
+        merged.save_record()?;
+    }
+    Ok(())
+}
+
+/// Copies a failure's usable plans, and the text report of the original, to the directory `to`.
+fn copy_plans(failure: &CorpusFailure, to: &Path) -> anyhow::Result<()> {
     if failure.original.is_some() {
         copy_original(failure, to)?;
     }
-    match failure.shrunk {
-        Some(_) => copy_file(failure, SHRUNK, to),
-        None => Ok(()),
+    if failure.shrunk.is_some() {
+        copy_file(failure, SHRUNK_PLAN_FILE, to)?;
     }
+    Ok(())
 }
 
-/// Copies the original plan, and its report if there is one.
-fn copy_original(failure: &Failure, to: &Path) -> anyhow::Result<()> {
-    copy_file(failure, ORIGINAL, to)?;
-    match failure.folder.join(REPORT).exists() {
-        true => copy_file(failure, REPORT, to),
-        false => Ok(()),
+/// Copies a failure's original plan, and its text report if there is one, to the directory `to`.
+fn copy_original(failure: &CorpusFailure, to: &Path) -> anyhow::Result<()> {
+    copy_file(failure, ORIGINAL_PLAN_FILE, to)?;
+    if failure.folder.join(TEXT_REPORT_FILE).exists() {
+        copy_file(failure, TEXT_REPORT_FILE, to)?;
     }
+    Ok(())
 }
 
-fn copy_file(failure: &Failure, name: &str, to: &Path) -> anyhow::Result<()> {
+/// Atomically copies the text file `name` from a failure's directory to the directory `to`.
+fn copy_file(failure: &CorpusFailure, name: &str, to: &Path) -> anyhow::Result<()> {
     let from = failure.folder.join(name);
     let bytes = std::fs::read(&from).with_context(|| format!("cannot read {}", from.display()))?;
     keep::write(&to.join(name), &String::from_utf8_lossy(&bytes))
 }
 
-/// Whether two corpora have campaigns of different builds, or with different plans.
-fn is_foreign(into: &Folder, source: &Folder) -> anyhow::Result<bool> {
-    let headers = into.header(&mut Reader::read_only())?.zip(source.header(&mut Reader::read_only())?);
-    let Some((ours, theirs)) = headers else { return Ok(false) };
-    Ok(ours.identity != theirs.identity || into.used_files(&ours)?.contradicts(&source.used_files(&theirs)?))
+/// Whether the seeds of two corpora cannot be added up, because their campaigns differ in build, system or plans, or
+/// used the same host file with different contents. False if either corpus has no campaign.
+fn is_incompatible(target: &Folder, source: &Folder) -> anyhow::Result<bool> {
+    let ours = target.current_campaign(&mut Reader::read_only())?;
+    let theirs = source.current_campaign(&mut Reader::read_only())?;
+    let (Some(ours), Some(theirs)) = (ours, theirs) else { return Ok(false) };
+    Ok(ours.identity != theirs.identity || target.used_files(&ours)?.contradicts(&source.used_files(&theirs)?))
 }
 
-/// Merges the finished seeds, and describes the result.
-fn merge_seeds(into: &Folder, source: &Folder, reader: &mut Reader) -> anyhow::Result<String> {
-    let Some(theirs) = source.header(reader)? else { return Ok("no seeds".to_owned()) };
-    let ours = match into.header(&mut Reader::read_only())? {
+/// Adds the finished seeds of `source`, with their totals, to the campaign in `target`. A target without a campaign
+/// adopts that of the source. Returns a phrase for the output, such as `12 seeds added`.
+fn merge_seeds(target: &Folder, source: &Folder, reader: &mut Reader) -> anyhow::Result<String> {
+    let Some(theirs) = source.current_campaign(reader)? else { return Ok("no seeds".to_owned()) };
+    let ours = match target.current_campaign(&mut Reader::read_only())? {
         Some(ours) => ours,
         None => {
-            let ours = Header { reenact_campaign: FORMAT, number: 1, ..theirs.clone() };
-            reader::write(&into.dir().join("campaign.json"), &ours)?;
+            let ours = Header { reenact_campaign: FORMAT_VERSION, number: 1, ..theirs.clone() };
+            target.set_current_campaign(&ours)?;
             ours
         }
     };
-    if is_foreign(into, source)? {
+    if is_incompatible(target, source)? {
         return Ok("seeds ignored, because they belong to another build or other plans".to_owned());
     }
-    let (mut taken, mut ignored) = (0, 0);
-    for state in source.shards(&theirs, reader)? {
-        let (paths, _lock) = into.lock_shard(&ours, state.shard)?;
-        let mut others = into.shards(&ours, &mut Reader::read_only())?;
-        others.retain(|other| other.shard != state.shard);
-        let mut repairing = Reader::repairing();
-        let known = paths.read(&mut repairing)?.filter(|known| known.campaign == ours);
-        print_notes(&repairing);
-        let known = known.unwrap_or_else(|| State::new(ours.clone(), state.shard));
-        let common = known.common(&state);
-        let in_others: u64 = others.iter().map(|other| other.common(&state)).sum();
-        if common + in_others >= state.done.len() {
-            continue;
+
+    let mut added = 0;
+    let mut ignored = 0;
+    for state in source.shard_states(&theirs, reader)? {
+        match merge_shard(target, &ours, &state)? {
+            NewSeeds::Added(seeds) => added += seeds,
+            NewSeeds::Ignored(seeds) => ignored += seeds,
         }
-        // Totals can be added but not subtracted, so a state with some known seeds cannot be added.
-        if in_others > 0 || common > 0 && common < known.done.len() {
-            ignored += state.done.len() - common - in_others;
-            continue;
-        }
-        let mut merged = if common > 0 { State { campaign: ours.clone(), ..state.clone() } } else { known.clone() };
-        if common == 0 {
-            merged.done.add(&state.done);
-            merged.totals.merge(&state.totals);
-            merged.used.merge(&state.used);
-            merged.still_fail.extend(state.still_fail.iter().cloned());
-            for (fingerprint, found) in &state.failures {
-                merged.failures.entry(fingerprint.clone()).or_default().add(found);
-            }
-        }
-        taken += merged.done.len() - known.done.len();
-        reader::write(&paths.state, &merged)?;
     }
     let ignored = match ignored {
         0 => String::new(),
         ignored => format!("; {ignored} ignored, because they are mixed with seeds that are known"),
     };
-    Ok(format!("{taken} seeds added{ignored}"))
+    Ok(format!("{added} seeds added{ignored}"))
+}
+
+/// Says how many seeds of a source shard were new to the target corpus, and whether the merge could count them.
+enum NewSeeds {
+    /// This many seeds were added to the target's totals.
+    Added(u64),
+    /// This many seeds were left out, because the shard's totals also include seeds that the target already counts.
+    Ignored(u64),
+}
+
+/// Merges the state of one source shard into the same shard of the target's campaign, so that no seed counts twice.
+fn merge_shard(target: &Folder, header: &Header, incoming: &ShardState) -> anyhow::Result<NewSeeds> {
+    let (files, _lock) = target.lock_shard(header, incoming.shard)?;
+    let mut other_shards = target.shard_states(header, &mut Reader::read_only())?;
+    other_shards.retain(|other| other.shard != incoming.shard);
+    let mut reader = Reader::repairing();
+    let existing = files.read(&mut reader)?.filter(|existing| existing.campaign == *header);
+    print_notes(&reader);
+    let existing = existing.unwrap_or_else(|| ShardState::new(header.clone(), incoming.shard));
+
+    let in_same_shard = existing.count_common_seeds(incoming);
+    let in_other_shards: u64 = other_shards.iter().map(|other| other.count_common_seeds(incoming)).sum();
+    let new_seeds = incoming.finished.len().saturating_sub(in_same_shard + in_other_shards);
+    if new_seeds == 0 {
+        return Ok(NewSeeds::Added(0));
+    }
+    // Totals can be added but not subtracted. So the incoming seeds must either all be new, or include every seed of
+    // the existing state, which can then be replaced.
+    let overlaps_partly = in_same_shard > 0 && in_same_shard < existing.finished.len();
+    if in_other_shards > 0 || overlaps_partly {
+        return Ok(NewSeeds::Ignored(new_seeds));
+    }
+
+    let merged = if in_same_shard > 0 {
+        ShardState { campaign: header.clone(), ..incoming.clone() }
+    } else {
+        let mut merged = existing;
+        merged.merge(incoming);
+        merged
+    };
+    reader::write_json(&files.state, &merged)?;
+    Ok(NewSeeds::Added(new_seeds))
 }

@@ -1,15 +1,15 @@
-//! `corpus prune`: removes resolved failures, and damaged files that were renamed.
+//! `corpus prune`: removes resolved failures, and the damaged files that earlier commands renamed.
 //!
-//! New, ongoing and rare failures stay. A rare failure may still exist, and even a resolved one may. So the command
-//! removes the last plan of a cause only if the fix is as sure as `confirm` demands.
+//! New, ongoing, known and rare failures stay. A rare bug may still exist, and so may a resolved one. The command
+//! therefore removes the last plan for a cause only if the evidence of a fix is as strong as `confirm` requires.
 
 use std::{collections::BTreeMap, path::PathBuf};
 
 use super::{
     NamedCorpus,
-    folder::Folder,
+    folder::{CAMPAIGNS_DIR, FAILURES_DIR, Folder, SHARDS_DIR},
     print_notes,
-    reader::{DAMAGED, Reader, paths_in},
+    reader::{DAMAGED_EXTENSION, Reader, has_extension, list_dir},
     sorted::{Overview, Sorted, Status},
 };
 use crate::{
@@ -27,65 +27,78 @@ pub struct Args {
     dry_run: bool,
 }
 
-/// Removes the files.
+/// Runs `corpus prune`, which deletes resolved failures and damaged files, and prints each path.
 pub fn prune(systems: Systems, args: &Args) -> anyhow::Result<u8> {
-    let folder = Folder::open(systems, &args.corpus.dir(systems)?)?;
-    let lock = folder.lock()?;
+    let corpus = Folder::open(systems, &args.corpus.dir(systems)?)?;
+    let lock = corpus.lock()?;
     let mut reader = Reader::read_only();
-    let overview = Overview::of(&folder, &mut reader)?;
+    let overview = Overview::of(&corpus, &mut reader)?;
     print_notes(&reader);
-    let mut removed: Vec<PathBuf> = Vec::new();
-    for cause in by_cause(&overview.failures) {
-        let last = last_plan(&cause);
-        if let Some(Sorted { failure, sightings, .. }) = last {
-            let why = sightings.luck_in_words();
+
+    let mut to_remove: Vec<PathBuf> = Vec::new();
+    for group in group_by_cause(&overview.failures) {
+        let retained = plan_to_retain(&group);
+        if let Some(Sorted { failure, sightings, .. }) = retained {
+            let reason = sightings.luck_in_words();
             output::print(&format!(
-                "kept {}, the last plan of its cause: it is absent, but {why}\n",
+                "kept {}, the last plan of its cause: it is absent, but {reason}\n",
                 failure.folder.display()
             ));
         }
-        let resolved = cause.iter().filter(|sorted| sorted.status == Status::Resolved);
-        let needless = resolved.filter(|sorted| last.is_none_or(|last| last.failure.folder != sorted.failure.folder));
-        removed.extend(needless.map(|sorted| sorted.failure.folder.clone()));
+        for Sorted { failure, status, .. } in group {
+            let is_retained = retained.is_some_and(|retained| retained.failure.folder == failure.folder);
+            if *status == Status::Resolved && !is_retained {
+                to_remove.push(failure.folder.clone());
+            }
+        }
     }
-    let mut folders = ["", "failures", "shards", "campaigns"].map(|name| folder.dir().join(name)).to_vec();
-    folders.extend(paths_in(&folder.failures_dir())?.into_iter().filter(|path| path.is_dir()));
-    for folder in folders {
-        removed
-            .extend(paths_in(&folder)?.into_iter().filter(|path| path.extension().is_some_and(|end| end == DAMAGED)));
-    }
-    for path in &removed {
+    to_remove.extend(find_damaged_files(&corpus)?);
+
+    for path in &to_remove {
         if !args.dry_run {
             let result = if path.is_dir() { std::fs::remove_dir_all(path) } else { std::fs::remove_file(path) };
             result.map_err(|error| Refused(format!("cannot remove {}: {error}", path.display())))?;
         }
         output::print(&format!("{} {}\n", if args.dry_run { "would remove" } else { "removed" }, path.display()));
     }
-    if removed.is_empty() {
+    if to_remove.is_empty() {
         output::print("nothing to remove\n");
     }
     drop(lock);
     Ok(exit::PASSED)
 }
 
-/// Groups failures by their cause. If that is not known, only plans with equal ingredients stand for each other.
-fn by_cause(failures: &[Sorted]) -> Vec<Vec<&Sorted>> {
+/// Lists the files and directories in a corpus that were renamed to `*.damaged`.
+fn find_damaged_files(corpus: &Folder) -> Result<Vec<PathBuf>, Refused> {
+    let mut dirs = ["", FAILURES_DIR, SHARDS_DIR, CAMPAIGNS_DIR].map(|name| corpus.dir().join(name)).to_vec();
+    dirs.extend(list_dir(&corpus.failures_dir())?.into_iter().filter(|path| path.is_dir()));
+
+    let mut damaged = Vec::new();
+    for dir in dirs {
+        damaged.extend(list_dir(&dir)?.into_iter().filter(|path| has_extension(path, DAMAGED_EXTENSION)));
+    }
+    Ok(damaged)
+}
+
+/// Groups the failures that look like the same bug, because they have the same fingerprint and cause. If a failure's
+/// cause is not known, all the step kinds, crash points and choices in its plan take the place of the cause.
+fn group_by_cause(failures: &[Sorted]) -> Vec<Vec<&Sorted>> {
     let mut groups = BTreeMap::<_, Vec<&Sorted>>::new();
-    for sorted in failures {
-        let record = &sorted.failure.record;
-        groups
-            .entry((&record.fingerprint, record.cause.as_ref().or(record.ingredients.as_ref())))
-            .or_default()
-            .push(sorted);
+    for classified in failures {
+        let record = &classified.failure.record;
+        let key = (&record.fingerprint, record.cause.as_ref().or(record.ingredients.as_ref()));
+        groups.entry(key).or_default().push(classified);
     }
     groups.into_values().collect()
 }
 
-/// Returns the smallest plan of a cause if it must stay: all plans of the cause are resolved, but the fix is not sure
-/// enough.
-fn last_plan<'a>(cause: &[&'a Sorted]) -> Option<&'a Sorted> {
-    let are_resolved = cause.iter().all(|sorted| sorted.status == Status::Resolved);
-    let is_weak = cause.iter().any(|sorted| sorted.sightings.luck() > fixed::FIXED);
-    let size = |sorted: &&Sorted| sorted.failure.plans().next().map(|(_, plan)| plan.body.steps.len());
-    cause.iter().copied().min_by_key(size).filter(|_| are_resolved && is_weak)
+/// Given the saved failures for one bug, returns the one with the smallest plan if it must survive pruning. That is the
+/// case if all of them are resolved, but the passes since could still be luck by the standard of `confirm`.
+fn plan_to_retain<'a>(group: &[&'a Sorted]) -> Option<&'a Sorted> {
+    let all_resolved = group.iter().all(|classified| classified.status == Status::Resolved);
+    let is_fix_uncertain = group.iter().any(|classified| classified.sightings.luck() > fixed::FIXED);
+    if !all_resolved || !is_fix_uncertain {
+        return None;
+    }
+    group.iter().copied().min_by_key(|classified| classified.failure.smallest_plan().map(|plan| plan.body.steps.len()))
 }

@@ -1,8 +1,7 @@
-//! Reads the files of a corpus, some of which may be damaged or foreign.
+//! Reads and writes the files of a corpus, and copes with those that are damaged or were not written by Reenact.
 //!
-//! A damaged file is reported and renamed, and the campaign continues without it. Two cases end the
-//! command instead: a file of a newer build, and a file that exists but cannot be read, because it
-//! may hold anything.
+//! A damaged file is reported and renamed, and the campaign continues without it. Two cases stop the command instead,
+//! because the file may hold anything: it was written by a newer build, or it exists but cannot be read.
 
 use std::{
     io::ErrorKind,
@@ -13,94 +12,118 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::cli::{campaign::keep, input::Refused};
 
-/// The version of all files of a corpus.
-pub const FORMAT: u64 = 1;
+/// The format version of all JSON files in a corpus. A file with a greater version stops the command.
+pub const FORMAT_VERSION: u64 = 1;
 
-/// The extension of a damaged file that was renamed.
-pub const DAMAGED: &str = "damaged";
+/// The extension that is appended to a damaged corpus file to move it out of the way. `corpus prune` deletes such
+/// files.
+pub const DAMAGED_EXTENSION: &str = "damaged";
 
-/// A JSON file of a corpus. One of its keys names the kind of the file, with the version as its
-/// value.
-pub trait Form: Serialize + DeserializeOwned {
-    /// The key that names the kind.
-    const KEY: &str;
-    /// Whether each value has a line of its own, for people.
+/// The most damaged copies of one corpus file that get a name of their own, from `NAME.damaged` to `NAME.99.damaged`.
+const DAMAGED_COPIES_MAX: u32 = 99;
+
+/// A type that a corpus stores as one JSON file, with a top-level key that identifies it and holds the format version.
+pub trait CorpusFile: Serialize + DeserializeOwned {
+    /// The top-level JSON key that identifies this kind of file. Its value is the format version.
+    const VERSION_KEY: &str;
+    /// Whether the JSON is indented for people to read, instead of written on one line.
     const IS_PRETTY: bool = true;
 }
 
-/// Reads files, and collects the problems.
+/// The reason why the content of a JSON file in a corpus is unusable. Commands note it, and continue without the file.
+#[derive(Debug, thiserror::Error)]
+pub enum Damage {
+    #[error("the file is empty")]
+    Empty,
+    /// The file is not valid JSON, or lacks the expected structure.
+    #[error("the file is damaged: {0}")]
+    Malformed(#[source] serde_json::Error),
+    /// The file is valid JSON, but has no version number under this key.
+    #[error("this is not a file of Reenact: it has no key `{0}`")]
+    MissingVersionKey(&'static str),
+}
+
+/// Reads corpus files, treats damaged ones as missing, and collects a note about each for the caller to print.
 #[derive(Debug)]
 pub struct Reader {
-    /// Whether damaged files are renamed.
-    renames: bool,
-    /// One sentence for each file that could not be used.
+    /// Whether damaged files are also renamed, so that later commands do not run into them again.
+    is_repairing: bool,
+    /// One message for each file that could not be used.
     pub notes: Vec<String>,
 }
 
 impl Reader {
-    /// A reader that changes nothing.
+    /// Returns a reader that only takes notes about damaged files, and so needs no lock.
     pub fn read_only() -> Self {
-        Self { renames: false, notes: Vec::new() }
+        Self { is_repairing: false, notes: Vec::new() }
     }
 
-    /// A reader that renames damaged files. The caller holds the lock of these files.
+    /// Returns a reader that also renames damaged files. The caller must hold the lock that protects these files.
     pub fn repairing() -> Self {
-        Self { renames: true, notes: Vec::new() }
+        Self { is_repairing: true, notes: Vec::new() }
     }
 
-    /// Whether the reader may change files.
+    /// Whether the reader may modify the corpus, by renaming damaged files and saving rebuilt records.
     pub fn is_repairing(&self) -> bool {
-        self.renames
+        self.is_repairing
     }
 
-    /// Reads a JSON file. `None` if it is absent, damaged or foreign.
-    pub fn json<T: Form>(&mut self, path: &Path) -> Result<Option<T>, Refused> {
-        let Some(bytes) = self.bytes(path)? else { return Ok(None) };
-        match parse(&bytes, path)? {
-            Ok(read) => Ok(Some(read)),
-            Err(problem) => {
-                self.damaged(path, &problem);
+    /// Reads and parses a JSON file. Returns `None` if it is missing, damaged or not a Reenact file, and an error if it
+    /// cannot be read or comes from a newer build.
+    pub fn read_json<T: CorpusFile>(&mut self, path: &Path) -> Result<Option<T>, Refused> {
+        let Some(bytes) = self.read_bytes(path)? else { return Ok(None) };
+        match parse_json(&bytes, path)? {
+            Ok(content) => Ok(Some(content)),
+            Err(damage) => {
+                self.report_damage(path, &damage.to_string());
                 Ok(None)
             }
         }
     }
 
-    /// Reads the bytes of a file. `None` if it is absent, or if a directory has its name.
-    pub fn bytes(&mut self, path: &Path) -> Result<Option<Vec<u8>>, Refused> {
+    /// Reads a whole file. Returns `None` if it is missing, or if it is a directory, which counts as damage.
+    pub fn read_bytes(&mut self, path: &Path) -> Result<Option<Vec<u8>>, Refused> {
         match std::fs::read(path) {
             Ok(bytes) => Ok(Some(bytes)),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
             Err(error) if error.kind() == ErrorKind::IsADirectory => {
-                self.damaged(path, "this is a directory instead of a file");
+                self.report_damage(path, "this is a directory instead of a file");
                 Ok(None)
             }
-            Err(error) => Err(unreadable(path, &error)),
+            Err(error) => Err(unreadable_error(path, &error)),
         }
     }
 
-    /// Notes a problem with a file or directory, and renames it if the reader may.
-    pub fn damaged(&mut self, path: &Path, problem: &str) {
-        let renamed = if self.renames { rename(path) } else { None };
-        let renamed = renamed.map(|to| format!("; renamed to {}", to.display())).unwrap_or_default();
+    /// Adds a note about a damaged file or directory. A repairing reader also renames it to `*.damaged`.
+    pub fn report_damage(&mut self, path: &Path, problem: &str) {
+        let new_path = if self.is_repairing { rename_damaged(path) } else { None };
+        let renamed = new_path.map(|new_path| format!("; renamed to {}", new_path.display())).unwrap_or_default();
         self.notes.push(format!("{}: {problem}{renamed}", path.display()));
     }
 }
 
-/// The paths in a directory, sorted by name. Empty if the directory does not exist.
-pub fn paths_in(folder: &Path) -> Result<Vec<PathBuf>, Refused> {
-    let entries = match std::fs::read_dir(folder) {
+/// Lists the paths in a directory, sorted by name. A missing directory counts as empty.
+pub fn list_dir(dir: &Path) -> Result<Vec<PathBuf>, Refused> {
+    let entries = match std::fs::read_dir(dir) {
         Ok(entries) => entries,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
-        Err(error) => return Err(unreadable(folder, &error)),
+        Err(error) => return Err(unreadable_error(dir, &error)),
     };
-    let all: std::io::Result<Vec<PathBuf>> = entries.map(|entry| Ok(entry?.path())).collect();
-    let mut all = all.map_err(|error| unreadable(folder, &error))?;
-    all.sort();
-    Ok(all)
+    let mut paths = Vec::new();
+    for entry in entries {
+        paths.push(entry.map_err(|error| unreadable_error(dir, &error))?.path());
+    }
+    paths.sort();
+    Ok(paths)
 }
 
-/// The error for a part of a corpus that exists but cannot be read.
-pub fn unreadable(path: &Path, error: &std::io::Error) -> Refused {
+/// Whether the last extension of `path` equals `extension`, which has no leading dot.
+pub fn has_extension(path: &Path, extension: &str) -> bool {
+    path.extension().is_some_and(|actual| actual == extension)
+}
+
+/// Builds the error for a corpus file or directory that exists but cannot be read, with advice for the user.
+pub fn unreadable_error(path: &Path, error: &std::io::Error) -> Refused {
     Refused(format!(
         "cannot read {}: {error}. Make it readable, or move it away to continue without it; --corpus names another \
          directory",
@@ -108,36 +131,41 @@ pub fn unreadable(path: &Path, error: &std::io::Error) -> Refused {
     ))
 }
 
-/// Parses a file. The inner error says why the file is damaged or foreign.
-pub fn parse<T: Form>(bytes: &[u8], path: &Path) -> Result<Result<T, String>, Refused> {
+/// Parses the content of a JSON file in a corpus. The outer error means that a newer build wrote the file, so the
+/// command must stop. The inner error means that the file is unusable, and can be skipped.
+pub fn parse_json<T: CorpusFile>(bytes: &[u8], path: &Path) -> Result<Result<T, Damage>, Refused> {
     let value: serde_json::Value = match serde_json::from_slice(bytes) {
         Ok(value) => value,
-        Err(_) if bytes.is_empty() => return Ok(Err("the file is empty".to_owned())),
-        Err(error) => return Ok(Err(format!("the file is damaged: {error}"))),
+        Err(_) if bytes.is_empty() => return Ok(Err(Damage::Empty)),
+        Err(error) => return Ok(Err(Damage::Malformed(error))),
     };
-    match value.get(T::KEY).and_then(serde_json::Value::as_u64) {
-        None => Ok(Err(format!("this is not a file of Reenact: it has no key `{}`", T::KEY))),
-        Some(version) if version > FORMAT => Err(Refused(format!(
-            "{}: a newer build wrote this file (version {version}; this build reads version {FORMAT}). Use that build, or \
-             another directory",
+    match value.get(T::VERSION_KEY).and_then(serde_json::Value::as_u64) {
+        None => Ok(Err(Damage::MissingVersionKey(T::VERSION_KEY))),
+        Some(version) if version > FORMAT_VERSION => Err(Refused(format!(
+            "{}: a newer build wrote this file (version {version}; this build reads version {FORMAT_VERSION}). Use \
+             that build, or another directory",
             path.display()
         ))),
-        Some(_) => Ok(serde_json::from_value(value).map_err(|error| format!("the file is damaged: {error}"))),
+        Some(_) => Ok(serde_json::from_value(value).map_err(Damage::Malformed)),
     }
 }
 
-/// Replaces a file of a corpus as a whole.
-pub fn write<T: Form>(path: &Path, form: &T) -> anyhow::Result<()> {
-    let mut text = if T::IS_PRETTY { serde_json::to_string_pretty(form)? } else { serde_json::to_string(form)? };
+/// Atomically creates or replaces a JSON file in a corpus.
+pub fn write_json<T: CorpusFile>(path: &Path, content: &T) -> anyhow::Result<()> {
+    let mut text = if T::IS_PRETTY { serde_json::to_string_pretty(content)? } else { serde_json::to_string(content)? };
     text.push('\n');
     keep::write(path, &text)
 }
 
-/// Renames a damaged file. `None` if that fails; the file then stays in its place.
-fn rename(path: &Path) -> Option<PathBuf> {
-    let name = path.file_name()?.to_string_lossy().into_owned();
-    let names = std::iter::once(format!("{name}.{DAMAGED}")).chain((2..100).map(|n| format!("{name}.{n}.{DAMAGED}")));
-    let free = names.map(|name| path.with_file_name(name)).find(|path| std::fs::symlink_metadata(path).is_err())?;
-    std::fs::rename(path, &free).ok()?;
-    Some(free)
+/// Renames a damaged file to the first unused name of `NAME.damaged`, `NAME.2.damaged` and so on, and returns the new
+/// path. Returns `None` if that fails, in which case the file stays where it is.
+fn rename_damaged(path: &Path) -> Option<PathBuf> {
+    let name = path.file_name()?.to_string_lossy();
+    let numbered_names = (2..=DAMAGED_COPIES_MAX).map(|number| format!("{name}.{number}.{DAMAGED_EXTENSION}"));
+    let new_path = std::iter::once(format!("{name}.{DAMAGED_EXTENSION}"))
+        .chain(numbered_names)
+        .map(|name| path.with_file_name(name))
+        .find(|candidate| std::fs::symlink_metadata(candidate).is_err())?;
+    std::fs::rename(path, &new_path).ok()?;
+    Some(new_path)
 }

@@ -1,55 +1,78 @@
-//! Counts how often the campaigns of a corpus have seen the cause of a failure, and how many seeds have passed since.
+//! Counts how often the campaigns in a corpus hit a saved failure's bug, and how many seeds passed since. These numbers
+//! decide whether the failure counts as resolved.
 //!
-//! One fingerprint can stand for a frequent bug and for a rare one, and a fix of the first says nothing about the
-//! other. So the rate counts only runs that certainly have this cause, and the passes begin after the last run that may
-//! have it.
+//! One fingerprint can stand for both a frequent bug and a rare one, and fixing the first says nothing about the
+//! second. The counts therefore err on the side of "not fixed": the failure rate includes only runs that certainly had
+//! this cause, and passes count only after the last campaign that may have had it.
 
 use super::{
-    failure::{Failure, Record},
+    failure::{CorpusFailure, FailureRecord},
     folder::Summary,
 };
 use crate::{cli::fixed::Sightings, verdict::Class};
 
-/// Counts how often the cause of a failure was seen, and how many seeds have passed since. `kin` are all failures with
-/// its fingerprint, and `campaigns` are sorted from the oldest to the newest.
-pub fn of(failure: &Failure, kin: &[&Failure], campaigns: &[&Summary]) -> Sightings {
+/// Counts how many seeds hit a failure's bug, out of how many, and how many passed in later campaigns. All counts are
+/// zero if no campaign certainly saw it.
+///
+/// `same_fingerprint` contains all saved failures with its fingerprint, and `campaigns` is sorted oldest first.
+pub fn count(failure: &CorpusFailure, same_fingerprint: &[CorpusFailure], campaigns: &[&Summary]) -> Sightings {
     let record = &failure.record;
-    let may_exist = |summary: &&Summary| summary.still_fail.contains(&failure.key()) || may_be_seen(record, summary);
-    let Some(last) = campaigns.iter().rposition(may_exist) else { return Sightings::default() };
-    let (until_last, later) = campaigns.split_at(last + 1);
-    let seen = |summary: &Summary| certain_sightings(record, kin, summary);
-    // The rate of a failure predicts nothing for a campaign that draws other plans.
-    let Some(newest) = until_last.iter().rfind(|summary| seen(summary) > 0) else { return Sightings::default() };
-    let is_alike = |summary: &&&Summary| summary.campaign.draws_like(&newest.campaign);
-    let passes = later.iter().filter(is_alike).map(|summary| summary.totals.count(Class::Pass)).sum();
-    // A partial fix may have lowered the rate in any campaign. So each campaign with a sighting is tried as the
-    // beginning of the count, and the one that makes luck most likely wins.
-    let (mut sum, mut candidates) = (Sightings { passes, ..Sightings::default() }, Vec::new());
-    for summary in until_last.iter().rev().filter(is_alike) {
-        sum.failures += seen(summary);
-        sum.seeds += summary.seeds;
-        candidates.extend((seen(summary) > 0).then_some(sum));
+    let last_affected = campaigns
+        .iter()
+        .rposition(|summary| summary.still_fail.contains(&failure.still_fail_key()) || may_have_hit(record, summary));
+    let Some(last_affected) = last_affected else { return Sightings::default() };
+    let (until_last_affected, since) = campaigns.split_at(last_affected + 1);
+
+    let hits_in = |summary: &Summary| count_certain_hits(record, same_fingerprint, summary);
+    let Some(last_hit) = until_last_affected.iter().rfind(|summary| hits_in(summary) > 0) else {
+        return Sightings::default();
+    };
+    // A failure rate predicts nothing for a campaign that generates other plans.
+    let is_comparable = |summary: &Summary| summary.campaign.generates_same_plans(&last_hit.campaign);
+    let passes =
+        since.iter().filter(|summary| is_comparable(summary)).map(|summary| summary.totals.count(Class::Pass)).sum();
+
+    // A partial fix may have lowered the rate in any campaign. So try starting the count at each campaign with a hit,
+    // and take the count for which the later passes are most likely to be luck.
+    let mut running_total = Sightings { passes, ..Sightings::default() };
+    let mut candidates = Vec::new();
+    for summary in until_last_affected.iter().rev().filter(|summary| is_comparable(summary)) {
+        let hits = hits_in(summary);
+        running_total.failures += hits;
+        running_total.seeds += summary.seeds;
+        if hits > 0 {
+            candidates.push(running_total);
+        }
     }
     candidates.into_iter().max_by(|one, other| one.luck().total_cmp(&other.luck())).unwrap_or_default()
 }
 
-/// Whether a run of a campaign may have had the cause of a failure.
-fn may_be_seen(record: &Record, summary: &Summary) -> bool {
+/// Whether any seed of a campaign may have hit this failure's bug: it failed with the same fingerprint, and its plan is
+/// not known to lack a step, crash point or choice that the bug needs.
+fn may_have_hit(record: &FailureRecord, summary: &Summary) -> bool {
     let Some(found) = summary.failures.get(&record.fingerprint) else { return false };
-    let others = found.by_ingredients.iter().filter(|(ingredients, _)| !record.may_cause(ingredients));
-    found.count > others.map(|(_, runs)| runs).sum()
+    let ruled_out = found.by_ingredients.iter().filter(|(ingredients, _)| !record.could_explain(ingredients));
+    found.count > ruled_out.map(|(_, runs)| runs).sum()
 }
 
-/// Counts the runs of a campaign that have had the cause of a failure, and that of no other one.
-fn certain_sightings(record: &Record, kin: &[&Failure], summary: &Summary) -> u64 {
+/// Counts the seeds of a campaign that hit this failure's bug, leaving out those that another saved failure with the
+/// same fingerprint but a different cause could also explain.
+fn count_certain_hits(record: &FailureRecord, same_fingerprint: &[CorpusFailure], summary: &Summary) -> u64 {
     let Some(found) = summary.failures.get(&record.fingerprint) else { return 0 };
-    let Some(own) = &record.ingredients else { return found.count };
-    let rivals =
-        || kin.iter().map(|other| &other.record).filter(|other| other.cause.is_some() && other.cause != record.cause);
-    let is_its = |ingredients: &[String]| match &record.cause {
-        Some(_) => record.may_cause(ingredients) && !rivals().any(|rival| rival.may_cause(ingredients)),
-        None => ingredients == own,
+    // Without ingredients, the fingerprint identifies the bug.
+    let Some(own_ingredients) = &record.ingredients else { return found.count };
+
+    let fits_another_cause = |ingredients: &[String]| {
+        let mut others = same_fingerprint.iter().map(|other| &other.record);
+        others.any(|other| other.cause.is_some() && other.cause != record.cause && other.could_explain(ingredients))
     };
-    let runs = found.by_ingredients.iter().filter(|(ingredients, _)| is_its(ingredients)).map(|(_, runs)| runs).sum();
-    u64::max(runs, u64::from(record.campaign == summary.campaign.number))
+    let is_this_bug = |ingredients: &[String]| match &record.cause {
+        Some(_) => record.could_explain(ingredients) && !fits_another_cause(ingredients),
+        None => ingredients == own_ingredients,
+    };
+    let hits: u64 =
+        found.by_ingredients.iter().filter(|(ingredients, _)| is_this_bug(ingredients)).map(|(_, runs)| runs).sum();
+
+    // The campaign that saved the failure hit it at least once.
+    if record.campaign == summary.campaign.number { hits.max(1) } else { hits }
 }

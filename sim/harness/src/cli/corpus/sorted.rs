@@ -1,14 +1,15 @@
-//! The status of each failure: new, ongoing, known, rare or resolved.
+//! Classifies each failure in a corpus as new, ongoing, known, rare or resolved.
 //!
-//! A failure is ongoing if a seed of the current campaign has it, or if its kept plan still fails. It is resolved only
-//! if its plan passes with all that it needed, and enough seeds have passed to make [luck](crate::cli::fixed) unlikely.
-//! Until then it is rare.
+//! A failure still exists if a seed of the current campaign hit it, or if its saved plan still fails. It is resolved
+//! only if its plan passes under the conditions of the original failure, and so many seeds passed since that
+//! [luck](crate::cli::fixed) is an unlikely explanation. Until then, it is rare.
+// RENAME-FILE status
 
 use serde::Serialize;
 use serde_json::json;
 
 use super::{
-    failure::{Failure, MERGED, Replayed},
+    failure::{CorpusFailure, ReplayResult, UNKNOWN_CAMPAIGN},
     folder::{Folder, Summary},
     reader::Reader,
     sightings,
@@ -21,28 +22,27 @@ use crate::{
     },
 };
 
-/// The status of a failure in the current campaign.
+/// The status of a saved failure, as far as the current campaign can tell. Lists are sorted in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Status {
-    /// The current campaign is the first one that found the failure.
+    /// The current campaign is the first to find the failure.
     New,
     /// An earlier campaign found the failure, and it still exists.
     Ongoing,
-    /// The failure still exists, and the system file of the campaign lists it in `known`.
+    /// The failure still exists, but the user tolerates it with a `known` entry or `--known`.
     Known,
-    /// The failure has not appeared again, but the campaign is too small to call it resolved, or its replay proves
-    /// nothing.
+    /// The failure did not occur again, but too few seeds ran to call it resolved, or its replay proved nothing.
     Rare,
-    /// The failure has not appeared again, although it should have at its earlier rate.
+    /// The failure did not occur again, although at its earlier rate it should have.
     Resolved,
 }
 
 impl Status {
-    /// Every status, in the order of lists.
+    /// Every status, in the order in which reports list them.
     pub const ALL: [Self; 5] = [Self::New, Self::Ongoing, Self::Known, Self::Rare, Self::Resolved];
 
-    /// The name in reports.
+    /// Returns the word that reports print for this status.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::New => "new",
@@ -52,23 +52,27 @@ impl Status {
             Self::Resolved => "resolved",
         }
     }
+
+    /// Whether the failure needs the user's attention: it still exists, and is not listed as known.
+    pub fn is_open(self) -> bool {
+        matches!(self, Self::New | Self::Ongoing)
+    }
 }
 
-/// A failure with its status.
+// RENAME Sorted -> ClassifiedFailure
+/// A saved failure, with its status (new, resolved and so on) and the counts that the status is based on.
 #[derive(Clone)]
 pub struct Sorted {
-    /// The failure.
-    pub failure: Failure,
-    /// The status.
+    pub failure: CorpusFailure,
     pub status: Status,
-    /// The number of seeds of the current campaign that have the fingerprint of the failure.
+    /// The number of seeds in the current campaign that failed with this fingerprint, whatever their cause.
     pub count: u64,
-    /// How often earlier campaigns have seen the cause of the failure, and how many seeds have passed since.
+    /// How often campaigns hit this particular bug, and how many seeds passed since.
     pub sightings: Sightings,
 }
 
 impl Sorted {
-    /// The failure as `--json` prints it.
+    /// Returns the failure's entry in the `failures` array that `fuzz --json` and `corpus list --json` print.
     pub fn as_json(&self) -> serde_json::Value {
         json!({
             "status": self.status,
@@ -80,116 +84,163 @@ impl Sorted {
     }
 }
 
-/// All failures of a corpus, and the totals of the current campaign.
+/// A snapshot of a corpus for reporting: all failures with their statuses, and the totals of the current campaign.
 pub struct Overview {
-    /// The system of the current campaign.
+    /// The system that the corpus tests. If neither the campaign nor a plan names one, this is the default system.
     pub system: &'static AnySystem,
-    /// The totals.
+    /// The results of the current campaign, or `None` if the corpus has no campaign.
     pub summary: Option<Summary>,
-    /// The failures, new ones first.
+    /// The saved failures, sorted by status (new ones first), then by fingerprint and cause.
     pub failures: Vec<Sorted>,
 }
 
 impl Overview {
-    /// Reads a corpus. Campaigns may write to it meanwhile.
-    pub fn of(folder: &Folder, reader: &mut Reader) -> anyhow::Result<Self> {
-        let campaign = folder.header(reader)?;
-        let summary = campaign.as_ref().map(|header| folder.summary(header, reader)).transpose()?;
-        let earlier = folder.summaries(reader)?;
-        let mut failures = sort(folder.failures(reader)?, summary.as_ref(), &earlier);
-        failures.sort_by_cached_key(|Sorted { failure: Failure { record, .. }, status, .. }| {
-            (*status, record.fingerprint.clone(), record.needs_shrinking(), record.cause.clone())
+    // RENAME of -> read
+    /// Reads a corpus and classifies its failures. This needs no lock, so campaigns may keep writing meanwhile.
+    pub fn of(corpus: &Folder, reader: &mut Reader) -> anyhow::Result<Self> {
+        let header = corpus.current_campaign(reader)?;
+        let summary = header.as_ref().map(|header| corpus.summarize(header, reader)).transpose()?;
+        let earlier = corpus.summaries(reader)?;
+
+        let mut failures = classify_all(corpus.failures(reader)?, summary.as_ref(), &earlier);
+        failures.sort_by_cached_key(|classified| {
+            let record = &classified.failure.record;
+            (classified.status, record.fingerprint.clone(), record.is_cause_pending(), record.cause.clone())
         });
-        let of_plans = || failures.iter().find_map(|sorted| Some(sorted.failure.plans().next()?.1.system));
-        let system = campaign.and_then(|header| header.identity.system(folder.systems)).or_else(of_plans);
-        Ok(Self { system: system.unwrap_or(folder.systems.first()), summary, failures })
+
+        let system = header
+            .and_then(|header| header.identity.system(corpus.systems))
+            .or_else(|| failures.iter().find_map(|classified| Some(classified.failure.smallest_plan()?.system)))
+            .unwrap_or(corpus.systems.first());
+        Ok(Self { system, summary, failures })
     }
 
-    /// One failure for each fingerprint, cause and status: the one with the smallest plan. Each has the number of
-    /// plans.
-    pub fn causes(&self) -> Vec<(&Sorted, u64)> {
-        let key =
-            |sorted: &Sorted| (sorted.status, sorted.failure.record.label(), sorted.failure.record.needs_shrinking());
-        let size =
-            |sorted: &&Sorted| sorted.failure.plans().next().map_or(usize::MAX, |(_, plan)| plan.body.steps.len());
-        let groups = self.failures.chunk_by(|a, b| key(a) == key(b));
-        groups.filter_map(|all| Some((all.iter().min_by_key(size)?, all.len() as u64))).collect()
+    /// Groups the failures that share a status, fingerprint and cause, and so look like one bug. Returns the failure
+    /// with the smallest plan from each group, together with the size of the group.
+    pub fn distinct_bugs(&self) -> Vec<(&Sorted, u64)> {
+        let key = |Sorted { failure, status, .. }: &Sorted| {
+            (*status, failure.record.label(), failure.record.is_cause_pending())
+        };
+        let plan_steps =
+            |classified: &&Sorted| classified.failure.smallest_plan().map_or(usize::MAX, |plan| plan.body.steps.len());
+        let groups = self.failures.chunk_by(|one, other| key(one) == key(other));
+        groups.filter_map(|group| Some((group.iter().min_by_key(plan_steps)?, group.len() as u64))).collect()
     }
 
-    /// The number of violations that exist in the current campaign, and are not known.
-    pub fn violations(&self) -> u64 {
-        let exists = |sorted: &&Sorted| matches!(sorted.status, Status::New | Status::Ongoing);
-        self.failures.iter().filter(exists).filter(|sorted| sorted.failure.record.class.is_violation()).count() as u64
+    /// Returns the number of saved violations that are new or ongoing, and so make the campaign fail.
+    pub fn open_violations(&self) -> u64 {
+        let open = self.failures.iter().filter(|classified| classified.status.is_open());
+        open.filter(|classified| classified.failure.record.class.is_violation()).count() as u64
     }
 
-    /// The number of failures of each status, as text.
+    // RENAME counts -> format_counts
+    /// Returns the number of distinct bugs per status, as in `1 new, 0 ongoing, 0 rare, 2 resolved`. Known failures are
+    /// mentioned only if there are any.
     pub fn counts(&self) -> String {
-        let count = |status| self.causes().iter().filter(|(sorted, _)| sorted.status == status).count();
-        let shown = Status::ALL.into_iter().filter(|status| *status != Status::Known || count(*status) > 0);
-        shown.map(|status| format!("{} {}", count(status), status.as_str())).collect::<Vec<_>>().join(", ")
+        let bugs = self.distinct_bugs();
+        let mut parts = Vec::new();
+        for status in Status::ALL {
+            let count = bugs.iter().filter(|(bug, _)| bug.status == status).count();
+            if status != Status::Known || count > 0 {
+                parts.push(format!("{count} {}", status.as_str()));
+            }
+        }
+        parts.join(", ")
     }
 }
 
-/// Gives each failure its status.
-fn sort(mut failures: Vec<Failure>, now: Option<&Summary>, earlier: &[Summary]) -> Vec<Sorted> {
+/// Determines the status of every failure, and returns them sorted by fingerprint. Without a `current` campaign, all of
+/// them are rare.
+fn classify_all(mut failures: Vec<CorpusFailure>, current: Option<&Summary>, earlier: &[Summary]) -> Vec<Sorted> {
     failures.sort_by(|one, other| one.record.fingerprint.cmp(&other.record.fingerprint));
-    let campaigns: Vec<&Summary> = earlier.iter().chain(now).collect();
-    let mut all = Vec::new();
-    for kin in failures.chunk_by(|one, other| one.record.fingerprint == other.record.fingerprint) {
-        let kin: Vec<&Failure> = kin.iter().collect();
-        for failure in kin.iter().copied() {
-            let sightings = sightings::of(failure, &kin, &campaigns);
-            let status = now.map_or(Status::Rare, |now| status(failure, &kin, sightings, now, earlier));
-            let count = now.map_or(0, |now| seeds_with(failure, now));
-            all.push(Sorted { failure: failure.clone(), status, count, sightings });
+    let campaigns: Vec<&Summary> = earlier.iter().chain(current).collect();
+
+    let mut classified = Vec::new();
+    for same_fingerprint in failures.chunk_by(|one, other| one.record.fingerprint == other.record.fingerprint) {
+        for failure in same_fingerprint {
+            let sightings = sightings::count(failure, same_fingerprint, &campaigns);
+            let status = match current {
+                Some(current) => classify(failure, same_fingerprint, sightings, current, earlier),
+                None => Status::Rare,
+            };
+            let count = current.map_or(0, |current| seeds_with_fingerprint(failure, current));
+            classified.push(Sorted { failure: failure.clone(), status, count, sightings });
         }
     }
-    all
+    classified
 }
 
-fn status(failure: &Failure, kin: &[&Failure], sightings: Sightings, now: &Summary, earlier: &[Summary]) -> Status {
-    let (record, exists) = (&failure.record, exists(failure, now));
-    if (exists || seeds_with(failure, now) > 0) && record.is_accepted(&now.campaign.identity.known_as_written()) {
+/// Determines whether one saved failure is new, ongoing, known, rare or resolved in the `current` campaign.
+fn classify(
+    failure: &CorpusFailure,
+    same_fingerprint: &[CorpusFailure],
+    sightings: Sightings,
+    current: &Summary,
+    earlier: &[Summary],
+) -> Status {
+    let record = &failure.record;
+    let exists = still_exists(failure, current);
+    let may_exist = exists || seeds_with_fingerprint(failure, current) > 0;
+    if may_exist && record.is_known(&current.campaign.identity.known_with_original_rules()) {
         return Status::Known;
     }
     if exists {
-        return if is_new(failure, now, earlier) { Status::New } else { Status::Ongoing };
+        return if is_new(failure, current, earlier) { Status::New } else { Status::Ongoing };
     }
-    let may_be_the_same = |other: &&&Failure| other.record.ingredients.as_ref().is_none_or(|all| record.may_cause(all));
-    let has_living_twin = kin.iter().filter(may_be_the_same).any(|other| self::exists(other, now));
-    let is_resolved = !has_living_twin && has_passed_its_replay(failure, now) && sightings.luck() <= fixed::RESOLVED;
-    if is_resolved { Status::Resolved } else { Status::Rare }
+
+    // The bug is not resolved while another saved plan that could have the same cause still fails.
+    let may_exist_in_other_plan = same_fingerprint.iter().any(|other| {
+        let may_be_same_bug =
+            other.record.ingredients.as_ref().is_none_or(|ingredients| record.could_explain(ingredients));
+        may_be_same_bug && still_exists(other, current)
+    });
+    if !may_exist_in_other_plan && passed_replay(failure, current) && sightings.luck() <= fixed::RESOLVED {
+        Status::Resolved
+    } else {
+        Status::Rare
+    }
 }
 
-/// The number of seeds of a campaign that have the fingerprint of a failure.
-fn seeds_with(failure: &Failure, summary: &Summary) -> u64 {
+/// Returns how many seeds of a campaign failed with this failure's fingerprint, whatever their cause.
+fn seeds_with_fingerprint(failure: &CorpusFailure, summary: &Summary) -> u64 {
     summary.failures.get(&failure.record.fingerprint).map_or(0, |found| found.count)
 }
 
-/// Whether the current campaign has seen this very failure.
-fn exists(failure: &Failure, now: &Summary) -> bool {
-    let (record, replayed) = (&failure.record, failure.record.replayed(&now.campaign.identity));
-    // Corpora of earlier releases have the results of replays only in their shards.
-    let still_fails = replayed.map_or(now.still_fail.contains(&failure.key()), Replayed::fails);
-    // A merge brings the plans of a campaign together with its seeds.
-    let fingerprint_decides = record.ingredients.is_none() || record.campaign == MERGED && replayed.is_none();
-    still_fails || record.campaign == now.campaign.number || fingerprint_decides && seeds_with(failure, now) > 0
+/// Whether the current campaign saw this particular failure: it saved the plan, reproduced it in a replay, or hit a
+/// fingerprint that is enough to identify it.
+fn still_exists(failure: &CorpusFailure, current: &Summary) -> bool {
+    let record = &failure.record;
+    let replay = record.replay_result(&current.campaign.identity);
+    let failed_replay = match replay {
+        Some(result) => result.still_fails(),
+        // Corpora of earlier releases record the results of replays only in their shards.
+        None => current.still_fail.contains(&failure.still_fail_key()),
+    };
+    // A merged failure has no campaign number, but its seeds were merged along with it.
+    let is_merged_and_not_replayed = record.campaign == UNKNOWN_CAMPAIGN && replay.is_none();
+    let fingerprint_decides = record.ingredients.is_none() || is_merged_and_not_replayed;
+
+    failed_replay
+        || record.campaign == current.campaign.number
+        || (fingerprint_decides && seeds_with_fingerprint(failure, current) > 0)
 }
 
-/// Whether the current campaign is the first one that has a failure.
-fn is_new(failure: &Failure, now: &Summary, earlier: &[Summary]) -> bool {
+/// Whether the current campaign is the first to find a failure's bug. If earlier campaigns had the same fingerprint,
+/// the failure is new only once shrinking shows that its cause is.
+fn is_new(failure: &CorpusFailure, current: &Summary, earlier: &[Summary]) -> bool {
     let record = &failure.record;
-    let has_new_fingerprint = earlier.iter().all(|summary| seeds_with(failure, summary) == 0);
+    let has_new_fingerprint = earlier.iter().all(|summary| seeds_with_fingerprint(failure, summary) == 0);
     match record.first_campaign {
-        MERGED => has_new_fingerprint && seeds_with(failure, now) > 0,
-        first => first == now.campaign.number && (has_new_fingerprint || record.cause.is_some()),
+        UNKNOWN_CAMPAIGN => has_new_fingerprint && seeds_with_fingerprint(failure, current) > 0,
+        first => first == current.campaign.number && (has_new_fingerprint || record.cause.is_some()),
     }
 }
 
-fn has_passed_its_replay(failure: &Failure, now: &Summary) -> bool {
-    // Campaigns do not replay runs without a verdict.
-    let is_gone = failure.record.replayed(&now.campaign.identity) == Some(Replayed::Gone);
-    failure.plans().next().is_some() && (is_gone || !failure.record.class.is_violation())
+/// Whether a failure has a readable plan that passed when the current campaign replayed it. A saved run without a
+/// verdict only needs a readable plan, because campaigns replay only violations.
+fn passed_replay(failure: &CorpusFailure, current: &Summary) -> bool {
+    let is_gone = failure.record.replay_result(&current.campaign.identity) == Some(ReplayResult::Gone);
+    failure.has_plan() && (is_gone || !failure.record.class.is_violation())
 }
 
 #[cfg(test)]
@@ -205,9 +256,9 @@ mod tests {
         cli::{
             campaign::coverage::Totals,
             corpus::{
-                failure::{Record, Replay},
-                folder::{Header, Identity},
-                shard::Found,
+                failure::{FailureRecord, Replay},
+                header::{Header, Identity},
+                shard_state::Found,
             },
         },
         counter,
@@ -218,6 +269,7 @@ mod tests {
         Identity { build: "b".to_owned(), source: "s".to_owned(), ..Identity::default() }
     }
 
+    /// Builds the summary of a campaign in which `count` of its `seeds` failed with the fingerprint `f`.
     fn summary(number: u64, seeds: u64, count: u64) -> Summary {
         let found = Found { count, ..Found::default() };
         Summary {
@@ -237,8 +289,9 @@ mod tests {
         }
     }
 
-    fn failure(first_campaign: u64) -> Failure {
-        let record = Record {
+    /// Builds a saved failure with the fingerprint `f`, whose last replay passed.
+    fn failure(first_campaign: u64) -> CorpusFailure {
+        let record = FailureRecord {
             reenact_failure: 1,
             fingerprint: "f".to_owned(),
             class: Class::Safety,
@@ -258,34 +311,34 @@ mod tests {
             without_faults: None,
             ingredients: None,
             cause: None,
-            replay: Some(Replay { with: identity().digest(), result: Replayed::Gone }),
+            replay: Some(Replay { identity_digest: identity().digest(), result: ReplayResult::Gone }),
         };
-        Failure { folder: PathBuf::new(), record, original: Some(AnyPlan::of(&counter::plan(1))), shrunk: None }
+        CorpusFailure { folder: PathBuf::new(), record, original: Some(AnyPlan::of(&counter::plan(1))), shrunk: None }
     }
 
-    fn statuses(failures: Vec<Failure>, now: &Summary, earlier: &[Summary]) -> Vec<Status> {
-        sort(failures, Some(now), earlier).iter().map(|sorted| sorted.status).collect()
+    fn statuses(failures: Vec<CorpusFailure>, current: &Summary, earlier: &[Summary]) -> Vec<Status> {
+        classify_all(failures, Some(current), earlier).iter().map(|classified| classified.status).collect()
     }
 
-    fn status(failure: Failure, now: &Summary, earlier: &[Summary]) -> Status {
-        statuses(vec![failure], now, earlier)[0]
+    fn status(failure: CorpusFailure, current: &Summary, earlier: &[Summary]) -> Status {
+        statuses(vec![failure], current, earlier)[0]
     }
 
-    fn replayed(result: Replayed) -> Failure {
+    fn replayed(result: ReplayResult) -> CorpusFailure {
         let mut failure = failure(1);
-        failure.record.replay = Some(Replay { with: identity().digest(), result });
+        failure.record.replay = Some(Replay { identity_digest: identity().digest(), result });
         failure
     }
 
     #[test]
-    fn a_failure_is_new_in_its_first_campaign_and_ongoing_in_later_ones() {
+    fn failure_is_new_in_its_first_campaign_and_ongoing_in_later_ones() {
         assert_eq!(status(failure(1), &summary(1, 100, 2), &[]), Status::New);
         assert_eq!(status(failure(1), &summary(2, 100, 2), &[summary(1, 100, 2)]), Status::Ongoing);
-        assert_eq!(status(replayed(Replayed::Fails), &summary(2, 100, 0), &[summary(1, 100, 2)]), Status::Ongoing);
+        assert_eq!(status(replayed(ReplayResult::Fails), &summary(2, 100, 0), &[summary(1, 100, 2)]), Status::Ongoing);
     }
 
     #[test]
-    fn the_passes_of_several_campaigns_resolve_a_failure_once_luck_is_unlikely() {
+    fn passes_add_up_across_campaigns_to_resolve_a_failure() {
         // (100 / 183)^5 is just below 0.05.
         let earlier = [summary(1, 100, 5), summary(2, 50, 0)];
         assert_eq!(status(failure(1), &summary(3, 32, 0), &earlier), Status::Rare);
@@ -293,18 +346,19 @@ mod tests {
     }
 
     #[test]
-    fn no_number_of_passes_resolves_a_failure_whose_rate_or_replay_says_nothing() {
-        let (earlier, now) = ([summary(1, 100, 5)], summary(2, 9000, 0));
-        assert_eq!(status(failure(MERGED), &now, &[]), Status::Rare);
-        assert_eq!(status(Failure { original: None, ..failure(1) }, &now, &earlier), Status::Rare);
-        assert_eq!(status(replayed(Replayed::Unknown), &now, &earlier), Status::Rare);
-        let mut with_other_plans = now;
-        with_other_plans.campaign.search.draws = "shorter".to_owned();
+    fn failure_stays_rare_without_a_comparable_rate_and_a_passing_replay() {
+        let earlier = [summary(1, 100, 5)];
+        let current = summary(2, 9000, 0);
+        assert_eq!(status(failure(UNKNOWN_CAMPAIGN), &current, &[]), Status::Rare);
+        assert_eq!(status(CorpusFailure { original: None, ..failure(1) }, &current, &earlier), Status::Rare);
+        assert_eq!(status(replayed(ReplayResult::Unknown), &current, &earlier), Status::Rare);
+        let mut with_other_plans = current;
+        with_other_plans.campaign.search.generator_hash = "shorter".to_owned();
         assert_eq!(status(failure(1), &with_other_plans, &earlier), Status::Rare);
     }
 
     #[test]
-    fn the_rate_from_before_a_partial_fix_resolves_nothing() {
+    fn failure_rate_from_before_a_partial_fix_is_ignored() {
         let earlier = [summary(1, 100, 100), summary(2, 1000, 1)];
         assert_eq!(status(failure(1), &summary(3, 600, 0), &earlier), Status::Rare);
         assert_eq!(status(failure(1), &summary(3, 19_001, 0), &earlier), Status::Resolved);
@@ -312,10 +366,11 @@ mod tests {
 
     #[test]
     fn each_cause_has_its_own_rate() {
-        let words = |text: &str| Vec::from_iter(text.split(' ').map(str::to_owned));
+        let words = |text: &str| text.split(' ').map(str::to_owned).collect::<Vec<_>>();
         let with_cause = |cause: &str| {
             let mut failure = failure(1);
-            (failure.record.ingredients, failure.record.cause) = (Some(words(cause)), Some(words(cause)));
+            failure.record.ingredients = Some(words(cause));
+            failure.record.cause = Some(words(cause));
             failure
         };
         let mut first = summary(1, 20, 17);

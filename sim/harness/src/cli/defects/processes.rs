@@ -1,4 +1,6 @@
-//! Spreads searches over processes, which measure their CPU time.
+//! Runs the searches of the `defects` command in child processes, each of which measures its own CPU time.
+//!
+//! A child is this executable, started with the hidden `--from` option. It prints one line of JSON per search.
 
 use std::{
     path::PathBuf,
@@ -6,73 +8,90 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
-use super::search::Search;
+use super::search::{Search, SearchLimits};
 use crate::cli::output::progress;
 
-/// A search to do.
-pub struct Task {
-    /// The system file.
-    pub system: Option<PathBuf>,
+/// A request to run random plans with one historic bug enabled, until one of them catches it.
+pub struct SearchTask {
+    /// The system file to pass to the child process, if the command has one.
+    pub system_file: Option<PathBuf>,
+    /// The ID of the bug to enable.
     pub defect: String,
-    pub first: u64,
-    pub seconds: u64,
-    pub runs: Option<u64>,
-    pub by: Option<String>,
+    pub limits: SearchLimits,
 }
 
-impl Task {
-    /// The arguments of the process, without the defect. Tasks with the same ones can share a process.
-    fn arguments(&self) -> Vec<String> {
-        let mut all = vec![format!("--from={}", self.first), format!("--seconds={}", self.seconds)];
-        all.extend(self.runs.map(|runs| format!("--runs={runs}")));
-        all.extend(self.by.as_ref().map(|by| format!("--by={by}")));
-        all
-    }
-}
-
-/// Does the searches. Returns the results in the order of the tasks, and the errors of searches that failed.
-pub fn search_all(tasks: Vec<Task>, jobs: usize) -> (Vec<Option<Search>>, Vec<anyhow::Error>) {
+/// Performs the searches in up to `jobs` parallel child processes.
+///
+/// Returns one result per task, in order, and the errors of the searches whose process failed. The result of such a
+/// search is `None`.
+pub fn run_searches(tasks: Vec<SearchTask>, jobs: usize) -> (Vec<Option<Search>>, Vec<anyhow::Error>) {
     let bar = progress::bar(tasks.len() as u64);
-    let alike = tasks.chunk_by(|one, other| one.arguments() == other.arguments());
-    let next = Mutex::new(alike.flat_map(|alike| alike.chunks(tasks.len().div_ceil(jobs))).enumerate());
-    let done = Mutex::new(Vec::new());
+    // Adjacent tasks with equal limits can share a process. Large groups are split, so that all threads get work.
+    let groups = tasks.chunk_by(|one, other| one.limits == other.limits);
+    let batches = Mutex::new(groups.flat_map(|group| group.chunks(tasks.len().div_ceil(jobs))).enumerate());
+    let finished = Mutex::new(Vec::new());
     std::thread::scope(|scope| {
         for _ in 0..jobs.min(tasks.len()) {
             scope.spawn(|| {
                 loop {
-                    let next = next.lock().unwrap_or_else(PoisonError::into_inner).next();
-                    let Some((number, tasks)) = next else { return };
-                    let results = search_together(tasks);
-                    done.lock().unwrap_or_else(PoisonError::into_inner).push((number, results));
-                    bar.inc(tasks.len() as u64);
+                    let next_batch = batches.lock().unwrap_or_else(PoisonError::into_inner).next();
+                    let Some((index, batch)) = next_batch else { return };
+                    let results = run_batch(batch);
+                    finished.lock().unwrap_or_else(PoisonError::into_inner).push((index, results));
+                    bar.inc(batch.len() as u64);
                 }
             });
         }
     });
     bar.finish_and_clear();
-    let mut done = done.into_inner().unwrap_or_else(PoisonError::into_inner);
-    done.sort_by_key(|(number, _)| *number);
+
+    let mut finished = finished.into_inner().unwrap_or_else(PoisonError::into_inner);
+    finished.sort_by_key(|(index, _)| *index);
+    let mut searches = Vec::new();
     let mut errors = Vec::new();
-    let results = done.into_iter().flat_map(|(_, results)| results);
-    let searches = results.map(|result| result.map_err(|error| errors.push(error)).ok()).collect();
+    for result in finished.into_iter().flat_map(|(_, results)| results) {
+        match result {
+            Ok(search) => searches.push(Some(search)),
+            Err(error) => {
+                searches.push(None);
+                errors.push(error);
+            }
+        }
+    }
     (searches, errors)
 }
 
-/// Does searches in one process. If a defect ends that process, the others get processes of their own.
-fn search_together(tasks: &[Task]) -> Vec<anyhow::Result<Search>> {
-    match (search_in_process(tasks), tasks) {
+/// Performs several searches in one child process, and returns a result for each. A single defect can crash that
+/// process, so if it fails, each search is retried in a process of its own.
+fn run_batch(tasks: &[SearchTask]) -> Vec<anyhow::Result<Search>> {
+    match (run_child(tasks), tasks) {
         (Ok(searches), _) => searches.into_iter().map(Ok).collect(),
-        (Err(error), [Task { defect, first, .. }]) => {
-            vec![Err(error.context(format!("the search for {defect} from seed {first} failed")))]
+        (Err(error), [SearchTask { defect, limits, .. }]) => {
+            let first_seed = limits.first_seed;
+            vec![Err(error.context(format!("the search for {defect} from seed {first_seed} failed")))]
         }
-        (Err(_), _) => tasks.chunks(1).flat_map(search_together).collect(),
+        (Err(_), _) => tasks.chunks(1).flat_map(run_batch).collect(),
     }
 }
 
-fn search_in_process(tasks: &[Task]) -> anyhow::Result<Vec<Search>> {
+/// Starts one child process for the searches in `tasks`, which must differ only in their defect, and waits for its
+/// results. Fails if it does not print one result per task.
+fn run_child(tasks: &[SearchTask]) -> anyhow::Result<Vec<Search>> {
+    let SearchTask { system_file, limits, .. } = &tasks[0];
     let mut command = Command::new("/proc/self/exe");
-    command.arg("defects").arg(crate::cli::worker::parent_option()).args(tasks[0].arguments());
-    command.args(tasks.iter().flat_map(|task| ["--defect", &task.defect])).arg("--").args(&tasks[0].system);
+    command.arg("defects").arg(crate::cli::worker::parent_option());
+    command.arg(format!("--from={}", limits.first_seed)).arg(format!("--seconds={}", limits.cpu_seconds_max));
+    if let Some(runs) = limits.runs_max {
+        command.arg(format!("--runs={runs}"));
+    }
+    if let Some(check) = &limits.only_check {
+        command.arg(format!("--by={check}"));
+    }
+    for task in tasks {
+        command.args(["--defect", &task.defect]);
+    }
+    command.arg("--").args(system_file);
+
     let output = command.stdin(Stdio::null()).output()?;
     let searches: Vec<Search> =
         serde_json::Deserializer::from_slice(&output.stdout).into_iter().map_while(Result::ok).collect();

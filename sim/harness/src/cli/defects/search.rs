@@ -1,4 +1,7 @@
-//! Searches in this process: random plans with one defect at a time, seed after seed.
+//! Searches for defects within the current process, which is a child of the `defects` command.
+//!
+//! Each seed's random plan runs once for every defect that is still being searched for. If it fails, control runs
+//! without any defect check that the defect is really to blame.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,23 +13,46 @@ use crate::{
     verdict::Verdict,
 };
 
-/// The result of a search.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Search {
-    /// The first seed.
-    pub first: u64,
-    /// The number of seeds that ran.
-    pub runs: u64,
-    /// The CPU seconds of the search.
-    pub cpu_seconds: f64,
-    /// The run that found the defect.
-    pub found: Option<Finding>,
-    /// Seeds that fail even without the defect, with their own random numbers or with those of a control run.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub fails_sound: Vec<u64>,
+/// Says where a search for a historic bug starts, when it gives up, and which failures count as finding the bug.
+#[derive(PartialEq, Eq)]
+pub struct SearchLimits {
+    /// The seed of the first random plan. The search continues with consecutive seeds.
+    pub first_seed: u64,
+    /// The search gives up once it has used this much CPU time.
+    pub cpu_seconds_max: u64,
+    /// If set, the search also gives up after this many seeds.
+    pub runs_max: Option<u64>,
+    /// If set, only a violation that this checker reports counts as finding the bug.
+    pub only_check: Option<String>,
 }
 
-/// A run that failed because of the defect.
+/// The result of running random plans with one historic bug enabled, until one caught it or a limit was reached.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Search {
+    /// The seed at which the search started.
+    #[serde(rename = "first")]
+    pub first_seed: u64,
+    /// The number of seeds that ran.
+    pub runs: u64,
+    /// The CPU time that the search would have needed on its own, including its control runs.
+    pub cpu_seconds: f64,
+    /// The run that caught the bug, if any did.
+    pub found: Option<Finding>,
+    /// The seeds whose plans also failed with the bug disabled, with their own random numbers or with other ones.
+    #[serde(rename = "fails_sound", default, skip_serializing_if = "Vec::is_empty")]
+    pub fails_without_defect: Vec<u64>,
+}
+
+impl Search {
+    /// Whether the search has found its bug, or has used up its CPU time or its seeds.
+    fn is_finished(&self, limits: &SearchLimits) -> bool {
+        self.found.is_some()
+            || self.cpu_seconds >= limits.cpu_seconds_max as f64
+            || limits.runs_max.is_some_and(|runs_max| self.runs >= runs_max)
+    }
+}
+
+/// A run that failed with a historic bug enabled, and whose plan passes without it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
     /// The seed of the plan.
@@ -37,62 +63,62 @@ pub struct Finding {
     pub fingerprint: String,
 }
 
-/// The number of control runs with other random numbers. If a plan fails with a defect, they must all pass without it.
+/// The number of additional control runs that use other random numbers than the plan's own. A failure is blamed on a
+/// defect only if the plan passes without that defect in all of these, as well as with its own random numbers.
 pub const CONTROLS: u64 = 3;
 
-/// Returns the options of the control run with this number. Control 0 keeps the random numbers of the plan, and each
-/// other one draws new ones from the start.
+/// Returns the options for the control run with this number, from 0 to [`CONTROLS`]. Control 0 keeps the plan's random
+/// numbers, and each of the others uses different ones from the start of the run.
 pub fn with_other_details(control: u64) -> RunOptions {
     let redraw = (control > 0).then_some(Redraw { at_ns: 0, seed: control });
     RunOptions { redraw, ..RunOptions::default() }
 }
 
-/// The run of a plan with one defect.
+/// The result of running a plan with one defect enabled.
 #[derive(Clone, Debug)]
 pub struct Tried {
-    /// The verdict.
+    /// The verdict of the run.
     pub verdict: Verdict,
-    /// The CPU seconds that this run would need alone.
+    /// The CPU time that the run would need on its own, even if it shared work with the runs of other defects.
     pub cpu_seconds: f64,
 }
 
-/// For each defect, runs plans from the seed `first` on until it is found, or until `seconds` or `runs` are
-/// used up. With `by`, only a failure that this checker reports counts.
-pub(super) fn search(
+/// Runs random plans with consecutive seeds, enabling one of `defects` at a time, until each defect is found or reaches
+/// the limits. Returns one result per defect, in the same order.
+pub(super) fn search_for_defects(
     tested: &Tested,
     defects: &[String],
-    first: u64,
-    seconds: u64,
-    runs: Option<u64>,
-    by: Option<&str>,
+    limits: &SearchLimits,
 ) -> anyhow::Result<Vec<Search>> {
-    let search = Search { first, runs: 0, cpu_seconds: 0.0, found: None, fails_sound: Vec::new() };
-    let mut searches = vec![search; defects.len()];
-    let is_open = |search: &Search| {
-        search.found.is_none() && search.cpu_seconds < seconds as f64 && runs.is_none_or(|runs| search.runs < runs)
-    };
-    for seed in first.. {
-        let open = defects.iter().cloned().zip(&mut searches).filter(|(_, search)| is_open(search));
-        let (defects, open): (Vec<String>, Vec<&mut Search>) = open.unzip();
-        if open.is_empty() {
+    let first_seed = limits.first_seed;
+    let empty = Search { first_seed, runs: 0, cpu_seconds: 0.0, found: None, fails_without_defect: Vec::new() };
+    let mut searches = vec![empty; defects.len()];
+    for seed in first_seed.. {
+        let (active_defects, active_searches): (Vec<String>, Vec<&mut Search>) =
+            defects.iter().cloned().zip(&mut searches).filter(|(_, search)| !search.is_finished(limits)).unzip();
+        if active_searches.is_empty() {
             break;
         }
-        let sound = tested.plan(tested.system.swarm(), seed, &GenerateOptions::default())?;
-        let mut control = None;
-        for (search, Tried { verdict, cpu_seconds }) in open.into_iter().zip(try_each(&sound, &defects)?) {
+
+        let plan = tested.plan(tested.system.swarm(), seed, &GenerateOptions::default())?;
+        let runs = run_with_each_defect(&plan, &active_defects)?;
+        // The control runs are the same for all defects, so they happen at most once, but every search pays for them.
+        let mut cached_controls = None;
+        for (search, Tried { verdict, cpu_seconds }) in active_searches.into_iter().zip(runs) {
             search.runs += 1;
             search.cpu_seconds += cpu_seconds;
             if !verdict.class.is_violation() {
                 continue;
             }
-            let (fails_sound, cpu_seconds) = match control {
-                Some(known) => known,
-                None => *control.insert(timed(|| fails_anyway(&sound))?),
+
+            let (controls_failed, control_seconds) = match cached_controls {
+                Some(controls) => controls,
+                None => *cached_controls.insert(with_cpu_seconds(|| any_control_fails(&plan))?),
             };
-            search.cpu_seconds += cpu_seconds;
-            if fails_sound {
-                search.fails_sound.push(seed);
-            } else if by.is_none_or(|by| by == verdict.check) {
+            search.cpu_seconds += control_seconds;
+            if controls_failed {
+                search.fails_without_defect.push(seed);
+            } else if limits.only_check.as_ref().is_none_or(|check| *check == verdict.check) {
                 search.found = Some(Finding { seed, check: verdict.check, fingerprint: verdict.fingerprint });
             }
         }
@@ -100,29 +126,39 @@ pub(super) fn search(
     Ok(searches)
 }
 
-/// Runs a plan with each defect. A single defect shares its run with no other, so it needs no fork.
-fn try_each(sound: &AnyPlan, defects: &[String]) -> anyhow::Result<Vec<Tried>> {
+/// Runs a plan once for each defect, with only that defect enabled, and returns the results in the same order.
+///
+/// For several defects, this uses the system's faster way of sharing work between those runs, if it has one. A single
+/// defect has nothing to share, so it needs no fork.
+fn run_with_each_defect(plan: &AnyPlan, defects: &[String]) -> anyhow::Result<Vec<Tried>> {
     if defects.len() > 1
-        && let Some(tried) = sound.system.typed.try_defects(sound, defects)
+        && let Some(runs) = plan.system.typed.try_defects(plan, defects)
     {
-        return Ok(tried);
+        return Ok(runs);
     }
-    let alone = |defect: &String| {
-        let plan = AnyPlan { defects: vec![defect.clone()], ..sound.clone() };
-        let (result, cpu_seconds) = timed(|| plan.system.backend.run(&plan, &RunOptions::default(), None))?;
-        Ok(Tried { verdict: result.verdict, cpu_seconds })
-    };
-    defects.iter().map(alone).collect()
+
+    let mut runs = Vec::new();
+    for defect in defects {
+        let plan = AnyPlan { defects: vec![defect.clone()], ..plan.clone() };
+        let (result, cpu_seconds) = with_cpu_seconds(|| plan.system.backend.run(&plan, &RunOptions::default(), None))?;
+        runs.push(Tried { verdict: result.verdict, cpu_seconds });
+    }
+    Ok(runs)
 }
 
-fn fails_anyway(sound: &AnyPlan) -> bool {
-    (0..=CONTROLS)
-        .any(|control| sound.system.backend.run(sound, &with_other_details(control), None).verdict.class.is_violation())
+/// Whether a plan that enables no defect still ends in a violation, either with its own random numbers or in one of
+/// [`CONTROLS`] runs with other ones.
+fn any_control_fails(plan: &AnyPlan) -> bool {
+    (0..=CONTROLS).any(|control| {
+        let result = plan.system.backend.run(plan, &with_other_details(control), None);
+        result.verdict.class.is_violation()
+    })
 }
 
-/// Runs a function, and returns its result with the CPU seconds that it took. Unlike [`meter::timed`], it does not
-/// round up, so that the times of many short runs add up.
-fn timed<T>(run: impl FnOnce() -> T) -> anyhow::Result<(T, f64)> {
+/// Calls a function, and returns its result together with the CPU seconds that it took. Unlike [`meter::timed`], this
+/// does not round up, so the times of many short runs can be added.
+fn with_cpu_seconds<T>(run: impl FnOnce() -> T) -> anyhow::Result<(T, f64)> {
     let before = meter::cpu_seconds()?;
-    Ok((run(), meter::cpu_seconds()? - before))
+    let result = run();
+    Ok((result, meter::cpu_seconds()? - before))
 }

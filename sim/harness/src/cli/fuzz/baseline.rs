@@ -1,18 +1,23 @@
-//! Compares the facts of a campaign with a baseline file, or writes that file.
+//! Compares a campaign with a baseline file, or writes that file for `--update-baseline`.
+//!
+//! The baseline records how many runs report each kind of fact (an event that the system reports about itself). If one
+//! vanishes or becomes much rarer, a feature may have stopped working although all checkers pass. `fact_shares` does
+//! the statistics.
 
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 
-use super::{shard::Shard, source::Source};
+use super::{shard::Shard, source::PlanSource};
 use crate::{
     cli::{campaign::coverage::Totals, input::Refused},
     fact_shares::{FactShares, RUNS_MIN},
     verdict::Class,
 };
 
-/// The baseline of a system in Rust, in the present directory.
-const DEFAULT: &str = "facts-baseline.toml";
+/// The baseline file, in the working directory, that `fuzz` uses without `--baseline`. It does not apply to system
+/// files or to campaigns with `--focus`.
+const DEFAULT_BASELINE_FILE: &str = "facts-baseline.toml";
 
 /// The arguments of `fuzz` that concern the baseline.
 #[derive(clap::Args)]
@@ -26,67 +31,82 @@ pub(super) struct BaselineArgs {
     update_baseline: bool,
 }
 
-/// The use that a campaign makes of its baseline.
+/// Says what a campaign does with the baseline file, which records how often runs report each kind of event.
 pub(super) enum Baseline {
+    /// No baseline applies.
     Ignore,
+    /// The campaign fails if a kind of event is much rarer than in these counts.
     Compare(FactShares),
+    /// If the campaign passes, its own counts are written to this file.
     Update(PathBuf),
 }
 
 impl BaselineArgs {
-    /// Reads the baseline before the first run. A shard has none, because its seeds may take only some kinds of plans.
-    pub(super) fn open(&self, source: &Source, shard: Shard) -> Result<Baseline, Refused> {
+    /// Decides whether the campaign compares with a baseline, updates it or has none, and reads the file for a
+    /// comparison. A shard has none, because its seeds may cover only some kinds of plans.
+    pub(super) fn open(&self, source: &PlanSource, shard: Shard) -> Result<Baseline, Refused> {
         let system = source.tested.system;
-        let path = self.baseline.as_deref().unwrap_or(Path::new(DEFAULT));
+        let is_explicit = self.baseline.is_some();
+        let path = self.baseline.as_deref().unwrap_or(Path::new(DEFAULT_BASELINE_FILE));
         let is_focused = !source.tested.focus().is_empty();
         if self.update_baseline {
-            let what = if system.needs_file { "a system file" } else { "a campaign with --focus" };
-            return match self.baseline.is_none() && (system.needs_file || is_focused) {
-                true => Err(Refused(format!("{what} has no default baseline; name one with --baseline"))),
-                false => Ok(Baseline::Update(path.to_owned())),
-            };
+            if !is_explicit && (system.needs_file || is_focused) {
+                let subject = if system.needs_file { "a system file" } else { "a campaign with --focus" };
+                return Err(Refused(format!("{subject} has no default baseline; name one with --baseline")));
+            }
+            return Ok(Baseline::Update(path.to_owned()));
         }
-        let has_default = path.exists() && source.is_random() && !is_focused && shard.count == 1 && !system.needs_file;
-        if self.baseline.is_none() && !has_default {
+
+        let default_applies =
+            path.exists() && source.is_random() && !is_focused && shard.count == 1 && !system.needs_file;
+        if !is_explicit && !default_applies {
             return Ok(Baseline::Ignore);
         }
-        let refused = |why: String| {
-            Refused(format!("cannot use the baseline {}: {why}\nwrite it with --update-baseline", path.display()))
+
+        let unusable = |reason: String| {
+            Refused(format!("cannot use the baseline {}: {reason}\nwrite it with --update-baseline", path.display()))
         };
-        let text = std::fs::read_to_string(path).map_err(|error| refused(error.to_string()))?;
-        match FactShares::parse(text.trim_start_matches('\u{feff}')).map_err(refused)? {
-            (tests, shares) if tests == system.name => Ok(Baseline::Compare(shares)),
-            (tests, _) if self.baseline.is_some() => Err(refused(format!("it belongs to the system `{tests}`"))),
-            _ => Ok(Baseline::Ignore),
+        let text = std::fs::read_to_string(path).map_err(|error| unusable(error.to_string()))?;
+        let (system_name, shares) = FactShares::parse(text.trim_start_matches('\u{feff}')).map_err(unusable)?;
+        if system_name == system.name {
+            Ok(Baseline::Compare(shares))
+        } else if is_explicit {
+            Err(unusable(format!("it belongs to the system `{system_name}`")))
+        } else {
+            Ok(Baseline::Ignore)
         }
     }
 }
 
 impl Baseline {
-    /// Returns each kind of fact that has vanished or become far rarer, with a sentence about it.
-    pub(super) fn rarer(&self, totals: &Totals) -> Vec<(String, String)> {
+    /// Returns the name of each kind of fact (reported event) that vanished or became much rarer than in the baseline,
+    /// with a message for the user. Returns none unless the campaign compares with a baseline.
+    pub(super) fn rarer_facts(&self, totals: &Totals) -> Vec<(String, String)> {
         match self {
-            Self::Compare(baseline) => shares(totals).rarer_than(baseline),
+            Self::Compare(baseline) => passing_run_shares(totals).rarer_than(baseline),
             Self::Ignore | Self::Update(_) => Vec::new(),
         }
     }
 
-    /// Writes the baseline if that was asked for. Returns a sentence about it.
-    pub(super) fn update(&self, system: &str, totals: &Totals, has_passed: bool) -> anyhow::Result<Option<String>> {
-        let (Self::Update(path), runs) = (self, totals.count(Class::Pass)) else { return Ok(None) };
-        if !has_passed {
+    /// With `--update-baseline`, writes the baseline file if the campaign passed, and returns a note on whether it did.
+    /// Fails if there were too few passing runs. Without that option, this does nothing.
+    pub(super) fn update(&self, system_name: &str, totals: &Totals, passed: bool) -> anyhow::Result<Option<String>> {
+        let Self::Update(path) = self else { return Ok(None) };
+        if !passed {
             return Ok(Some(format!("{} stays as it is, because the campaign has not passed", path.display())));
         }
+        let runs = totals.count(Class::Pass);
         if runs < RUNS_MIN {
             let text = format!("a baseline needs {RUNS_MIN} passing runs, and the campaign has {runs}; add more seeds");
             return Err(Refused(text).into());
         }
-        std::fs::write(path, shares(totals).to_text(system))
+        std::fs::write(path, passing_run_shares(totals).to_text(system_name))
             .with_context(|| format!("cannot write {}", path.display()))?;
         Ok(Some(format!("{} now has the facts of {runs} runs", path.display())))
     }
 }
 
-fn shares(totals: &Totals) -> FactShares {
+/// Extracts from a campaign's totals how many of its passing runs reported each kind of event.
+fn passing_run_shares(totals: &Totals) -> FactShares {
     FactShares::of(&totals.evidence, totals.count(Class::Pass))
 }

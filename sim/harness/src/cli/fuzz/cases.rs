@@ -1,13 +1,14 @@
-//! The results of a campaign for CI servers: one case for the canary, each doubt and each failure.
+//! Turns the results of a campaign into test cases for CI servers.
 //!
-//! Single runs have no case, because a campaign has millions of them. The name of a failure is its fingerprint with its
-//! cause, so that a server recognises it in a later job. The case of a resolved failure passes.
+//! There is one case for the canary, one for each reason why the campaign is inconclusive, and one for each bug in the
+//! corpus. Individual runs get none, because a campaign has millions of them. A bug's case is named after its
+//! fingerprint and cause, so that the server recognises it in later jobs, and it passes once the bug is resolved.
 
 use crate::{
     cli::{
-        campaign::proof::{CAMPAIGN, Proof},
+        campaign::proof::{CAMPAIGN_SUITE, Proof},
         corpus::{
-            failure::REPORT,
+            failure::TEXT_REPORT_FILE,
             sorted::{Overview, Sorted, Status},
         },
         output::{
@@ -18,38 +19,49 @@ use crate::{
     verdict::Class,
 };
 
-/// The cases of a campaign.
-pub(super) fn cases(overview: &Overview, proof: &Proof, has_canary: bool) -> Vec<Case> {
-    let mut cases: Vec<Case> = has_canary.then(|| canary(true)).into_iter().chain(proof.cases()).collect();
-    cases.extend(overview.causes().into_iter().map(|(sorted, _)| of_failure(sorted)));
+/// Returns the CI test cases for a finished campaign: the canary if there is one, each reason why the campaign is
+/// inconclusive, and each distinct bug in the corpus.
+pub(super) fn for_campaign(overview: &Overview, assessment: &Proof, has_canary: bool) -> Vec<Case> {
+    let mut cases = Vec::new();
+    if has_canary {
+        // The campaign would have stopped if the canary had passed.
+        cases.push(for_canary(true));
+    }
+    cases.extend(assessment.cases());
+    cases.extend(overview.distinct_bugs().into_iter().map(|(bug, _)| for_failure(bug)));
     cases
 }
 
-/// Returns the test case of the canary, a plan that must fail. The case passes if the canary has failed.
-pub(super) fn canary(has_failed: bool) -> Case {
-    match has_failed {
-        true => Case { class: Class::Pass, headline: String::new(), text: String::new(), ..of_campaign("canary", "") },
-        false => of_campaign("canary", "a plan that must fail has passed: this build would not notice a failure"),
+/// Returns the CI test case for the canary, a plan that must fail. The case passes if the canary failed.
+pub(super) fn for_canary(canary_failed: bool) -> Case {
+    if canary_failed {
+        Case { class: Class::Pass, headline: String::new(), text: String::new(), ..campaign_error("canary", "") }
+    } else {
+        campaign_error("canary", "a plan that must fail has passed: this build would not notice a failure")
     }
 }
 
-/// Returns the failed case of a kind of fact that has vanished or become far rarer.
-pub(super) fn of_rare_fact(fact: &str, sentence: &str) -> Case {
-    Case { class: Class::Liveness, ..of_campaign(&format!("baseline: {}", inline(fact)), &inline(sentence)) }
+/// Returns the failed CI test case for a kind of fact (reported event) that vanished or became much rarer than in the
+/// baseline file.
+pub(super) fn for_rarer_fact(fact: &str, message: &str) -> Case {
+    Case { class: Class::Liveness, ..campaign_error(&format!("baseline: {}", inline(fact)), &inline(message)) }
 }
 
-fn of_campaign(name: &str, text: &str) -> Case {
-    Case::void(CAMPAIGN, name, text)
+/// Returns a failed CI test case about the campaign as a whole, rather than about one run.
+fn campaign_error(name: &str, text: &str) -> Case {
+    Case::void(CAMPAIGN_SUITE, name, text)
 }
 
-fn of_failure(sorted: &Sorted) -> Case {
-    let Sorted { failure, status, count, .. } = sorted;
+/// Returns the CI test case for a saved failure. It fails if the failure is new or ongoing, is skipped if it is known
+/// or rare, and passes if it is resolved.
+fn for_failure(classified: &Sorted) -> Case {
+    let Sorted { failure, status, count, .. } = classified;
     let record = &failure.record;
-    let fingerprint = inline(&record.label());
-    let case = Case { fingerprint: fingerprint.clone(), ..Case::new(&record.scenario, fingerprint, record.class) };
+    let label = inline(&record.label());
+    let case = Case { fingerprint: label.clone(), ..Case::new(&record.scenario, label, record.class) };
     match status {
         Status::New | Status::Ongoing | Status::Known => {
-            let report = failure.folder.join(REPORT);
+            let report = failure.folder.join(TEXT_REPORT_FILE);
             let detail = inline(record.detail.lines().next().unwrap_or_default());
             let case = Case {
                 headline: format!("{}: {detail} ({}, {count} seeds)", record.check, status.as_str()),

@@ -1,7 +1,7 @@
-//! Finds the cause of a shrunk failure: the kinds of steps, crash points and choices that it needs.
+//! Finds the cause of a shrunk failure: the step kinds, crash points and choices that it needs.
 //!
-//! Shrinking has removed the steps that it does not need. But a plan has only one value of each choice, so the other
-//! values come from the system file of the campaign.
+//! Shrinking already removed the unnecessary steps. But it cannot tell whether a choice matters, because a plan
+//! contains only the value that was picked. So this module tries the other values from the campaign's system file.
 
 use std::{ops::ControlFlow, time::Instant};
 
@@ -14,40 +14,56 @@ use crate::{
     },
 };
 
-/// The seeds with which another value of a choice may show the failure.
-const SEEDS: u64 = 3;
+/// The number of seeds with which a shrunk plan tries to reproduce its failure after one of the system file's choices
+/// (such as a server option) is switched to another value.
+const SEEDS_PER_ALTERNATIVE: u64 = 3;
 
-/// Returns the cause of a shrunk failure, or `None` if its fingerprint alone tells bugs apart. A choice belongs to the
-/// cause unless runs before the time `ends` show the failure with each other value, too. Otherwise the failure's entry
-/// of `known` would accept a failure with a value that is meant to be safe.
+/// Returns the step kinds, crash points and choices that a shrunk failure needs, or `None` if its fingerprint is enough
+/// to identify the bug. `setup` is the campaign's system file, and `known` lists the failures that the user tolerates.
+///
+/// A choice stays in the cause unless runs before `deadline` reproduce the failure with each of its other values.
+/// Otherwise a `known` entry with this cause would also accept a failure with a value that is meant to be safe.
 pub fn find(
     pool: Pool,
     shrunk: &Shrunk,
     setup: Option<&AnyPlan>,
-    entries: &[known::KnownEntry],
-    ends: Instant,
+    known: &[known::KnownEntry],
+    deadline: Instant,
 ) -> std::io::Result<Option<Vec<String>>> {
     let plan = &shrunk.plan;
-    let wanted = &shrunk.result.verdict.fingerprint;
-    let Some(mut cause) = known::ingredients(entries, plan, &shrunk.result) else { return Ok(None) };
+    let Some(mut cause) = known::ingredients(known, plan, &shrunk.result) else { return Ok(None) };
+    let Some(setup) = setup else { return Ok(Some(cause)) };
+
     let pool = Pool { confirm: false, repeat_one_of: 0, ..pool };
-    for (choice, others) in setup.map_or_else(Vec::new, |setup| plan.system.typed.other_choices(plan, setup)) {
-        let mut is_needless = cause.contains(&choice);
-        for other in &others {
-            is_needless = is_needless && fails(pool, other, wanted, ends)?;
+    let fingerprint = &shrunk.result.verdict.fingerprint;
+    for (choice, alternatives) in plan.system.typed.other_choices(plan, setup) {
+        if cause.contains(&choice) && all_reproduce(pool, &alternatives, fingerprint, deadline)? {
+            cause.retain(|ingredient| *ingredient != choice);
         }
-        cause.retain(|ingredient| !is_needless || *ingredient != choice);
     }
     Ok(Some(cause))
 }
 
-/// Whether a plan has this fingerprint with one of a few seeds.
-fn fails(pool: Pool, plan: &AnyPlan, fingerprint: &str, ends: Instant) -> std::io::Result<bool> {
-    let job = |number| Job::new(number, &AnyPlan { seed: plan.seed.wrapping_add(number), ..plan.clone() });
-    let mut fails = false;
-    pool.run((0..SEEDS).take_while(|_| Instant::now() < ends).map(job), |done| {
-        fails |= done.result.verdict.fingerprint == fingerprint;
-        if fails { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+/// Runs the plans in turn, and returns whether each of them fails with this fingerprint before `deadline`.
+fn all_reproduce(pool: Pool, plans: &[AnyPlan], fingerprint: &str, deadline: Instant) -> std::io::Result<bool> {
+    for plan in plans {
+        if !reproduces(pool, plan, fingerprint, deadline)? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// Runs a plan with up to [`SEEDS_PER_ALTERNATIVE`] seeds, and returns whether any of them fails with this fingerprint.
+/// No run starts after `deadline`.
+fn reproduces(pool: Pool, plan: &AnyPlan, fingerprint: &str, deadline: Instant) -> std::io::Result<bool> {
+    let jobs = (0..SEEDS_PER_ALTERNATIVE)
+        .take_while(|_| Instant::now() < deadline)
+        .map(|number| Job::new(number, &AnyPlan { seed: plan.seed.wrapping_add(number), ..plan.clone() }));
+    let mut reproduced = false;
+    pool.run(jobs, |done| {
+        reproduced |= done.result.verdict.fingerprint == fingerprint;
+        if reproduced { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     })?;
-    Ok(fails)
+    Ok(reproduced)
 }

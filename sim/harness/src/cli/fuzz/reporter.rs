@@ -1,6 +1,6 @@
-//! The output of a campaign: text for people, or one JSON object a line.
+//! Prints the progress and the results of a campaign, either as text or as one JSON object per line.
 //!
-//! A failure is reported only after it is on the disk.
+//! Callers report a failure only after it is on disk, so every path in the output is ready to use.
 
 use std::cell::{Cell, RefCell};
 
@@ -19,8 +19,10 @@ use crate::{
             proof::{Doubt, Proof},
         },
         corpus::{
-            failure::Failure,
-            folder::{Folder, Header, Novelty, SavedFailure},
+            failure::CorpusFailure,
+            folder::Folder,
+            header::Header,
+            placement::{Novelty, SaveOutcome},
             sorted::{Overview, Sorted, Status},
         },
         exit,
@@ -36,67 +38,88 @@ use crate::{
     verdict::Class,
 };
 
-/// Prints the progress and the results.
+/// Prints everything that `fuzz` writes to standard output: text with a progress bar, or JSON lines with `--json`.
 pub struct Reporter {
     is_json: bool,
+    /// The progress bar of the current batch of runs. It stays hidden with `--json`.
     bar: RefCell<ProgressBar>,
-    failed: Cell<u64>,
+    /// The number of runs in this process that failed or had no verdict, without known failures. The bar shows it.
+    failed_runs: Cell<u64>,
 }
 
 impl Reporter {
-    /// A reporter that prints text or JSON.
     pub fn new(is_json: bool) -> Self {
-        Self { is_json, bar: RefCell::new(ProgressBar::hidden()), failed: Cell::new(0) }
+        Self { is_json, bar: RefCell::new(ProgressBar::hidden()), failed_runs: Cell::new(0) }
     }
 
-    /// Reports a problem that does not stop the campaign.
+    /// Prints a remark that does not stop the campaign, for example about a damaged file.
     pub fn note(&self, text: &str) {
-        match self.is_json {
-            true => self.print_json(&json!({ "event": "note", "text": text })),
-            false => self.print(&format!("note: {}\n", inline(text))),
+        if self.is_json {
+            self.print_json(&json!({ "event": "note", "text": text }));
+        } else {
+            self.print(&format!("note: {}\n", inline(text)));
         }
     }
 
-    /// Reports that the corpus is open, with the number of finished seeds.
-    pub fn started(&self, folder: &Folder, header: &Header, shard: Shard, done: u64) {
+    /// Prints each text as a `note:` line, or as a JSON `note` event.
+    pub fn notes(&self, texts: &[String]) {
+        for text in texts {
+            self.note(text);
+        }
+    }
+
+    /// Announces the campaign and its corpus. `finished_seeds` counts this shard's earlier runs, if it is resuming.
+    pub fn started(&self, corpus: &Folder, header: &Header, shard: Shard, finished_seeds: u64) {
         if self.is_json {
-            return self.print_json(&json!({
+            self.print_json(&json!({
                 "event": "start",
-                "corpus": folder.dir(),
+                "corpus": corpus.dir(),
                 "campaign": header.number,
                 "build": header.identity.build,
                 "plans": header.identity.source,
                 "defects": header.identity.defects,
                 "shard": shard.to_string(),
-                "done": done,
+                "done": finished_seeds,
             }));
+            return;
         }
-        let resumed = if done > 0 { format!(", resumed after {}", counted(done, "seed")) } else { String::new() };
-        let part = if shard.count > 1 { format!(", shard {shard}") } else { String::new() };
-        self.print(&format!("campaign {} in {}{part}{resumed}\n", header.number, folder.dir().display()));
+        let resumed = if finished_seeds > 0 {
+            format!(", resumed after {}", counted(finished_seeds, "seed"))
+        } else {
+            String::new()
+        };
+        let sharded = if shard.count > 1 { format!(", shard {shard}") } else { String::new() };
+        self.print(&format!("campaign {} in {}{sharded}{resumed}\n", header.number, corpus.dir().display()));
     }
 
-    /// Reports that the canary, a plan that must fail, has passed.
+    /// Reports that the campaign stops because the canary, a plan that must fail, passed.
     pub fn canary_passed(&self) {
         let text =
             "The canary, a plan that must fail, has passed. This build would not notice a failure, so no seed ran.";
-        match self.is_json {
-            true => self.print_json(&json!({ "event": "canary", "text": text, "status": exit::VOID })),
-            false => self.print(&format!("{text}\n")),
+        if self.is_json {
+            self.print_json(&json!({ "event": "canary", "text": text, "status": exit::VOID }));
+        } else {
+            self.print(&format!("{text}\n"));
         }
     }
 
-    /// Reports that the failures of earlier campaigns were repeated.
-    pub fn replayed(&self, known: usize, still_fail: usize, unknown: usize) {
-        let rest = if unknown > 0 { format!("; for {unknown} more, the replays prove nothing") } else { String::new() };
-        match self.is_json {
-            true => self.print_json(&json!({ "event": "replayed", "known": known, "still_fail": still_fail })),
-            false => self.print(&format!("{still_fail} of {known} known failures still exist{rest}\n")),
+    /// Reports how many failures from earlier campaigns were replayed, how many of them still fail, and for how many
+    /// the replay proved nothing.
+    pub fn replays_finished(&self, replayed: usize, still_fail: usize, inconclusive: usize) {
+        if self.is_json {
+            self.print_json(&json!({ "event": "replayed", "known": replayed, "still_fail": still_fail }));
+            return;
         }
+        let rest = if inconclusive > 0 {
+            format!("; for {inconclusive} more, the replays prove nothing")
+        } else {
+            String::new()
+        };
+        self.print(&format!("{still_fail} of {replayed} known failures still exist{rest}\n"));
     }
 
-    /// Starts the progress bar. `runs` is the number of runs, if it is known.
-    pub fn begins(&self, runs: Option<u64>) {
+    /// Shows a progress bar for this number of runs, or a spinner if the number is unknown. Does nothing with `--json`.
+    pub fn start_progress(&self, runs: Option<u64>) {
         if !self.is_json {
             *self.bar.borrow_mut() = match runs {
                 Some(runs) => progress::bar(runs),
@@ -105,232 +128,286 @@ impl Reporter {
         }
     }
 
-    /// Whether the output has the hash of each run's trace.
+    /// Removes the progress bar after a batch of runs.
+    pub fn finish_progress(&self) {
+        self.bar.borrow().finish_and_clear();
+    }
+
+    /// Whether the output includes each run's trace hash, as `--json` does. If not, runs can skip hashing to save time.
     pub fn prints_hashes(&self) -> bool {
         self.is_json
     }
 
-    /// Removes the progress bar after the last run.
-    pub fn ends(&self) {
-        self.bar.borrow().finish_and_clear();
-    }
-
-    /// Reports a run. Its failure, if any, is on the disk.
-    pub fn ran(&self, (ran, plan): (&Ran, &crate::any::AnyPlan), done: &Done, kept: Option<&SavedFailure>) {
-        self.failed.set(self.failed.get() + u64::from(kept.is_some() && !ran.is_known));
-        let result = &done.result;
-        let verdict = &result.verdict;
-        kept.iter().flat_map(|kept| &kept.notes).for_each(|note| self.note(note));
+    /// Reports a finished run. `saved` says what the corpus did with it, if it failed. With `--json`, every run gets a
+    /// line; as text, only new failures do, and other runs just advance the progress bar.
+    pub fn run_finished(&self, run: &Ran, plan: &AnyPlan, done: &Done, saved: Option<&SaveOutcome>) {
+        if let Some(saved) = saved {
+            if !run.is_known {
+                self.failed_runs.set(self.failed_runs.get() + 1);
+            }
+            self.notes(&saved.notes);
+        }
         if self.is_json {
-            self.print_json(&json!({
-                "event": "run",
-                "seed": ran.seed.to_string(),
-                "class": verdict.class,
-                "fingerprint": verdict.fingerprint,
-                "step": verdict.step,
-                "trace": format!("{:016x}", result.trace_hash),
-                "failures": result.failures,
-                "evidence": output::json::evidence(&result.evidence),
-                "twice": ran.is_twice,
-                "known": ran.is_known,
-                "unconfirmed": done.is_unconfirmed,
-                "without_faults": done.blame,
-                "plan": kept.map(|_| plan.to_string()),
-                "kept": kept.map(|kept| &kept.folder),
-                "novelty": kept.map(|kept| match kept.novelty {
-                    Novelty::New => "new",
-                    Novelty::Faster => "faster",
-                    Novelty::Known => "known",
-                }),
-            }));
+            self.print_json(&run_event(run, plan, done, saved));
             return;
         }
+
         self.bar.borrow().inc(1);
-        if let Some(kept) = kept.filter(|kept| kept.novelty == Novelty::New) {
-            let folder = kept.folder.display();
-            let seed = ran.seed;
-            let doubt = match done.is_unconfirmed {
-                true => "\n  not reproduced: the workers that repeated the run were killed",
-                false => "",
+        if let Some(saved) = saved
+            && saved.novelty == Novelty::New
+        {
+            let verdict = &done.result.verdict;
+            let known = if run.is_known { "known " } else { "" };
+            let headline = headline(verdict.class, &verdict.check, &verdict.fingerprint, &verdict.detail);
+            let seed = run.seed;
+            let caveat = if done.is_unconfirmed {
+                "\n  not reproduced: the workers that repeated the run were killed"
+            } else {
+                ""
             };
-            let known = if ran.is_known { "known " } else { "" };
-            let what = headline(verdict.class, [&verdict.check, &verdict.fingerprint, &verdict.detail]);
-            let blame = blame::lines(done.blame.as_ref());
-            self.print(&format!("{known}{what} (seed {seed}){doubt}\n{blame}  saved in {folder}\n"));
+            let without_faults = blame::lines(done.blame.as_ref());
+            let dir = saved.dir.display();
+            self.print(&format!("{known}{headline} (seed {seed}){caveat}\n{without_faults}  saved in {dir}\n"));
         }
-        self.bar.borrow().set_message(format!("{} failed", self.failed.get()));
+        self.bar.borrow().set_message(format!("{} failed", self.failed_runs.get()));
     }
 
-    /// Prints a failure in full, because it could not be kept.
+    /// Prints a failure's full report and plan, because it could not be saved to the corpus.
     pub fn print_unsaved(&self, plan: &AnyPlan, done: &Done) {
-        let text = any_failure::blamed_report(plan, done);
-        match self.is_json {
-            true => self.print_json(&json!({
+        let report = any_failure::blamed_report(plan, done);
+        if self.is_json {
+            self.print_json(&json!({
                 "event": "not-kept",
                 "seed": plan.seed.to_string(),
                 "outcome": Outcome::from(done.result.clone()),
                 "failures": done.result.failures,
                 "plan": plan.to_string(),
-            })),
-            false => self.print(&guarded(&format!("{text}This failure could not be saved. Its plan:\n\n{plan}\n"))),
+            }));
+        } else {
+            self.print(&guarded(&format!("{report}This failure could not be saved. Its plan:\n\n{plan}\n")));
         }
     }
 
-    /// Reports that the search for a smaller plan begins.
-    pub fn shrinks(&self, failure: &Failure) {
+    /// Announces that a failure is about to be shrunk. Prints nothing with `--json`.
+    pub fn shrinking_started(&self, failure: &CorpusFailure) {
         if !self.is_json {
             let steps = counted(failure.record.plan_steps as u64, "step");
             self.print(&format!("shrinking {} ({steps})\n", inline(&failure.record.fingerprint)));
         }
     }
 
-    /// Reports the result of the search for a smaller plan.
-    pub fn shrunk(&self, failure: &Failure) {
+    /// Reports how many steps are left after shrinking a failure, or why it could not be shrunk.
+    pub fn shrinking_finished(&self, failure: &CorpusFailure) {
         let Some(shrunk) = &failure.record.shrunk else { return };
         if self.is_json {
-            return self.print_json(&json!({
+            self.print_json(&json!({
                 "event": "shrunk",
                 "fingerprint": failure.record.fingerprint,
                 "folder": failure.folder,
                 "shrunk": shrunk,
                 "cause": failure.record.cause,
             }));
-        }
-        self.print(&match &shrunk.trouble {
-            Some(trouble) => format!("  {trouble}\n"),
-            None => format!(
+        } else if let Some(error) = &shrunk.error {
+            self.print(&format!("  {error}\n"));
+        } else {
+            self.print(&format!(
                 "  {} of {} left after {}{}\n",
                 shrunk.plan_steps,
                 counted(failure.record.plan_steps as u64, "step"),
                 counted(shrunk.attempts, "attempt"),
                 if shrunk.is_done { "" } else { "; the time ran out" }
-            ),
-        });
-    }
-
-    /// Reports the results of the campaign.
-    pub fn report(&self, conclusion: &Conclusion<'_>, shard: Shard) {
-        let Conclusion { overview, totals, gaps, obligations, summary, known, has_failed_setup, status, .. } =
-            *conclusion;
-        known::warn_about_prefixes(known, totals.known.keys());
-        if self.is_json {
-            // Obligations and aims have fields of their own.
-            let is_shown = |row: &Row| !matches!(row, Row::Met(_) | Row::Lacking(..) | Row::Against(..) | Row::Aim(_));
-            let mut points_reached = totals.points_reached.clone();
-            points_reached.extend(released::marks(overview.system, &totals.evidence, is_shown));
-            return self.print_json(&json!({
-                "event": "report",
-                "shard": shard.to_string(),
-                "coverage": coverage::as_json(&Totals { points_reached, ..totals.clone() }, gaps),
-                "failures": overview.failures.iter().map(Sorted::as_json).collect::<Vec<_>>(),
-                "known_not_met": known::unmet(known, &totals.known),
-                "rarer_facts": conclusion.rarer.iter().map(|(fact, _)| fact).collect::<Vec<_>>(),
-                "setup_failed": has_failed_setup,
-                "evidence": output::json::evidence(&totals.evidence),
-                "obligations": obligations,
-                "explored": totals.explored(),
-                "summary": summary,
-                "doubts": conclusion.proof.doubt_kinds(),
-                "status": status,
-            }));
+            ));
         }
-        self.print(&text(conclusion));
     }
 
+    /// Prints the results at the end of the campaign, after any warnings about `known` entries that matched loosely.
+    pub fn final_report(&self, report: &FinalReport<'_>, shard: Shard) {
+        known::warn_about_prefixes(report.known, report.totals.known.keys());
+        if self.is_json {
+            self.print_json(&report.to_json(shard));
+        } else {
+            self.print(&report.to_text());
+        }
+    }
+
+    /// Writes text to standard output, and hides the progress bar meanwhile so that the two do not mix.
     fn print(&self, text: &str) {
         self.bar.borrow().suspend(|| output::print(text));
     }
 
+    /// Writes one event of the `--json` output, on a line of its own.
     fn print_json(&self, value: &serde_json::Value) {
         output::print(&format!("{value}\n"));
     }
 }
 
-/// The results of a campaign.
-#[derive(Clone, Copy)]
-pub struct Conclusion<'a> {
+/// Builds the `run` event that `fuzz --json` prints for each finished run. `saved` is `Some` if the run failed.
+fn run_event(run: &Ran, plan: &AnyPlan, done: &Done, saved: Option<&SaveOutcome>) -> serde_json::Value {
+    let result = &done.result;
+    json!({
+        "event": "run",
+        "seed": run.seed.to_string(),
+        "class": result.verdict.class,
+        "fingerprint": result.verdict.fingerprint,
+        "step": result.verdict.step,
+        "trace": format!("{:016x}", result.trace_hash),
+        "failures": result.failures,
+        "evidence": output::json::evidence(&result.evidence),
+        "twice": run.is_spot_checked,
+        "known": run.is_known,
+        "unconfirmed": done.is_unconfirmed,
+        "without_faults": done.blame,
+        "plan": saved.map(|_| plan.to_string()),
+        "kept": saved.map(|saved| &saved.dir),
+        "novelty": saved.map(|saved| match saved.novelty {
+            Novelty::New => "new",
+            Novelty::Replacement => "faster",
+            Novelty::Duplicate => "known",
+        }),
+    })
+}
+
+/// Everything that `fuzz` reports at the end of a campaign, in the terminal, as JSON, and in a CI server's job summary.
+pub struct FinalReport<'a> {
+    /// All failures in the corpus, with their statuses.
     pub overview: &'a Overview,
+    /// The counters of this shard's runs, or of all runs if the campaign is not sharded.
     pub totals: &'a Totals,
+    /// The steps, knobs, faults and other features that no run reached.
     pub gaps: &'a [Gap],
-    /// The kinds of facts that have vanished or become far rarer, each with a sentence.
-    pub rarer: &'a [(String, String)],
-    /// Whether the runs are those of a whole search, so that a step, knob or fault that none reached fails the
-    /// campaign.
-    pub is_whole: bool,
-    pub proof: &'a Proof,
+    /// Each kind of fact (reported event) that vanished or became much rarer than in the baseline, with a message.
+    pub rarer_facts: &'a [(String, String)],
+    /// Whether the corpus has runs from enough shards that an unreached step, knob or fault can fail the campaign.
+    pub is_whole_search: bool,
+    /// The exit status that the runs deserve, and any reasons why they are inconclusive.
+    pub assessment: &'a Proof,
+    /// The things in the system file that some run must exercise, each with whether one did.
     pub obligations: &'a [Obligation],
-    /// The lines in which the system sums up the runs.
-    pub summary: &'a [String],
-    /// The failures that the team knows.
+    /// The lines that say what the runs checked and explored, and what they did not.
+    pub summary_lines: &'a [String],
+    /// The failures that the user tolerates.
     pub known: &'a [known::KnownEntry],
-    /// Whether a failed set-up has ended the runs.
-    pub has_failed_setup: bool,
+    /// Whether the campaign stopped early because the system's setup failed in the first run.
+    pub setup_failed: bool,
+    /// The exit status of the command. It differs from that of `assessment` only after an interruption.
     pub status: u8,
 }
 
-/// The class of a failure with its fingerprint, or the message of a run without a verdict.
-fn headline(class: Class, [check, fingerprint, detail]: [&str; 3]) -> String {
+impl FinalReport<'_> {
+    /// Builds the `report` event, which is the last line of `fuzz --json`.
+    fn to_json(&self, shard: Shard) -> serde_json::Value {
+        let totals = self.totals;
+        // As in earlier releases, `points_reached` also lists evidence rows. Obligations and targeted crash points are
+        // left out, because they have their own fields.
+        let is_listed = |row: &Row| !matches!(row, Row::Met(_) | Row::Lacking(..) | Row::Against(..) | Row::Aim(_));
+        let mut points_reached = totals.points_reached.clone();
+        points_reached.extend(released::marks(self.overview.system, &totals.evidence, is_listed));
+        json!({
+            "event": "report",
+            "shard": shard.to_string(),
+            "coverage": coverage::as_json(&Totals { points_reached, ..totals.clone() }, self.gaps),
+            "failures": self.overview.failures.iter().map(Sorted::as_json).collect::<Vec<_>>(),
+            "known_not_met": known::unmet(self.known, &totals.known),
+            "rarer_facts": self.rarer_facts.iter().map(|(fact, _)| fact).collect::<Vec<_>>(),
+            "setup_failed": self.setup_failed,
+            "evidence": output::json::evidence(&totals.evidence),
+            "obligations": self.obligations,
+            "explored": totals.explored(),
+            "summary": self.summary_lines,
+            "doubts": self.assessment.doubt_kinds(),
+            "status": self.status,
+        })
+    }
+
+    /// Formats the report for people: the coverage table, what was not tested, and then the failures.
+    pub fn to_text(&self) -> String {
+        let totals = self.totals;
+        let mut text = format!(
+            "\n{}{}",
+            coverage::table(self.overview.system, totals, self.gaps, self.is_whole_search),
+            any_failure::summed_up(self.summary_lines, "")
+        );
+        text.push_str(&known::lines(self.known, &totals.known, totals.count(Class::Pass), totals.failed()));
+        for reason in &self.assessment.doubts {
+            // The table and the summary already mention the other reasons.
+            if matches!(reason, Doubt::NoPass | Doubt::Silent | Doubt::FileChanged(_)) {
+                text.push_str(&format!("{}\n", reason.line()));
+            }
+        }
+        for (_, message) in self.rarer_facts {
+            text.push_str(&format!("{}\n", inline(message)));
+        }
+        if !self.rarer_facts.is_empty() {
+            text.push_str("if that is intended, run at least 1,000 seeds with --update-baseline\n");
+        }
+
+        if !self.overview.failures.is_empty() {
+            text.push_str(&format!("\nfailures: {}\n", self.overview.counts()));
+        }
+        let bugs = self.overview.distinct_bugs();
+        for (bug, plan_count) in bugs.iter().filter(|(bug, _)| bug.status.is_open()) {
+            text.push_str(&describe_open_bug(self.overview, bug, *plan_count));
+        }
+        for (bug, _) in bugs.iter().filter(|(bug, _)| bug.status == Status::Resolved) {
+            text.push_str(&describe_resolved_bug(bug));
+        }
+
+        if self.status == exit::INTERRUPTED {
+            text.push_str("interrupted: the results so far are kept, and the same command resumes the campaign\n");
+        } else if self.setup_failed {
+            text.push_str(&format!("{SETUP_FAILED}\n"));
+        } else if totals.runs == 0 {
+            text.push_str("nothing ran: this shard has none of the seeds\n");
+        }
+        text
+    }
+}
+
+/// Formats a new or ongoing failure for the campaign's final report, with how to reproduce it and how to accept it as
+/// known. `plan_count` is the number of saved plans with the same cause.
+fn describe_open_bug(overview: &Overview, bug: &Sorted, plan_count: u64) -> String {
+    let record = &bug.failure.record;
+    let seeds = counted(bug.count, "seed");
+    let with_same_fingerprint =
+        overview.failures.iter().filter(|other| other.failure.record.fingerprint == record.fingerprint).count();
+    let frequency = if with_same_fingerprint == 1 {
+        seeds
+    } else {
+        format!("{}; the fingerprint has {seeds}", counted(plan_count, "plan"))
+    };
+    let mut text = format!(
+        "{} {} ({frequency})\n{}  {}\n",
+        bug.status.as_str(),
+        headline(record.class, &record.check, &record.label(), &record.detail),
+        blame::lines(record.without_faults.as_ref()),
+        bug.failure.reproduce()
+    );
+
+    // The advice refers to the `known` key, which only system files have.
+    if record.class.is_violation() && overview.system.needs_file {
+        let advice = match (&record.cause, &record.ingredients) {
+            (None, Some(ingredients)) if !ingredients.is_empty() => known::SHRINK_FIRST.to_owned(),
+            (cause, _) => known::advice(&record.fingerprint, cause.as_deref().unwrap_or_default()),
+        };
+        text.push_str(&format!("  {advice}"));
+    }
+    text
+}
+
+/// Formats a resolved failure for the campaign's final report, with the statistical evidence that it is fixed.
+fn describe_resolved_bug(bug: &Sorted) -> String {
+    let label = inline(&bug.failure.record.label());
+    let passes = counted(bug.sightings.passes, "seed");
+    let luck = bug.sightings.luck_in_words();
+    let ruled_out = bug.sightings.ruled_out();
+    format!("resolved {label}\n  {passes} passed since; {luck}\n  {ruled_out}\n")
+}
+
+/// Formats the heading of a failure, such as `safety violation: FINGERPRINT`. For a run without a verdict, it shows
+/// `check` and `detail` instead of the fingerprint.
+fn headline(class: Class, check: &str, fingerprint: &str, detail: &str) -> String {
     match class {
         Class::Harness => format!("{}: {}: {}", any_failure::label(class), inline(check), continued(detail, "  ")),
         _ => format!("{}: {}", any_failure::outcome(class, check), inline(fingerprint)),
     }
-}
-
-/// The results of a campaign as text.
-pub fn text(conclusion: &Conclusion<'_>) -> String {
-    let Conclusion { overview, totals, gaps, is_whole, proof, summary, known, status, .. } = *conclusion;
-    let mut text = format!(
-        "\n{}{}",
-        coverage::table(overview.system, totals, gaps, is_whole),
-        any_failure::summed_up(summary, "")
-    );
-    text.push_str(&known::lines(known, &totals.known, totals.count(Class::Pass), totals.failed()));
-    // The table and the summary have the other doubts.
-    let doubts = proof.doubts.iter().filter(|doubt| matches!(doubt, Doubt::NoPass | Doubt::Silent | Doubt::Changed(_)));
-    text.extend(doubts.map(|doubt| format!("{}\n", doubt.line())));
-    text.extend(conclusion.rarer.iter().map(|(_, sentence)| format!("{}\n", inline(sentence))));
-    if !conclusion.rarer.is_empty() {
-        text.push_str("if that is intended, run at least 1,000 seeds with --update-baseline\n");
-    }
-    if !overview.failures.is_empty() {
-        text.push_str(&format!("\nfailures: {}\n", overview.counts()));
-    }
-    let causes = overview.causes();
-    for (sorted, plans) in causes.iter().filter(|(sorted, _)| matches!(sorted.status, Status::New | Status::Ongoing)) {
-        let record = &sorted.failure.record;
-        let kin = overview.failures.iter().filter(|other| other.failure.record.fingerprint == record.fingerprint);
-        let seeds = match (counted(sorted.count, "seed"), kin.count()) {
-            (seeds, 1) => seeds,
-            (seeds, _) => format!("{}; the fingerprint has {seeds}", counted(*plans, "plan")),
-        };
-        text.push_str(&format!(
-            "{} {} ({seeds})\n{}  {}\n",
-            sorted.status.as_str(),
-            headline(record.class, [&record.check, &record.label(), &record.detail]),
-            blame::lines(record.without_faults.as_ref()),
-            sorted.failure.reproduce()
-        ));
-        if record.class.is_violation() && overview.system.needs_file {
-            text.push_str(&match (&record.cause, &record.ingredients) {
-                (None, Some(all)) if !all.is_empty() => format!("  {}", known::SHRINK_FIRST),
-                (cause, _) => format!("  {}", known::advice(&record.fingerprint, cause.as_deref().unwrap_or_default())),
-            });
-        }
-    }
-    for (Sorted { failure, sightings, .. }, _) in causes.iter().filter(|(sorted, _)| sorted.status == Status::Resolved)
-    {
-        let label = inline(&failure.record.label());
-        let passes = counted(sightings.passes, "seed");
-        let luck = sightings.luck_in_words();
-        let ruled_out = sightings.ruled_out();
-        text.push_str(&format!("resolved {label}\n  {passes} passed since; {luck}\n  {ruled_out}\n"));
-    }
-    if status == exit::INTERRUPTED {
-        text.push_str("interrupted: the results so far are kept, and the same command resumes the campaign\n");
-    } else if conclusion.has_failed_setup {
-        text.push_str(&format!("{SETUP_FAILED}\n"));
-    } else if totals.runs == 0 {
-        text.push_str("nothing ran: this shard has none of the seeds\n");
-    }
-    text
 }

@@ -1,7 +1,7 @@
-//! Shrinks the failures of a campaign, one after the other.
+//! Chooses which of a campaign's failures to shrink, shrinks them one at a time, and stores the results in the corpus.
 //!
-//! Every improvement is written at once, so an interrupted search resumes from there. After a
-//! complete search, the failure is shrunk again only if another build finds it.
+//! Every improvement is written immediately, so an interrupted search resumes from there. Once a search completes, the
+//! failure is shrunk again only if another build finds it.
 
 use std::{
     cmp::Reverse,
@@ -15,158 +15,194 @@ use crate::{
     cli::{
         campaign::{interrupt, keep},
         corpus::{
-            failure::{Failure, Record, Replayed, SHRUNK, Shrunk},
+            failure::{CorpusFailure, FailureRecord, ReplayResult, SHRUNK_PLAN_FILE, Shrunk, UNKNOWN_CAMPAIGN},
             reader::Reader,
         },
         input,
         shrink::{self, Runner},
     },
-    plan::Recorded,
     result::RunResult,
 };
 
-/// The most plans that a campaign shrinks among those that have all ingredients of one cause.
-const SHRUNK_PER_CAUSE: usize = 2;
+/// A campaign skips shrinking a failure once it has shrunk this many others that look like the same bug, because they
+/// have the same fingerprint and need only steps and choices that this failure's plan also has.
+const SHRUNK_PER_CAUSE_MAX: usize = 2;
 
-/// Shrinks at most `most` failures of this shard, and returns whether there are more.
-pub(super) fn shrink(campaign: &Campaign, budget: Duration, most: usize) -> anyhow::Result<bool> {
+/// Shrinks up to `failures_max` of this shard's failures that still need it, for at most `budget` each. Returns whether
+/// more are waiting.
+pub(super) fn shrink_pending(campaign: &Campaign, budget: Duration, failures_max: usize) -> anyhow::Result<bool> {
     let mut tried = Vec::new();
-    while let Some(mut failure) = next(campaign, budget, &tried)?.filter(|_| !interrupt::happened()) {
-        if tried.len() >= most {
-            return Ok(true);
-        }
-        tried.push(failure.folder.clone());
-        campaign.reporter.shrinks(&failure);
-        let began = Instant::now();
-        let result = shrink_one(campaign, &failure, budget)?;
+    while let Some(mut failure) = next_to_shrink(campaign, budget, &tried)? {
         if interrupt::happened() {
             break;
         }
-        let spent_s = began.elapsed().as_secs_f64().ceil() as u64;
-        let build = campaign.header.identity.build.clone();
-        let setup = campaign.source.setup();
-        let ends = Instant::now() + budget / 2;
-        let find = |shrunk| cause::find(campaign.pool, shrunk, setup, &campaign.header.identity.known, ends);
-        let cause = result.as_ref().ok().map(find).transpose()?;
-        failure.record.shrunk = Some(match result {
-            Ok(shrunk) => Shrunk {
-                plan_steps: shrunk.plan.body.steps.len(),
-                attempts: shrunk.attempts,
-                is_done: shrunk.is_done,
-                spent_s,
-                build,
-                trouble: None,
-            },
-            Err(trouble) => Shrunk {
-                plan_steps: failure.record.plan_steps,
-                attempts: 0,
-                is_done: false,
-                spent_s: budget.as_secs(),
-                build,
-                trouble: Some(trouble),
-            },
-        });
-        let lock = campaign.folder.lock()?;
-        // Another shard may have replaced the original plan meanwhile.
-        if let Some(now) = Failure::read(campaign.folder.systems, &failure.folder, &mut Reader::read_only())? {
-            failure.record = Record { shrunk: failure.record.shrunk, ..now.record };
+        if tried.len() >= failures_max {
+            return Ok(true);
         }
-        let record = &mut failure.record;
-        if let Some(cause) = cause {
-            record.cause = cause.filter(|_| record.ingredients.is_some());
-            record.replay.take_if(|replay| replay.result == Replayed::OnlyOriginalFails);
+        tried.push(failure.folder.clone());
+
+        campaign.reporter.shrinking_started(&failure);
+        let started = Instant::now();
+        let result = shrink_failure(campaign, &failure, budget)?;
+        if interrupt::happened() {
+            break;
         }
-        record.date_back(&campaign.folder.kin(&record.fingerprint, &mut Reader::read_only())?);
-        failure.save()?;
-        drop(lock);
-        campaign.reporter.shrunk(&failure);
+        store_result(campaign, &mut failure, result, started.elapsed(), budget)?;
+        campaign.reporter.shrinking_finished(&failure);
     }
     Ok(false)
 }
 
-/// The next failure to shrink. New ones come first, because the time may run out, and then those that no cause
-/// explains.
-fn next(campaign: &Campaign, budget: Duration, tried: &[PathBuf]) -> anyhow::Result<Option<Failure>> {
-    let all = campaign.folder.failures(&mut Reader::read_only())?;
-    let header = &campaign.header;
-    let is_recent = |record: &Record| record.ingredients.is_none() || [0, header.number].contains(&record.campaign);
-    let explained = |failure: &Failure| {
-        let others = all.iter().filter(|other| other.folder != failure.folder && is_recent(&other.record));
-        others.filter(|other| other.record.shrunk.is_some() && other.record.explains(&failure.record)).count()
+/// Updates a failure's record in the corpus after shrinking it, which took `elapsed`. If that succeeded, this first
+/// spends up to half the `budget` on finding out which steps and choices cause the failure.
+fn store_result(
+    campaign: &Campaign,
+    failure: &mut CorpusFailure,
+    result: Result<shrink::Shrunk, String>,
+    elapsed: Duration,
+    budget: Duration,
+) -> anyhow::Result<()> {
+    let Campaign { corpus, header, .. } = campaign;
+    let build = header.identity.build.clone();
+    let deadline = Instant::now() + budget / 2;
+    let is_shrunk = result.is_ok();
+    let mut cause = None;
+    let statistics = match result {
+        Ok(shrunk) => {
+            cause = cause::find(campaign.pool, &shrunk, campaign.source.setup(), &header.identity.known, deadline)?;
+            Shrunk {
+                plan_steps: shrunk.plan.body.steps.len(),
+                attempts: shrunk.attempts,
+                is_done: shrunk.is_done,
+                spent_s: elapsed.as_secs_f64().ceil() as u64,
+                build,
+                error: None,
+            }
+        }
+        Err(error) => Shrunk {
+            plan_steps: failure.record.plan_steps,
+            attempts: 0,
+            is_done: false,
+            spent_s: budget.as_secs(),
+            build,
+            error: Some(error),
+        },
     };
-    let is_due = |failure @ Failure { record, .. }: &&Failure| {
-        record.class.is_violation()
-            && !record.is_accepted(&header.identity.known)
-            && failure.plans().next().is_some()
-            && campaign.writer.state.failures.contains_key(&record.fingerprint)
-            && has_time_left(record, &header.identity.build, budget)
-            && is_recent(record)
-            && explained(failure) < SHRUNK_PER_CAUSE
-            && !tried.contains(&failure.folder)
-    };
-    Ok(all.iter().filter(is_due).min_by_key(|it| (Reverse(it.record.first_campaign), explained(it))).cloned())
+
+    let _lock = corpus.lock()?;
+    // Read the record again, because another shard may have replaced the original plan in the meantime.
+    if let Some(latest) = CorpusFailure::read(corpus.systems, &failure.folder, &mut Reader::read_only())? {
+        failure.record = latest.record;
+    }
+    let record = &mut failure.record;
+    record.shrunk = Some(statistics);
+    if is_shrunk {
+        record.cause = if record.ingredients.is_some() { cause } else { None };
+        // The new shrunk plan does fail, so a replay that found otherwise is out of date.
+        if record.replay.as_ref().is_some_and(|replay| replay.result == ReplayResult::OnlyOriginalFails) {
+            record.replay = None;
+        }
+    }
+    record.inherit_first_campaign(&corpus.failures_with_fingerprint(&record.fingerprint, &mut Reader::read_only())?);
+    failure.save_record()
 }
 
-/// Whether earlier searches with this build have left some of the budget.
-fn has_time_left(record: &Record, build: &str, budget: Duration) -> bool {
+/// Picks the next saved violation to shrink, among those whose fingerprint this shard hit. It skips known failures, the
+/// directories in `tried`, and failures that are already shrunk or look like duplicates of shrunk ones.
+///
+/// The newest failures come first, because time may run out, and then those that resemble the fewest shrunk ones.
+fn next_to_shrink(campaign: &Campaign, budget: Duration, tried: &[PathBuf]) -> anyhow::Result<Option<CorpusFailure>> {
+    let failures = campaign.corpus.failures(&mut Reader::read_only())?;
+    let header = &campaign.header;
+    // If a fingerprint can stand for several bugs, hitting it says nothing about the plans of earlier campaigns.
+    let is_current = |record: &FailureRecord| {
+        record.ingredients.is_none() || record.campaign == UNKNOWN_CAMPAIGN || record.campaign == header.number
+    };
+    let count_shrunk_duplicates = |failure: &CorpusFailure| {
+        let others = failures.iter().filter(|other| other.folder != failure.folder && is_current(&other.record));
+        others.filter(|other| other.record.shrunk.is_some() && other.record.explains(&failure.record)).count()
+    };
+    let needs_shrinking = |failure: &&CorpusFailure| {
+        let record = &failure.record;
+        record.class.is_violation()
+            && !record.is_known(&header.identity.known)
+            && failure.has_plan()
+            && campaign.writer.state.failures.contains_key(&record.fingerprint)
+            && has_budget_left(record, &header.identity.build, budget)
+            && is_current(record)
+            && count_shrunk_duplicates(failure) < SHRUNK_PER_CAUSE_MAX
+            && !tried.contains(&failure.folder)
+    };
+    let priority =
+        |failure: &&CorpusFailure| (Reverse(failure.record.first_campaign), count_shrunk_duplicates(failure));
+    Ok(failures.iter().filter(needs_shrinking).min_by_key(priority).cloned())
+}
+
+/// Whether a failure deserves another attempt at shrinking. It does unless the last attempt used this build, and either
+/// completed or took the whole `budget`.
+fn has_budget_left(record: &FailureRecord, build: &str, budget: Duration) -> bool {
     match &record.shrunk {
         Some(shrunk) if shrunk.build == build => !shrunk.is_done && shrunk.spent_s < budget.as_secs(),
         _ => true,
     }
 }
 
-/// Shrinks one failure. The inner error says why that is not possible.
-fn shrink_one(
+/// Shrinks one saved failure for at most `budget`, and writes the shrunk plan and its HTML report to its directory.
+///
+/// The inner error says why this failure cannot be shrunk. The outer error, such as an unwritable corpus, ends the
+/// campaign.
+fn shrink_failure(
     campaign: &Campaign,
-    failure: &Failure,
+    failure: &CorpusFailure,
     budget: Duration,
 ) -> anyhow::Result<Result<shrink::Shrunk, String>> {
     let runner = Runner { pool: campaign.pool, ends: Instant::now() + budget };
-    let Some((plan, first)) = starting_point(&runner, failure)? else {
+    let Some((plan, first_result)) = find_starting_plan(&runner, failure)? else {
         return Ok(Err("not shrunk, because the plan no longer fails in this way".to_owned()));
     };
-    let out = failure.folder.join(SHRUNK);
-    let mut cannot_write = false;
-    let found = runner.search(&plan, first, |best| write(campaign, &out, best).inspect_err(|_| cannot_write = true));
-    match found {
-        Ok(shrunk) if interrupt::happened() => Ok(Ok(shrunk)),
+
+    let path = failure.folder.join(SHRUNK_PLAN_FILE);
+    let mut write_failed = false;
+    let searched = runner.search(&plan, first_result, |best| {
+        let written = write_shrunk_plan(campaign, &path, best);
+        write_failed |= written.is_err();
+        written
+    });
+    match searched {
         Ok(shrunk) => {
-            write(campaign, &out, &shrunk)?;
-            shrunk.write_page(&runner.pool, &out, budget)?;
+            if !interrupt::happened() {
+                write_shrunk_plan(campaign, &path, &shrunk)?;
+                shrunk.write_page(&runner.pool, &path, budget)?;
+            }
             Ok(Ok(shrunk))
         }
-        // A corpus that cannot be written ends the campaign. Other errors concern this failure
-        // only.
-        Err(error) if cannot_write => Err(error),
+        Err(error) if write_failed => Err(error),
         Err(error) => Ok(Err(error.to_string().lines().next().unwrap_or_default().to_owned())),
     }
 }
 
-/// Writes a shrunk plan, unless another shard has written a smaller one.
-fn write(campaign: &Campaign, out: &Path, shrunk: &shrink::Shrunk) -> anyhow::Result<()> {
-    let lock = campaign.folder.lock()?;
-    let known = input::any_plan_file(campaign.folder.systems, out).ok();
-    let is_smaller = known.is_some_and(|known| {
-        let is_same = |recorded: &Recorded| {
-            recorded.build == campaign.header.identity.build
-                && recorded.fingerprint == shrunk.result.verdict.fingerprint
-        };
-        known.recorded.as_ref().is_some_and(is_same) && known.body.steps.len() < shrunk.plan.body.steps.len()
-    });
-    if !is_smaller {
-        keep::write(out, &shrunk.text())?;
+/// Writes a shrunk plan to `path` under the corpus lock, unless another shard has written one with fewer steps for the
+/// same build and fingerprint.
+fn write_shrunk_plan(campaign: &Campaign, path: &Path, shrunk: &shrink::Shrunk) -> anyhow::Result<()> {
+    let _lock = campaign.corpus.lock()?;
+    if let Ok(existing) = input::any_plan_file(campaign.corpus.systems, path)
+        && let Some(recorded) = &existing.recorded
+        && recorded.build == campaign.header.identity.build
+        && recorded.fingerprint == shrunk.result.verdict.fingerprint
+        && existing.body.steps.len() < shrunk.plan.body.steps.len()
+    {
+        return Ok(());
     }
-    drop(lock);
-    Ok(())
+    keep::write(path, &shrunk.text())
 }
 
-/// The smallest kept plan that still fails in this way, with its outcome.
-fn starting_point(runner: &Runner, failure: &Failure) -> anyhow::Result<Option<(AnyPlan, RunResult)>> {
+/// Reruns a failure's shrunk plan and then its original, and returns the first that still fails with the same class and
+/// fingerprint, together with its result. Shrinking starts from that plan.
+fn find_starting_plan(runner: &Runner, failure: &CorpusFailure) -> anyhow::Result<Option<(AnyPlan, RunResult)>> {
+    let record = &failure.record;
     for (_, plan) in failure.plans() {
         let (result, _) = runner.run_confirmed(plan)?;
-        let verdict = &result.verdict;
-        let record = &failure.record;
-        if (verdict.class, &verdict.fingerprint) == (record.class, &record.fingerprint) {
+        if result.verdict.class == record.class && result.verdict.fingerprint == record.fingerprint {
             return Ok(Some((plan.clone(), result)));
         }
     }

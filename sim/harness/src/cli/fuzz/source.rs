@@ -1,7 +1,7 @@
-//! The source of a campaign's plans: the system's random plans, or plans from files.
+//! Provides a campaign's plans: either the system's random plans, or the files given to `--plan`.
 //!
-//! A seed always gives the same plan. The corpus keeps the name of the source, and resumes a
-//! campaign only if the name is the same.
+//! A seed always gives the same plan. The source also computes the [`Identity`] that the corpus stores, and a campaign
+//! is resumed only if that is unchanged.
 
 use std::{
     collections::BTreeSet,
@@ -14,7 +14,7 @@ use crate::{
         campaign::{self, coverage::gaps},
         corpus::{
             self,
-            folder::{Identity, Search},
+            header::{Identity, Search},
         },
         focus::Focus,
         input::{self, Refused},
@@ -29,56 +29,69 @@ use crate::{
     system::KnownEntry,
 };
 
-/// Makes the plan of a seed.
-pub struct Source {
+/// Maps each seed of a campaign to its plan, which is either generated at random or taken from a `--plan` file.
+pub struct PlanSource {
+    /// The system under test, with its system file if it has one.
     pub tested: Tested,
-    /// The plans from files. Empty for random plans.
+    /// The plans given to `--plan`. Empty if the campaign generates random plans.
     plans: Vec<AnyPlan>,
-    /// The plans from files, each with what its recorded failure has needed.
-    kept: Vec<Kept>,
-    /// Defects that are switched on in every plan.
+    /// For each of `plans`, its recorded failure and the conditions under which a later pass counts.
+    regressions: Vec<Kept>,
+    /// The historic bugs that `--defect` enables in every plan.
     defects: Vec<String>,
-    /// The hash of the system file, its images, its programs and the directories of its releases. Empty without such a
-    /// file.
-    setup: String,
+    /// A hash of the system file, its images and programs, and the `--path` and `--upgrade-path` options. Empty for
+    /// systems that have none of these.
+    setup_hash: String,
 }
 
-impl Source {
-    /// Reads the system file and the plans. Without plans in `files`, they are random.
+impl PlanSource {
+    /// Reads the system file and the `--plan` files, and checks that they fit together. If `plan_files` is empty, the
+    /// source generates random plans.
     pub fn new(
         systems: Systems,
         system_file: Option<&Path>,
         paths: &Paths,
-        files: &[PathBuf],
+        plan_files: &[PathBuf],
         defects: &[String],
     ) -> Result<Self, Refused> {
-        let plans: Vec<_> = files.iter().map(|file| input::any_plan_file(systems, file)).collect::<Result<_, _>>()?;
+        let plans: Vec<AnyPlan> =
+            plan_files.iter().map(|file| input::any_plan_file(systems, file)).collect::<Result<_, _>>()?;
         let tested = match (system_file, plans.first()) {
             (None, Some(plan)) => Tested::of_system(plan.system),
             _ => Tested::of_file(systems, system_file)?,
         };
-        if !plans.is_empty() && !paths.identity().is_empty() {
+        let is_random = plans.is_empty();
+        if !is_random && !paths.identity().is_empty() {
             return Err(Refused("a plan names its own programs; leave out `--path` and `--upgrade-path`".to_owned()));
         }
-        let text = tested.setup().filter(|_| plans.is_empty()).map(|setup| tested.system.typed.identity(setup));
+
+        // The hash covers the system file as written, then the path options, and then the programs that these select.
+        let mut setup_text = match tested.setup() {
+            Some(setup) if is_random => tested.system.typed.identity(setup) + &paths.identity(),
+            _ => String::new(),
+        };
         let tested = tested.with_paths(paths)?;
-        let setups = plans.iter().chain(tested.setup().filter(|_| plans.is_empty()));
+        let setups = plans.iter().chain(tested.setup().filter(|_| is_random));
         let programs: String = progress::during("listing the programs", || setups.map(AnyPlan::programs).collect());
-        let text = text.map_or_else(String::new, |text| text + &paths.identity()) + &programs;
-        let setup = if text.is_empty() { text } else { format!("{:016x}", corpus::hash(&text)) };
-        if let Some((file, plan)) = files.iter().zip(&plans).find(|(_, plan)| !plan.system.is(tested.system)) {
+        setup_text.push_str(&programs);
+        let setup_hash =
+            if setup_text.is_empty() { String::new() } else { format!("{:016x}", corpus::stable_hash(&setup_text)) };
+
+        if let Some((file, plan)) = plan_files.iter().zip(&plans).find(|(_, plan)| !plan.system.is(tested.system)) {
             let file = file.display();
-            let its = plan.system.name;
-            let ours = tested.system.name;
+            let actual = plan.system.name;
+            let expected = tested.system.name;
             return Err(Refused(format!(
-                "{file} tests the system `{its}`, not `{ours}`; give it a campaign of its own"
+                "{file} tests the system `{actual}`, not `{expected}`; give it a campaign of its own"
             )));
         }
-        let kept = plans.iter().map(Kept::pinned).collect();
-        Ok(Self { defects: input::defects_of(tested.system, defects)?, tested, plans, kept, setup })
+
+        let regressions = plans.iter().map(Kept::pinned).collect();
+        let defects = input::defects_of(tested.system, defects)?;
+        Ok(Self { tested, plans, regressions, defects, setup_hash })
     }
 
-    /// Applies `--focus`.
+    /// Applies `--focus`, which steers the random plans. Fails if the plans come from files.
     pub(in crate::cli) fn with_focus(self, focus: &Focus) -> Result<Self, Refused> {
         if !self.is_random() && !focus.words().is_empty() {
             return Err(Refused("`--plan` replaces the search; leave out `--focus`".to_owned()));
@@ -86,21 +99,22 @@ impl Source {
         Ok(Self { tested: self.tested.with_focus(focus, &[])?, ..self })
     }
 
-    /// Applies `--known`.
+    /// Applies `--known`, which lists the failures that the campaign tolerates.
     pub(in crate::cli) fn with_known(self, systems: Systems, known: &Known) -> Result<Self, Refused> {
         Ok(Self { tested: self.tested.with_known(systems, known)?, ..self })
     }
 
-    /// The options `--focus` as text, which is empty without any.
-    fn focus(&self) -> String {
-        self.tested.focus().iter().map(|word| format!(" --focus {word}")).collect()
+    /// Whether the plans are generated at random, rather than read from `--plan` files.
+    pub fn is_random(&self) -> bool {
+        self.plans.is_empty()
     }
 
-    /// The plan of a seed. Plans from files take turns.
+    /// Returns the plan for a seed, with the campaign's defects enabled. With `--plan`, successive seeds cycle through
+    /// the files. The error describes a failed recording run that the generator needed.
     pub fn plan(&self, seed: u64) -> Planned {
-        let mut plan = match self.plans.len() as u64 {
-            0 => self.tested.planned(self.tested.system.swarm(), seed, &GenerateOptions::default())?,
-            count => AnyPlan { seed, recorded: None, ..self.plans[(seed % count) as usize].clone() },
+        let mut plan = match self.plan_file_index(seed) {
+            None => self.tested.planned(self.tested.system.swarm(), seed, &GenerateOptions::default())?,
+            Some(index) => AnyPlan { seed, recorded: None, ..self.plans[index].clone() },
         };
         for defect in &self.defects {
             if !plan.defects.contains(defect) {
@@ -110,70 +124,91 @@ impl Source {
         Ok(plan)
     }
 
-    /// The system file of random plans, as a plan without steps.
+    /// Returns the index of the `--plan` file that runs with this seed, or `None` if the plans are random.
+    fn plan_file_index(&self, seed: u64) -> Option<usize> {
+        seed.checked_rem(self.plans.len() as u64).map(|index| index as usize)
+    }
+
+    /// Returns the system file from which random plans are generated, in the form of a plan without steps. Returns
+    /// `None` if there is no system file, or if the plans come from `--plan`.
     pub fn setup(&self) -> Option<&AnyPlan> {
         self.tested.setup().filter(|_| self.is_random())
     }
 
-    /// Adapts a plan of an earlier campaign to the build of this one. The error says why that is not possible.
-    pub fn present(&self, plan: &AnyPlan) -> Result<Kept, String> {
+    /// Adapts a plan that an earlier campaign saved, so that it tests this campaign's system file and programs. The
+    /// error says why that is not possible.
+    pub fn adapt_saved_plan(&self, plan: &AnyPlan) -> Result<Kept, String> {
         match self.setup() {
             Some(setup) => Kept::moved(plan, setup),
-            None => Kept::renewed(plan, &Paths::default()).map_err(|refused| refused.0),
+            None => Kept::renewed(plan, &Paths::default()).map_err(|Refused(reason)| reason),
         }
     }
 
-    /// The plans from files that record a failure, with their own seeds.
-    pub fn plans_of_failures(&self) -> Vec<AnyPlan> {
-        self.kept.iter().filter(|kept| kept.failure.is_some()).map(|kept| kept.plan.clone()).collect()
+    /// Returns the `--plan` files that record a violation, with their original seeds.
+    pub fn plans_with_recorded_failure(&self) -> Vec<&AnyPlan> {
+        let with_failure = self.regressions.iter().filter(|regression| regression.failure.is_some());
+        with_failure.map(|regression| &regression.plan).collect()
     }
 
-    /// Makes the run of a seed unarmed if its plan is from a file, and it lacks what that plan's failure needed.
-    pub fn weigh(&self, seed: u64, result: &mut RunResult) {
-        if let Some(turn) = seed.checked_rem(self.kept.len() as u64) {
-            let kept = &self.kept[turn as usize];
-            kept.weigh(result);
-            let row = kept.failure.as_ref().map(|_| Row::OfPlan(turn as usize, !result.verdict.class.is_void()));
-            result.evidence.extend(row.map(|row| (row, 1)));
+    /// If a seed ran a `--plan` file that records a failure, checks that the run met the conditions of that failure,
+    /// and otherwise changes its verdict to `unarmed`. Also notes in the run's evidence whether it tested that file.
+    pub fn validate_pass(&self, seed: u64, result: &mut RunResult) {
+        let Some(index) = self.plan_file_index(seed) else { return };
+        let regression = &self.regressions[index];
+        regression.weigh(result);
+        if regression.failure.is_some() {
+            let is_conclusive = !result.verdict.class.is_void();
+            result.evidence.extend([(Row::OfPlan(index, is_conclusive), 1)]);
         }
     }
 
-    /// Takes the names of the files that a run has used out of its outcome. [`Source::place`] finds them.
+    /// Removes the names of the host files that a run used from its evidence, and returns them in the form that
+    /// [`PlanSource::locate_file`] expects.
     pub fn take_used_files(&self, plan: &AnyPlan, result: &mut RunResult) -> Vec<String> {
         let names = result.evidence.take_used_files();
-        // Each plan from a file may have a directory of its own.
-        let place = |name: String| plan.system.backend.place_of_file(plan, &name).to_string_lossy().into_owned();
-        if self.is_random() { names } else { names.into_iter().map(place).collect() }
+        if self.is_random() {
+            return names;
+        }
+        // Each `--plan` file may resolve names against a different directory, so resolve them now.
+        let resolve = |name: String| plan.system.backend.place_of_file(plan, &name).to_string_lossy().into_owned();
+        names.into_iter().map(resolve).collect()
     }
 
-    /// Returns the path on this host of a file that a run has used.
-    pub fn place(&self, name: &str) -> PathBuf {
-        self.setup().map_or(name.into(), |setup| setup.system.backend.place_of_file(setup, name))
+    /// Maps the name under which the corpus records a file that a run used to that file's path on this host.
+    pub fn locate_file(&self, name: &str) -> PathBuf {
+        match self.setup() {
+            Some(setup) => setup.system.backend.place_of_file(setup, name),
+            None => name.into(),
+        }
     }
 
-    /// The facts about the system file that the corpus keeps.
-    pub fn search(&self) -> Search {
-        let of_file = |setup: &AnyPlan| Search {
-            draws: format!("{:016x}", corpus::hash(&(setup.system.backend.draws(setup) + &self.focus()))),
+    /// Describes the system file's random plans for the corpus: a hash of what determines them, and the steps, knobs
+    /// and faults that they omit. The result is empty without a system file, or with `--plan`.
+    pub fn describe_search(&self) -> Search {
+        let Some(setup) = self.setup() else { return Search::default() };
+        let generator_inputs = setup.system.backend.draws(setup) + &self.focus_options();
+        Search {
+            generator_hash: format!("{:016x}", corpus::stable_hash(&generator_inputs)),
             left_out: gaps::left_out_by_file(setup),
-        };
-        self.setup().map(of_file).unwrap_or_default()
+        }
     }
 
-    /// Everything that determines the plans.
+    /// Collects everything that determines the result of a seed. The campaign in a corpus can be resumed only if it has
+    /// the same identity.
     pub fn identity(&self) -> Identity {
         let system = self.tested.system;
-        let text: String = self.plans.iter().map(|plan| format!("{plan}\n")).collect();
-        let source = match self.is_random() {
-            true => system.swarm().to_owned() + &self.focus(),
-            false => format!("{} plans {:016x}", self.plans.len(), corpus::hash(&text)),
+        let source = if self.is_random() {
+            system.swarm().to_owned() + &self.focus_options()
+        } else {
+            let text: String = self.plans.iter().map(|plan| format!("{plan}\n")).collect();
+            format!("{} plans {:016x}", self.plans.len(), corpus::stable_hash(&text))
         };
-        let setups = self.plans.iter().chain(self.tested.setup().filter(|_| self.is_random()));
+        let setups = self.plans.iter().chain(self.setup());
         let known: BTreeSet<&KnownEntry> =
             setups.flat_map(|plan| &plan.body.known_failures).chain(self.tested.known()).collect();
         Identity {
-            tests: system.name.to_owned(),
-            setup: self.setup.clone(),
+            system_name: system.name.to_owned(),
+            setup_hash: self.setup_hash.clone(),
             known: known.into_iter().cloned().collect(),
             build: campaign::build(),
             source,
@@ -181,8 +216,8 @@ impl Source {
         }
     }
 
-    /// Whether the plans are random, so that a large campaign should reach everything.
-    pub fn is_random(&self) -> bool {
-        self.plans.is_empty()
+    /// Returns the `--focus` options as they would appear on a command line, each with a leading space.
+    fn focus_options(&self) -> String {
+        self.tested.focus().iter().map(|word| format!(" --focus {word}")).collect()
     }
 }

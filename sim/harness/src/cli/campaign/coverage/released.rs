@@ -1,7 +1,8 @@
-//! Reads the runs and the totals in the corpora of releases up to 0.5.0, which keep their evidence among the counts of
-//! failpoints.
+//! Deserializes run records and totals in a way that also accepts the corpora of releases up to 0.5.0.
 //!
-//! `#[serde(remote = "Self")]` turns the derived code into inherent functions, which these implementations call.
+//! Those releases stored evidence rows among the failpoint counters in `points_reached`, so this moves them to
+//! `evidence`. The calls below are not recursive: `#[serde(remote = "Self")]` turns the derived code into inherent
+//! functions, which take precedence over the trait methods.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -9,30 +10,30 @@ use super::{Ran, Totals};
 use crate::evidence::Evidence;
 
 impl<'de> Deserialize<'de> for Ran {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let mut ran = Self::deserialize(from)?;
-        ran.evidence.add(&Evidence::take(&mut ran.stats.coverage.points_reached));
-        Ok(ran)
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let mut run = Self::deserialize(deserializer)?;
+        run.evidence.add(&Evidence::take(&mut run.stats.coverage.points_reached));
+        Ok(run)
     }
 }
 
 impl<'de> Deserialize<'de> for Totals {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let mut totals = Self::deserialize(from)?;
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let mut totals = Self::deserialize(deserializer)?;
         totals.evidence.add(&Evidence::take(&mut totals.points_reached));
         Ok(totals)
     }
 }
 
 impl Serialize for Ran {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        Self::serialize(self, to)
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        Self::serialize(self, serializer)
     }
 }
 
 impl Serialize for Totals {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        Self::serialize(self, to)
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        Self::serialize(self, serializer)
     }
 }
 
@@ -42,11 +43,11 @@ mod tests {
     use crate::evidence::Row;
 
     #[test]
-    fn the_totals_of_earlier_releases_keep_their_evidence() {
+    fn totals_from_earlier_releases_keep_their_evidence() {
         let checked = Row::Checked("log".to_owned());
         let counts = serde_json::json!({ "a-failpoint": 1, "judged by log": 2, checked.key(): 3 });
         let totals: Totals = serde_json::from_value(serde_json::json!({ "points_reached": counts })).expect("totals");
         assert_eq!(totals.evidence.count(&checked), 5);
-        assert_eq!(Vec::from_iter(totals.points_reached.keys()), ["a-failpoint"]);
+        assert_eq!(totals.points_reached.keys().collect::<Vec<_>>(), ["a-failpoint"]);
     }
 }

@@ -1,82 +1,97 @@
-//! The distinct abstract states of a campaign, and the chance that the next seed reaches a new one.
+//! Counts the distinct abstract states that a campaign reached, and estimates the chance that the next seed adds one.
 //!
-//! The chance is a Good-Turing estimate: the share of seeds that reached a state which no other
-//! seed reached. So for each state, it is enough to record either its only seed, or that several
-//! seeds reached it.
+//! The chance is a Good-Turing estimate: the fraction of seeds that reached a state which no other seed reached. So for
+//! each state, it is enough to record either its only seed, or the fact that several seeds reached it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-/// Abstract states, by hash.
+/// The abstract states that the system under test was in during a campaign, identified by the hashes that runs report.
+/// They show whether more seeds are still likely to find new behaviour.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "Text", into = "Text")]
 pub struct States {
-    /// The only seed that reached the state, or `None` if several did.
+    /// For each state hash, the only seed that reached it, or `None` if several did.
     reached_by: BTreeMap<u64, Option<u64>>,
 }
 
 impl States {
-    /// Adds the states that a seed reached.
+    /// Adds the states that one seed reached.
     pub fn add(&mut self, seed: u64, states: impl IntoIterator<Item = u64>) {
         for state in states {
-            let only = self.reached_by.entry(state).or_insert(Some(seed));
-            *only = only.filter(|only| *only == seed);
+            self.insert(state, Some(seed));
         }
     }
 
     /// Adds the states that other seeds reached.
     pub fn merge(&mut self, other: &States) {
-        for (state, by) in &other.reached_by {
-            self.reached_by
-                .entry(*state)
-                .and_modify(|only| *only = only.filter(|only| Some(*only) == *by))
-                .or_insert(*by);
+        for (state, only_seed) in &other.reached_by {
+            self.insert(*state, *only_seed);
         }
     }
 
-    /// The number of distinct states.
+    /// Records that `state` was reached by one seed, or by several if `seed` is `None`.
+    fn insert(&mut self, state: u64, seed: Option<u64>) {
+        let only_seed = self.reached_by.entry(state).or_insert(seed);
+        if *only_seed != seed {
+            *only_seed = None;
+        }
+    }
+
+    /// Returns the number of distinct states.
     pub fn distinct(&self) -> usize {
         self.reached_by.len()
     }
 
-    /// The number of seeds that reached a state which no other seed reached.
-    pub fn seeds_with_own(&self) -> u64 {
-        self.reached_by.values().flatten().collect::<BTreeSet<_>>().len() as u64
+    /// Returns the number of seeds that reached a state which no other seed reached.
+    pub fn seeds_with_unique_state(&self) -> u64 {
+        let seeds: BTreeSet<_> = self.reached_by.values().flatten().collect();
+        seeds.len() as u64
     }
 
-    /// The chance that the next seed reaches a new state. `None` before the first seed, and for
-    /// systems without abstract states.
+    /// Estimates the chance that the next seed reaches a new state, given the number of `seeds` so far. Returns `None`
+    /// before the first seed, and for systems that report no abstract states.
     pub fn chance_of_new(&self, seeds: u64) -> Option<f64> {
-        (seeds > 0 && !self.reached_by.is_empty()).then(|| self.seeds_with_own() as f64 / seeds as f64)
+        if seeds == 0 || self.reached_by.is_empty() {
+            return None;
+        }
+        Some(self.seeds_with_unique_state() as f64 / seeds as f64)
     }
 }
 
-/// The form in which JSON files store abstract states: those that several seeds reached, and the others by their seed.
+/// The form in which a corpus stores [`States`] as JSON.
 #[derive(Clone, Serialize, Deserialize)]
 struct Text {
-    several: Vec<u64>,
-    one: BTreeMap<u64, Vec<u64>>,
+    /// The hashes of the states that several seeds reached.
+    #[serde(rename = "several")]
+    shared: Vec<u64>,
+    /// For each seed, the hashes of the states that only this seed reached.
+    #[serde(rename = "one")]
+    unique_by_seed: BTreeMap<u64, Vec<u64>>,
 }
 
 impl From<Text> for States {
-    fn from(text: Text) -> Self {
-        let several = text.several.into_iter().map(|state| (state, None));
-        let one = text.one.into_iter().flat_map(|(seed, states)| states.into_iter().map(move |s| (s, Some(seed))));
-        Self { reached_by: several.chain(one).collect() }
+    fn from(stored: Text) -> Self {
+        let shared = stored.shared.into_iter().map(|state| (state, None));
+        let unique = stored
+            .unique_by_seed
+            .into_iter()
+            .flat_map(|(seed, states)| states.into_iter().map(move |state| (state, Some(seed))));
+        Self { reached_by: shared.chain(unique).collect() }
     }
 }
 
 impl From<States> for Text {
     fn from(states: States) -> Self {
-        let mut text = Text { several: Vec::new(), one: BTreeMap::new() };
-        for (state, only) in states.reached_by {
-            match only {
-                None => text.several.push(state),
-                Some(seed) => text.one.entry(seed).or_default().push(state),
+        let mut stored = Text { shared: Vec::new(), unique_by_seed: BTreeMap::new() };
+        for (state, only_seed) in states.reached_by {
+            match only_seed {
+                None => stored.shared.push(state),
+                Some(seed) => stored.unique_by_seed.entry(seed).or_default().push(state),
             }
         }
-        text
+        stored
     }
 }
 
@@ -85,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_chance_of_a_new_state_is_the_share_of_seeds_with_a_state_of_their_own() {
+    fn chance_of_new_state_is_the_fraction_of_seeds_with_a_unique_state() {
         let mut states = States::default();
         assert_eq!(states.chance_of_new(0), None);
         states.add(1, [10, 11]);
@@ -93,13 +108,15 @@ mod tests {
         states.add(2, [10, 12, 12]);
         states.add(3, [10]);
         states.add(4, [10, 11]);
-        assert_eq!((states.distinct(), states.seeds_with_own()), (3, 1));
+        assert_eq!((states.distinct(), states.seeds_with_unique_state()), (3, 1));
         assert_eq!(states.chance_of_new(4), Some(0.25));
     }
 
     #[test]
-    fn the_states_of_parts_add_up_to_the_whole() {
-        let (mut a, mut b, mut whole) = (States::default(), States::default(), States::default());
+    fn merged_states_equal_the_states_of_all_seeds() {
+        let mut a = States::default();
+        let mut b = States::default();
+        let mut whole = States::default();
         for (part, seed, states) in [(&mut a, 1, [1, 2, 3]), (&mut b, 2, [3, 4, u64::MAX])] {
             part.add(seed, states);
             whole.add(seed, states);

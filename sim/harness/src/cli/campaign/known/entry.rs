@@ -1,188 +1,214 @@
-//! One entry of `known`, parsed into a matcher.
+//! Parses one entry of the `known` list, and decides which failures it accepts.
 //!
-//! A corpus stores its entries as text, and hashes that text. So an entry keeps its stored form, but only
-//! [`KnownEntry::parse`] interprets it.
+//! A corpus stores its entries as text, and hashes that text into the campaign's identity. Each entry therefore keeps
+//! its *stored form*, in which a prefix encodes how it matches. Only [`KnownEntry::parse`] interprets these prefixes.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{
-    WHEN,
+    CAUSE_SEPARATOR, format_entry,
     pattern::{Match, Pattern, Rules},
-    with_cause,
 };
 use crate::{cli::output::text::inline, verdict::Class};
 
-/// Begins the stored form of an entry that follows the rules of release 0.5.0.
-const STORED_OLD_RULES: &str = "**";
+/// In a corpus, this prefix marks a `known` entry that also matches by the looser rules of release 0.5.0.
+const OLD_RULES_PREFIX: &str = "**";
 
-/// Begins the stored form of an entry that follows those rules only for the short names of cases.
-const STORED_SHORT_NAMES: &str = "old rules for short names: ";
+/// In a corpus, this prefix marks a `known` entry that applies the looser rules of release 0.5.0 only to the short
+/// names of test cases, that is, names without their package, module or suite.
+const SHORT_NAMES_PREFIX: &str = "old rules for short names: ";
 
-/// Begins the stored form of an entry that matches only a whole fingerprint.
-const STORED_EXACT: &str = "==";
+/// In a corpus, this prefix marks a `known` entry that must equal the whole fingerprint, not just a part of it.
+const EXACT_PREFIX: &str = "==";
 
-/// Begins the stored form of an entry that accepts a whole class.
-const STORED_CLASS: &str = "every failure of the class ";
+/// In a corpus, this prefix marks an entry that accepts a whole verdict class, as with `--known liveness`. The name of
+/// the class follows.
+const CLASS_PREFIX: &str = "every failure of the class ";
 
-/// An entry of `known`, or a value of `--known`.
+/// A failure that the user tolerates: an entry of the system file's `known` list, or a value of `--known`.
 #[derive(Clone, Debug)]
 pub struct KnownEntry {
-    /// The entry as the output shows it.
+    /// The entry as it is shown to the user.
     text: String,
-    /// The entry as a corpus stores it.
+    /// The entry as a corpus stores it, with the prefixes that encode how it matches. Entries are compared by this.
     stored: String,
+    /// The parsed condition that a failure must meet.
     matcher: Matcher,
-    /// Whether the rules of release 0.5.0 also apply: a part of a case's name is enough, and so is its short name.
+    /// Whether the looser rules of release 0.5.0 also apply, under which a test case matches by its short name or by a
+    /// prefix of its name.
     rules: Rules,
 }
 
+/// The condition that a failure must meet for a [`KnownEntry`] to accept it.
 #[derive(Clone, Debug)]
 enum Matcher {
-    /// Accepts every failure of this class.
+    /// Accepts every failure of this verdict class.
     Class(Class),
-    /// Accepts a failure if any of the readings does. There can be several, because the word `when` may begin the
-    /// cause, or be a part of the fingerprint or of the cause.
-    Fingerprint(Vec<Reading>),
+    /// Accepts a failure if any of these interpretations does. There can be several, because the word `when` may start
+    /// the cause, but may also occur within the fingerprint or the cause.
+    Fingerprint(Vec<Interpretation>),
 }
 
-/// One way to split an entry into a pattern and a cause.
+/// One way to split the text of a `known` entry, `PATTERN when CAUSE`, into its two parts.
 #[derive(Clone, Debug)]
-struct Reading {
+struct Interpretation {
+    /// The pattern that the failure's fingerprint must match.
     pattern: Pattern,
-    /// The ingredients that the run must have.
+    /// The step kinds, crash points and choices that the run must all include. Empty if there is no `when` clause.
     cause: Vec<String>,
 }
 
 impl KnownEntry {
     /// Parses an entry from a system file or a corpus.
     pub fn parse(stored: &str) -> Self {
-        let entry =
-            |text: &str, matcher, rules| Self { text: text.to_owned(), stored: stored.to_owned(), matcher, rules };
-        if let Some(class) = Class::ALL.iter().find(|class| stored.strip_prefix(STORED_CLASS) == Some(class.as_str())) {
-            return entry(stored, Matcher::Class(*class), Rules::Current);
+        let class_name = stored.strip_prefix(CLASS_PREFIX);
+        if let Some(class) = Class::ALL.iter().find(|class| class_name == Some(class.as_str())) {
+            return Self::class(*class);
         }
-        let after = |start| stored.strip_prefix(start).filter(|text| !text.trim().is_empty());
-        let (text, rules) = match (after(STORED_OLD_RULES), after(STORED_SHORT_NAMES)) {
-            (Some(text), _) => (text, Rules::Old),
-            (_, Some(text)) => (text, Rules::OldForShortNames),
-            _ => (stored, Rules::Current),
+
+        let after_prefix = |prefix| stored.strip_prefix(prefix).filter(|text| !text.trim().is_empty());
+        let (text, rules) = if let Some(text) = after_prefix(OLD_RULES_PREFIX) {
+            (text, Rules::Old)
+        } else if let Some(text) = after_prefix(SHORT_NAMES_PREFIX) {
+            (text, Rules::OldForShortNames)
+        } else {
+            (stored, Rules::Current)
         };
-        let mut all = readings(text, Pattern::parse);
-        let exact_text = text.strip_prefix(STORED_EXACT);
-        // The other readings stay, because a part of a fingerprint may also begin like this, as in `==1==ERROR`.
+
+        let mut interpretations = interpret(text, Pattern::parse);
+        let exact_text = text.strip_prefix(EXACT_PREFIX);
+        // Keep the other interpretations, because part of a fingerprint can also start with `==`, as in `==1==ERROR`.
         if let Some(text) = exact_text {
-            all.extend(readings(text, |fingerprint| Pattern::Exact(fingerprint.to_owned())));
+            interpretations.extend(interpret(text, |fingerprint| Pattern::Exact(fingerprint.to_owned())));
         }
-        entry(exact_text.unwrap_or(text), Matcher::Fingerprint(all), rules)
+        Self {
+            text: exact_text.unwrap_or(text).to_owned(),
+            stored: stored.to_owned(),
+            matcher: Matcher::Fingerprint(interpretations),
+            rules,
+        }
     }
 
-    /// Returns the entry that accepts exactly this fingerprint, in runs with all ingredients of `cause`.
+    /// Returns an entry that accepts exactly this fingerprint, in runs that include every ingredient (such as a step
+    /// kind) in `cause`.
     pub(crate) fn exact(fingerprint: &str, cause: Vec<String>) -> Self {
-        let text = with_cause(fingerprint, &cause);
-        let reading = Reading { pattern: Pattern::Exact(fingerprint.to_owned()), cause };
-        let stored = format!("{STORED_EXACT}{text}");
-        Self { text, stored, matcher: Matcher::Fingerprint(vec![reading]), rules: Rules::Current }
+        let text = format_entry(fingerprint, &cause);
+        let interpretation = Interpretation { pattern: Pattern::Exact(fingerprint.to_owned()), cause };
+        let stored = format!("{EXACT_PREFIX}{text}");
+        Self { text, stored, matcher: Matcher::Fingerprint(vec![interpretation]), rules: Rules::Current }
     }
 
-    /// Returns the entry that accepts every failure of a class.
+    /// Returns an entry that accepts every failure of a verdict class.
     pub(crate) fn class(class: Class) -> Self {
-        let text = format!("{STORED_CLASS}{class}");
+        let text = format!("{CLASS_PREFIX}{class}");
         Self { stored: text.clone(), text, matcher: Matcher::Class(class), rules: Rules::Current }
     }
 
-    /// Makes the entry also match what it matched in release 0.5.0.
+    /// Extends the entry to everything that it matched in release 0.5.0, such as a test case whose name merely starts
+    /// with the given one.
     #[must_use]
     pub fn with_old_rules(self) -> Self {
-        self.with_rules(Rules::Old, STORED_OLD_RULES)
+        self.with_rules(Rules::Old, OLD_RULES_PREFIX)
     }
 
-    /// Makes the entry also match what it matched in release 0.5.0, for a test whose cases now have full names.
+    /// Extends the entry to everything that it matched in release 0.5.0, for a test whose cases are reported with full
+    /// names. That release saw only their short names, so only those can match by prefix.
     #[doc(hidden)]
     #[must_use]
     pub fn with_old_rules_for_short_names(self) -> Self {
-        self.with_rules(Rules::OldForShortNames, STORED_SHORT_NAMES)
+        self.with_rules(Rules::OldForShortNames, SHORT_NAMES_PREFIX)
     }
 
-    fn with_rules(self, rules: Rules, stored_start: &str) -> Self {
+    /// Switches the entry to looser matching rules, and marks its stored form with `prefix`. Blank entries, entries for
+    /// a class, and entries that already have looser rules are returned unchanged.
+    fn with_rules(self, rules: Rules, prefix: &str) -> Self {
         if self.rules != Rules::Current || self.is_class() || self.text.trim().is_empty() {
             return self;
         }
-        Self { stored: format!("{stored_start}{}", self.stored), rules, ..self }
+        Self { stored: format!("{prefix}{}", self.stored), rules, ..self }
     }
 
-    /// The entry as the user wrote it.
+    /// Returns the entry as it is shown to the user.
     pub fn text(&self) -> &str {
         &self.text
     }
 
-    /// Whether the entry accepts a violation with this class, fingerprint and ingredients.
+    /// Whether the entry accepts a violation with this class and fingerprint, in a run with these ingredients (step
+    /// kinds, crash points and choices).
     pub(super) fn accepts(&self, class: Class, fingerprint: &str, ingredients: &[String]) -> bool {
-        if let Matcher::Class(own) = self.matcher {
-            return own == class;
+        if let Matcher::Class(accepted_class) = self.matcher {
+            return accepted_class == class;
         }
-        let has_cause = |reading: &Reading| reading.cause.iter().all(|wanted| has_ingredient(ingredients, wanted));
-        self.matches(fingerprint).any(|(reading, _)| has_cause(reading))
+        self.matching_interpretations(fingerprint)
+            .any(|(interpretation, _)| interpretation.cause.iter().all(|wanted| has_ingredient(ingredients, wanted)))
     }
 
-    /// Whether the entry matches a fingerprint, whatever its cause is.
-    pub(super) fn is_about(&self, fingerprint: &str) -> bool {
-        self.matches(fingerprint).next().is_some()
+    /// Whether the entry's pattern matches a fingerprint, ignoring any `when` clause. An entry for a whole class has no
+    /// pattern, and never matches.
+    pub(super) fn matches_fingerprint(&self, fingerprint: &str) -> bool {
+        self.matching_interpretations(fingerprint).next().is_some()
     }
 
-    /// Whether the entry accepts this fingerprint in every run.
+    /// Whether the entry matches a fingerprint without a `when` clause, and so accepts it in every run.
     pub(super) fn always_accepts(&self, fingerprint: &str) -> bool {
-        self.matches(fingerprint).any(|(reading, _)| reading.cause.is_empty())
+        self.matching_interpretations(fingerprint).any(|(interpretation, _)| interpretation.cause.is_empty())
     }
 
+    /// Whether the entry accepts a whole verdict class, as `--known liveness` does.
     pub(super) fn is_class(&self) -> bool {
         matches!(self.matcher, Matcher::Class(_))
     }
 
-    /// Whether the entry may accept only some of the runs with its fingerprint.
+    /// Whether the entry can be read as having a `when` clause, which limits it to runs with certain steps or choices.
     pub(super) fn may_have_cause(&self) -> bool {
-        self.readings().iter().any(|reading| !reading.cause.is_empty())
+        self.interpretations().iter().any(|interpretation| !interpretation.cause.is_empty())
     }
 
-    /// Returns the exact entry for a case, if this entry accepts that case only loosely.
-    pub(super) fn exact_entry(&self, fingerprint: &str) -> Option<String> {
-        let (reading, _) = self.matches(fingerprint).next()?;
-        let is_loose = self.matches(fingerprint).all(|(_, how)| how == Match::Loose);
-        is_loose.then(|| with_cause(fingerprint, &reading.cause))
+    /// If this entry matches a test case's fingerprint only by the loose rules of release 0.5.0, returns the text of an
+    /// entry that would match it properly.
+    pub(super) fn exact_entry_if_loose(&self, fingerprint: &str) -> Option<String> {
+        let (interpretation, _) = self.matching_interpretations(fingerprint).next()?;
+        let is_loose = self.matching_interpretations(fingerprint).all(|(_, how)| how == Match::Loose);
+        is_loose.then(|| format_entry(fingerprint, &interpretation.cause))
     }
 
-    /// Returns the readings whose pattern matches a fingerprint.
-    fn matches(&self, fingerprint: &str) -> impl Iterator<Item = (&Reading, Match)> {
-        self.readings().iter().filter_map(move |reading| {
-            let how = reading.pattern.find(fingerprint, self.rules)?;
-            Some((reading, how))
+    /// Returns each way of reading the entry in which its pattern matches a fingerprint, and how closely it matches.
+    fn matching_interpretations(&self, fingerprint: &str) -> impl Iterator<Item = (&Interpretation, Match)> {
+        self.interpretations().iter().filter_map(move |interpretation| {
+            let how = interpretation.pattern.match_fingerprint(fingerprint, self.rules)?;
+            Some((interpretation, how))
         })
     }
 
-    fn readings(&self) -> &[Reading] {
+    /// Returns all ways to split the entry into a pattern and a cause. An entry for a whole class has none.
+    fn interpretations(&self) -> &[Interpretation] {
         match &self.matcher {
             Matcher::Class(_) => &[],
-            Matcher::Fingerprint(readings) => readings,
+            Matcher::Fingerprint(interpretations) => interpretations,
         }
     }
 }
 
-/// Returns the reading without a cause, and one for each `when` in the text. An empty pattern matches nothing.
-fn readings(text: &str, pattern: impl Fn(&str) -> Pattern) -> Vec<Reading> {
+/// Returns all ways to split the text of an entry into a pattern and a cause: one without a cause, and one for each
+/// `when` in the text. Splits with a blank pattern are dropped, so that such a pattern matches nothing.
+fn interpret(text: &str, to_pattern: impl Fn(&str) -> Pattern) -> Vec<Interpretation> {
     let mut splits = vec![(text, Vec::new())];
-    for (at, _) in text.match_indices(WHEN) {
-        let cause = text[at + WHEN.len()..].split(',').map(|ingredient| ingredient.trim().to_owned());
-        splits.push((&text[..at], cause.collect()));
+    for (offset, _) in text.match_indices(CAUSE_SEPARATOR) {
+        let cause_text = &text[offset + CAUSE_SEPARATOR.len()..];
+        let cause = cause_text.split(',').map(|ingredient| ingredient.trim().to_owned()).collect();
+        splits.push((&text[..offset], cause));
     }
-    splits.retain(|(head, _)| !head.trim().is_empty());
-    splits.into_iter().map(|(head, cause)| Reading { pattern: pattern(head), cause }).collect()
+    splits.retain(|(pattern, _)| !pattern.trim().is_empty());
+    splits.into_iter().map(|(pattern, cause)| Interpretation { pattern: to_pattern(pattern), cause }).collect()
 }
 
-/// Whether a run has an ingredient. `kill` also stands for `kill of db`.
+/// Whether a run's `ingredients` (its step kinds, crash points and choices) include one that a `when` clause asks for.
+/// A bare step kind matches any target, so `kill` matches `kill of db`.
 fn has_ingredient(ingredients: &[String], wanted: &str) -> bool {
     let wanted = inline(wanted);
-    ingredients.iter().any(|own| {
-        let kind = own.split_once(" of ").map(|(kind, _)| kind).filter(|kind| !kind.contains(' '));
-        inline(own) == wanted || kind.is_some_and(|kind| inline(kind) == wanted)
+    ingredients.iter().any(|ingredient| {
+        let step_kind = ingredient.split_once(" of ").map(|(kind, _)| kind).filter(|kind| !kind.contains(' '));
+        inline(ingredient) == wanted || step_kind.is_some_and(|kind| inline(kind) == wanted)
     })
 }
 

@@ -1,144 +1,175 @@
-//! Matches the part of a `known` entry before its cause against a fingerprint.
+//! Matches a failure's fingerprint against the pattern of a `known` entry, which is the part before `when`.
+//!
+//! Most patterns match any substring. A pattern that names a test case must match the whole name, so that an entry for
+//! `test_save` does not hide a new bug in `test_save_all`. Release 0.5.0 lacked that rule and used shorter case names,
+//! so entries that may have been written for it get looser [`Rules`].
 
 use events::wildcard;
 
 use crate::{cases, cli::output::text::inline};
 
-/// Begins the parameters of a case.
-const PARAMETERS: &str = "[";
+/// Starts the parameter list in the name of a parameterized test case, as in `test_save[1]`.
+const PARAMETERS_START: &str = "[";
 
-/// The sites of failures that belong to a whole test begin with one of these.
-const WHOLE_TEST: [&str; 3] = ["exit: ", "signal: ", "timeout: "];
+/// In a fingerprint `test-passes/RULE/SITE`, a site with one of these prefixes is not the name of a test case. It
+/// describes how the test command as a whole failed.
+const WHOLE_TEST_PREFIXES: [&str; 3] = ["exit: ", "signal: ", "timeout: "];
 
-/// The site that release 0.5.0 gave to every hang.
-const TIMEOUT: &str = "timeout";
+/// Release 0.5.0 put this word in place of the case name in the fingerprint of every hanging test.
+const OLD_HANG_SITE: &str = "timeout";
 
-/// A pattern for fingerprints.
+/// The part of a `known` entry that is compared with a failure's fingerprint.
 #[derive(Clone, Debug)]
 pub enum Pattern {
     /// Matches any part of a fingerprint. `*` stands for any text.
-    Part(String),
-    /// Has the form `test-passes/RULE/CASE`, and matches the whole name of a case. It also matches the cases within
-    /// that one: its parameters and subtests, or the cases of a file or class. `*` stands for any text.
-    Case(String),
+    Substring(String),
+    /// Has the form `test-passes/RULE/CASE`, and matches the whole name of a test case. It also matches the cases
+    /// nested in that name: its parameters and subtests, or the cases in a file or class. `*` stands for any text.
+    TestCase(String),
     /// Matches only this fingerprint.
     Exact(String),
 }
 
-/// How a pattern matched.
+/// How closely the pattern of a `known` entry matched a fingerprint. A loose match causes a warning.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Match {
-    /// The pattern matched what it names.
+    /// The pattern matched the failure that it names.
     Proper,
-    /// The pattern names a case, and matched only the beginning of a longer name. Or it matched a case that hangs
-    /// without naming a timeout. Either may be a new bug.
+    /// The pattern matched only by the rules of release 0.5.0, so the failure may be a new bug. Either it matched just
+    /// the start of a longer test case name, or it matched a hanging case without mentioning a timeout.
     Loose,
 }
 
-/// The rules by which a pattern matches.
+/// Selects how strictly a `known` entry must name a test case. Release 0.5.0 was less strict, and entries written for
+/// it must keep working.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rules {
-    /// Only whole names match.
+    /// The entry must give the whole name of the case.
     Current,
-    /// The rules of release 0.5.0, for cases that still have the names which that release gave them.
+    /// The entry may also give a prefix of the name, or the short name without its package, module or suite. This is
+    /// for tests whose cases are still named as in release 0.5.0.
     Old,
-    /// The same rules for cases with full names. A prefix matches only the short name, because release 0.5.0 never
-    /// had the full one.
+    /// The entry may also give the case's short name, without its package, module or suite, or a prefix of that. A
+    /// prefix of the full name does not match, because release 0.5.0 never reported that name.
     OldForShortNames,
 }
 
 impl Pattern {
+    /// Parses a pattern that the user wrote, as either [`Pattern::TestCase`] or [`Pattern::Substring`].
     pub fn parse(text: &str) -> Self {
-        if names_a_case(text) { Self::Case(text.to_owned()) } else { Self::Part(text.to_owned()) }
+        if names_test_case(text) { Self::TestCase(text.to_owned()) } else { Self::Substring(text.to_owned()) }
     }
 
-    /// Matches a fingerprint.
-    pub fn find(&self, fingerprint: &str, rules: Rules) -> Option<Match> {
+    /// Returns how closely the pattern matches a fingerprint, or `None` if it does not match.
+    pub fn match_fingerprint(&self, fingerprint: &str, rules: Rules) -> Option<Match> {
         let pattern = match self {
-            Self::Exact(own) => return (own == fingerprint).then_some(Match::Proper),
-            Self::Part(pattern) | Self::Case(pattern) => pattern,
+            Self::Exact(expected) => return (expected == fingerprint).then_some(Match::Proper),
+            Self::Substring(pattern) | Self::TestCase(pattern) => pattern,
         };
-        // People copy entries from the output, which escapes some characters.
-        let forms = [fingerprint.to_owned(), inline(fingerprint)];
-        let matches_a_part = |form: &String| wildcard::find(pattern, form).is_some();
+        let matches_substring = |form: &String| wildcard::find(pattern, form).is_some();
         let matches = |form: &String| match self {
-            Self::Case(_) => matches_whole_name(pattern, form),
-            _ => matches_a_part(form),
+            Self::TestCase(_) => matches_whole_name(pattern, form),
+            _ => matches_substring(form),
         };
+
+        // Users copy entries from the output, which escapes some characters.
+        let forms = [fingerprint.to_owned(), inline(fingerprint)];
         if forms.iter().any(matches) {
             return Some(Match::Proper);
         }
         if rules == Rules::Current {
             return None;
         }
-        let old_forms = Vec::from_iter(forms.iter().flat_map(|form| old_forms(form)));
+
+        // The entry may name the failure as release 0.5.0 reported it.
+        let old_forms: Vec<String> = forms.iter().flat_map(|form| old_fingerprints(form)).collect();
         if old_forms.iter().any(matches) {
-            let is_meant = !is_hang(fingerprint) || pattern.contains(TIMEOUT);
-            return Some(if is_meant { Match::Proper } else { Match::Loose });
+            let is_intended = !is_hang(fingerprint) || pattern.contains(OLD_HANG_SITE);
+            return Some(if is_intended { Match::Proper } else { Match::Loose });
         }
-        let is_old_name = rules == Rules::Old || old_forms.is_empty() && fingerprint.starts_with(&start_of("fails"));
-        let is_prefix = old_forms.iter().any(matches_a_part) || is_old_name && forms.iter().any(matches_a_part);
+
+        // That release also accepted a prefix of a name, but only names that it could report are eligible.
+        let name_is_unchanged =
+            rules == Rules::Old || (old_forms.is_empty() && fingerprint.starts_with(&rule_prefix("fails")));
+        let is_prefix =
+            old_forms.iter().any(matches_substring) || (name_is_unchanged && forms.iter().any(matches_substring));
         is_prefix.then_some(Match::Loose)
     }
 }
 
-/// Whether a fingerprint is that of a case that hangs.
+/// Whether a fingerprint reports a hanging test case.
 pub fn is_hang(fingerprint: &str) -> bool {
-    fingerprint.starts_with(&start_of("hangs"))
+    fingerprint.starts_with(&rule_prefix("hangs"))
 }
 
-/// Returns the beginning of the fingerprints of a rule.
-fn start_of(rule: &str) -> String {
+/// Returns `test-passes/RULE/`, the start of the fingerprint of a test that violates `rule`, such as `fails`.
+fn rule_prefix(rule: &str) -> String {
     format!("{}/{rule}/", cases::CHECKER)
 }
 
-/// Whether a text has the form `test-passes/RULE/CASE`. A text that ends in the middle of a name on purpose does not,
-/// and neither does one for a failure outside of any case.
-pub fn names_a_case(text: &str) -> bool {
+/// Whether a pattern or fingerprint has the form `test-passes/RULE/CASE`. It does not if it ends in a separator such as
+/// `_`, which marks a deliberate prefix, or if it describes a failure outside of any test case.
+pub fn names_test_case(text: &str) -> bool {
     let site = text.strip_prefix(cases::CHECKER).and_then(|rest| rest.splitn(3, '/').nth(2)).unwrap_or_default();
-    !site.is_empty() && !site.ends_with(['_', '-', '/', ':', '.', '[', ' ']) && !is_of_whole_test(site)
+    !site.is_empty() && !site.ends_with(['_', '-', '/', ':', '.', '[', ' ']) && !is_whole_test_failure(site)
 }
 
-fn is_of_whole_test(site: &str) -> bool {
-    WHOLE_TEST.iter().any(|start| site.starts_with(start))
+/// Whether the last part of a fingerprint `test-passes/RULE/SITE` describes an exit, signal or timeout of the whole
+/// test command, instead of naming a test case.
+fn is_whole_test_failure(site: &str) -> bool {
+    WHOLE_TEST_PREFIXES.iter().any(|prefix| site.starts_with(prefix))
 }
 
-/// Whether a pattern matches the fingerprint of a case, or that of a group around the case.
+/// Whether a pattern matches a test case's entire fingerprint, or its start up to a separator in the case name. The
+/// latter lets an entry name a file, class or parameterized test that contains the case.
 fn matches_whole_name(pattern: &str, fingerprint: &str) -> bool {
-    let ends_a_name = |at: usize| {
-        cases::SEPARATORS.iter().chain([&PARAMETERS]).any(|separator| fingerprint[at..].starts_with(separator))
+    let is_separator_at = |offset: &usize| {
+        let rest = &fingerprint[*offset..];
+        cases::SEPARATORS.iter().chain([&PARAMETERS_START]).any(|separator| rest.starts_with(separator))
     };
-    let ends = fingerprint.char_indices().map(|(at, _)| at).filter(|at| ends_a_name(*at));
-    ends.chain([fingerprint.len()]).any(|end| wildcard::matches(pattern, &fingerprint[..end]))
+    let separator_offsets = fingerprint.char_indices().map(|(offset, _)| offset).filter(is_separator_at);
+    separator_offsets.chain([fingerprint.len()]).any(|end| wildcard::matches(pattern, &fingerprint[..end]))
 }
 
-/// Returns the other fingerprints that release 0.5.0 may have given the same failure.
-fn old_forms(fingerprint: &str) -> Vec<String> {
-    let start = start_of("fails");
-    // That release did not know which case hangs.
+/// Returns the other fingerprints that release 0.5.0 may have reported for the same failing or hanging test case.
+fn old_fingerprints(fingerprint: &str) -> Vec<String> {
+    let prefix = rule_prefix("fails");
+    // That release did not know which case hung.
     if is_hang(fingerprint) {
-        return vec![format!("{start}{TIMEOUT}")];
+        return vec![format!("{prefix}{OLD_HANG_SITE}")];
     }
-    let name = fingerprint.strip_prefix(&start).filter(|site| !is_of_whole_test(site));
-    name.into_iter().flat_map(short_names).map(|short| format!("{start}{short}")).collect()
+    match fingerprint.strip_prefix(&prefix) {
+        Some(name) if !is_whole_test_failure(name) => {
+            short_names(name).into_iter().map(|short| format!("{prefix}{short}")).collect()
+        }
+        _ => Vec::new(),
+    }
 }
 
-/// Returns the name of a case without its leading parts. Release 0.5.0 took names from the runner's output, which
-/// leaves out the file and suites (Node.js), the test program (Rust), the package (Go), or the module and class
-/// (unittest). pytest's names did not change.
+/// Returns the shorter names that release 0.5.0 may have used for the test case with this full name.
+///
+/// That release took names from the runner's output, which omits the file and suites (Node.js), the test binary (Rust),
+/// the package (Go), or the module and class (unittest). pytest's names were already complete.
 fn short_names(name: &str) -> Vec<&str> {
-    let after_each = |separator: &str, within: &str| -> Vec<&str> {
-        within.match_indices(separator).map(|(at, _)| &name[at + separator.len()..]).collect()
+    // `searched` is `name` or a prefix of it, so its offsets are valid in `name`.
+    let suffixes_after = |separator: &str, searched: &str| -> Vec<&str> {
+        searched.match_indices(separator).map(|(offset, _)| &name[offset + separator.len()..]).collect()
     };
     let first_word = name.split([' ', '[']).next().unwrap_or(name);
-    let is_of_pytest = first_word.contains(".py::") || first_word.ends_with(".py");
-    if is_of_pytest {
+    let is_pytest = first_word.contains(".py::") || first_word.ends_with(".py");
+    if is_pytest {
         Vec::new()
     } else if name.contains(" > ") {
-        after_each(" > ", name)
+        // Node.js: `test/cart.js > cart > adds it up`
+        suffixes_after(" > ", name)
     } else if first_word.contains('.') {
-        after_each(".", first_word)
+        // Go and unittest: `shop/cart.TestTotal`, `test_cart.Cart.test_total`
+        suffixes_after(".", first_word)
     } else {
-        name.split_once(' ').map(|(_, case)| case).filter(|case| !case.contains(' ')).into_iter().collect()
+        // Rust: `shop tests::total`
+        match name.split_once(' ') {
+            Some((_, case)) if !case.contains(' ') => vec![case],
+            _ => Vec::new(),
+        }
     }
 }

@@ -1,27 +1,28 @@
-//! The rules by which entries match.
+//! Tests which failures a `known` entry accepts, under the current rules and those of release 0.5.0.
 
 use super::*;
 
-fn case(name: &str) -> String {
+fn case_fingerprint(name: &str) -> String {
     format!("test-passes/fails/{name}")
 }
 
 fn accepts_case(entry: KnownEntry, name: &str) -> bool {
-    is_known(&[entry], Class::Safety, &case(name), &[])
+    is_known(&[entry], Class::Safety, &case_fingerprint(name), &[])
 }
 
-fn old(name: &str) -> KnownEntry {
-    KnownEntry::parse(&case(name)).with_old_rules()
+/// Returns an entry for a failing test case that also matches by the rules of release 0.5.0.
+fn old_entry(name: &str) -> KnownEntry {
+    KnownEntry::parse(&case_fingerprint(name)).with_old_rules()
 }
 
 #[test]
-fn an_entry_with_a_cause_needs_all_its_ingredients() {
+fn entry_with_a_cause_requires_all_its_ingredients() {
     let ingredients = ["kill of db", "db count = 1", "at log * when *"].map(String::from);
-    let is = |entry: &str| is_known(&[KnownEntry::parse(entry)], Class::Safety, "a/lost when read", &ingredients);
+    let accepts = |entry: &str| is_known(&[KnownEntry::parse(entry)], Class::Safety, "a/lost when read", &ingredients);
     for entry in
         ["lost when kill of db", "lost when read", "lost when kill,db count = 1", "lost when read when at log * when *"]
     {
-        assert!(is(entry), "{entry}");
+        assert!(accepts(entry), "{entry}");
     }
     for entry in [
         "lost when kill of api",
@@ -31,51 +32,53 @@ fn an_entry_with_a_cause_needs_all_its_ingredients() {
         " when kill",
         "a/ when ",
     ] {
-        assert!(!is(entry), "{entry}");
+        assert!(!accepts(entry), "{entry}");
     }
 }
 
 #[test]
 fn entries_for_a_whole_fingerprint_or_a_class_match_nothing_else() {
-    let is = |entry, class, fingerprint| is_known(&[entry], class, fingerprint, &["lose".to_owned()]);
-    let exact = |cause: &[&str]| KnownEntry::exact("a/late", cause.iter().map(|it| (*it).to_owned()).collect());
-    assert!(is(exact(&[]), Class::Liveness, "a/late") && is(exact(&["lose"]), Class::Liveness, "a/late"));
-    assert!(!is(exact(&[]), Class::Liveness, "a/later") && !is(exact(&["wipe"]), Class::Liveness, "a/late"));
-    assert!(is(KnownEntry::class(Class::Liveness), Class::Liveness, "a/late"));
-    assert!(!is(KnownEntry::class(Class::Liveness), Class::Safety, "a/late"));
+    let accepts = |entry, class, fingerprint| is_known(&[entry], class, fingerprint, &["lose".to_owned()]);
+    let exact =
+        |cause: &[&str]| KnownEntry::exact("a/late", cause.iter().map(|ingredient| (*ingredient).to_owned()).collect());
+    assert!(accepts(exact(&[]), Class::Liveness, "a/late") && accepts(exact(&["lose"]), Class::Liveness, "a/late"));
+    assert!(!accepts(exact(&[]), Class::Liveness, "a/later") && !accepts(exact(&["wipe"]), Class::Liveness, "a/late"));
+    assert!(accepts(KnownEntry::class(Class::Liveness), Class::Liveness, "a/late"));
+    assert!(!accepts(KnownEntry::class(Class::Liveness), Class::Safety, "a/late"));
     assert_eq!(unmet(&[exact(&[]), KnownEntry::class(Class::Crash)], &BTreeMap::new()), ["a/late"]);
 }
 
 #[test]
-fn the_entries_in_a_corpus_of_release_0_6_0_keep_their_meaning_and_their_text() {
+fn entries_stored_by_release_0_6_0_keep_their_meaning_and_text() {
     let stored = r#"["==a/late when lose","every failure of the class crash","**test-passes/fails/sav","==1==ERROR"]"#;
     let entries: Vec<KnownEntry> = serde_json::from_str(stored).unwrap();
     assert_eq!(serde_json::to_string(&entries).unwrap(), stored);
-    let made = [KnownEntry::exact("a/late", vec!["lose".to_owned()]), KnownEntry::class(Class::Crash), old("sav")];
-    assert_eq!(entries[..3], made);
-    let is = |class, fingerprint: &str| is_known(&entries, class, fingerprint, &["lose".to_owned()]);
-    assert!(is(Class::Liveness, "a/late") && !is(Class::Liveness, "a/later") && is(Class::Crash, "b"));
-    assert!(is(Class::Safety, &case("save")) && is(Class::Safety, "alarm: ==1==ERROR: overflow"));
+    let built =
+        [KnownEntry::exact("a/late", vec!["lose".to_owned()]), KnownEntry::class(Class::Crash), old_entry("sav")];
+    assert_eq!(entries[..3], built);
+    let accepts = |class, fingerprint: &str| is_known(&entries, class, fingerprint, &["lose".to_owned()]);
+    assert!(accepts(Class::Liveness, "a/late") && !accepts(Class::Liveness, "a/later") && accepts(Class::Crash, "b"));
+    assert!(accepts(Class::Safety, &case_fingerprint("save")) && accepts(Class::Safety, "alarm: ==1==ERROR: overflow"));
 }
 
 #[test]
-fn an_entry_for_a_case_matches_whole_names() {
-    let is = |entry: &str, name: &str| accepts_case(KnownEntry::parse(&case(entry)), name);
+fn test_case_entry_matches_only_whole_names() {
+    let accepts = |entry: &str, name: &str| accepts_case(KnownEntry::parse(&case_fingerprint(entry)), name);
     for (entry, name) in
         [("save", "save"), ("save", "save[1]"), ("a.py", "a.py::b"), ("save*", "saves"), ("save_", "save_a")]
     {
-        assert!(is(entry, name), "{entry} for {name}");
+        assert!(accepts(entry, name), "{entry} for {name}");
     }
     for (entry, name) in
         [("save", "save_and_close"), ("saves it", "saves it twice"), ("a[1", "a[10]"), ("save", "cart.Cart.save")]
     {
-        assert!(!is(entry, name), "{entry} for {name}");
+        assert!(!accepts(entry, name), "{entry} for {name}");
     }
-    assert!(is("exit: cannot", "exit: cannot open") && accepts_case(KnownEntry::parse("save"), "save_and_close"));
+    assert!(accepts("exit: cannot", "exit: cannot open") && accepts_case(KnownEntry::parse("save"), "save_and_close"));
 }
 
 #[test]
-fn an_old_entry_matches_the_short_name_from_each_runner() {
+fn old_entry_matches_the_short_name_from_each_runner() {
     for (entry, name) in [
         ("test_total", "tests.test_cart.Cart.test_total"),
         ("TestTotal", "example.com/shop/cart.TestTotal"),
@@ -85,9 +88,9 @@ fn an_old_entry_matches_the_short_name_from_each_runner() {
         ("total", "shop::cart total"),
         ("adds it up", "test/cart.js > cart > adds it up"),
     ] {
-        assert!(accepts_case(old(entry), name), "{entry} for {name}");
+        assert!(accepts_case(old_entry(entry), name), "{entry} for {name}");
         assert!(accepts_case(KnownEntry::parse(&format!("fails/{entry}")).with_old_rules(), name), "{entry}");
-        assert_eq!(old(entry).exact_entry(&case(name)), None, "{entry} for {name}");
+        assert_eq!(old_entry(entry).exact_entry_if_loose(&case_fingerprint(name)), None, "{entry} for {name}");
     }
     for (entry, name) in [
         ("test_total", "test_cart.py::test_total"),
@@ -96,36 +99,46 @@ fn an_old_entry_matches_the_short_name_from_each_runner() {
         ("up", "test/cart.js > adds it up"),
         ("total", "exit: cannot open cart.total"),
     ] {
-        assert!(!accepts_case(old(entry), name), "{entry} for {name}");
+        assert!(!accepts_case(old_entry(entry), name), "{entry} for {name}");
     }
-    assert!(!is_known(&[old("test_total")], Class::Safety, "test-passes/hangs/cart.Cart.test_total", &[]));
+    assert!(!is_known(&[old_entry("test_total")], Class::Safety, "test-passes/hangs/cart.Cart.test_total", &[]));
 }
 
 #[test]
 fn only_an_old_entry_for_a_timeout_accepts_a_case_that_hangs() {
     let accepts = |entry, fingerprint| is_known(&[entry], Class::Safety, fingerprint, &[]);
-    assert!(accepts(old("timeout"), "test-passes/hangs/cart.test_total"));
-    assert!(!accepts(old("timeout"), "test-passes/crashes/cart.test_total"));
-    assert!(!accepts(KnownEntry::parse(&case("timeout")), "test-passes/hangs/cart.test_total"));
+    assert!(accepts(old_entry("timeout"), "test-passes/hangs/cart.test_total"));
+    assert!(!accepts(old_entry("timeout"), "test-passes/crashes/cart.test_total"));
+    assert!(!accepts(KnownEntry::parse(&case_fingerprint("timeout")), "test-passes/hangs/cart.test_total"));
 }
 
 #[test]
-fn an_old_entry_matches_a_prefix_with_a_warning_that_names_the_exact_entry() {
+fn old_entry_matches_a_prefix_with_a_warning_that_names_the_exact_entry_if_loose() {
     for (entry, name) in [("save", "save_all"), ("sav", "save"), ("saves", "saves it"), ("save", "cart.save_all")] {
-        assert!(accepts_case(old(entry), name), "{entry} for {name}");
-        assert_eq!(old(entry).exact_entry(&case(name)), Some(case(name)));
+        assert!(accepts_case(old_entry(entry), name), "{entry} for {name}");
+        assert_eq!(old_entry(entry).exact_entry_if_loose(&case_fingerprint(name)), Some(case_fingerprint(name)));
     }
-    assert_eq!(old("save when kill").exact_entry(&case("save_all")), Some(case("save_all when kill")));
-    let count = |entries: &[KnownEntry]| prefix_warnings(entries, &case("save_all")).len();
-    assert_eq!(count(&[old("save"), old("other")]), 1);
-    assert_eq!([count(&[old("save*")]), count(&[old("save_")]), count(&[old("save"), old("save_all")])], [0; 3]);
-    assert_eq!(unmet(&[old("save")], &BTreeMap::new()), [case("save")]);
+    assert_eq!(
+        old_entry("save when kill").exact_entry_if_loose(&case_fingerprint("save_all")),
+        Some(case_fingerprint("save_all when kill"))
+    );
+    let count = |entries: &[KnownEntry]| loose_match_warnings(entries, &case_fingerprint("save_all")).len();
+    assert_eq!(count(&[old_entry("save"), old_entry("other")]), 1);
+    assert_eq!(
+        [
+            count(&[old_entry("save*")]),
+            count(&[old_entry("save_")]),
+            count(&[old_entry("save"), old_entry("save_all")])
+        ],
+        [0; 3]
+    );
+    assert_eq!(unmet(&[old_entry("save")], &BTreeMap::new()), [case_fingerprint("save")]);
 }
 
 #[test]
-fn a_prefix_of_a_full_name_matches_only_if_release_0_5_0_had_that_name() {
-    let entry = |name: &str| KnownEntry::parse(&case(name)).with_old_rules_for_short_names();
-    for (own, name, is_accepted) in [
+fn prefix_of_a_full_name_matches_only_if_release_0_5_0_used_that_name() {
+    let entry = |name: &str| KnownEntry::parse(&case_fingerprint(name)).with_old_rules_for_short_names();
+    for (pattern, name, is_accepted) in [
         ("cart.Cart.test_save", "cart.Cart.test_save", true),
         ("cart.Cart.test_save", "cart.Cart.test_save_all", false),
         ("shop tests::save", "shop tests::save_all", false),
@@ -133,36 +146,41 @@ fn a_prefix_of_a_full_name_matches_only_if_release_0_5_0_had_that_name() {
         ("test_save", "cart.Cart.test_save_all", true),
         ("cart.py::test_save", "cart.py::test_save_all", true),
     ] {
-        assert_eq!(accepts_case(entry(own), name), is_accepted, "{own} for {name}");
-        let stored = serde_json::to_string(&entry(own)).unwrap();
+        assert_eq!(accepts_case(entry(pattern), name), is_accepted, "{pattern} for {name}");
+        let stored = serde_json::to_string(&entry(pattern)).unwrap();
         assert_eq!(accepts_case(serde_json::from_str(&stored).unwrap(), name), is_accepted, "{stored} for {name}");
     }
 }
 
 #[test]
-fn an_old_entry_that_accepts_a_hang_without_naming_a_timeout_gets_a_warning() {
+fn old_entry_that_accepts_a_hang_without_naming_a_timeout_gets_a_warning() {
     let hang = "test-passes/hangs/cart.test_total";
-    assert_eq!(old("*").exact_entry(hang).as_deref(), Some(hang));
-    let count = |entry| prefix_warnings(&[entry], hang).len();
-    assert_eq!([old("*"), old("timeout"), KnownEntry::parse("test-passes/*").with_old_rules()].map(count), [1, 0, 0]);
+    assert_eq!(old_entry("*").exact_entry_if_loose(hang).as_deref(), Some(hang));
+    let count = |entry| loose_match_warnings(&[entry], hang).len();
+    assert_eq!(
+        [old_entry("*"), old_entry("timeout"), KnownEntry::parse("test-passes/*").with_old_rules()].map(count),
+        [1, 0, 0]
+    );
 }
 
 #[test]
-fn the_advice_for_a_long_fingerprint_says_that_a_part_is_enough() {
+fn advice_for_a_long_fingerprint_says_that_a_part_is_enough() {
     assert!(advice("a/lost", &[]).starts_with("Accept:    add \"a/lost\" to `known`"));
     let long = advice(&"word ".repeat(20), &["kill".to_owned()]);
     assert!(long.contains("a few of its words are enough:\n") && long.ends_with(" when kill\"\n"), "{long}");
 }
 
 #[test]
-fn an_entry_matches_a_part_of_the_fingerprint_of_a_violation() {
+fn entry_matches_any_substring_of_a_violations_fingerprint() {
     let fingerprint = "programs-go-on/ended/db: bad\tfile\r";
-    let is = |entry: &str, class| is_known(&[KnownEntry::parse(entry)], class, fingerprint, &[]);
+    let accepts = |entry: &str, class| is_known(&[KnownEntry::parse(entry)], class, fingerprint, &[]);
     for entry in ["ended/db", "programs*db*file", "*", "**", "*bad*", "file\\r"] {
-        assert!(is(entry, Class::Crash), "{entry}");
-        assert!(!is(entry, Class::Harness) && !is(entry, Class::Inconclusive) && !is(entry, Class::Unarmed));
+        assert!(accepts(entry, Class::Crash), "{entry}");
+        assert!(
+            !accepts(entry, Class::Harness) && !accepts(entry, Class::Inconclusive) && !accepts(entry, Class::Unarmed)
+        );
     }
     for entry in ["", " ", "db*ended", "ended/dc", "file*file"] {
-        assert!(!is(entry, Class::Crash), "{entry}");
+        assert!(!accepts(entry, Class::Crash), "{entry}");
     }
 }

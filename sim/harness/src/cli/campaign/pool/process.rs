@@ -1,9 +1,12 @@
-//! One worker process, with its pipes.
+//! Starts and stops one worker process, and talks to it through pipes.
+//!
+//! Jobs go to the worker's standard input, and replies come back on its standard output, one JSON object per line. Two
+//! threads read its standard output and standard error, so that the pool can wait for a reply with a timeout.
 
 use std::{
     io::{BufRead, BufReader, Read, Write},
     os::unix::process::CommandExt,
-    process::{Child, ChildStdin, Command, ExitStatus, Stdio},
+    process::{Child, ChildStderr, ChildStdin, Command, ExitStatus, Stdio},
     sync::{Arc, Mutex, PoisonError, mpsc},
     thread::JoinHandle,
 };
@@ -14,49 +17,31 @@ use crate::cli::{
     worker::{self, Job},
 };
 
-/// The size of the part of a worker's standard error that is kept, in bytes.
-const STDERR_KEPT: usize = 64 * 1024;
+/// The pool keeps at least this much of the end of a worker's standard error for reports, and at most twice as much.
+const STDERR_TAIL_BYTES: usize = 64 * 1024;
 
-/// A worker process. It ends when the value is dropped.
+/// A child process that runs plans, one at a time. Dropping this value kills it.
 pub(super) struct Worker {
     child: Child,
+    /// The pipe for jobs. Setting this to `None` closes it, which makes an idle worker exit.
     stdin: Option<ChildStdin>,
-    /// Lines of standard output. The channel closes when the process ends.
-    pub(super) lines: mpsc::Receiver<String>,
-    stderr: Arc<Mutex<Vec<u8>>>,
+    /// The lines that the worker prints: replies, status messages, and any output of the run. The channel closes when
+    /// the process exits.
+    pub(super) stdout_lines: mpsc::Receiver<String>,
+    /// The end of what the worker wrote to standard error during the current job.
+    stderr_tail: Arc<Mutex<Vec<u8>>>,
+    /// The thread that fills `stderr_tail`, until it is joined.
     stderr_reader: Option<JoinHandle<()>>,
 }
 
 impl Worker {
+    /// Starts a worker process with the pool's settings, and the threads that read its output.
     pub(super) fn spawn(pool: &Pool) -> std::io::Result<Self> {
-        let system = pool.system;
-        let is_earlier = pool.program.is_some();
-        let mut command = match pool.program {
-            Some(program) => {
-                // Otherwise this error would look like the crash of a worker.
-                rustix::fs::access(program, rustix::fs::Access::EXEC_OK)?;
-                worker::dependent_command(program.as_os_str())
-            }
-            None => Command::new("/proc/self/exe"),
-        };
-        let mut child = command
-            .arg("worker")
-            .args((!is_earlier).then(|| format!("--tests={}", system.name)))
-            // The workers of earlier releases reject this option.
-            .args((!is_earlier).then(worker::parent_option))
-            .envs(system.backend.earlier_worker_variables().iter().filter(|_| is_earlier).map(|name| (name, "")))
-            .envs(pool.surroundings)
-            .args(pool.leak_entropy.then_some("--leak-entropy"))
-            // A backtrace takes longer than most runs, and is not shown.
-            .envs((!pool.forward_stderr).then_some(("RUST_BACKTRACE", "0")))
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .process_group(0)
-            .spawn()?;
+        let mut child = worker_command(pool)?.spawn()?;
         let stdout = child.stdout.take().expect("standard output is a pipe");
-        let mut pipe = BufReader::new(child.stderr.take().expect("standard error is a pipe"));
-        let (sender, lines) = mpsc::channel();
+        let stderr = child.stderr.take().expect("standard error is a pipe");
+
+        let (sender, stdout_lines) = mpsc::channel();
         std::thread::spawn(move || {
             for line in BufReader::new(stdout).lines().map_while(Result::ok) {
                 if sender.send(line).is_err() {
@@ -64,61 +49,51 @@ impl Worker {
                 }
             }
         });
-        let stderr = Arc::new(Mutex::new(Vec::new()));
-        let kept = stderr.clone();
-        let is_forwarded = pool.forward_stderr;
-        let filter = pool.log_filter;
-        let stderr_reader = std::thread::spawn(move || {
-            let mut line = Vec::new();
-            while let Ok(1..) = pipe.by_ref().take(STDERR_KEPT as u64).read_until(b'\n', &mut line) {
-                append(&kept, &line);
-                let text = String::from_utf8_lossy(&line);
-                if is_forwarded && filter.is_none_or(|filter| filter.shows(&text)) {
-                    output::print_error(&text);
-                }
-                line.clear();
-            }
-        });
+        let stderr_tail = Arc::new(Mutex::new(Vec::new()));
+        let stderr_reader = spawn_stderr_reader(pool, stderr, stderr_tail.clone());
+
         let stdin = child.stdin.take();
-        Ok(Self { child, stdin, lines, stderr, stderr_reader: Some(stderr_reader) })
+        Ok(Self { child, stdin, stdout_lines, stderr_tail, stderr_reader: Some(stderr_reader) })
     }
 
-    /// Sends a job. If the process has ended, this does nothing, and `lines` is closed.
+    /// Sends a job, and discards the standard error of the previous one. Write errors are ignored: if the process has
+    /// exited, the caller notices that `stdout_lines` is closed.
     pub(super) fn send(&mut self, job: &Job) {
-        self.stderr.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.stderr_tail.lock().unwrap_or_else(PoisonError::into_inner).clear();
         let line = serde_json::to_string(job).expect("a job is valid JSON");
         if let Some(stdin) = &mut self.stdin {
             let _ = stdin.write_all(format!("{line}\n").as_bytes()).and_then(|()| stdin.flush());
         }
     }
 
-    /// Adds a line to the text of standard error.
-    pub(super) fn note(&self, line: &str) {
-        append(&self.stderr, format!("{line}\n").as_bytes());
+    /// Adds a line to the captured standard error of the current job, so that it appears in reports.
+    pub(super) fn append_to_stderr(&self, line: &str) {
+        append_to_tail(&self.stderr_tail, format!("{line}\n").as_bytes());
     }
 
-    /// The standard error of the current job so far.
+    /// Returns the standard error captured for the current job. More may still be in the pipe.
     pub(super) fn stderr_so_far(&self) -> String {
-        String::from_utf8_lossy(&self.stderr.lock().unwrap_or_else(PoisonError::into_inner)).into_owned()
+        String::from_utf8_lossy(&self.stderr_tail.lock().unwrap_or_else(PoisonError::into_inner)).into_owned()
     }
 
-    /// Ends the process, and returns its complete standard error.
-    pub(super) fn end(mut self) -> String {
-        self.stop();
+    /// Kills the process, and returns the current job's standard error once the pipe is drained.
+    pub(super) fn kill(mut self) -> String {
+        self.kill_and_join();
         self.stderr_so_far()
     }
 
-    /// Returns the exit status and the standard error of a process that ends by itself, as an idle one does
-    /// without further input. So it can still write what a profiler has recorded.
+    /// Closes the worker's input, waits for it to exit, and returns its exit status and standard error. Unlike a killed
+    /// worker, it can still write out the data that a profiler collected.
     pub(super) fn wait(mut self) -> (std::io::Result<ExitStatus>, String) {
         self.stdin = None;
         let status = self.child.wait();
-        self.stop();
+        self.kill_and_join();
         (status, self.stderr_so_far())
     }
 
-    fn stop(&mut self) {
-        // Both calls fail if the process has already ended.
+    /// Kills and reaps the process if it is still running, and waits until all of its standard error has been read.
+    fn kill_and_join(&mut self) {
+        // The process may already have exited, so errors are ignored.
         let _ = self.child.kill();
         let _ = self.child.wait();
         if let Some(reader) = self.stderr_reader.take() {
@@ -129,17 +104,70 @@ impl Worker {
 
 impl Drop for Worker {
     fn drop(&mut self) {
-        self.stop();
+        self.kill_and_join();
     }
 }
 
-/// Appends bytes, and drops the oldest ones if there are too many.
-fn append(kept: &Mutex<Vec<u8>>, bytes: &[u8]) {
-    let mut kept = kept.lock().unwrap_or_else(PoisonError::into_inner);
-    kept.extend_from_slice(bytes);
-    if kept.len() > 2 * STDERR_KEPT {
-        let surplus = kept.len() - STDERR_KEPT;
-        kept.drain(..surplus);
+/// Builds the command that starts a worker: the `worker` subcommand of this executable, or of the other build that the
+/// pool names.
+fn worker_command(pool: &Pool) -> std::io::Result<Command> {
+    let mut command = match pool.program {
+        Some(program) => {
+            // Without this check, a missing executable would look like a crashed worker.
+            rustix::fs::access(program, rustix::fs::Access::EXEC_OK)?;
+            worker::dependent_command(program.as_os_str())
+        }
+        None => Command::new("/proc/self/exe"),
+    };
+    command.arg("worker");
+    if pool.program.is_some() {
+        // The workers of earlier releases reject `--parent`, and may need variables to select the system.
+        for name in pool.system.backend.earlier_worker_variables() {
+            command.env(name, "");
+        }
+    } else {
+        command.arg(format!("--tests={}", pool.system.name)).arg(worker::parent_option());
+    }
+    if let Some((name, value)) = pool.surroundings {
+        command.env(name, value);
+    }
+    if pool.leak_entropy {
+        command.arg("--leak-entropy");
+    }
+    if !pool.forward_stderr {
+        // A backtrace takes longer than most runs, and would not be shown.
+        command.env("RUST_BACKTRACE", "0");
+    }
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0);
+    Ok(command)
+}
+
+/// Starts a thread that copies a worker's standard error into `tail`, and also prints it if the pool forwards it.
+fn spawn_stderr_reader(pool: &Pool, stderr: ChildStderr, tail: Arc<Mutex<Vec<u8>>>) -> JoinHandle<()> {
+    let is_forwarded = pool.forward_stderr;
+    let filter = pool.log_filter;
+    let mut pipe = BufReader::new(stderr);
+    std::thread::spawn(move || {
+        let mut line = Vec::new();
+        while let Ok(1..) = pipe.by_ref().take(STDERR_TAIL_BYTES as u64).read_until(b'\n', &mut line) {
+            append_to_tail(&tail, &line);
+            let text = String::from_utf8_lossy(&line);
+            if is_forwarded && filter.is_none_or(|filter| filter.shows(&text)) {
+                output::print_error(&text);
+            }
+            line.clear();
+        }
+    })
+}
+
+/// Appends to a worker's captured standard error. Once that exceeds twice [`STDERR_TAIL_BYTES`], it is cut down to its
+/// last [`STDERR_TAIL_BYTES`].
+fn append_to_tail(tail: &Mutex<Vec<u8>>, bytes: &[u8]) {
+    let mut tail = tail.lock().unwrap_or_else(PoisonError::into_inner);
+    tail.extend_from_slice(bytes);
+    if tail.len() > 2 * STDERR_TAIL_BYTES {
+        let surplus = tail.len() - STDERR_TAIL_BYTES;
+        tail.drain(..surplus);
     }
 }
 
@@ -148,13 +176,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_end_of_a_long_text_is_kept() {
-        let kept = Mutex::new(Vec::new());
+    fn long_stderr_is_cut_down_to_its_tail() {
+        let tail = Mutex::new(Vec::new());
         for _ in 0..100 {
-            append(&kept, &[b'x'; 4096]);
+            append_to_tail(&tail, &[b'x'; 4096]);
         }
-        append(&kept, b"end");
-        let kept = kept.into_inner().expect("no thread panicked");
-        assert!(kept.len() <= 2 * STDERR_KEPT && kept.ends_with(b"xend"));
+        append_to_tail(&tail, b"end");
+        let tail = tail.into_inner().expect("no thread panicked");
+        assert!(tail.len() <= 2 * STDERR_TAIL_BYTES && tail.ends_with(b"xend"));
     }
 }

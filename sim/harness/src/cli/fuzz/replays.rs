@@ -1,0 +1,246 @@
+//! Replays saved plans with the current build at the start of a campaign: the failures of earlier campaigns, and the
+//! plans given to `--plan`.
+//!
+//! A bug that still exists is then reported as ongoing, even if no new seed finds it. The result is stored in the
+//! failure's record, so that it survives a merge.
+
+use std::ops::ControlFlow;
+
+use super::Campaign;
+use crate::{
+    any::AnyPlan,
+    cli::{
+        campaign::{
+            interrupt, known,
+            pool::{Done, Pool},
+        },
+        corpus::{
+            failure::{CorpusFailure, Replay, ReplayResult},
+            reader::Reader,
+        },
+        kept::{FURTHER_SEEDS, Kept},
+        output::progress,
+        worker::Job,
+    },
+    verdict::Class,
+};
+
+/// Replays the violations that earlier campaigns saved and the plans given to `--plan`, and stores the results in the
+/// corpus. Does nothing if a shard of this campaign already did that.
+pub(super) fn replay_saved_failures(campaign: &mut Campaign) -> anyhow::Result<()> {
+    let mut reader = Reader::read_only();
+    if campaign.corpus.shard_states(&campaign.header, &mut reader)?.iter().any(|state| state.has_replayed) {
+        return Ok(());
+    }
+    let mut failures = campaign.corpus.failures(&mut reader)?;
+    failures.retain(|failure| {
+        failure.record.class.is_violation() && failure.record.campaign != campaign.header.number && failure.has_plan()
+    });
+
+    let mut replayer = Replayer { campaign, used_files: Vec::new() };
+    let results = replayer.replay_failures(&failures)?;
+    replayer.replay_plan_files()?;
+    let used_files = replayer.used_files;
+    // The results are incomplete after an interruption, so leave the replays to the next process.
+    if interrupt::happened() {
+        return Ok(());
+    }
+    store_results(campaign, &failures, &results)?;
+
+    let inconclusive = results.iter().filter(|result| **result == ReplayResult::Unknown).count();
+    let still_failing: Vec<&CorpusFailure> =
+        failures.iter().zip(results).filter(|(_, result)| result.still_fails()).map(|(failure, _)| failure).collect();
+    if !failures.is_empty() {
+        campaign.reporter.replays_finished(failures.len(), still_failing.len(), inconclusive);
+    }
+
+    let state = &mut campaign.writer.state;
+    state.used_files.add(used_files, &|name| campaign.source.locate_file(name));
+    state.still_fail = still_failing.into_iter().map(CorpusFailure::still_fail_key).collect();
+    state.has_replayed = true;
+    campaign.writer.checkpoint()
+}
+
+/// Writes the result of each replay to its failure's record, under the corpus lock. `results` is in the same order as
+/// `failures`.
+fn store_results(campaign: &Campaign, failures: &[CorpusFailure], results: &[ReplayResult]) -> anyhow::Result<()> {
+    let Campaign { corpus, header, source, .. } = campaign;
+    let _lock = corpus.lock()?;
+    for (replayed, result) in failures.iter().zip(results) {
+        // Read the failure again, because another shard may have replaced its plan in the meantime.
+        let latest = CorpusFailure::read(corpus.systems, &replayed.folder, &mut Reader::read_only())?;
+        let Some(mut latest) = latest else { continue };
+        if latest.record.campaign != replayed.record.campaign {
+            continue;
+        }
+        latest.record.replay = Some(Replay { identity_digest: header.identity.digest(), result: *result });
+        if known::any_has_cause(&header.identity.known) && !source.tested.system.needs_file {
+            latest.fill_in_ingredients();
+        }
+        latest.save_record()?;
+    }
+    Ok(())
+}
+
+/// Runs saved plans with the campaign's build, and collects the names of the host files that those runs use.
+struct Replayer<'a> {
+    campaign: &'a Campaign,
+    /// The host files that the replays used. The shard records them, like those of its own runs.
+    used_files: Vec<String>,
+}
+
+/// The results so far of replaying one saved failure, which may take several runs.
+#[derive(Default)]
+struct ReplayProgress {
+    /// The greatest [`ReplayResult`] so far, or `None` while no run has tested anything.
+    result: Option<ReplayResult>,
+    /// Why a run tested nothing, or why a plan could not run in this campaign. It is shown if `result` stays `None`.
+    why_untested: Option<String>,
+    /// A plan to retry with other seeds, because a step that the failure needs had no effect in its run.
+    plan_to_retry: Option<Kept>,
+}
+
+/// One plan to replay, and the saved failure that it belongs to.
+struct ReplayJob {
+    /// The position of the failure in the list of those being replayed.
+    failure_index: usize,
+    regression: Kept,
+}
+
+impl Replayer<'_> {
+    /// Replays each saved failure, and returns the results in the same order.
+    ///
+    /// A shrunk plan only barely fails, so it may miss the bug in another build. If it does not fail, the original plan
+    /// runs too. If neither tests anything because a required step had no effect, other seeds are tried.
+    fn replay_failures(&mut self, failures: &[CorpusFailure]) -> anyhow::Result<Vec<ReplayResult>> {
+        let mut progress: Vec<ReplayProgress> = failures.iter().map(|_| ReplayProgress::default()).collect();
+
+        let smallest_plans = self.prepare_jobs(failures, 0, &mut progress);
+        self.run_jobs(&smallest_plans, ReplayResult::Fails, &mut progress)?;
+        let original_plans = self.prepare_jobs(failures, 1, &mut progress);
+        self.run_jobs(&original_plans, ReplayResult::OnlyOriginalFails, &mut progress)?;
+        for attempt in 0..FURTHER_SEEDS {
+            let retries = retry_jobs(&progress, attempt);
+            self.run_jobs(&retries, ReplayResult::Fails, &mut progress)?;
+        }
+
+        for (failure, progress) in failures.iter().zip(&progress) {
+            if let (None, Some(reason)) = (progress.result, &progress.why_untested) {
+                self.campaign.reporter.note(&format!("{} stays rare: {reason}", failure.name()));
+            }
+        }
+        Ok(progress.iter().map(|progress| progress.result.unwrap_or(ReplayResult::Unknown)).collect())
+    }
+
+    /// Adapts one plan of each failure that has not been reproduced yet to the current build. `plan_index` is 0 for the
+    /// smallest plan, and 1 for the original of a shrunk failure. Plans that cannot be adapted are noted in `progress`.
+    fn prepare_jobs(
+        &self,
+        failures: &[CorpusFailure],
+        plan_index: usize,
+        progress: &mut [ReplayProgress],
+    ) -> Vec<ReplayJob> {
+        let mut jobs = Vec::new();
+        for (failure_index, (failure, progress)) in failures.iter().zip(progress).enumerate() {
+            if progress.result.is_some_and(ReplayResult::still_fails) {
+                continue;
+            }
+            let Some((_, plan)) = failure.plans().nth(plan_index) else { continue };
+            match self.campaign.source.adapt_saved_plan(plan) {
+                Ok(regression) => jobs.push(ReplayJob { failure_index, regression }),
+                Err(reason) => progress.why_untested = Some(format!("its plan does not suit this campaign: {reason}")),
+            }
+        }
+        jobs
+    }
+
+    /// Runs replay jobs, and updates the `progress` of their failures. `if_reproduced` is the result to record for a
+    /// run that ends in the saved failure. A run that ends in another violation is saved as a failure of its own.
+    fn run_jobs(
+        &mut self,
+        jobs: &[ReplayJob],
+        if_reproduced: ReplayResult,
+        progress: &mut [ReplayProgress],
+    ) -> anyhow::Result<()> {
+        let plans: Vec<&AnyPlan> = jobs.iter().map(|job| &job.regression.plan).collect();
+        for mut done in self.run_plans(&plans)? {
+            let ReplayJob { failure_index, regression } = &jobs[done.number as usize];
+            regression.weigh(&mut done.result);
+            let verdict = &done.result.verdict;
+            let result = match verdict.class {
+                _ if regression.is_repeated_by(verdict) => Some(if_reproduced),
+                Class::Pass => Some(ReplayResult::Gone),
+                Class::Unarmed => None,
+                _ => Some(ReplayResult::Unknown),
+            };
+
+            let progress = &mut progress[*failure_index];
+            progress.result = progress.result.max(result);
+            if result.is_none() && progress.why_untested.is_none() {
+                progress.why_untested = Some(verdict.detail.clone());
+            }
+            if regression.has_missed_a_step(&done.result) && progress.plan_to_retry.is_none() {
+                progress.plan_to_retry = Some(regression.clone());
+            }
+            if result == Some(ReplayResult::Unknown) {
+                self.save_if_violation(&regression.plan, &done)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs each `--plan` file that records a failure with its own seed, which the campaign may never reach, and saves
+    /// any violation.
+    fn replay_plan_files(&mut self) -> anyhow::Result<()> {
+        let plans = self.campaign.source.plans_with_recorded_failure();
+        for done in self.run_plans(&plans)? {
+            self.save_if_violation(plans[done.number as usize], &done)?;
+        }
+        Ok(())
+    }
+
+    /// If a replay ended in a violation, saves it as a failure of this campaign, although none of its seeds found it.
+    fn save_if_violation(&self, plan: &AnyPlan, done: &Done) -> anyhow::Result<()> {
+        if done.result.verdict.class.is_violation() {
+            self.campaign.corpus.save_run(plan, done, &self.campaign.header)?;
+        }
+        Ok(())
+    }
+
+    /// Runs plans in the pool with a progress bar, and returns their results in order. Each result's `number` is the
+    /// index of its plan; some results are missing after an interruption.
+    fn run_plans(&mut self, plans: &[&AnyPlan]) -> std::io::Result<Vec<Done>> {
+        let jobs: Vec<Job> = (0..).zip(plans).map(|(number, plan)| Job::new(number, plan)).collect();
+        let bar = progress::bar(jobs.len() as u64);
+        bar.set_message("of earlier failures");
+
+        let mut finished = Vec::new();
+        Pool { repeat_one_of: 0, ..self.campaign.pool }.run(jobs.into_iter(), |mut done| {
+            bar.inc(1);
+            let plan = plans[done.number as usize];
+            self.used_files.extend(self.campaign.source.take_used_files(plan, &mut done.result));
+            finished.push(done);
+            ControlFlow::Continue(())
+        })?;
+        bar.finish_and_clear();
+
+        finished.sort_by_key(|done| done.number);
+        Ok(finished)
+    }
+}
+
+/// Returns a job with a fresh seed for each failure whose replays have tested nothing so far, because a required step
+/// had no effect. `attempt` selects the seed.
+fn retry_jobs(progress: &[ReplayProgress], attempt: usize) -> Vec<ReplayJob> {
+    let mut jobs = Vec::new();
+    for (failure_index, progress) in progress.iter().enumerate() {
+        if progress.result.is_none()
+            && let Some(regression) = &progress.plan_to_retry
+            && let Some(seed) = regression.other_seeds().nth(attempt)
+        {
+            let regression = Kept { plan: regression.with_seed(seed), ..regression.clone() };
+            jobs.push(ReplayJob { failure_index, regression });
+        }
+    }
+    jobs
+}
