@@ -1,50 +1,67 @@
-//! The kernel model: everything that the simulated machine knows, as plain data.
+//! The kernel model: the state of the simulated Linux kernel, as plain data.
 //!
-//! It lies in memory that all simulated processes share. One thread runs at a time, and only this
-//! thread changes the model, so there is no lock. The code uses neither std nor the allocator,
-//! because the shim runs it inside of a signal handler.
+//! The model lives in one memory mapping, the [`Layout`]. All simulated processes share it with each other and with the
+//! harness. It needs no lock, because only the thread that has the turn changes it. The code uses neither std nor an
+//! allocator, because the shim runs it inside a signal handler. All tables therefore have a fixed size. The mapping
+//! starts out zeroed, and a page takes up memory only once it is used, so most types are valid and empty when zeroed.
+//!
+//! Files, pipes, eventfds, epoll and locks come from the real kernel, and need no model. Only one thread runs at a
+//! time, and a call that would block waits in the model instead, so their state depends only on the order of the calls.
+//!
+//! # Terms
+//!
+//! | term | meaning |
+//! |---|---|
+//! | the turn | the right to run, which one thread holds at a time |
+//! | the harness | the process that controls the run from outside, through the `machine` crate |
+//! | call | a system call |
+//! | program | a process that the harness started, together with its descendants |
+//! | cluster | a run with several programs and a network, as opposed to one boot of a single program |
+//! | slot | the index of a thread, process, socket or timer in its table |
+//! | `host` | in identifiers, the index of a simulated machine; in comments, "the host" is the real computer |
+//!
+//! # Modules
 //!
 //! | module | contents |
 //! |---|---|
-//! | `schedule` | threads, and which of them runs next |
-//! | `queues` | finds the threads in a state |
-//! | `pollers` | finds the threads that were woken in vain |
-//! | `process` | processes: their beginnings and ends |
+//! | `schedule` | the threads, and the choice of the next one to run |
+//! | `queues` | indexes the threads by state |
+//! | `pollers` | avoids switching to a polling thread that would find nothing ready |
+//! | `process` | process creation and exit |
 //! | `futex` | futexes |
-//! | `signal` | which thread gets a signal, and when |
-//! | `timer` | timers that send signals |
-//! | `fault` | faults of the disk |
-//! | `failable` | the calls that a step can make fail |
-//! | `extents` | the ranges of files that are allocated, but not written |
-//! | `delays` | the delays of a busy host |
-//! | `full` | the tables that can be full |
-//! | `clock` | the clocks of the hosts |
-//! | `net` | sockets with addresses, and messages for the wire |
-//! | `nameless` | the inodes and owners of pipes and sockets |
-//! | `record` | the record of disk operations and of output |
-//! | `trace` | a hash and a ring of all calls, to compare runs |
-//! | `transcript` | each call with its bytes, as text |
-//! | `used` | the files of the real computer that programs have used |
-//! | `lookups` | the names that programs have looked up there, for a cache of results |
-//! | `processor` | the simulated processor |
-//! | `breakpoints` | the functions that steps wait for, or whose entries are counted |
-//! | `places` | the instructions in front of which a thread can stall |
-//! | `stalls` | the choice among them, and the lengths of stalls |
-//! | `sharing` | the places that use shared memory, in a recording run |
-//! | `pages` | the pages of a mapped file that may have changed |
-//! | `test_host` | the user and the times of files on the machine of a team's own test |
-//! | `crash` | the function in which a signal ends a process |
-//! | `outside` | inodes and limits in place of those of the real computer |
+//! | `signal` | which thread receives a signal, and when |
+//! | `timer` | interval timers, POSIX timers and timerfds |
+//! | `clock` | the clock of each machine |
+//! | `net` | TCP, UDP and Netlink sockets, and their notes to the harness |
+//! | `user` | users, groups and file owners |
+//! | `processor` | the simulated CPU, and the patches for mapped code |
+//! | `outside` | synthetic inode numbers and resource limits that hide those of the host |
+//! | `nameless` | synthetic inode numbers and owners for pipes and sockets |
+//! | `test_host` | the user and the file times on the machine that runs a user's own test |
+//! | `record` | the log of file operations and program output |
+//! | `extents` | the file ranges that are allocated but not written |
+//! | `pages` | asks the harness which pages of a mapped file may have changed |
+//! | `fault` | disk faults |
+//! | `failable` | the calls that a plan step can make fail |
+//! | `pace` | sync latency, and the calls at which the harness can inject a fault |
+//! | `breakpoints` | breakpoints at the functions that steps wait for, or whose entries are counted |
+//! | `delays` | delays threads after calls, as a busy host does |
+//! | `stall_points` | the instructions before which a thread can stall |
+//! | `stalls` | selects the active stall points and the length of each stall |
+//! | `sharing` | records which stall points access shared memory |
+//! | `trace` | a hash and a list of the calls, for comparing runs |
+//! | `transcript` | a text log of every call and its data |
+//! | `used` | the host files that programs opened or executed |
+//! | `lookups` | the host paths that programs looked up, for the run cache |
+//! | `crash` | asks the harness for the function in which a process crashed |
+//! | `costs` | counts the calls and the disk I/O of each machine |
+//! | `full` | the capacities of the fixed-size tables |
+//! | `version` | the fixes that each kernel version includes |
 //! | `call` | the numbers and names of system calls |
-//! | `user` | users, groups and the owners of files |
-//! | `costs` | what the programs of each host cost |
-//! | `random` | a random stream |
-//! | `version` | the fixes that each version of the kernel has |
-//!
-//! Files, pipes, eventfds, epoll and locks are those of the real kernel. They need no model: while
-//! one thread runs at a time, and a call that would block waits here instead, they depend on the
-//! order of calls alone.
+//! | `random` | a random number generator |
+//! | `bits` | iterates over bit masks |
 
+mod bits;
 pub mod breakpoints;
 pub mod call;
 pub mod clock;
@@ -89,89 +106,94 @@ pub mod version;
 
 use costs::Costs;
 use net::HOSTS;
-use process::Process;
+use process::{NO_PARENT, Process};
 use random::Random;
 use schedule::{Schedule, SharedThread};
 use trace::Trace;
 
-/// The place of the shim in every process. No other memory has the same upper half of an address.
+/// The address of the shim's code in every process. No other mapping has the same upper 32 address bits, so the seccomp
+/// filter needs to compare only those.
 pub const SHIM: usize = 0x6700_0000_0000;
 
-/// The place of [`Shared`] in every process.
+/// The address of the [`Layout`], which starts with [`Shared`], in every simulated process.
 pub const ADDRESS: usize = 0x6701_0000_0000;
 
-/// The time on the wall when a machine starts: 14 November 2023.
+/// The wall-clock time at simulated time zero, unless the clock is adjusted: 14 November 2023.
 pub const EPOCH_NS: u64 = 1_700_000_000_000_000_000;
 
-/// The signal that the harness sends to a thread that makes no call.
+/// The signal with which the harness interrupts a thread that has run for a while without making a system call.
 pub const INTERRUPT: u32 = 63;
 
-/// The simulated time that each call takes.
+/// The simulated time that each system call takes.
 const CALL_NS: u64 = 1_000;
 
-/// The number of files that a run can make. Inodes count from 1, and the real kernel uses none again. Only the used
-/// part of their tables takes memory.
+/// XORed into the seed of [`Kernel::random`], so that this stream differs from the others with the same seed.
+const RANDOM_BYTES_SALT: u64 = 0x6279_7465;
+
+/// The number of files that a run can create. The real file system numbers its inodes from 1 and never reuses them, so
+/// they serve as table indexes. Only the used part of such a table takes up memory.
 pub const INODES: usize = 1 << 25;
 
-/// The space for the record of one incarnation, in bytes. Only the used part takes memory.
+/// The capacity of the [`record`], the log of file operations and output. Only the used part takes up memory.
 pub const RECORD_BYTES: usize = 1 << 30;
 
-/// The memory that all processes share.
+/// The whole memory mapping that the harness and all simulated processes share.
 #[repr(C)]
 #[non_exhaustive]
 pub struct Layout {
-    /// It comes first, so its fields have the same offsets here.
+    /// The core of the model. It comes first, so a pointer to the layout is also a pointer to this field.
     pub shared: Shared,
-    /// The breakpoints at functions.
+    /// The breakpoints at function entries.
     pub breakpoints: breakpoints::Breakpoints,
-    /// The lookups outside of the disks.
+    /// The paths outside the simulated disks that programs looked up.
     pub lookups: lookups::Lookups,
-    /// The last question about a mapped file.
+    /// The shim's latest request about the pages of a mapped file, and the harness's response.
     pub pages: pages::Pages,
-    /// The last question about a crash.
+    /// The shim's latest request for the name of a crashing function, and the harness's response.
     pub crash: crash::Crash,
-    /// The delays of a busy host.
+    /// The settings and counters for delaying threads after system calls.
     pub delays: delays::Delays,
-    /// The allocated ranges of files.
+    /// The file ranges that are allocated but not written.
     #[doc(hidden)]
     pub extents: extents::Extents,
-    /// The stalls of threads.
+    /// The settings, state and journal of thread stalls.
     #[doc(hidden)]
     pub stalls: stalls::Stalls,
-    /// Their places.
+    // RENAME places -> stall_points
+    /// The instructions before which a thread can stall.
     #[doc(hidden)]
     pub places: places::Places,
-    /// The memory that these use.
+    /// The memory accesses at stall points, if this run records them.
     #[doc(hidden)]
     pub sharing: sharing::Sharing,
 }
 
-/// The released part of the [`Layout`]. It cannot get further fields.
+/// The first part of the [`Layout`]. Its list of fields is released API, so new fields go into `Layout` instead.
 #[repr(C)]
 pub struct Shared {
-    /// The words on which threads sleep until it is their turn.
+    /// For each thread slot, the futex words on which the thread sleeps until it gets the turn.
     pub turns: [SharedThread; schedule::THREADS],
-    /// The model. Only the thread that has the turn uses it.
+    /// The settings, threads and counters of the run. Only the thread that has the turn may access them.
     pub kernel: Kernel,
-    /// The files of the simulated disk.
+    /// The metadata of the files on the simulated disks.
     pub files: Files,
-    /// The sockets of the network. Zeroes mean that there are none.
+    /// The network sockets, and the clock of each machine.
     pub net: net::Net,
-    /// Users and the owners of files. Zeroes mean that all is root's.
+    /// The credentials of processes, and the owners of files.
     pub users: user::Users,
-    /// The processor.
+    /// The simulated CPU, and the patches for mapped code.
     pub processor: processor::Processor,
-    /// The files that are not on the simulated disk.
+    /// The resource limits, and the metadata of files that are not on a simulated disk.
     pub outside: outside::Outside,
-    /// The inodes and owners of pipes and sockets.
+    /// The inode numbers and owners of pipes and sockets.
     pub nameless: nameless::Nameless,
-    /// The files of the real computer that programs have used.
+    /// The host files that programs opened or executed.
     pub used: used::Used,
-    /// The lines that the harness has not taken yet.
+    /// The lines of the call transcript that the harness has not yet taken.
     pub transcript: transcript::Transcript,
-    /// The calls of the trace.
+    /// The first system calls of the run. [`Kernel::trace`] counts and hashes all of them.
     pub calls: [trace::Entry; trace::ENTRIES],
-    /// The record of disk operations and output.
+    /// The log of file operations and output. [`Kernel::recorded`] is its length.
     pub record: [u8; RECORD_BYTES],
 }
 
@@ -181,202 +203,213 @@ pub struct Shared {
 pub struct Settings {
     /// The seed of every random choice.
     pub seed: u64,
-    /// One call in this many gives the turn to another thread. Zero: only calls that wait do.
+    /// On average, one in this many calls preempts the running thread. Zero turns this random preemption off.
     pub preempt: u64,
-    /// Whether some threads get no turn for a while.
+    /// Whether the scheduler starves random threads for a while, by running them only when no other thread can run.
     pub starve: bool,
     /// The run ends after this many calls.
     pub calls_max: u64,
-    /// The run ends at this time.
+    /// The run ends at this simulated time.
     pub until_ns: u64,
-    /// The device number of the simulated disk.
+    /// The real device number of the file system that holds the simulated disks.
     pub disk: u64,
-    /// The device number of the file system with the files of the machine itself.
+    /// The real device number of the file system that holds the machine's own files, such as `/tmp`.
     pub system: u64,
-    /// The inode of the file whose writes become notes in the record.
+    /// The inode of the notes file. Writes to it become notes in the record.
     pub notes: u64,
-    /// The inode of the file that is standard output.
+    /// The inode of the file that serves as standard output.
     pub output: u64,
-    /// The inode of `/dev/random` and `/dev/urandom`.
+    /// The inode of the file that serves as `/dev/random` and `/dev/urandom`.
     pub random: u64,
-    /// Whether this is a cluster: the harness is a thread, and the first program is one of many.
+    /// Whether the run is a cluster. If so, the harness is scheduled like a thread, and the run does not end when its
+    /// first program exits.
     pub cluster: bool,
-    /// Whether the shim replaces instructions of the C library.
+    /// Whether the shim speeds up system calls by patching their call sites, such as those in the C library.
     pub fast: bool,
-    /// Whether calls that the machine does not have return an error, and do not end the run.
+    /// Whether an unsupported call returns an error instead of ending the run.
     pub lenient: bool,
-    /// The faults of the disk. The model counts the calls that they affect.
+    /// The disk faults. The model counts down their `skip` and `count` fields as calls reach them.
     pub faults: [Option<fault::Fault>; fault::FAULTS],
 }
 
 impl Settings {
-    /// The number of processors that programs see. With one, the threads of servers give way to each other. With
-    /// more, many wait in loops without calls, which take long here and which `spins` may not notice.
+    /// Returns the number of CPUs that programs see.
+    ///
+    /// A cluster has one, because the threads of servers then yield to each other. With more, many of them busy-wait
+    /// without making calls, which is slow to simulate, and which `spins` may not detect.
     pub fn processors(&self) -> u32 {
         if self.cluster { 1 } else { 4 }
     }
 }
 
-/// Why a run ended before its program did.
+/// The reason why the shim ended a run early. [`Kernel::end_details`] holds the details.
 #[repr(u32)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
-    /// It did not.
+    /// The run did not end early.
     Open = 0,
-    /// A call that the machine does not have. The number and two arguments follow.
+    /// A program made an unsupported call. The details are its number and two of its arguments.
     Unsupported,
-    /// All threads wait, and no timer is set.
+    /// All threads are blocked, and no timer will wake one.
     Deadlock,
-    /// The run took more calls than it may.
+    /// The run exceeded its limit on calls or on simulated time.
     TooLong,
-    /// The record, or a table of the model, is full. The number of the [`full::Table`] follows.
+    /// The record or another fixed-size table is full. The first detail is the number of the [`full::Table`].
     Full,
 }
 
-/// A file on the simulated disk. The real file system has the times of the real clock, but for files that
-/// did not change since the machine has started. Their times are zero here.
+/// The simulated metadata of a file on a simulated disk.
+///
+/// The real file system stamps files with the real clock, so programs see these times instead. They are zero for a file
+/// that has not changed since the machine booted. Such a file still has the time that the harness gave it.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, Default)]
 pub struct File {
-    /// The length, if the program has changed or mapped the file.
+    /// The file's length. It is valid only if a program changed or mapped the file.
     pub size: u64,
-    /// The time of the last change of the contents.
+    /// The time at which the contents last changed (mtime).
     pub modified_ns: u64,
-    /// The time of the last change of the inode.
+    /// The time at which the inode last changed (ctime).
     pub changed_ns: u64,
-    /// The number of syncs that have failed; see `calls::syncs`.
+    /// A wrapping count of the file's failed syncs. `calls::syncs` uses it to report an error once per descriptor.
     pub errors: u32,
 }
 
-/// The files of the simulated disk, by inode. Zeroes mean that no file has changed.
+/// The metadata of all files on the simulated disks, indexed by inode. When zeroed, it shows every file as unchanged.
 #[repr(C)]
 pub struct Files {
-    /// Whether a program has made a named pipe. It stays true, because a disk outlives its machine.
+    /// Whether a program has ever created a named pipe. [`Files::clear`] keeps it, because a disk survives a reboot.
     pub has_fifos: bool,
-    /// Files from this inode on have not changed.
-    used: u64,
-    all: [File; INODES],
-    /// The bytes that `fallocate` has reserved for each file. They take no memory.
-    reserved: [u64; INODES],
-    /// Whether each file has changed since its last sync, and while syncs take time.
+    /// One more than the highest inode of a changed file. The tables are still zero from this index on.
+    inodes_used: u64,
+    metadata: [File; INODES],
+    /// The bytes that `fallocate` reserved for each file. The space is only counted, and takes up no real memory.
+    reserved_bytes: [u64; INODES],
+    /// Whether each file has changed since its last sync. This is tracked only while syncs take simulated time.
     is_dirty: [bool; INODES],
-    /// The time of access that a program has set for each file, or zero.
+    /// The access time that a program explicitly set for each file, or zero.
     accessed_ns: [u64; INODES],
 }
 
 impl Files {
-    /// A file, if the table has room for it.
+    /// Returns a file's metadata, or `None` if the inode is beyond the end of the table.
     pub fn get(&self, inode: u64) -> Option<File> {
-        self.all.get(inode as usize).copied()
+        self.metadata.get(inode as usize).copied()
     }
 
-    /// A file that changes, if the table has room for it.
+    /// Marks a file as changed and returns its metadata, or `None` if the inode is beyond the end of the table.
     pub fn get_mut(&mut self, inode: u64) -> Option<&mut File> {
-        let file = self.all.get_mut(inode as usize)?;
-        self.used = self.used.max(inode + 1);
+        let file = self.metadata.get_mut(inode as usize)?;
+        self.inodes_used = self.inodes_used.max(inode + 1);
         Some(file)
     }
 
-    /// Whether the sync of a file has something to write.
+    /// Returns whether a sync of the file would have anything to write, and so would take time.
     pub fn is_dirty(&self, inode: u64) -> bool {
-        inode < self.used && self.is_dirty[inode as usize]
+        inode < self.inodes_used && self.is_dirty[inode as usize]
     }
 
-    /// Sets that for a file that has changed.
+    /// Sets whether a file has unsynced changes. To set the flag, first mark the file with [`Files::get_mut`].
     pub fn set_dirty(&mut self, inode: u64, is_dirty: bool) {
-        if inode < self.used {
+        if inode < self.inodes_used {
             self.is_dirty[inode as usize] = is_dirty;
         }
     }
 
-    /// The time of access of a file, if a program has set one.
+    /// Returns a file's access time, if a program explicitly set one. Reads do not update it.
     pub(crate) fn accessed_ns(&self, inode: u64) -> Option<u64> {
-        (inode < self.used).then(|| self.accessed_ns[inode as usize]).filter(|ns| *ns != 0)
+        if inode >= self.inodes_used {
+            return None;
+        }
+        let accessed_ns = self.accessed_ns[inode as usize];
+        (accessed_ns != 0).then_some(accessed_ns)
     }
 
-    /// Sets it for a file that has changed. With zero, it is that of modification again.
+    /// Sets the access time of a file that [`Files::get_mut`] marked as changed. Zero makes the access time follow the
+    /// modification time again.
     pub(crate) fn set_accessed_ns(&mut self, inode: u64, ns: u64) {
         self.accessed_ns[inode as usize] = ns;
     }
 
-    /// The bytes that are reserved for a file.
+    /// Returns the number of bytes that `fallocate` reserved for a file.
     pub fn reserved(&self, inode: u64) -> u64 {
-        if inode < self.used { self.reserved[inode as usize] } else { 0 }
+        if inode < self.inodes_used { self.reserved_bytes[inode as usize] } else { 0 }
     }
 
-    /// Sets them for a file that has changed.
+    /// Sets the number of reserved bytes for a file that [`Files::get_mut`] marked as changed.
     pub fn reserve(&mut self, inode: u64, bytes: u64) {
-        self.reserved[inode as usize] = bytes;
+        self.reserved_bytes[inode as usize] = bytes;
     }
 
-    /// A file that has changed is cut to a length.
+    /// Shrinks the reservation of a file that was truncated to `length`. The reservation is rounded up to whole pages.
     pub fn reserve_at_most(&mut self, inode: u64, length: u64) {
         if self.reserved(inode) > length {
             self.reserve(inode, length.next_multiple_of(crate::abi::PAGE_SIZE as u64));
         }
     }
 
-    /// Forgets all changes, because the machine starts again.
+    /// Resets every file to unchanged, for a new boot.
     pub fn clear(&mut self) {
-        self.all[..self.used as usize].fill(File::default());
-        self.reserved[..self.used as usize].fill(0);
-        self.is_dirty[..self.used as usize].fill(false);
-        self.accessed_ns[..self.used as usize].fill(0);
-        self.used = 0;
+        let used = self.inodes_used as usize;
+        self.metadata[..used].fill(File::default());
+        self.reserved_bytes[..used].fill(0);
+        self.is_dirty[..used].fill(false);
+        self.accessed_ns[..used].fill(0);
+        self.inodes_used = 0;
     }
 }
 
-/// The most answers of the processor that the model of release 0.2.0 keeps.
+/// The length of the deprecated [`Kernel::processor`] table, which remains for compatibility with release 0.2.0.
 pub const ANSWERS: usize = 128;
 
-/// An answer of the instruction `cpuid`. Only the deprecated [`Kernel::processor`] has such answers.
+/// One result of the `cpuid` instruction. Only the deprecated [`Kernel::processor`] table uses this type.
 #[repr(C)]
 #[derive(Clone, Copy, Debug)]
 pub struct Answer {
     /// The values of eax and ecx before the instruction.
     pub question: [u32; 2],
-    /// The values of eax, ebx, ecx and edx behind it.
+    /// The values of eax, ebx, ecx and edx after the instruction.
     pub answer: [u32; 4],
 }
 
-/// The model.
+/// The core of the kernel model: the settings, the scheduler and the counters of a run.
 #[repr(C)]
 pub struct Kernel {
-    /// The size of [`Layout`], to notice a shim that belongs to another build.
+    /// The size of [`Layout`]. The shim compares it with its own value, to detect a harness from a different build.
     pub size: u64,
-    /// The settings.
+    /// The settings of the run.
     pub settings: Settings,
-    /// Threads and processes.
+    /// The threads, processes and timers, and the simulated time.
     pub schedule: Schedule,
-    /// The random bytes that programs ask for.
+    /// The source of the random bytes that programs request.
     pub random: Random,
-    /// The trace.
+    /// The hash and the count of all calls so far.
     pub trace: Trace,
-    /// The used part of the record, in bytes.
+    /// The number of bytes in use in [`Shared::record`].
     pub recorded: u64,
-    /// Why the run ended early.
+    /// The reason why the run ended early, if it did.
     pub end: End,
-    /// Details of the end.
+    /// The values that accompany `end`. [`End`] says what they mean.
     pub end_details: [u64; 3],
-    /// How often a thread waited in a loop without calls.
+    /// How many times a thread had to give up the turn because it was busy-waiting without making calls.
     pub spins: u64,
-    /// The host whose disk has each fault of the settings.
+    /// For each entry of [`Settings::faults`], the machine whose disk it affects.
     pub fault_hosts: [u32; fault::FAULTS],
-    /// The costs of each host.
+    /// The call and I/O counters of each machine.
     pub costs: [Costs; HOSTS],
-    /// Whether a sync has ever failed.
+    /// Whether any sync has failed. Until one does, the shim does not check descriptors for unreported write errors.
     pub has_write_errors: bool,
-    /// Whether a program has opened a file with `O_DIRECT`.
+    /// Whether any program has opened a file with `O_DIRECT`. Until one does, the shim does not check for that flag.
     pub has_direct_files: bool,
-    /// The time that disks take, and the calls that the harness watches.
+    /// The sync latency, and the calls that the harness watches.
     pub pace: pace::Pace,
-    /// The answers of the real processor so far. The machine asks it nothing, so each `question` stays `u32::MAX`.
+    /// An unused cache of the real CPU's `cpuid` results. Each `question` stays `u32::MAX`, which marks an empty entry.
     #[deprecated(note = "use `describe` of `Shared::processor`, which gives the answers that programs see")]
     pub processor: [Answer; ANSWERS],
 }
 
 impl Kernel {
-    /// A machine that has just started, with the first process on its first thread.
+    /// Returns the model of a freshly booted machine, with one single-threaded process whose ID is `pid`.
     pub const fn new(settings: Settings, pid: u32) -> Self {
         let mut kernel = Self {
             size: size_of::<Layout>() as u64,
@@ -400,18 +433,22 @@ impl Kernel {
         kernel
     }
 
-    /// Gives a new machine other settings. A copy of a constant and this call need no large stack, unlike `new`.
+    /// Replaces the settings and the first process of a model that has not run yet.
+    ///
+    /// [`Kernel::new`] needs a large stack. To avoid that, copy a constant `Kernel` into place, and then call this.
     pub const fn configure(&mut self, settings: Settings, pid: u32) {
-        (self.settings, self.random) = (settings, Random::new(settings.seed ^ 0x6279_7465));
-        self.schedule.set_seed(settings.seed, settings.preempt, settings.starve);
-        self.schedule.begin_first_thread(pid);
-        self.schedule.processes[0] = Process::new(pid, u32::MAX);
+        self.settings = settings;
+        self.random = Random::new(settings.seed ^ RANDOM_BYTES_SALT);
+        self.schedule.configure(settings.seed, settings.preempt, settings.starve);
+        self.schedule.add_first_thread(pid);
+        self.schedule.processes[0] = Process::new(pid, NO_PARENT);
     }
 
-    /// A thread makes a call: time goes on.
+    /// Accounts for a system call by the running thread: counts it, and advances the simulated time.
     pub fn begin_call(&mut self) {
         self.schedule.work(CALL_NS);
         self.schedule.calls += 1;
+        // A thread that makes a call is not stuck in an endless loop.
         if self.schedule.overdue == Some(self.schedule.holder) {
             self.schedule.overdue = None;
         }
@@ -420,23 +457,24 @@ impl Kernel {
         }
     }
 
-    /// The costs of the host whose thread has the turn.
+    /// Returns the call and I/O counters of the running thread's machine.
     pub fn own_costs(&mut self) -> Option<&mut Costs> {
         let thread = self.schedule.threads.get(self.schedule.holder as usize)?;
         let process = self.schedule.processes.get(thread.process as usize)?;
         self.costs.get_mut(process.host as usize)
     }
 
-    /// The time on the wall of a host whose clock is right.
+    /// Returns the wall-clock time of a machine whose clock has neither an offset nor drift.
     #[deprecated(note = "use `wall_ns` of the host's `Clock`")]
     pub fn wall_ns(&self) -> u64 {
         EPOCH_NS + self.schedule.now_ns
     }
 
-    /// Ends the run early. The first reason counts.
+    /// Records why the run ends early. Only the first reason is kept.
     pub fn end(&mut self, reason: End, details: [u64; 3]) {
         if self.end == End::Open {
-            (self.end, self.end_details) = (reason, details);
+            self.end = reason;
+            self.end_details = details;
         }
     }
 }

@@ -1,24 +1,28 @@
-//! Breakpoints at the entries of functions: the steps that wait for them, and the entries that are counted.
+//! Breakpoints at function entries. Plan steps wait for them, and recording runs count them.
 //!
-//! The shim counts the entries itself, and gives the harness the turn only at the awaited one. So a step whose function
-//! never comes changes nothing in a run.
+//! A step that waits for a function has a *watch*, which counts down the entries of the functions that match the step's
+//! pattern. Sets of watches are bit masks. The shim does the counting itself, and gives the harness the turn only at
+//! the entry that a watch is waiting for. A step whose function is never called therefore does not change the run.
 
-use super::processor::Key;
+use super::{bits::set_bits, processor::Key};
 
-/// The most functions with a breakpoint, and the most files with code, in one run.
+/// The maximum number of functions with a breakpoint in one run.
 pub const POINTS: usize = 1 << 21;
-pub(crate) const FILES: usize = 4096;
 
-/// The most files with breakpoints in one process.
+/// The maximum number of executables and libraries whose functions the harness can list in one run.
+const FILES_MAX: usize = 4096;
+
+// RENAME MAPPED -> MAPPED_FILES_MAX
+/// The maximum number of file mappings with function breakpoints in one process.
 pub(crate) const MAPPED: usize = 512;
 
-/// The most steps of a plan that wait for a function.
+/// The maximum number of steps in a plan that wait for a function. Each takes one bit in a mask of watches.
 pub const WATCHES: usize = 64;
 
-/// The room for counted entries. Later ones are left out.
-const COUNTED: usize = 1 << 23;
+/// The capacity of the log of counted function entries. Later entries are not logged.
+const COUNTED_ENTRIES_MAX: usize = 1 << 23;
 
-/// The place at which a function of Go finds its goroutine, when it checks its stack.
+/// Where the stack check at the start of a Go function finds the pointer to the current goroutine.
 #[repr(u8)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -26,173 +30,220 @@ pub enum Goroutine {
     /// The function has no such check.
     #[default]
     None = 0,
-    /// r14.
+    /// In register r14.
     Register,
-    /// `fs:-8`.
+    /// In thread-local storage, at `fs:-8`.
     Local,
 }
 
-/// The entry of a function.
+/// A function whose first instruction can have a breakpoint.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct Point {
-    /// The watches whose pattern matches it, with one bit for each.
+    /// A bit mask of the watches whose pattern matches this function.
     pub watches: u64,
-    /// Its place in the file.
+    /// The file offset of the first instruction.
     pub offset: u32,
-    /// The bytes of stack for which a function of Go asks.
+    /// For a Go function, the number of stack bytes that its stack check asks for.
     pub frame: u32,
-    /// The byte that `int3` replaces.
+    /// The original byte that `int3` replaces.
     pub byte: u8,
-    /// See [`Goroutine`].
+    /// For a Go function, where to find the current goroutine.
     pub goroutine: Goroutine,
-    /// Whether its entries are counted.
+    /// Whether [`Breakpoints::count`] applies to this function.
     pub is_counted: bool,
-    count: u8,
+    /// The number of entries counted since the last [`Breakpoints::count`].
+    entry_count: u8,
 }
 
-/// A step that waits for an entry.
+/// The state of a plan step that waits for the nth entry of a function.
 #[repr(C)]
 #[derive(Clone, Copy)]
 struct Watch {
-    /// One bit for each host.
+    /// A bit mask of the simulated machines whose entries count.
     hosts: u64,
-    /// The entries until the awaited one, with that one. Zero: the step does not wait.
-    left: u64,
+    /// The number of entries still to come, including the awaited one. Zero if the step is not waiting.
+    entries_left: u64,
+    /// The simulated time after which the step stops waiting.
     until_ns: u64,
 }
 
-/// A thread has entered a function.
+impl Watch {
+    /// Returns whether a function entry on this machine, at this time, would count towards the awaited one.
+    fn is_waiting(&self, host: u32, now_ns: u64) -> bool {
+        self.entries_left > 0 && self.hosts >> host & 1 != 0 && now_ns <= self.until_ns
+    }
+}
+
+/// One entry of a thread into a function that has a breakpoint.
 #[repr(C)]
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Entered {
-    /// The time.
+    /// The simulated time of the entry.
     pub at_ns: u64,
-    /// The position of the function among all points.
+    /// The function's index in [`Breakpoints::points`].
     pub point: u32,
-    /// The host.
+    /// The simulated machine on which the thread runs.
     pub host: u32,
 }
 
-/// The breakpoints of a run. Zeroes mean that there are none.
+/// An executable or library whose functions the harness has listed.
+#[repr(C)]
+struct ListedFile {
+    key: Key,
+    /// The start and end of the file's functions in [`Breakpoints::points`].
+    point_range: [usize; 2],
+}
+
+/// The function breakpoints of a run, and the steps that wait for them. It is empty when zeroed.
 #[repr(C)]
 #[non_exhaustive]
 pub struct Breakpoints {
-    /// The hosts whose programs get breakpoints, with one bit for each.
+    /// A bit mask of the simulated machines whose programs get breakpoints.
     pub hosts: u64,
-    /// The entries that have been counted or awaited. Like calls, they show that a thread makes progress.
+    /// Increases with each function entry that is counted or watched. Like the number of system calls, it shows the
+    /// harness that the running thread is making progress.
     pub progress: u64,
-    /// It grows when further functions need their breakpoints.
+    /// Increases whenever more functions may need a breakpoint. Each process compares it with the last value that it
+    /// saw, and sets its breakpoints again if they differ.
     pub(crate) generation: u64,
-    /// A function loses its breakpoint after so many counted entries.
+    /// The number of entries to count per function. After that, counting no longer needs the function's breakpoint.
     count_max: u8,
     watches: [Watch; WATCHES],
-    /// The watches that wait for the return of the call that they count, as bits.
+    // RENAME of_returns -> return_watches
+    /// A bit mask of the watches that trigger when their awaited function call returns, instead of at its entry.
     #[doc(hidden)]
     pub of_returns: u64,
-    /// The last awaited entry, and its watches until the harness takes it.
-    awaited: (Entered, u64),
+    /// The latest function entry or return that triggered a watch.
+    triggering_entry: Entered,
+    /// A bit mask of the triggered watches that the harness has not yet taken.
+    triggered_watches: u64,
     files_used: usize,
     points_used: usize,
     counted_used: usize,
-    /// The files, each with its range of points. Those are in the order of their offsets.
-    files: [(Key, [usize; 2]); FILES],
-    /// The functions with a breakpoint.
+    files: [ListedFile; FILES_MAX],
+    /// The functions that can have a breakpoint. Those of one file are contiguous, and sorted by offset.
     pub points: [Point; POINTS],
-    counted: [Entered; COUNTED],
+    /// The log of counted function entries, oldest first.
+    counted: [Entered; COUNTED_ENTRIES_MAX],
 }
 
 impl Breakpoints {
-    /// The range of the points of a file, if the harness has read it.
+    // RENAME points_of -> point_range
+    /// Returns the start and end of a file's functions in [`Self::points`], or `None` if the harness has not listed
+    /// that file.
     pub(crate) fn points_of(&self, key: Key) -> Option<[usize; 2]> {
-        self.files[..self.files_used].iter().find(|(known, _)| *known == key).map(|(_, range)| *range)
+        let file = self.files[..self.files_used].iter().find(|file| file.key == key)?;
+        Some(file.point_range)
     }
 
-    /// Adds a file, unless a table is full.
+    /// Adds the functions of a file, which must be sorted by offset. Does nothing if they do not fit.
     pub fn add_file(&mut self, key: Key, points: &[Point]) {
-        let range @ [begin, end] = [self.points_used, self.points_used + points.len()];
-        if self.files_used < FILES && end <= POINTS {
+        let begin = self.points_used;
+        let end = begin + points.len();
+        if self.files_used < FILES_MAX && end <= POINTS {
             self.points[begin..end].copy_from_slice(points);
-            self.files[self.files_used] = (key, range);
-            (self.files_used, self.points_used) = (self.files_used + 1, end);
+            self.points_used = end;
+            self.files[self.files_used] = ListedFile { key, point_range: [begin, end] };
+            self.files_used += 1;
         }
     }
 
-    /// A watch waits for the `nth` entry on some hosts, from now until a time.
+    /// Starts a watch. It triggers at the `nth` entry of its functions on the machines in the `hosts` mask, unless
+    /// `until_ns` passes first.
     pub fn watch(&mut self, watch: usize, hosts: u64, nth: u64, until_ns: u64) {
-        self.watches[watch] = Watch { hosts, left: nth, until_ns };
+        self.watches[watch] = Watch { hosts, entries_left: nth, until_ns };
         self.generation += 1;
     }
 
-    /// The entry for which the harness has got the turn, and its watches.
+    /// Takes the function entry for which the harness was given the turn, and the mask of the watches it triggered.
     pub fn take_awaited(&mut self) -> Option<(Entered, u64)> {
-        self.has_news().then(|| (self.awaited.0, core::mem::take(&mut self.awaited.1)))
+        if !self.has_news() {
+            return None;
+        }
+        let watches = core::mem::take(&mut self.triggered_watches);
+        Some((self.triggering_entry, watches))
     }
 
-    /// Whether there is such an entry.
+    /// Returns whether a watch has triggered since the last [`Self::take_awaited`].
     pub fn has_news(&self) -> bool {
-        self.awaited.1 != 0
+        self.triggered_watches != 0
     }
 
-    /// Counts the entries of each function from now on, up to a number.
+    /// Restarts counting: logs the next `count_max` entries of each function that has [`Point::is_counted`] set.
     pub fn count(&mut self, count_max: u8) {
-        self.points[..self.points_used].iter_mut().for_each(|point| point.count = 0);
-        (self.count_max, self.generation) = (count_max, self.generation + 1);
+        for point in &mut self.points[..self.points_used] {
+            point.entry_count = 0;
+        }
+        self.count_max = count_max;
+        self.generation += 1;
     }
 
-    /// All entries that have been counted, in order.
+    /// Returns the function entries that were counted so far, oldest first.
     pub fn counted(&self) -> &[Entered] {
         &self.counted[..self.counted_used]
     }
 
-    /// The watches that wait for a function on a host.
+    // RENAME waiting -> waiting_watches
+    /// Returns a bit mask of the watches that are waiting for the function `point` on the simulated machine `host`.
     pub(crate) fn waiting(&self, point: usize, host: u32, now_ns: u64) -> u64 {
-        let waits = |watch: &Watch| watch.left > 0 && watch.hosts >> host & 1 != 0 && now_ns <= watch.until_ns;
-        bits(self.points[point].watches).filter(|at| waits(&self.watches[*at])).map(|at| 1 << at).sum()
+        self.filter_watches(self.points[point].watches, |watch| watch.is_waiting(host, now_ns))
     }
 
-    /// Whether the next entry of a function is counted.
+    // RENAME counts -> counts_next_entry
+    /// Returns whether the next entry of the function `point` will be counted, and so needs a breakpoint.
     pub(crate) fn counts(&self, point: usize) -> bool {
-        self.points[point].is_counted && self.points[point].count < self.count_max
+        self.points[point].is_counted && self.points[point].entry_count < self.count_max
     }
 
-    /// A thread enters a function. Returns the watches that wait for this very call.
+    // RENAME enter -> record_entry
+    /// Handles a function entry: logs it if the function is being counted, and counts down the watches that wait for
+    /// the function. Returns a bit mask of the watches for which this is the awaited entry.
     pub(crate) fn enter(&mut self, entered: Entered) -> u64 {
-        let (point, mut due) = (entered.point as usize, 0);
+        let point = entered.point as usize;
         if self.counts(point) {
-            (self.points[point].count, self.progress) = (self.points[point].count + 1, self.progress + 1);
+            self.points[point].entry_count += 1;
+            self.progress += 1;
             if let Some(free) = self.counted.get_mut(self.counted_used) {
-                (*free, self.counted_used) = (entered, self.counted_used + 1);
+                *free = entered;
+                self.counted_used += 1;
             }
         }
-        for at in bits(self.waiting(point, entered.host, entered.at_ns)) {
-            (self.watches[at].left, self.progress) = (self.watches[at].left - 1, self.progress + 1);
-            due |= u64::from(self.watches[at].left == 0) << at;
+
+        let mut due_watches = 0;
+        for index in set_bits(self.waiting(point, entered.host, entered.at_ns)) {
+            self.progress += 1;
+            let watch = &mut self.watches[index];
+            watch.entries_left -= 1;
+            if watch.entries_left == 0 {
+                due_watches |= 1 << index;
+            }
         }
-        due
+        due_watches
     }
 
-    /// Keeps an entry or a return for the harness, if any watches are due. Returns whether they are.
-    pub(crate) fn announce(&mut self, entered: Entered, due: u64) -> bool {
-        if due != 0 {
-            self.awaited = (entered, self.awaited.1 | due);
+    // RENAME announce -> trigger_watches
+    /// Stores a function entry or return for the harness to take, along with the mask of the watches that it triggers.
+    /// Does nothing and returns false if that mask is empty.
+    pub(crate) fn announce(&mut self, entered: Entered, due_watches: u64) -> bool {
+        if due_watches == 0 {
+            return false;
         }
-        due != 0
+        self.triggering_entry = entered;
+        self.triggered_watches |= due_watches;
+        true
     }
 
-    /// Those of some watches whose time is not over.
+    // RENAME in_time -> unexpired_watches
+    /// Returns those watches in the bit mask `watches` whose deadline has not passed.
     pub(crate) fn in_time(&self, watches: u64, now_ns: u64) -> u64 {
-        bits(watches).filter(|at| now_ns <= self.watches[*at].until_ns).map(|at| 1 << at).sum()
+        self.filter_watches(watches, |watch| now_ns <= watch.until_ns)
     }
-}
 
-/// The positions of the bits of a number.
-fn bits(mut rest: u64) -> impl Iterator<Item = usize> {
-    core::iter::from_fn(move || {
-        let lowest = (rest != 0).then(|| rest.trailing_zeros() as usize);
-        rest &= rest.wrapping_sub(1);
-        lowest
-    })
+    /// Returns those watches in the bit mask `watches` that satisfy `predicate`.
+    fn filter_watches(&self, watches: u64, predicate: impl Fn(&Watch) -> bool) -> u64 {
+        set_bits(watches).filter(|index| predicate(&self.watches[*index])).map(|index| 1 << index).sum()
+    }
 }

@@ -1,8 +1,8 @@
-//! The numbers and names of Linux's system calls on x86-64. `build.rs` makes them of the table of calls.
+//! The numbers and names of Linux's system calls on x86-64. `build.rs` generates them from `calls::table`.
 
 include!(concat!(env!("OUT_DIR"), "/call.rs"));
 
-/// The name of a call, for reports.
+/// Returns the name of a system call for reports, or a placeholder if the number is unknown.
 pub fn name(number: usize) -> &'static str {
     NAMES.iter().find(|(known, _)| *known == number).map_or("(a call without a name)", |(_, name)| name)
 }

@@ -1,82 +1,97 @@
-//! The clock of a host. It can run a little too fast or too slow, and steps of a plan can set it.
+//! The clock of a simulated machine. It converts between the simulated time and the times that programs read.
+//!
+//! The simulated time is the same for the whole run. A machine's clock can drift from it, a plan step can set the wall
+//! clock, and a reboot resets the monotonic clock.
 
 use super::EPOCH_NS;
 use crate::abi::SECOND_NS;
 
 const MILLION: i128 = 1_000_000;
 
-/// A clock. All zeroes are one that is always right.
+/// The largest drift in either direction, in parts per million. It is below a million, so a clock always advances.
+const DRIFT_PPM_MAX: i64 = 900_000;
+
+/// The monotonic clock and the wall clock of one machine. When zeroed, both follow the simulated time exactly.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Clock {
-    /// How much faster it runs than the simulated time, in millionths. It may be negative.
+    /// How much faster the clock runs than the simulated time, in parts per million. Negative for a slow clock.
     drift_ppm: i64,
-    /// The simulated time at which the drift was set, and the monotonic clock then.
+    /// The simulated time of the last reboot or change of drift. The drift applies from then on.
     since_ns: u64,
+    /// The reading of the monotonic clock at the simulated time `since_ns`.
     monotonic_then_ns: u64,
-    /// The difference of the clock on the wall.
+    /// The amount by which the harness has set the wall clock forward or, if negative, back.
     offset_ns: i64,
-    /// The time that the monotonic clock has lost by new starts of the host.
+    /// The total amount by which reboots have set the monotonic clock back. The wall clock adds it back in.
     booted_ns: u64,
 }
 
 impl Clock {
-    /// The monotonic clock, which never goes back while the host runs.
+    /// Returns the monotonic clock's reading at the simulated time `now_ns`. Only a reboot sets that clock back.
     pub fn monotonic_ns(&self, now_ns: u64) -> u64 {
+        let elapsed_ns = now_ns - self.since_ns;
         if self.drift_ppm == 0 {
-            return now_ns - self.since_ns + self.monotonic_then_ns;
+            return self.monotonic_then_ns + elapsed_ns;
         }
-        let passed_ns = i128::from(now_ns - self.since_ns);
-        self.monotonic_then_ns + (passed_ns * (MILLION + i128::from(self.drift_ppm)) / MILLION) as u64
+        self.monotonic_then_ns + (i128::from(elapsed_ns) * self.rate_ppm() / MILLION) as u64
     }
 
-    /// The simulated time at which the monotonic clock shows this time.
+    /// Returns the simulated time at which the monotonic clock reaches `monotonic_ns`. The result is rounded up, so
+    /// that a wait never ends early.
     pub fn at_monotonic_ns(&self, monotonic_ns: u64) -> u64 {
-        let to_pass_ns = monotonic_ns.saturating_sub(self.monotonic_then_ns);
+        let clock_elapsed_ns = monotonic_ns.saturating_sub(self.monotonic_then_ns);
         if self.drift_ppm == 0 || monotonic_ns == u64::MAX {
-            return self.since_ns.saturating_add(to_pass_ns);
+            return self.since_ns.saturating_add(clock_elapsed_ns);
         }
-        let divisor = MILLION + i128::from(self.drift_ppm);
-        let ns = (i128::from(to_pass_ns) * MILLION + divisor - 1) / divisor;
-        self.since_ns.saturating_add(u64::try_from(ns).unwrap_or(u64::MAX))
+        let rate_ppm = self.rate_ppm();
+        let elapsed_ns = (i128::from(clock_elapsed_ns) * MILLION + rate_ppm - 1) / rate_ppm;
+        self.since_ns.saturating_add(u64::try_from(elapsed_ns).unwrap_or(u64::MAX))
     }
 
-    /// The clock on the wall.
+    /// Returns how many nanoseconds the clock advances in a million simulated nanoseconds.
+    fn rate_ppm(&self) -> i128 {
+        MILLION + i128::from(self.drift_ppm)
+    }
+
+    /// Returns the wall clock's reading at the simulated time `now_ns`.
     pub fn wall_ns(&self, now_ns: u64) -> u64 {
         self.boot_time_ns().saturating_add(self.monotonic_ns(now_ns))
     }
 
-    /// The simulated time at which the clock on the wall shows this time, unless it is set before.
+    /// Returns the simulated time at which the wall clock reaches `wall_ns`, unless it is adjusted before then.
     pub fn at_wall_ns(&self, wall_ns: u64) -> u64 {
         self.at_monotonic_ns(wall_ns.saturating_sub(self.boot_time_ns()))
     }
 
-    /// The time on the wall at which the monotonic clock showed zero.
+    /// Returns the wall-clock time that corresponds to zero on the monotonic clock.
     pub fn boot_time_ns(&self) -> u64 {
         (EPOCH_NS + self.booted_ns).saturating_add_signed(self.offset_ns)
     }
 
-    /// The host starts again. The monotonic clock begins as at its first start, and the clock on the wall goes on.
+    /// Handles a reboot. The monotonic clock restarts at one second, as at the first boot. The wall clock carries on.
     pub fn boot(&mut self, now_ns: u64) {
         let before_ns = self.monotonic_ns(now_ns);
-        (self.monotonic_then_ns, self.since_ns) = (before_ns.min(SECOND_NS), now_ns);
+        self.since_ns = now_ns;
+        self.monotonic_then_ns = before_ns.min(SECOND_NS);
         self.booted_ns += before_ns - self.monotonic_then_ns;
     }
 
-    /// Sets the difference of the clock on the wall.
+    /// Sets the wall clock's offset, replacing any earlier offset and steps.
     pub fn set_offset(&mut self, offset_ns: i64) {
         self.offset_ns = offset_ns;
     }
 
-    /// Sets the clock on the wall forward or back.
+    /// Moves the wall clock forward or, if `by_ns` is negative, back.
     pub fn step(&mut self, by_ns: i64) {
         self.offset_ns = self.offset_ns.saturating_add(by_ns);
     }
 
-    /// Makes both clocks run faster or slower from now on.
+    /// Makes both clocks run faster or slower than the simulated time from now on, by at most 90%.
     pub fn set_drift(&mut self, drift_ppm: i64, now_ns: u64) {
-        (self.monotonic_then_ns, self.since_ns) = (self.monotonic_ns(now_ns), now_ns);
-        self.drift_ppm = drift_ppm.clamp(-900_000, 900_000);
+        self.monotonic_then_ns = self.monotonic_ns(now_ns);
+        self.since_ns = now_ns;
+        self.drift_ppm = drift_ppm.clamp(-DRIFT_PPM_MAX, DRIFT_PPM_MAX);
     }
 }
 
@@ -85,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_new_start_changes_only_the_monotonic_clock() {
+    fn a_reboot_resets_only_the_monotonic_clock() {
         let mut clock = Clock::default();
         clock.boot(10 * SECOND_NS);
         assert_eq!(clock.monotonic_ns(12 * SECOND_NS), 3 * SECOND_NS);
@@ -94,14 +109,14 @@ mod tests {
     }
 
     #[test]
-    fn a_new_clock_is_right() {
+    fn a_new_clock_follows_the_simulated_time() {
         let clock = Clock::default();
         assert_eq!((clock.monotonic_ns(5), clock.wall_ns(5)), (5, EPOCH_NS + 5));
         assert_eq!((clock.at_monotonic_ns(5), clock.at_wall_ns(EPOCH_NS + 5)), (5, 5));
     }
 
     #[test]
-    fn steps_change_only_the_clock_on_the_wall() {
+    fn a_step_moves_only_the_wall_clock() {
         let mut clock = Clock::default();
         clock.step(-3 * SECOND_NS as i64);
         assert_eq!(clock.wall_ns(10 * SECOND_NS), EPOCH_NS + 7 * SECOND_NS);

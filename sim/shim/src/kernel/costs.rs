@@ -1,36 +1,37 @@
-//! Costs of the programs of a host.
+//! Counts the system calls and the disk I/O of each simulated machine.
 //!
-//! The shim counts calls and reads. The harness adds the changes of the disk, because it reads them in the
-//! record anyway.
+//! The shim counts calls and reads. The harness counts writes and syncs, because it reads them from the record anyway.
 
-/// The costs of a host, since the cluster began.
+/// The system calls and the disk I/O of one machine since the cluster started.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Costs {
-    /// System calls.
+    /// The number of system calls.
     pub calls: u64,
-    /// Calls that have read from a file on the disk.
+    /// The number of calls that read from a file on the disk.
     pub reads: u64,
-    /// The bytes that they have read.
+    /// The number of bytes read from files on the disk.
     pub read_bytes: u64,
-    /// Calls that have written to a file on the disk.
+    /// The number of calls that wrote to a file on the disk.
     pub writes: u64,
-    /// The bytes that programs have changed, also through shared memory mappings.
+    /// The number of bytes written to files on the disk, including writes through shared memory mappings.
     pub written_bytes: u64,
-    /// Calls after which changes were durable.
+    /// The number of calls that made changes durable.
     pub syncs: u64,
 }
 
 impl Costs {
-    /// No costs.
+    /// All counters at zero.
     pub const NONE: Self = Self { calls: 0, reads: 0, read_bytes: 0, writes: 0, written_bytes: 0, syncs: 0 };
 
-    /// Adds the costs of something, such as an operation in the record.
+    /// Adds other costs, such as those of a file operation from the record.
     pub fn add(&mut self, more: impl Into<Self>) {
         let Self { calls, reads, read_bytes, writes, written_bytes, syncs } = more.into();
-        (self.calls, self.reads, self.read_bytes) =
-            (self.calls + calls, self.reads + reads, self.read_bytes + read_bytes);
-        (self.writes, self.syncs) = (self.writes + writes, self.syncs + syncs);
+        self.calls += calls;
+        self.reads += reads;
+        self.read_bytes += read_bytes;
+        self.writes += writes;
         self.written_bytes += written_bytes;
+        self.syncs += syncs;
     }
 }

@@ -1,35 +1,41 @@
-//! The shim's question to the harness about the function in which a signal ends a process, and the answer.
+//! Lets the shim ask the harness in which function a process crashed.
 //!
-//! The harness has the readers for symbols and unwind tables. It reads the stack while the process waits. It
-//! can also read the stacks of all threads of a test that hangs.
+//! Only the harness can read symbols and unwind tables. A thread that is about to die from a signal therefore stores
+//! its registers here, and waits while the harness walks its stack. The module also keeps the registers of each waiting
+//! thread, so that the harness can show the stacks of a test that hangs.
 
 use super::schedule::THREADS;
 
-/// The longest name of a function. Names of C++ and Rust can have thousands of bytes.
+// RENAME NAME_BYTES -> FUNCTION_NAME_BYTES
+/// The length to which the name of a crashing function is truncated. C++ and Rust names can be thousands of bytes long.
 pub(crate) const NAME_BYTES: usize = 200;
 
-/// The place at which a process dies.
+/// The registers from which the harness walks stacks, and the name that it found for the latest crash.
 #[repr(C)]
 #[non_exhaustive]
 pub struct Crash {
-    /// The values of `rip`, `rsp` and `rbp`.
+    /// The values of `rip`, `rsp` and `rbp` in the crashing thread.
     pub registers: [u64; 3],
-    /// For each thread, those values when it last gave away the turn, and the number of its call.
+    // RENAME waits -> wait_sites
+    /// For each thread slot, where the thread last gave up the turn: its `rip`, `rsp` and `rbp`, and the number of the
+    /// system call that it was in.
     pub waits: [([u64; 3], usize); THREADS],
-    length: usize,
-    name: [u8; NAME_BYTES],
+    function_name_length: usize,
+    function_name: [u8; NAME_BYTES],
 }
 
 impl Crash {
-    /// Stores the name of the function, which is empty if it is unknown.
+    /// Stores the harness's response: the name of the crashing function, or an empty string if it is unknown.
     pub fn answer(&mut self, name: &str) {
-        self.length = name.floor_char_boundary(NAME_BYTES);
-        self.name[..self.length].copy_from_slice(&name.as_bytes()[..self.length]);
+        let length = name.floor_char_boundary(NAME_BYTES);
+        self.function_name[..length].copy_from_slice(&name.as_bytes()[..length]);
+        self.function_name_length = length;
     }
 
-    /// Copies the answer to a buffer.
+    // RENAME name -> copy_function_name
+    /// Copies the name of the crashing function into `buffer`, and returns the part that holds it.
     pub(crate) fn name<'a>(&self, buffer: &'a mut [u8; NAME_BYTES]) -> &'a [u8] {
-        *buffer = self.name;
-        &buffer[..self.length]
+        *buffer = self.function_name;
+        &buffer[..self.function_name_length]
     }
 }

@@ -1,137 +1,178 @@
-//! The delays of a busy host: a thread stays in a call that has ended, while the others go on.
+//! Simulates a busy host, by delaying a thread at the end of a system call while the other threads keep running.
 //!
-//! A race needs one thread to fall behind another, so only some threads are slow. It mostly lies at calls that a thread
-//! makes rarely, such as its first ones, or a `rename` among thousands of reads. So the chance of a delay falls with
-//! each call of the same kind that the thread has made.
+//! A race needs one thread to fall behind another, so only some threads are slow. Races are also mostly found at calls
+//! that a thread rarely makes, such as its first ones, or one `rename` among thousands of reads. The chance of a delay
+//! therefore falls with the number of times that the thread has made the same call.
 //!
-//! The draw depends only on the seed, the thread, the call and that count. So a run that leaves out some delays still
-//! has the others at the same places, and `shrink` can search for the one that a failure needs.
+//! Each decision depends only on the seed, the thread, the call and that count. If a run omits some delays, the others
+//! thus stay where they were, and `shrink` can search for the ones that a failure needs. To do so, it removes whole
+//! *groups*, to which delays and stalls are assigned by their hashes.
 
 use super::{call, random::Random, schedule::THREADS, trace::mix};
 use crate::calls::NUMBERS;
 
-/// The beginning of the note about a delay. The number of the call, the nanoseconds and the thread's name follow.
+/// The prefix of the note that reports a delay in the record. It is followed by the call number, the delay in
+/// nanoseconds and the thread's name, separated by spaces.
 pub const DELAYED: &str = "\0delayed ";
 
-/// Places at which a thread unlocks a mutex count as calls, with the numbers from [`NUMBERS`] on. So many differ. Kinds
-/// of timed waits have these numbers, too.
-const PLACES: usize = 512;
+/// The number of pseudo call numbers, which follow the real system call numbers. Mutex unlocks and timed waits are
+/// hashed into this range, so that they can be counted per thread like system calls.
+const PSEUDO_CALLS: usize = 512;
 
-/// The number that stands for the unlock which returns to an address.
-pub(crate) fn number_of_unlock(address: usize) -> usize {
-    NUMBERS + mix(0, address as u64) as usize % PLACES
-}
-
-/// The number that stands for the waits in a call that are about as long.
-pub(crate) fn number_of_wait(call: usize, length: u32) -> usize {
-    NUMBERS + mix(call as u64, u64::from(length) << 32) as usize % PLACES
-}
-
-/// Each delay and each stall is in one of so many groups, in each of [`GROUPINGS`] independent ways.
+/// The number of groups in each grouping of delays and stalls. A set of groups is a bit mask, and the plan knobs that
+/// store these masks have room for this many bits.
 const GROUPS: u64 = 62;
 
-/// The first grouping is by the place or the call, and the others are by the single delay.
+/// The number of independent ways in which delays and stalls are divided into groups for `shrink`. The first grouping
+/// goes by location, such as the call or the stall point. The others assign each delay or stall individually.
 #[doc(hidden)]
 pub const GROUPINGS: usize = 3;
 
-/// The name of a call with a delay.
+/// One in this many threads is slow. Only slow threads are delayed after system calls and mutex unlocks.
+const SLOW_THREAD_ONE_IN: u64 = 3;
+
+/// The chance of a delay stops falling once a thread has made the same call this many times, so that the later tests of
+/// a long suite are still delayed.
+const CALL_COUNT_MAX: u32 = 256;
+
+// RENAME number_of_unlock -> unlock_call_number
+/// Returns the pseudo call number under which the mutex unlocks from one call site are counted and delayed.
+pub(crate) fn number_of_unlock(return_address: usize) -> usize {
+    NUMBERS + mix(0, return_address as u64) as usize % PSEUDO_CALLS
+}
+
+// RENAME number_of_wait -> wait_call_number
+/// Returns the pseudo call number under which waits in the system call `call` are counted, if their timeouts are of a
+/// similar length. `timeout_log2` is the base-2 logarithm of the timeout in nanoseconds.
+pub(crate) fn number_of_wait(call: usize, timeout_log2: u32) -> usize {
+    NUMBERS + mix(call as u64, u64::from(timeout_log2) << 32) as usize % PSEUDO_CALLS
+}
+
+/// Returns the name for the call number in a [`DELAYED`] note. A pseudo call number in such a note is a mutex unlock.
 pub fn name(number: usize) -> &'static str {
     if number < NUMBERS { call::name(number) } else { "pthread_mutex_unlock" }
 }
 
-/// One in so many threads is slow.
-const SLOW_ONE_IN: u64 = 3;
-
-/// From this count on, the chance stays the same, so that the late tests of a long suite get delays, too.
-const COUNT_MAX: u32 = 256;
-
-/// The settings, and the counts of calls. Zeroes mean that there are no delays.
+/// The delay settings of a run, and the call counts of each thread. When zeroed, it causes no delays.
 #[repr(C)]
 #[non_exhaustive]
 pub struct Delays {
     /// The longest delay. The shortest is a quarter of it.
     pub longest_ns: u64,
-    /// The chance of a delay at a slow thread's first call of a kind, in percent.
+    /// The chance of a delay, in percent, when a slow thread makes a particular call for the first time.
     pub percent: u64,
-    /// The delays that happen: 1 stands for all, and `2 * n` and `2 * n + 1` for the halves of part `n`.
+    /// Selects a subset of the delays: part 1 is all of them, and parts `2 * n` and `2 * n + 1` are the halves of part
+    /// `n`. `shrink` removes groups instead, but saved plans may set this.
     pub part: u64,
-    /// The hosts without delays and switches, with one bit for each.
+    /// A bit mask of the simulated machines that get no delays, stalls or extra thread switches.
     pub spared_hosts: u64,
-    /// Whether threads may also switch at each wake-up and each unlock of a mutex, and get delays at the latter.
+    /// Whether threads may also switch at each futex wake-up and mutex unlock, and may be delayed at an unlock.
     pub switches: bool,
-    /// For each grouping, the groups that `shrink` has left out, as bits.
+    // RENAME left_out -> removed_groups
+    /// For each grouping, a bit mask of the groups that `shrink` removed. Their delays and stalls are skipped.
     #[doc(hidden)]
     pub left_out: [u64; GROUPINGS],
-    /// The same for the groups of the delays that have happened.
+    // RENAME happened -> occurred_groups
+    /// For each grouping, a bit mask of the groups in which a delay or stall occurred. `shrink` tries to remove these.
     #[doc(hidden)]
     pub happened: [u64; GROUPINGS],
     pub(crate) deadline: Deadline,
-    threads: [Counts; THREADS],
+    /// The call counts of the thread in each slot.
+    call_counts: [CallCounts; THREADS],
 }
 
-/// The last timed wait that other threads outlast.
+/// The latest timed wait, such as a sleep, that was chosen to expire while the machine's other threads stall. This
+/// exposes code that assumes the other threads are done when the wait ends. The shim's `deadlines` module applies it.
 #[repr(C)]
 #[derive(Clone, Copy)]
 pub(crate) struct Deadline {
+    /// Determines which of the other threads stall, and where.
     pub seed: u64,
-    /// The end of the wait, that of the stalls, and the length of the wait.
+    /// The simulated time at which the wait expires.
     pub at_ns: u64,
+    /// The simulated time at which the stalled threads resume, shortly after the wait expires.
     pub until_ns: u64,
+    /// The length of the wait.
     pub wait_ns: u64,
-    /// The thread that waits, and its host.
+    /// The ID of the waiting thread.
     pub tid: u32,
+    /// The simulated machine of the waiting thread.
     pub host: u32,
-    /// Whether a thread has stalled for it.
+    /// Whether any thread has stalled for this wait. If so, no other wait replaces this one before `until_ns`.
     pub has_stalled: bool,
 }
 
-/// The calls of one thread.
+/// How often one thread has made each call. The chance of a delay falls as these counts grow.
 #[repr(C)]
-struct Counts {
+struct CallCounts {
+    /// The ID of the thread that the counts belong to. They are reset when another thread reuses the slot.
     tid: u32,
-    calls: [u32; NUMBERS + PLACES],
+    /// The count for each system call number and pseudo call number.
+    by_call: [u32; NUMBERS + PSEUDO_CALLS],
 }
 
 impl Delays {
-    /// Counts a call of the thread in a slot. Returns its delay, or zero.
+    // RENAME draw -> choose_delay_ns
+    /// Decides whether to delay a thread after a call, and counts the call if the thread is a slow one. Returns the
+    /// delay in nanoseconds, or zero for none.
     pub(crate) fn draw(&mut self, seed: u64, (slot, tid): (u32, u32), call: usize) -> u64 {
-        if !Random::new(mix(seed, tid.into())).one_in(SLOW_ONE_IN) {
+        let thread_hash = mix(seed, tid.into());
+        if !Random::new(thread_hash).one_in(SLOW_THREAD_ONE_IN) {
             return 0;
         }
         let Some(mut random) = self.choose(seed, (slot, tid), call, self.percent) else { return 0 };
-        let hash = random.draw();
-        if !is_in_part(hash, self.part) || !self.keeps(mix(mix(seed, tid.into()), call as u64), hash) {
+
+        let location_hash = mix(thread_hash, call as u64);
+        let delay_hash = random.draw();
+        if !is_in_part(delay_hash, self.part) || !self.keeps(location_hash, delay_hash) {
             return 0;
         }
         let shortest_ns = self.longest_ns / 4;
         shortest_ns + random.below(self.longest_ns - shortest_ns)
     }
 
-    /// Counts a call. If it is chosen, with a chance that falls from `percent`, returns its further numbers.
+    // RENAME choose -> sample_call
+    /// Counts a thread's call, and randomly decides whether to disturb it. The chance is `percent` divided by the
+    /// number of times that the thread has made this call. If it is chosen, returns a random stream for the details.
     pub(crate) fn choose(&mut self, seed: u64, (slot, tid): (u32, u32), call: usize, percent: u64) -> Option<Random> {
-        let counts = &mut self.threads[slot as usize];
-        if core::mem::replace(&mut counts.tid, tid) != tid {
-            counts.calls.fill(0);
+        let counts = &mut self.call_counts[slot as usize];
+        if counts.tid != tid {
+            counts.tid = tid;
+            counts.by_call.fill(0);
         }
-        let count = &mut counts.calls[call % (NUMBERS + PLACES)];
+        let count = &mut counts.by_call[call % (NUMBERS + PSEUDO_CALLS)];
         *count = count.saturating_add(1);
-        let mut random = Random::new([tid.into(), call as u64, (*count).into()].into_iter().fold(seed, mix));
-        (random.below(100 * u64::from((*count).min(COUNT_MAX))) < percent).then_some(random)
+        let count = *count;
+
+        let call_hash = [tid.into(), call as u64, count.into()].into_iter().fold(seed, mix);
+        let mut random = Random::new(call_hash);
+        let is_chosen = random.below(100 * u64::from(count.min(CALL_COUNT_MAX))) < percent;
+        is_chosen.then_some(random)
     }
 
-    /// Whether a delay happens, by a hash of its place and one of itself. If so, its groups are noted.
-    pub(crate) fn keeps(&mut self, of_place: u64, of_delay: u64) -> bool {
-        let mut own = Random::new(!of_delay);
-        let groups = [Random::new(of_place).below(GROUPS), own.below(GROUPS), own.below(GROUPS)].map(|it| 1 << it);
-        let is_kept = groups.iter().zip(self.left_out).all(|(group, left_out)| group & left_out == 0);
-        if is_kept {
-            self.happened.iter_mut().zip(groups).for_each(|(happened, group)| *happened |= group);
+    // RENAME keeps -> admit
+    /// Returns whether a delay or stall may occur, which it may unless `shrink` removed one of its groups. If it may,
+    /// marks its groups as having occurred.
+    ///
+    /// `location_hash` is the same for all delays at one call or stall point, and `delay_hash` identifies this one.
+    pub(crate) fn keeps(&mut self, location_hash: u64, delay_hash: u64) -> bool {
+        let mut location_random = Random::new(location_hash);
+        let mut delay_random = Random::new(!delay_hash);
+        let groups = [location_random.below(GROUPS), delay_random.below(GROUPS), delay_random.below(GROUPS)];
+
+        let is_removed = groups.iter().zip(self.left_out).any(|(group, removed)| removed >> group & 1 != 0);
+        if is_removed {
+            return false;
         }
-        is_kept
+        for (occurred, group) in self.happened.iter_mut().zip(groups) {
+            *occurred |= 1 << group;
+        }
+        true
     }
 }
 
-/// Whether the highest bits of a hash are those that follow the leading 1 of the part.
+/// Returns whether the delay with this hash belongs to the subset that [`Delays::part`] selects. It does if the top
+/// bits of the hash equal the bits of `part` after its leading 1.
 fn is_in_part(hash: u64, part: u64) -> bool {
     let depth = part.checked_ilog2().unwrap_or(0);
     depth == 0 || hash >> (u64::BITS - depth) == part - (1 << depth)
@@ -142,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_delay_of_a_part_is_in_exactly_one_of_its_halves() {
+    fn a_delay_in_a_part_is_in_exactly_one_of_its_halves() {
         let mut random = Random::new(1);
         for (hash, part) in (0..1000).map(|number| (random.draw(), 1 + number % 8)) {
             let halves = [2 * part, 2 * part + 1].map(|half| u8::from(is_in_part(hash, half)));

@@ -1,12 +1,14 @@
-//! The calls that a step can make fail, and the ones that the harness watches.
+//! The kinds of system calls that a plan step can make fail, and which of them the harness is watching.
 //!
-//! The shim reports a watched call before it does anything for it. So the harness can let it fail, hold its thread, or
-//! end its program.
+//! The shim reports a watched call before doing any work for it. The harness can then make the call fail, suspend its
+//! thread, or kill its program. `calls::failures` is the shim's side of this.
 
-/// The beginning of the note about a call. The digit of its kind and its subject follow.
+// RENAME CALL -> CALL_NOTE_PREFIX
+/// The prefix of the note that reports a watched call in the record. It is followed by the call's [`Failable`] kind as
+/// one digit, and by its subject: a path, a size or a port.
 pub const CALL: &str = "\0call ";
 
-/// A kind of call that can fail on a sound host.
+/// A kind of system call that can fail even on a healthy machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Failable {
@@ -26,68 +28,93 @@ pub enum Failable {
     Allocate,
     /// Connects to a port.
     Connect,
-    /// Looks up the name of a host.
+    /// Resolves a host name.
     Lookup,
 }
 
 impl Failable {
-    /// All kinds, in the order of their numbers.
+    /// All kinds, indexed by their discriminants.
     pub const ALL: [Self; 9] = {
         use Failable::*;
         [Write, Sync, Open, Rename, Read, Map, Allocate, Connect, Lookup]
     };
 
-    /// The name of the kind in plans.
+    /// Returns the name that plans use for this kind.
     pub const fn name(self) -> &'static str {
-        ["write", "sync", "open", "rename", "read", "map", "allocate", "connect", "lookup"][self as usize]
+        match self {
+            Self::Write => "write",
+            Self::Sync => "sync",
+            Self::Open => "open",
+            Self::Rename => "rename",
+            Self::Read => "read",
+            Self::Map => "map",
+            Self::Allocate => "allocate",
+            Self::Connect => "connect",
+            Self::Lookup => "lookup",
+        }
     }
 
-    /// The bit of the kind in a set.
+    /// Returns this kind's bit in a mask of kinds.
     pub const fn bit(self) -> u16 {
         1 << self as u16
     }
 }
 
-/// The watched calls of a cluster.
+// RENAME Failing -> FailableCalls
+/// The state through which the harness watches system calls in a cluster, and tells the shim to make one fail.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Failing {
-    /// The kinds of calls that the shim reports, as bits.
+    // RENAME reported -> reported_kinds
+    /// A bit mask of the [`Failable`] kinds of calls that the shim reports in the record.
     pub reported: u16,
-    /// The kinds among them at which the harness gets the turn at once.
+    // RENAME awaited -> awaited_kinds
+    /// A bit mask of the reported kinds for which the shim also gives the harness the turn before it makes the call.
     pub awaited: u16,
-    /// The id of the thread that stands before such a call, or zero.
+    // RENAME waiting -> waiting_tid
+    /// The ID of the thread that stopped before an awaited call so that the harness can make it fail, or zero.
     pub waiting: u32,
-    /// The id of the thread whose call fails, or zero.
+    // RENAME doomed -> failing_tid
+    /// The ID of the thread whose pending call the harness decided to fail, or zero.
     pub(crate) doomed: u32,
-    /// The failure that a library may still try to get around.
+    // RENAME streak -> fallback_window
+    /// Set after an injected failure that a library may try to work around, so that its fallback calls fail too.
     pub(crate) streak: Option<Streak>,
 }
 
-/// A failed call whose fallbacks fail, too. `malloc` tries both `mmap` and `brk`, and a resolver asks the name server
-/// if it cannot read `/etc/hosts`. The program would never see a single failure.
+// RENAME Streak -> FallbackWindow
+/// The short period after an injected call failure in which the same thread's fallback calls also fail.
+///
+/// For example, `malloc` tries both `mmap` and `brk`, and a resolver queries the name server if it cannot read
+/// `/etc/hosts`. If only one of these calls failed, the program would never notice.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Streak {
+    // RENAME thread -> tid
+    /// The ID of the thread whose call failed.
     pub thread: u32,
+    /// The kind of call that failed.
     pub kind: Failable,
-    /// The number of the thread's further calls that can be fallbacks, and the time until which they can.
+    /// The number of further system calls by the thread, of any kind, after which the window closes.
     pub calls_left: u32,
+    /// The simulated time at which the window closes at the latest.
     pub end_ns: u64,
 }
 
 impl Failing {
+    /// The initial state, in which no call is watched.
     pub(super) const NONE: Self = Self { reported: 0, awaited: 0, waiting: 0, doomed: 0, streak: None };
 
-    /// Lets the call fail before which a thread stands. Returns false if there is no such thread.
+    // RENAME fail -> fail_waiting_call
+    /// Tells the thread that stopped before an awaited call to fail that call. Returns false if no thread is waiting.
     pub fn fail(&mut self) -> bool {
-        let thread = core::mem::take(&mut self.waiting);
-        if thread != 0 {
-            self.doomed = thread;
+        if self.waiting == 0 {
+            return false;
         }
-        thread != 0
+        self.doomed = core::mem::take(&mut self.waiting);
+        true
     }
 
-    /// Whether the shim has to look at calls before it answers them.
+    /// Returns whether the shim must inspect each system call first, because it may have to report it or make it fail.
     pub(crate) fn is_active(&self) -> bool {
         self.reported != 0 || self.streak.is_some()
     }

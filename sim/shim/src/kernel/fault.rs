@@ -1,11 +1,14 @@
-//! Faults of the disk: writes and syncs that fail, and syncs that take long.
+//! Disk faults: writes and syncs that fail, and syncs that are slow.
+//!
+//! The harness puts the faults into the [`Settings`](super::Settings). Before each write or sync on a simulated disk,
+//! the shim asks this module whether one of them applies.
 
 use super::Kernel;
 
-/// The most faults of one incarnation.
+/// The maximum number of disk faults that can be configured at a time.
 pub const FAULTS: usize = 8;
 
-/// The effect of a fault.
+/// The effect that a disk fault has on a call.
 #[repr(u32)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
@@ -13,24 +16,24 @@ pub enum Effect {
     WriteFails = 1,
     /// A write fails with `ENOSPC`.
     DiskIsFull,
-    /// A sync fails with `EIO`. Linux forgets the bytes that it could not write, and the next sync
-    /// succeeds without them.
+    /// A sync fails with `EIO`. As on Linux, the data that could not be written is dropped, and the next sync succeeds
+    /// without it.
     SyncFails,
-    /// A sync takes long.
+    /// A sync succeeds, but takes a long time.
     SyncStalls,
 }
 
-/// A call that a fault can affect.
+/// A kind of call that a disk fault can affect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Affected {
-    /// A call that writes bytes.
+    /// A call that writes to a file.
     Write,
     /// A call that syncs a file or a directory.
     Sync,
 }
 
 impl Effect {
-    /// The calls that this fault affects.
+    /// Returns the kind of call that this effect applies to.
     pub const fn affects(self) -> Affected {
         match self {
             Self::WriteFails | Self::DiskIsFull => Affected::Write,
@@ -39,49 +42,63 @@ impl Effect {
     }
 }
 
-/// A fault. It affects `count` calls, after it has let `skip` calls pass.
+/// A disk fault. From `from_ns` on, it lets `skip` matching calls succeed, and then affects the next `count`.
 #[repr(C)]
 #[derive(Clone, Copy, Debug)]
 pub struct Fault {
-    /// The effect.
+    /// The effect on each affected call.
     pub effect: Effect,
-    /// The time at which the fault begins.
+    /// The simulated time at which the fault begins.
     pub from_ns: u64,
-    /// The calls that it does not affect at first.
+    /// The number of matching calls that still pass before the first one is affected.
     pub skip: u64,
-    /// The calls that it then affects.
+    /// The number of calls that the fault still has to affect.
     pub count: u64,
 }
 
+impl Fault {
+    /// Returns whether the fault has begun and is not used up. It may still have calls to skip.
+    fn is_active(&self, now_ns: u64) -> bool {
+        self.from_ns <= now_ns && self.count > 0
+    }
+}
+
 impl Kernel {
-    /// Whether a fault with this effect affects the next call on the disk of the running thread.
+    /// Returns whether a fault with this effect would affect the next matching call on the running thread's machine.
+    /// Unlike [`Kernel::disk_fault`], it does not count as a call.
     pub fn has_disk_fault(&self, effect: Effect) -> bool {
         let now_ns = self.schedule.now_ns;
         let host = self.schedule.host();
-        let faults = self.settings.faults.iter().zip(self.fault_hosts).filter(|(_, affected)| *affected == host);
-        let mut faults = faults.filter_map(|(fault, _)| *fault).filter(|fault| fault.effect == effect);
-        faults.any(|fault| fault.from_ns <= now_ns && fault.skip == 0 && fault.count > 0)
+        let is_due = |fault: Fault| fault.effect == effect && fault.is_active(now_ns) && fault.skip == 0;
+        let mut faults = self.settings.faults.iter().zip(self.fault_hosts);
+        faults.any(|(fault, fault_host)| fault_host == host && fault.is_some_and(is_due))
     }
 
-    /// Whether a fault affects this call, and how.
+    /// Counts the running thread's write or sync against the first active fault for that kind of call on its machine.
+    /// Returns the fault's effect, unless there is no such fault or it skips this call.
     pub fn disk_fault(&mut self, call: Affected) -> Option<Effect> {
         self.disk_fault_among(|effect| effect.affects() == call)
     }
 
-    /// Whether a fault with one of some effects affects this call, and how.
-    pub(crate) fn disk_fault_among(&mut self, is_possible: impl Fn(Effect) -> bool) -> Option<Effect> {
+    // RENAME disk_fault_among -> matching_disk_fault
+    /// Counts the running thread's call against the first active disk fault on its machine whose effect satisfies
+    /// `can_apply`. Returns that effect, unless there is no such fault or it skips this call.
+    pub(crate) fn disk_fault_among(&mut self, can_apply: impl Fn(Effect) -> bool) -> Option<Effect> {
         let now_ns = self.schedule.now_ns;
         let host = self.schedule.host();
-        let faults = self.settings.faults.iter_mut().zip(self.fault_hosts);
-        let faults = faults.filter(|(_, affected)| *affected == host).filter_map(|(fault, _)| fault.as_mut());
-        let mut current = faults.filter(|fault| is_possible(fault.effect) && fault.from_ns <= now_ns);
-        let fault = current.find(|fault| fault.count > 0)?;
-        if fault.skip > 0 {
-            fault.skip -= 1;
-            return None;
+        for (fault, fault_host) in self.settings.faults.iter_mut().zip(self.fault_hosts) {
+            let Some(fault) = fault else { continue };
+            if fault_host != host || !can_apply(fault.effect) || !fault.is_active(now_ns) {
+                continue;
+            }
+            if fault.skip > 0 {
+                fault.skip -= 1;
+                return None;
+            }
+            fault.count -= 1;
+            return Some(fault.effect);
         }
-        fault.count -= 1;
-        Some(fault.effect)
+        None
     }
 }
 
@@ -91,7 +108,7 @@ mod tests {
     use crate::kernel::Settings;
 
     #[test]
-    fn a_fault_lets_calls_pass_and_then_affects_some() {
+    fn a_fault_skips_calls_and_then_affects_the_next_ones() {
         let mut settings = Settings::default();
         settings.faults[0] = Some(Fault { effect: Effect::SyncFails, from_ns: 0, skip: 2, count: 1 });
         let mut kernel = Box::new(Kernel::new(settings, 10));
@@ -101,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_has_a_beginning() {
+    fn a_fault_has_no_effect_before_its_start_time() {
         let mut settings = Settings::default();
         settings.faults[3] = Some(Fault { effect: Effect::DiskIsFull, from_ns: u64::MAX, skip: 0, count: 1 });
         let mut kernel = Box::new(Kernel::new(settings, 10));

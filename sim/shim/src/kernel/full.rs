@@ -1,35 +1,45 @@
-//! The tables that can be full. They have fixed sizes, because the shim has no allocator.
+//! The tables that can fill up, and their capacities.
+//!
+//! The tables have fixed sizes, because the shim has no allocator. When one is full, the run ends with
+//! [`End::Full`](super::End::Full), and the harness uses [`LIMITS`] to tell the user which limit was reached.
 
 use super::{
     INODES, RECORD_BYTES,
     breakpoints::{MAPPED, POINTS},
-    extents::EXTENTS,
+    extents::EXTENTS_MAX,
     net::SOCKETS,
     schedule::HARNESS,
     timer::ALARMS,
 };
 
-/// The most open files of one process, whatever limit it sees. The harness has as many.
+/// The maximum number of open files in one process, whatever limit it sees. The harness has the same limit.
 pub const DESCRIPTORS: usize = 16_384;
 
-/// The most shared mappings of one process: those of the disk, and all.
+// RENAME MAPPINGS -> DISK_MAPPINGS_MAX
+/// The maximum number of shared mappings of files on the simulated disk in one process.
 pub(crate) const MAPPINGS: usize = 4096;
+
+// RENAME REGIONS -> SHARED_REGIONS_MAX
+/// The maximum number of shared memory mappings of any kind in one process.
 pub(crate) const REGIONS: usize = 8192;
 
-/// The most names in one folder.
+// RENAME NAMES -> DIRECTORY_ENTRIES_MAX
+/// The maximum number of entries in a directory that a program lists.
 pub(crate) const NAMES: usize = 1 << 20;
 
+/// Defines the [`Table`] enum and [`LIMITS`] from one list. Each row gives a table's name, its capacity, and the words
+/// that describe its contents in the message for the user.
 macro_rules! tables {
-    ($($(#[$attribute:meta])? $name:ident => $most:expr, $contents:literal;)*) => {
-        /// A table, by its contents.
+    ($($(#[$attribute:meta])? $name:ident => $capacity:expr, $contents:literal;)*) => {
+        /// A fixed-size table that ends the run when it is full.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         #[non_exhaustive]
         pub enum Table {
             $(#[doc = $contents] $(#[$attribute])? $name,)*
         }
 
-        /// The size and the contents of each table, by its number.
-        pub const LIMITS: &[(usize, &str)] = &[$(($most, $contents)),*];
+        /// The capacity of each table and a description of its contents, indexed by [`Table`].
+        pub const LIMITS: &[(usize, &str)] = &[$(($capacity, $contents)),*];
     };
 }
 
@@ -46,7 +56,7 @@ tables! {
     Breakpoints => POINTS, "functions with a breakpoint, in up to 4096 files";
     Libraries => MAPPED, "files with breakpoints in one process";
     #[doc(hidden)]
-    Extents => EXTENTS, "ranges of `fallocate` in one run";
+    Extents => EXTENTS_MAX, "ranges of `fallocate` in one run";
 }
 
 #[cfg(test)]
@@ -55,7 +65,7 @@ mod tests {
     use crate::kernel::{Kernel, Settings};
 
     #[test]
-    fn a_full_record_is_named() {
+    fn a_full_record_ends_the_run_and_names_its_limit() {
         let mut kernel = Box::new(Kernel::new(Settings::default(), 10));
         assert_eq!(kernel.reserve(RECORD_BYTES), None);
         assert_eq!(LIMITS[kernel.end_details[0] as usize], (RECORD_BYTES, "bytes of writes and output in its record"));

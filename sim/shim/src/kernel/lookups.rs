@@ -1,90 +1,107 @@
-//! The names that programs have looked up outside of their disks, and what they found there.
+//! The paths that programs looked up outside their simulated disks, and what they found there.
 //!
-//! The result of a run holds only while all these lookups give the same answers, also those that found nothing.
+//! The run cache uses this list. A cached result is valid only while all of these lookups give the same results,
+//! including those that found nothing. `calls::lookups` fills the list, and `cluster::inputs` in `machine` reads it.
 
 use super::trace::mix;
 
-/// The most lookups in the list, and the room for their paths. Only used pages take memory.
-const LOOKUPS: usize = 1 << 18;
-const TEXT_BYTES: usize = 1 << 25;
+/// The maximum number of distinct path lookups in the list. Only the used pages take up memory.
+const LOOKUPS_MAX: usize = 1 << 18;
 
-/// One lookup. The directories in its path are no links, and have lookups of their own.
+/// The size of the buffer that holds the paths of all lookups.
+const PATH_BUFFER_BYTES: usize = 1 << 25;
+
+/// The result of looking up one path. The directories in the path are not symlinks, and have their own lookups.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Lookup {
-    /// The host of the program.
+    /// The simulated machine on which the program runs.
     pub host: u32,
-    /// The bits, such as [`Lookup::CONTENTS`], for what the program has learnt besides the mode and the length.
+    /// Flags, such as [`Lookup::CONTENTS`], for what the program learned besides the file's mode and length.
     pub parts: u8,
-    /// The mode of the file, or zero if there was none.
+    /// The file's mode, or zero if it did not exist.
     pub mode: u32,
-    /// Its inode, if it is a file of the real host.
+    /// The file's inode if it is a host file, and zero otherwise.
     pub inode: u64,
-    /// The time of its last change. A directory has one only if it was listed, because each new name changes it.
+    /// The ctime of a host file, or zero. For a directory, it is set only if the program listed it, because every new
+    /// entry changes that time.
     pub changed_ns: u64,
 }
 
 impl Lookup {
-    /// The bytes of a regular file.
+    /// The program may have read the contents of a regular file.
     pub const CONTENTS: u8 = 1;
-    /// The names in a directory.
+    /// The program listed a directory.
     pub const NAMES: u8 = 2;
-    /// The real time of modification.
+    /// The program saw the file's real modification time.
     pub const MODIFIED: u8 = 4;
-    /// A command names this file of `/etc`, so the machines get the real one.
+    /// A command names this file in `/etc`, so the machines see the host's copy of it.
     pub const SHOWN: u8 = 8;
 }
 
-/// The list. Zeroes are an empty one that takes no lookups.
+/// A lookup in the list, with the location of its path.
+#[repr(C)]
+struct StoredLookup {
+    lookup: Lookup,
+    /// The end of the path in [`Lookups::paths`]. It starts where the path of the previous lookup ends.
+    path_end: usize,
+}
+
+/// The list of distinct lookups in a run. When zeroed, it is empty, and the shim does not record lookups.
 #[repr(C)]
 #[non_exhaustive]
 pub struct Lookups {
-    /// The real time since which the shim notes lookups, or zero if it does not.
+    /// The real time at which the shim started recording lookups, or zero if it does not record them.
     pub began_ns: u64,
-    /// Whether a lookup is missing from the list.
+    /// Whether any lookup is missing from the list. If so, the run cannot be cached.
     pub is_incomplete: bool,
     count: usize,
-    /// A hash table with the position of a lookup and one.
-    places: [u32; 2 * LOOKUPS],
-    /// Each lookup with the end of its path in the text. The path begins at the end of the one before.
-    all: [(Lookup, usize); LOOKUPS],
-    text: [u8; TEXT_BYTES],
+    /// A hash table with linear probing that detects duplicates. A bucket holds an index into `entries` plus one, or
+    /// zero if it is empty.
+    buckets: [u32; 2 * LOOKUPS_MAX],
+    entries: [StoredLookup; LOOKUPS_MAX],
+    /// The paths of all entries, concatenated.
+    paths: [u8; PATH_BUFFER_BYTES],
 }
 
 impl Lookups {
-    /// Adds a lookup unless the list has it.
+    /// Adds a lookup, unless an identical one is in the list. If it does not fit, marks the list as incomplete.
     pub fn add(&mut self, lookup: Lookup, path: &[u8]) {
         let hash = path.iter().fold(lookup.host.into(), |hash, byte| mix(hash, (*byte).into()));
-        let mut place = (hash >> 8) as usize % self.places.len();
-        while let Some(known) = self.places[place].checked_sub(1) {
-            if self.get(known as usize) == (lookup, path) {
+        let mut bucket = (hash >> 8) as usize % self.buckets.len();
+        while let Some(index) = self.buckets[bucket].checked_sub(1) {
+            if self.get(index as usize) == (lookup, path) {
                 return;
             }
-            place = (place + 1) % self.places.len();
+            bucket = (bucket + 1) % self.buckets.len();
         }
-        let begin = self.begin(self.count);
-        let Some(room) = self.text.get_mut(begin..begin + path.len()).filter(|_| self.count < LOOKUPS) else {
+
+        let path_start = self.path_start(self.count);
+        let path_end = path_start + path.len();
+        if self.count >= LOOKUPS_MAX || path_end > self.paths.len() {
             self.is_incomplete = true;
             return;
-        };
-        room.copy_from_slice(path);
-        self.all[self.count] = (lookup, begin + path.len());
+        }
+        self.paths[path_start..path_end].copy_from_slice(path);
+        self.entries[self.count] = StoredLookup { lookup, path_end };
         self.count += 1;
-        self.places[place] = self.count as u32;
+        self.buckets[bucket] = self.count as u32;
     }
 
-    /// All lookups with their paths.
+    /// Returns all lookups with their paths, oldest first.
     pub fn all(&self) -> impl Iterator<Item = (Lookup, &[u8])> {
-        (0..self.count).map(|position| self.get(position))
+        (0..self.count).map(|index| self.get(index))
     }
 
-    fn get(&self, position: usize) -> (Lookup, &[u8]) {
-        let (lookup, end) = self.all[position];
-        (lookup, &self.text[self.begin(position)..end])
+    /// Returns the lookup at an index of the list, with its path.
+    fn get(&self, index: usize) -> (Lookup, &[u8]) {
+        let StoredLookup { lookup, path_end } = self.entries[index];
+        (lookup, &self.paths[self.path_start(index)..path_end])
     }
 
-    fn begin(&self, position: usize) -> usize {
-        position.checked_sub(1).map_or(0, |before| self.all[before].1)
+    /// Returns the offset in [`Self::paths`] at which the path of the lookup at `index` starts.
+    fn path_start(&self, index: usize) -> usize {
+        if index == 0 { 0 } else { self.entries[index - 1].path_end }
     }
 }

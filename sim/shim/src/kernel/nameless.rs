@@ -1,95 +1,114 @@
-//! The inodes and the owners of pipes, sockets and files in memory.
+//! Synthetic inode numbers and owners for files without a name: pipes, sockets and in-memory files.
 //!
-//! The real ones come from one counter of the whole computer. So programs get numbers in the order in which they first
-//! meet them.
+//! Their real inode numbers come from a counter that the whole host shares, so they differ from run to run. Programs
+//! see synthetic numbers instead, which are assigned in the order in which programs first ask for them.
 
-use super::user::Owner;
+use super::user::{Owner, ROOT_OWNER};
 
-/// The places of the table. Only used pages take memory. When half of them are used, all files get new numbers, and
-/// belong to root.
-const PLACES: usize = 1 << 22;
+/// The size of the hash table of nameless files. Only the used pages take up memory. The table is emptied whenever it
+/// is half full, so all files then get new inode numbers, and belong to root.
+const BUCKETS: usize = 1 << 22;
 
-/// The first number, which no file with a name has.
-const FIRST: u64 = 100_000_000;
+/// The first synthetic inode number for pipes and sockets. Files with a name have numbers outside this range.
+const FIRST_INODE: u64 = 100_000_000;
 
+/// The synthetic inode number and the owner of one pipe, socket or in-memory file.
 #[repr(C)]
 #[derive(Clone, Copy)]
-struct Known {
-    real: u64,
-    /// The number that programs see, and one. Zero until a program asks for it.
-    number: u32,
-    /// The place is free unless this is the round of the table, and one.
-    round: u32,
+struct NamelessFile {
+    /// The real inode and the file type, as [`file_key`] combines them.
+    key: u64,
+    /// The file's position in the order of numbering, counting from 1. Zero until a program asks for its inode.
+    ordinal: u32,
+    /// One more than the table's generation when this entry was written. With any other value, the bucket is empty.
+    generation: u32,
     owner: Owner,
 }
 
-/// The pipes and sockets that programs have met. Zeroes mean that there are none.
+/// The synthetic inode numbers and the owners of pipes, sockets and in-memory files. It is empty when zeroed.
 #[repr(C)]
 pub struct Nameless {
-    /// The files that have got a place.
-    count: u32,
-    /// The numbers that programs have got.
-    numbers: u32,
-    round: u32,
-    all: [Known; PLACES],
+    /// The number of entries inserted since the last [`Nameless::clear`].
+    inserted: u32,
+    /// The number of synthetic inode numbers assigned since the last [`Nameless::clear`].
+    inodes_assigned: u32,
+    /// Incrementing this empties the table without touching its pages, because it invalidates all entries.
+    generation: u32,
+    /// A hash table with linear probing.
+    buckets: [NamelessFile; BUCKETS],
 }
 
 impl Nameless {
-    /// The inode that programs see. `kind` is the type in the mode of the file: each may have a counter of its own.
-    pub fn inode(&mut self, real: u64, kind: u32) -> u64 {
-        let place = self.add(real, kind);
-        if self.all[place].number == 0 {
-            self.numbers += 1;
-            self.all[place].number = self.numbers;
+    /// Returns the inode number that programs see for a file, assigning one on first use.
+    ///
+    /// `file_type` is the `S_IFMT` part of the file's mode. The real kernel may number each type separately.
+    pub fn inode(&mut self, real_inode: u64, file_type: u32) -> u64 {
+        let bucket = self.find_or_insert(real_inode, file_type);
+        let file = &mut self.buckets[bucket];
+        if file.ordinal == 0 {
+            self.inodes_assigned += 1;
+            file.ordinal = self.inodes_assigned;
         }
-        FIRST + u64::from(self.all[place].number - 1)
+        FIRST_INODE + u64::from(file.ordinal - 1)
     }
 
-    /// The owner of a file.
-    pub(crate) fn owner(&self, real: u64, kind: u32) -> Owner {
-        self.find(key(real, kind)).map_or([0; 2], |place| self.all[place].owner)
+    /// Returns the owner of a pipe, socket or in-memory file. It is root unless [`Self::set_owner`] changed it.
+    pub(crate) fn owner(&self, real_inode: u64, file_type: u32) -> Owner {
+        self.find(file_key(real_inode, file_type)).map_or(ROOT_OWNER, |bucket| self.buckets[bucket].owner)
     }
 
-    /// Gives a file to an owner.
-    pub(crate) fn give(&mut self, real: u64, kind: u32, owner: Owner) {
-        let place = self.add(real, kind);
-        self.all[place].owner = owner;
+    // RENAME give -> set_owner
+    /// Sets the user and group that own a pipe, socket or in-memory file.
+    pub(crate) fn give(&mut self, real_inode: u64, file_type: u32, owner: Owner) {
+        let bucket = self.find_or_insert(real_inode, file_type);
+        self.buckets[bucket].owner = owner;
     }
 
-    /// Gives the next file with this real inode a new number.
-    pub(crate) fn forget(&mut self, real: u64, kind: u32) {
-        if let Ok(place) = self.find(key(real, kind)) {
-            self.all[place].number = 0;
+    // RENAME forget -> forget_inode
+    /// Drops the synthetic inode number of a removed file, so that a file that reuses the real inode gets a new one.
+    pub(crate) fn forget(&mut self, real_inode: u64, file_type: u32) {
+        if let Ok(bucket) = self.find(file_key(real_inode, file_type)) {
+            self.buckets[bucket].ordinal = 0;
         }
     }
 
-    /// The place of a file, or the free one that it would get.
+    /// Returns `Ok` with the bucket that holds `key`, or `Err` with the empty bucket where it would be inserted.
     fn find(&self, key: u64) -> Result<usize, usize> {
-        let mut place = key as usize % PLACES;
-        while self.all[place].round == self.round + 1 {
-            if self.all[place].real == key {
-                return Ok(place);
+        let mut bucket = key as usize % BUCKETS;
+        while self.buckets[bucket].generation == self.generation + 1 {
+            if self.buckets[bucket].key == key {
+                return Ok(bucket);
             }
-            place = (place + 1) % PLACES;
+            bucket = (bucket + 1) % BUCKETS;
         }
-        Err(place)
+        Err(bucket)
     }
 
-    fn add(&mut self, real: u64, kind: u32) -> usize {
-        self.find(key(real, kind)).unwrap_or_else(|place| {
-            self.all[place] = Known { real: key(real, kind), number: 0, round: self.round + 1, owner: [0; 2] };
-            self.count += 1;
-            self.round += u32::from((self.count as usize).is_multiple_of(PLACES / 2));
-            place
-        })
+    /// Returns the bucket of a file. If the file is new, inserts it as root's, without a synthetic inode number.
+    fn find_or_insert(&mut self, real_inode: u64, file_type: u32) -> usize {
+        let key = file_key(real_inode, file_type);
+        let bucket = match self.find(key) {
+            Ok(bucket) => return bucket,
+            Err(empty_bucket) => empty_bucket,
+        };
+
+        self.buckets[bucket] = NamelessFile { key, ordinal: 0, generation: self.generation + 1, owner: ROOT_OWNER };
+        self.inserted += 1;
+        if (self.inserted as usize).is_multiple_of(BUCKETS / 2) {
+            self.generation += 1;
+        }
+        bucket
     }
 
-    /// Forgets all, because the machine starts again.
+    /// Forgets all files and restarts the numbering, for a new boot.
     pub fn clear(&mut self) {
-        (self.count, self.numbers, self.round) = (0, 0, self.round + 1);
+        self.inserted = 0;
+        self.inodes_assigned = 0;
+        self.generation += 1;
     }
 }
 
-fn key(real: u64, kind: u32) -> u64 {
-    real ^ u64::from(kind) << 48
+/// Combines a real inode number and the `S_IFMT` bits of a mode into a hash table key.
+fn file_key(real_inode: u64, file_type: u32) -> u64 {
+    real_inode ^ (u64::from(file_type) << 48)
 }

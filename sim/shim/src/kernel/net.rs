@@ -1,204 +1,192 @@
-//! Sockets with addresses.
+//! The simulated network's sockets: TCP, UDP and Netlink.
 //!
-//! Each socket of a program is one end of a real Unix socket, so buffers, readiness and the end of a
-//! connection follow the rules of the real kernel. The harness holds the other end, the *wire*, and
-//! moves bytes from wire to wire at simulated times. The model knows only what the real kernel does
-//! not: addresses, states and errors.
+//! Each socket of a program is backed by one end of a real Unix socket, so buffering, readiness and end-of-stream
+//! follow the rules of the real kernel. The harness holds the other end, the *wire*, and moves bytes between wires at
+//! simulated times. The model stores only what the real kernel does not know: addresses, states and errors.
+//!
+//! The shim tells the harness what programs did with their sockets by queueing [`Note`]s.
 //!
 //! | module | contents |
 //! |---|---|
-//! | `socket` | what the model knows of one socket |
-//! | `address` | addresses, and the hosts to which they belong |
-//! | `groups` | multicast |
-//! | `table` | finds sockets by inode or by port |
+//! | `socket` | the state of one socket |
+//! | `address` | IP addresses, and the machines that they belong to |
+//! | `ports` | binding to ports, `TIME_WAIT`, and finding the socket that receives a connection or a datagram |
+//! | `groups` | multicast and broadcast |
+//! | `table` | a hash table that finds sockets by inode or by port |
 
 pub mod address;
 mod groups;
+mod ports;
 mod socket;
 mod table;
 
 pub(crate) use self::groups::Member;
 pub use self::socket::{Protocol, Socket, State};
 use self::{
-    address::{Address, covers},
+    address::Address,
     groups::Groups,
-    table::Table,
+    ports::{TIME_WAIT_PORTS_MAX, TimeWaitPort},
+    table::SocketIndex,
 };
 use super::{clock::Clock, schedule::Schedule, version::Fix};
 use crate::abi::{SO_RCVBUF, SO_SNDBUF, SOL_SOCKET};
 
-/// The most sockets at a time. The harness needs a descriptor for each.
+/// The maximum number of live sockets on all machines. The harness needs a descriptor for each.
 pub const SOCKETS: usize = 16_000;
 
-/// The most hosts.
+/// The maximum number of simulated machines. A set of machines fits in a `u64` bit mask.
 pub const HOSTS: usize = 64;
 
-/// The notes that the harness may not have read.
+/// The capacity of [`Net::notes`], the queue of socket events that the harness has not yet read.
 pub const NOTES: usize = 1 << 14;
 
-/// The bytes that fill the buffer of a socket that is not connected yet, so that the real kernel
-/// does not call it writable.
+/// The harness gets the turn at once when fewer than this many entries are free in the queue of socket notes.
+const NOTES_HEADROOM: usize = 16;
+
+/// If a program creates a socket while more than this many notes are queued, the harness gets the turn at once. Each
+/// new socket is a connection to the harness, which must accept it before the real listen queue overflows.
+const NEW_SOCKET_NOTES_MAX: u32 = 1000;
+
+/// The number of filler bytes that the shim writes to a real socket so that the real kernel does not report it as
+/// writable, for example while it is still connecting.
 pub const FILL_BYTES: usize = 1 << 16;
 
-/// The size of the buffer of each real socket. Linux allows every user so much.
+/// The buffer size of each real socket. Linux allows this size without privileges.
 pub const REAL_BUFFER_BYTES: usize = 212_992;
 
-/// The keys of `SO_SNDBUF` and `SO_RCVBUF` among the options of a socket.
+/// The key of `SO_SNDBUF` for [`Socket::option`].
 pub const SEND_BUFFER: u32 = SOL_SOCKET << 16 | SO_SNDBUF;
-/// See [`SEND_BUFFER`].
+/// The key of `SO_RCVBUF` for [`Socket::option`].
 pub const RECEIVE_BUFFER: u32 = SOL_SOCKET << 16 | SO_RCVBUF;
 
-/// The space for the bytes that programs send without a real call, between two turns of the harness.
-const LETTERS_BYTES: usize = 1 << 18;
+/// The size of [`Net::letters`], the shared buffer through which small TCP writes reach the harness without a real
+/// system call. The harness empties it whenever it reads the notes.
+const MAIL_BUFFER_BYTES: usize = 1 << 18;
 
-/// The most bytes that one call sends in this way.
-const LETTER_BYTES: usize = 4096;
+/// The largest TCP write that goes through the shared buffer [`Net::letters`] instead of through the real socket.
+const MAILED_WRITE_BYTES_MAX: usize = 4096;
 
-/// The most bytes of one socket that are on their way like this. The rest goes through its buffer, which
-/// can be full.
-const MAILED_BYTES: u32 = 1 << 15;
+/// A socket stops sending through the shared buffer [`Net::letters`] while more than this many of the bytes that it
+/// sent that way are in flight. Further writes go through its real buffer, which can fill up and block the sender.
+const MAILED_IN_FLIGHT_BYTES_MAX: u32 = 1 << 15;
 
-/// The first port that the model gives to a socket without one, and their number.
-const FIRST_PORT: u16 = 32768;
-const PORTS: u16 = 28_000;
+/// The minimum latency between two machines. The harness gets the turn at most this long after a program sends.
+pub const DELAY_MIN_NS: u64 = 100_000;
 
-/// Something that the harness has to know.
+/// The latency within one machine. The wire delivers data that is due this soon immediately, so programs see this delay
+/// only if the harness gets its turn late; see `Schedule::deliver_locally`.
+pub const LOCAL_DELAY_NS: u64 = 10_000;
+
+/// The kind of socket event that a [`Note`] reports.
 #[repr(u32)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// A program made a socket.
+    /// A program created the socket.
     Made = 0,
-    /// It wants a connection.
+    /// A program called `connect` on a TCP socket.
     Connects,
-    /// It sent bytes, or so many datagrams.
+    /// A program wrote bytes or datagrams to the real socket.
     Sent,
-    /// It sent bytes that lie in [`Net::letters`], and not in its buffer.
+    /// A program sent bytes through [`Net::letters`] instead of the real socket.
     Mailed,
-    /// It has read, so there is space again.
+    /// A program read from a socket whose receive buffer was full, so the harness can deliver more.
     HasSpace,
-    /// It has set the size of its buffer, or an option of a connection while some are silent.
+    /// A program set the receive buffer size, or set a timeout option while [`Net::has_silence`] was true.
     HasOptions,
 }
 
-/// A note for the harness.
+/// A socket event that the shim reports to the harness.
 #[repr(C)]
 #[derive(Clone, Copy, Debug)]
 pub struct Note {
-    /// The kind.
+    /// The kind of event.
     pub kind: Kind,
-    /// The socket.
+    /// The socket's slot.
     pub socket: u32,
-    /// The time.
+    /// The simulated time of the event. If several sends were merged, this is the time of the first.
     pub at_ns: u64,
-    /// The number of bytes.
+    /// The number of bytes sent or, for a datagram socket, the number of datagrams.
     pub bytes: u64,
-    /// The calls that sent them.
+    /// The number of consecutive sends that were merged into this note.
     pub writes: u64,
 }
 
-/// A port that a connection keeps after its end (*TIME_WAIT*).
-#[repr(C)]
-#[derive(Clone, Copy, Debug)]
-struct Kept {
-    host: u32,
-    port: u16,
-    /// Whether sockets for a reused address may have it.
-    reuses_address: bool,
-    until_ns: u64,
-}
-
-/// The most ports that are kept. The oldest makes room.
-const KEPT: usize = 64;
-
-/// The time for which a port is kept.
-const KEPT_NS: u64 = 60_000_000_000;
-
-/// The network. All zeroes are a network without sockets.
+/// The sockets and clocks of all machines. When zeroed, it has no sockets.
 #[repr(C)]
 pub struct Net {
-    /// Slots beyond this one are free.
+    /// The number of socket slots that have ever been used. All slots from this one on are free.
     pub used: u32,
-    /// The number of notes.
+    /// The number of entries in `notes`.
     pub noted: u32,
-    /// Whether a program has closed a socket, or the like.
+    /// Whether a socket may have been closed or shut down, for example by a process exit, since the harness last
+    /// checked.
     pub has_closed: bool,
-    /// Whether some connections get no answers. The harness then has to know options of timeouts.
+    /// Whether any connection is *silent*, that is, gets no responses from its peer. The harness must then be told when
+    /// a program changes a timeout option.
     pub has_silence: bool,
-    /// The next free port of each host, less the first one.
-    ports: [u16; HOSTS],
-    /// The clock of each host.
+    /// For each machine, the ephemeral port that was assigned last, as an offset from the start of the ephemeral range.
+    last_ephemeral_ports: [u16; HOSTS],
+    /// The clock of each machine.
     pub clocks: [Clock; HOSTS],
-    /// The addresses that programs use for the hosts.
+    /// The IPv4 addresses that the user chose for the machines, if any.
     pub fixed: address::Fixed,
-    /// The sockets.
+    /// The sockets, indexed by slot.
     pub sockets: [Socket; SOCKETS],
-    /// The notes.
+    /// The socket events that the harness has not yet read, oldest first.
     pub notes: [Note; NOTES],
-    /// The bytes of the notes of the kind [`Kind::Mailed`], one after the other, and their number.
-    pub letters: [u8; LETTERS_BYTES],
-    /// The number of these bytes.
+    /// The data of the [`Kind::Mailed`] notes, concatenated in the order of the notes. Small TCP writes are passed to
+    /// the harness this way, which saves a real system call.
+    pub letters: [u8; MAIL_BUFFER_BYTES],
+    /// The number of bytes in use in `letters`.
     pub lettered: u32,
-    /// Free slots below `used`, and their number.
-    free: [u16; SOCKETS],
-    freed: u32,
-    by_inode: Table,
-    by_port: Table,
-    kept: [Kept; KEPT],
-    next_kept: u32,
+    /// A stack of the free socket slots below `used`.
+    free_slots: [u16; SOCKETS],
+    free_slot_count: u32,
+    /// Finds a socket by the inode of its real socket.
+    by_inode: SocketIndex,
+    /// Finds the sockets that are bound to a port, by machine, protocol and port number.
+    by_port: SocketIndex,
+    /// A ring of the ports that closed TCP connections still occupy.
+    time_wait_ports: [TimeWaitPort; TIME_WAIT_PORTS_MAX],
+    /// The index of the entry that was last added to `time_wait_ports`.
+    last_time_wait: u32,
     pub(crate) groups: Groups,
 }
 
-/// The shortest time from host to host. The harness gets the turn so long after a program has sent.
-pub const DELAY_MIN_NS: u64 = 100_000;
-
-/// The time within a host. The wire delivers at once what is due so soon, so programs see this delay only if the
-/// harness gets its turn late; see `Schedule::deliver_locally`.
-pub const LOCAL_DELAY_NS: u64 = 10_000;
-
-impl Schedule {
-    /// The running call has sent something within its host. Linux delivers that before the call returns, so the harness
-    /// gets the turn at the end of the call.
-    pub(crate) fn deliver_locally(&mut self) {
-        if self.has(Fix::InstantLoopback) {
-            self.harness_ns = self.harness_ns.min(self.now_ns);
-        }
-    }
-}
-
-fn port_key(host: u32, protocol: Protocol, port: u16) -> u64 {
-    u64::from(host) << 32 | (protocol as u64) << 16 | u64::from(port)
-}
-
 impl Net {
-    /// The socket with this real inode.
+    /// Returns the slot of the socket that is backed by the real socket with this inode.
     pub fn find(&self, inode: u64) -> Option<u32> {
-        let is_it = |slot: &u32| self.sockets[*slot as usize].inode == inode;
-        self.by_inode.candidates(inode).find(is_it)
+        self.by_inode.candidates(inode).find(|slot| self.sockets[*slot as usize].inode == inode)
     }
 
-    /// Adds a socket.
+    /// Adds an unconnected socket, and returns its slot. Returns `None` if the table is full.
     pub fn add(&mut self, host: u32, inode: u64, protocol: Protocol) -> Option<u32> {
-        // The harness does not notice when a program closes a socket whose connection was reset.
-        if let Some(old) = self.find(inode) {
-            self.remove(old);
+        // The harness does not notice when a program closes a socket whose connection was reset. Its entry can
+        // therefore still be here when the real kernel reuses the inode.
+        if let Some(stale_slot) = self.find(inode) {
+            self.remove(stale_slot);
         }
-        let slot = match self.freed.checked_sub(1) {
-            Some(last) => {
-                self.freed = last;
-                u32::from(self.free[last as usize])
-            }
-            None if (self.used as usize) < SOCKETS => {
-                self.used += 1;
-                self.used - 1
-            }
-            None => return None,
-        };
+        let slot = self.allocate_slot()?;
         self.sockets[slot as usize] = Socket::new(host, inode, protocol);
         self.by_inode.add(inode, slot);
         Some(slot)
     }
 
-    /// Adds a socket with a connection. It has the options of the one that listens.
+    /// Takes a free socket slot, preferably the one that was freed last. Returns `None` if all slots are in use.
+    fn allocate_slot(&mut self) -> Option<u32> {
+        if self.free_slot_count > 0 {
+            self.free_slot_count -= 1;
+            Some(self.free_slots[self.free_slot_count as usize].into())
+        } else if (self.used as usize) < SOCKETS {
+            self.used += 1;
+            Some(self.used - 1)
+        } else {
+            None
+        }
+    }
+
+    /// Adds the server's end of a new TCP connection, which inherits the options of the socket in slot `listener`.
+    /// Returns its slot, or `None` if the table is full.
     pub fn add_connected(&mut self, listener: u32, inode: u64, local: Address, peer: Address) -> Option<u32> {
         let listener = self.sockets[listener as usize];
         let slot = self.add(listener.host, inode, Protocol::Stream)?;
@@ -207,7 +195,7 @@ impl Net {
             inode,
             local,
             peer,
-            has_port: false,
+            is_bound: false,
             knows_result: true,
             is_accepted: false,
             backlog: 0,
@@ -217,191 +205,107 @@ impl Net {
         Some(slot)
     }
 
-    /// A socket has another real one.
+    /// Records that a socket is backed by a different real socket, as happens when it reconnects after being refused.
     pub fn set_inode(&mut self, slot: u32, inode: u64) {
-        if let Some(old) = self.find(inode).filter(|old| *old != slot) {
-            self.remove(old);
+        if let Some(stale_slot) = self.find(inode)
+            && stale_slot != slot
+        {
+            self.remove(stale_slot);
         }
-        let before = core::mem::replace(&mut self.sockets[slot as usize].inode, inode);
-        self.by_inode.remove(before, slot);
+        let old_inode = core::mem::replace(&mut self.sockets[slot as usize].inode, inode);
+        self.by_inode.remove(old_inode, slot);
         self.by_inode.add(inode, slot);
     }
 
-    /// Removes a socket that no program has any more.
+    /// Frees a socket's slot, along with its port and its multicast memberships. Does nothing if it is already free.
     pub fn remove(&mut self, slot: u32) {
         if self.sockets[slot as usize].state == State::Free {
             return;
         }
         self.release_port(slot);
-        self.groups.leave(|member| member.slot == slot);
+        self.groups.leave(|membership| membership.slot == slot);
+
         let socket = &mut self.sockets[slot as usize];
         socket.state = State::Free;
         self.by_inode.remove(socket.inode, slot);
-        self.free[self.freed as usize] = slot as u16;
-        self.freed += 1;
+        self.free_slots[self.free_slot_count as usize] = slot as u16;
+        self.free_slot_count += 1;
     }
 
-    /// Gives a socket an address of its own. Port zero stands for any free one. Returns false if
-    /// another socket has the port.
-    pub fn bind(&mut self, slot: u32, ip: u128, port: u16) -> bool {
-        let Socket { host, protocol, .. } = self.sockets[slot as usize];
-        let is_free = |net: &Self, port| {
-            let mut others = net.by_port.candidates(port_key(host, protocol, port));
-            !others.any(|other| net.conflicts(slot, other, ip, port))
-        };
-        let port = match port {
-            0 => {
-                let next = &mut self.ports[host as usize];
-                let first = *next;
-                let tried = (1..=PORTS).map(|step| FIRST_PORT + (first + step) % PORTS);
-                let found = tried.into_iter().find(|port| is_free(self, *port));
-                let Some(port) = found else { return false };
-                self.ports[host as usize] = port - FIRST_PORT;
-                port
-            }
-            port if is_free(self, port) => port,
-            _ => return false,
-        };
-        let socket = &mut self.sockets[slot as usize];
-        (socket.local, socket.has_port) = (Address { ip, port }, true);
-        self.by_port.add(port_key(host, protocol, port), slot);
-        true
-    }
-
-    /// Whether a socket cannot have an address because of another one.
-    fn conflicts(&self, slot: u32, other: u32, ip: u128, port: u16) -> bool {
-        let [one, other] = [slot, other].map(|slot| &self.sockets[slot as usize]);
-        let overlap = covers(other.local.ip, other.only_v6, ip) || covers(ip, one.only_v6, other.local.ip);
-        let reuse = one.reuses_address && other.reuses_address && other.state != State::Listening;
-        let share = one.shares_port && other.shares_port;
-        one.host == other.host
-            && one.protocol == other.protocol
-            && other.local.port == port
-            && overlap
-            && !reuse
-            && !share
-    }
-
-    /// Whether a socket can listen on its port, which several may have until then.
-    pub fn may_listen(&self, slot: u32) -> bool {
-        let Socket { host, protocol, local, .. } = self.sockets[slot as usize];
-        let mut others = self.by_port.candidates(port_key(host, protocol, local.port)).filter(|other| *other != slot);
-        !others.any(|other| {
-            self.sockets[other as usize].state == State::Listening && self.conflicts(slot, other, local.ip, local.port)
-        })
-    }
-
-    /// The program has closed a socket before the other end did. Its connection keeps the port.
-    pub fn keep_port(&mut self, slot: u32, now_ns: u64) {
-        let Socket { host, local: Address { port, .. }, reuses_address, has_port, .. } = self.sockets[slot as usize];
-        if has_port {
-            // No program asks for the port of a client again.
-            return;
+    /// Returns space in [`Net::letters`] for a write of `length` bytes, or `None` if it must go through the real
+    /// socket. The caller fills the space, and then commits it with a [`Kind::Mailed`] note.
+    pub fn letter(&mut self, slot: u32, length: usize) -> Option<&mut [u8]> {
+        if length > MAILED_WRITE_BYTES_MAX || self.sockets[slot as usize].mailed > MAILED_IN_FLIGHT_BYTES_MAX {
+            return None;
         }
-        let is_known = |kept: &&mut Kept| kept.host == host && kept.port == port && kept.until_ns > now_ns;
-        let place = match self.kept.iter_mut().find(is_known) {
-            Some(kept) => kept,
-            None => {
-                self.next_kept = (self.next_kept + 1) % KEPT as u32;
-                &mut self.kept[self.next_kept as usize]
-            }
-        };
-        *place = Kept { host, port, reuses_address, until_ns: now_ns + KEPT_NS };
+        let start = self.lettered as usize;
+        self.letters.get_mut(start..start + length)
     }
 
-    /// Whether a connection that has ended keeps the port that a socket wants.
-    pub fn is_kept(&self, slot: u32, port: u16, now_ns: u64) -> bool {
-        let Socket { host, protocol, reuses_address, .. } = self.sockets[slot as usize];
-        let mut kept = self.kept.iter().filter(|kept| kept.host == host && kept.port == port && kept.until_ns > now_ns);
-        protocol == Protocol::Stream && kept.any(|kept| !(reuses_address && kept.reuses_address))
-    }
-
-    /// A host has lost power, and knows nothing of old connections.
-    pub fn forget_kept(&mut self, host: u32) {
-        self.kept.iter_mut().filter(|kept| kept.host == host).for_each(|kept| kept.until_ns = 0);
-    }
-
-    /// The port of a socket becomes free.
-    pub fn release_port(&mut self, slot: u32) {
+    /// Reports an event on the socket in `slot` to the harness, and makes sure that it gets the turn in time to act.
+    pub fn note(&mut self, schedule: &mut Schedule, kind: Kind, slot: u32, bytes: u64) {
         let socket = &mut self.sockets[slot as usize];
-        if core::mem::take(&mut socket.has_port) {
-            self.by_port.remove(port_key(socket.host, socket.protocol, socket.local.port), slot);
-        }
-    }
-
-    /// The sockets of a host that receive what `from` sends to an address: those that are as exact as
-    /// possible. `choose` takes one of so many.
-    pub fn receiver(
-        &self,
-        host: u32,
-        protocol: Protocol,
-        from: Address,
-        to: Address,
-        choose: impl FnOnce(u64) -> u64,
-    ) -> Option<u32> {
-        let rank = |slot: &u32| {
-            let socket = &self.sockets[*slot as usize];
-            let fits = match protocol {
-                Protocol::Stream => socket.state == State::Listening,
-                _ => socket.state == State::Fresh || socket.state == State::Connected && socket.peer == from,
-            };
-            let is_it = fits && socket.host == host && socket.protocol == protocol && socket.receives(to);
-            let is_exact = u32::from(socket.local.ip == to.ip) + u32::from(socket.is_v6 != address::is_v4(to.ip));
-            is_it.then_some(1 + is_exact + 4 * u32::from(socket.state == State::Connected))
-        };
-        let all = || self.by_port.candidates(port_key(host, protocol, to.port));
-        let best = all().filter_map(|slot| rank(&slot)).max()?;
-        let equal = || all().filter(|slot| rank(slot) == Some(best));
-        let nth = match equal().count() {
-            1 => 0,
-            count => choose(count as u64),
-        };
-        equal().nth(nth as usize)
-    }
-
-    /// The place for bytes that a socket sends without a real call, if they are few. They count once there is
-    /// a note of them.
-    pub fn letter(&mut self, socket: u32, length: usize) -> Option<&mut [u8]> {
-        let is_small = length <= LETTER_BYTES && self.sockets[socket as usize].mailed <= MAILED_BYTES;
-        let from = self.lettered as usize;
-        self.letters.get_mut(from..from + length).filter(|_| is_small)
-    }
-
-    /// Tells the harness something, and gives it a turn soon.
-    pub fn note(&mut self, schedule: &mut Schedule, kind: Kind, socket: u32, bytes: u64) {
-        let at_ns = schedule.now_ns;
         if kind == Kind::Mailed {
             self.lettered += bytes as u32;
-            self.sockets[socket as usize].mailed += bytes as u32;
+            socket.mailed += bytes as u32;
         }
-        let sender = &mut self.sockets[socket as usize];
-        if matches!(kind, Kind::Sent | Kind::Mailed) && sender.protocol == Protocol::Stream {
-            sender.unsent += bytes as u32;
+        if is_send(kind) && socket.protocol == Protocol::Stream {
+            socket.unsent += bytes as u32;
         }
-        // Bytes that follow each other at once travel together.
-        let last = self.noted.checked_sub(1).map(|last| &mut self.notes[last as usize]);
-        match last
-            .filter(|last| matches!(kind, Kind::Sent | Kind::Mailed) && last.kind == kind && last.socket == socket)
+
+        self.push_note(Note { kind, socket: slot, at_ns: schedule.now_ns, bytes, writes: 1 });
+        self.schedule_harness(schedule, kind, slot);
+    }
+
+    /// Queues a socket event for the harness. Consecutive sends of the same kind on one socket are merged into one
+    /// note, so their bytes travel together.
+    fn push_note(&mut self, note: Note) {
+        if is_send(note.kind)
+            && let Some(last) = self.notes[..self.noted as usize].last_mut()
+            && last.kind == note.kind
+            && last.socket == note.socket
         {
-            Some(last) => (last.bytes, last.writes) = (last.bytes + bytes, last.writes + 1),
-            None => {
-                self.notes[self.noted as usize] = Note { kind, socket, at_ns, bytes, writes: 1 };
-                self.noted += 1;
-            }
+            last.bytes += note.bytes;
+            last.writes += 1;
+            return;
         }
+        self.notes[self.noted as usize] = note;
+        self.noted += 1;
+    }
+
+    /// Moves the harness's next turn forward, so that it handles a new note about the socket in `slot` in time.
+    fn schedule_harness(&self, schedule: &mut Schedule, kind: Kind, slot: u32) {
+        let now_ns = schedule.now_ns;
         if kind != Kind::Made {
-            let socket = &self.sockets[socket as usize];
+            let socket = &self.sockets[slot as usize];
             let is_local = socket.other_host() == Some(socket.host);
             let delay_ns = if is_local { LOCAL_DELAY_NS } else { DELAY_MIN_NS };
-            schedule.harness_ns = schedule.harness_ns.min(at_ns + delay_ns);
-            // Each datagram has a receiver of its own, so its sender decides.
+            schedule.harness_ns = schedule.harness_ns.min(now_ns + delay_ns);
+            // Each datagram has its own destination, so the code that sends datagrams makes this decision itself.
             if is_local && socket.protocol == Protocol::Stream && kind != Kind::HasOptions {
                 schedule.deliver_locally();
             }
         }
-        // The harness has to take new sockets before the real queue for them is full.
-        if self.noted as usize > NOTES - 16 || kind == Kind::Made && self.noted > 1000 {
-            schedule.harness_ns = at_ns;
+
+        let is_queue_almost_full = self.noted as usize > NOTES - NOTES_HEADROOM;
+        let must_accept_sockets = kind == Kind::Made && self.noted > NEW_SOCKET_NOTES_MAX;
+        if is_queue_almost_full || must_accept_sockets {
+            schedule.harness_ns = now_ns;
+        }
+    }
+}
+
+/// Returns whether a note of this kind reports data that a program sent.
+fn is_send(kind: Kind) -> bool {
+    matches!(kind, Kind::Sent | Kind::Mailed)
+}
+
+impl Schedule {
+    /// Gives the harness the turn at the end of the current call, which sent something to its own machine. Linux
+    /// delivers loopback traffic before the call returns. Does nothing in kernel versions without that fix.
+    pub(crate) fn deliver_locally(&mut self) {
+        if self.has(Fix::InstantLoopback) {
+            self.harness_ns = self.harness_ns.min(self.now_ns);
         }
     }
 }

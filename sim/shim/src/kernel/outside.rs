@@ -1,88 +1,130 @@
-//! The things that the model keeps because the real ones depend on the computer: inodes, and limits.
+//! Replacements for values that would otherwise depend on the host: resource limits, and the inode numbers and times of
+//! files outside the simulated disks.
 //!
-//! Inodes depend on the file system and on the order of installation. So programs get numbers in the order in
-//! which they first meet the files.
+//! Real inode numbers depend on the host's file system, and on the order in which its files were installed. Programs
+//! see synthetic numbers instead, which are assigned in the order in which programs first come across the files.
 
-use super::{process::PROCESSES, test_host::TestHost};
+use super::{process::PROCESSES, test_host::TestHost, trace::mix};
 use crate::abi::RLIM_NLIMITS;
 
-/// The places of the table of inodes. Only used pages take memory.
-const PLACES: usize = 1 << 17;
+/// The size of the hash table that maps real inodes to synthetic ones. Only the used pages take up memory.
+const INODE_BUCKETS: usize = 1 << 17;
 
-/// The folder of the real kernel's `/proc`. The `/proc` of a machine is a folder that the harness makes.
+/// The maximum number of files outside the simulated disks that get a synthetic inode number.
+pub(super) const SYNTHETIC_INODES_MAX: usize = INODE_BUCKETS / 2;
+
+/// Once the synthetic inode numbers run out, programs see real ones with this bit set, so that the two cannot collide.
+const REAL_INODE_FLAG: u64 = 1 << 62;
+
+/// The device number that marks a removed entry in the inode table. It matches no real file.
+const REMOVED_DEVICE: u64 = u64::MAX;
+
+/// Where the real `/proc` is mounted. A machine's own `/proc` is an ordinary directory that the harness generates.
 pub const REAL_PROC: &str = "/machine/proc";
 
-/// The folder in which programs find added libraries.
+/// The directory in which programs find the libraries that the harness adds.
 pub const LIBRARIES: &str = "/usr/lib";
 
-/// The folder that has them.
+/// The directory that really holds the added libraries. The shim looks here if a file is missing from [`LIBRARIES`].
 pub const ADDED_LIBRARIES: &str = "/machine/made/lib";
 
-/// The limits, and the files that are not on the simulated disk. Zeroes mean that programs have met none.
+/// The synthetic inode number that programs see for one file outside the simulated disks.
+#[repr(C)]
+#[derive(Clone, Copy)]
+struct InodeMapping {
+    /// The real device number, or [`REMOVED_DEVICE`].
+    device: u64,
+    real_inode: u64,
+    /// The number that programs see, or zero if this bucket of the hash table is empty.
+    synthetic_inode: u64,
+}
+
+/// The settings for the one machine, if any, whose programs see the modification times of host files.
+#[repr(C)]
+#[derive(Clone, Copy)]
+struct RealTimes {
+    /// The index of that simulated machine.
+    host: u64,
+    /// The real time at which the run began, or zero if no machine sees real times.
+    began_ns: u64,
+    /// The simulated wall-clock time that is shown for files that were modified after `began_ns`.
+    changed_ns: u64,
+}
+
+/// The resource limits of processes, and the metadata of files outside the simulated disks. It is empty when zeroed.
 #[repr(C)]
 pub struct Outside {
     /// The device number of [`REAL_PROC`].
     pub proc: u64,
-    /// The device number of the file system with `/etc`, `/proc` and `/sys`.
+    /// The device number of the file system that holds the synthetic `/etc`, `/proc` and `/sys`.
     pub made: u64,
-    /// The real inode of the file that is standard error.
+    /// The real inode of the file that serves as standard error.
     pub errors: u64,
-    /// The soft and hard limits of each process, by position.
+    // RENAME limits -> rlimits
+    /// The soft and hard resource limits that programs see, indexed by process slot and `RLIMIT_*` number. The limit on
+    /// open files is in `Schedule::open_file_limits` instead.
     pub(crate) limits: [[[usize; 2]; RLIM_NLIMITS]; PROCESSES],
-    /// For a host whose programs see the times of the real files: that host, the real time at which its run began,
-    /// and the simulated time that the files get which have changed since then.
-    real_times: [u64; 3],
-    /// The machine of a team's own test.
+    real_times: RealTimes,
+    /// The state of the machine that runs a user's own test, if there is one.
     pub test: TestHost,
-    count: u64,
-    /// The device, the real inode, and the number that programs see.
-    inodes: [[u64; 3]; PLACES],
+    /// The number of synthetic inode numbers assigned so far.
+    inode_count: u64,
+    /// A hash table with linear probing, keyed by device and real inode.
+    inodes: [InodeMapping; INODE_BUCKETS],
 }
 
 impl Outside {
-    /// Lets the programs of a host see when the real files were modified, as build tools need it. A file that changes
-    /// from the real time `began_ns` on has the time `changed_ns`.
+    /// Lets the programs on the machine `host` see the modification times of host files, which build tools rely on.
+    ///
+    /// A file that is modified at or after the real time `began_ns` shows `changed_ns` instead, because its real time
+    /// would differ between runs.
     pub fn show_real_times(&mut self, host: u32, began_ns: u64, changed_ns: u64) {
-        self.real_times = [host.into(), began_ns, changed_ns];
+        self.real_times = RealTimes { host: host.into(), began_ns, changed_ns };
     }
 
-    /// The time that a host sees for a real file, if it sees real times.
+    /// Converts the real modification time of a host file into the one that programs on the machine `host` see. Returns
+    /// `None` unless [`Self::show_real_times`] was called for that machine.
     pub(crate) fn modified_ns(&self, host: u32, real_ns: u64) -> Option<u64> {
-        let [shown_to, began_ns, changed_ns] = self.real_times;
-        let old_ns = || self.test.dates(host).unwrap_or_default().shown_ns(real_ns);
-        (began_ns != 0 && shown_to == u64::from(host)).then(|| if real_ns < began_ns { old_ns() } else { changed_ns })
-    }
-
-    /// The inode that programs see. When the table is half full, further files show their real ones.
-    pub fn inode(&mut self, device: u64, real: u64) -> u64 {
-        let place = self.place(device, real);
-        if self.inodes[place][2] == 0 {
-            if self.count as usize >= PLACES / 2 {
-                return real | 1 << 62;
-            }
-            self.count += 1;
-            self.inodes[place] = [device, real, self.count + 1];
+        let RealTimes { host: enabled_host, began_ns, changed_ns } = self.real_times;
+        if began_ns == 0 || enabled_host != u64::from(host) {
+            return None;
         }
-        self.inodes[place][2]
+        if real_ns >= began_ns {
+            return Some(changed_ns);
+        }
+        Some(self.test.dates(host).unwrap_or_default().shown_ns(real_ns))
     }
 
-    /// Gives the next file with this real inode a new number.
-    pub(crate) fn forget_inode(&mut self, device: u64, real: u64) {
-        const NO_DEVICE: u64 = u64::MAX;
-        // A used place stays used, because the search for other files may pass it.
-        let place = self.place(device, real);
-        self.inodes[place][0] = NO_DEVICE;
-    }
-
-    /// The place of a file in the table of inodes, or the free one that it would get.
-    fn place(&self, device: u64, real: u64) -> usize {
-        let mut place = (super::trace::mix(device, real) >> 8) as usize % PLACES;
-        loop {
-            let [known_device, known, number] = self.inodes[place];
-            if number == 0 || (known_device, known) == (device, real) {
-                return place;
+    /// Returns the inode number that programs see for a file, assigning one on first use. Once the table is half full,
+    /// further files show their real number, with a high bit set.
+    pub fn inode(&mut self, device: u64, real_inode: u64) -> u64 {
+        let bucket = self.find_bucket(device, real_inode);
+        if self.inodes[bucket].synthetic_inode == 0 {
+            if self.inode_count as usize >= SYNTHETIC_INODES_MAX {
+                return real_inode | REAL_INODE_FLAG;
             }
-            place = (place + 1) % PLACES;
+            self.inode_count += 1;
+            self.inodes[bucket] = InodeMapping { device, real_inode, synthetic_inode: self.inode_count + 1 };
+        }
+        self.inodes[bucket].synthetic_inode
+    }
+
+    /// Drops the synthetic inode number of a removed file, so that a file that reuses the real inode gets a new one.
+    pub(crate) fn forget_inode(&mut self, device: u64, real_inode: u64) {
+        // The bucket must stay occupied, because the probe sequences of other files may run through it.
+        let bucket = self.find_bucket(device, real_inode);
+        self.inodes[bucket].device = REMOVED_DEVICE;
+    }
+
+    /// Returns the bucket of the inode table that holds a file, or the empty one where the file would be inserted.
+    fn find_bucket(&self, device: u64, real_inode: u64) -> usize {
+        let mut bucket = (mix(device, real_inode) >> 8) as usize % INODE_BUCKETS;
+        loop {
+            let mapping = &self.inodes[bucket];
+            if mapping.synthetic_inode == 0 || (mapping.device == device && mapping.real_inode == real_inode) {
+                return bucket;
+            }
+            bucket = (bucket + 1) % INODE_BUCKETS;
         }
     }
 }

@@ -1,7 +1,10 @@
-//! The time that disks take, and the calls after which the harness gets the turn at once.
+//! Sync latency, and the calls at which the harness can inject a fault or suspend a thread.
 //!
-//! A sync that takes time leaves a window in which other threads go on, although nothing is durable yet. A fault can
-//! strike at a call only if nothing runs between the call and the harness.
+//! While a slow sync is in progress, other threads keep running although nothing is durable yet.
+//!
+//! To inject a fault right after a call, the harness must get the turn before any other thread runs. It therefore says
+//! here which calls it *watches*. At such a call, it can also start a *hold*, which keeps the calling thread suspended
+//! in the call while the other threads run.
 
 use super::{
     Kernel,
@@ -11,44 +14,64 @@ use super::{
     schedule::{Key, State, Wait, WaitKind},
 };
 
-/// The beginning of the note about a message. `<` or `>`, and the number of the other host follow.
+/// The prefix of the note that reports a network message in the record. It is followed by `>` for a sent message or `<`
+/// for a received one, and by the index of the other machine.
 pub const MESSAGE: &str = "\0message ";
 
-/// The most threads that stay in a call at one time.
-const HOLDS: usize = 8;
+/// The maximum number of holds (thread suspensions) that the harness has ordered and their threads have not yet begun.
+const PENDING_HOLDS_MAX: usize = 8;
 
-/// The wait of a held thread. Only its bits tell it from any other wait for a time.
+// RENAME HELD -> HOLD_WAIT
+/// The wait of a thread that a `hold` step has suspended. Its `bits` distinguish it from an ordinary sleep, so that
+/// [`Kernel::end_holds`] can wake it early.
 pub(crate) const HELD: Wait = Wait { kind: WaitKind::Time, bits: 1, key: Key::NONE };
 
-/// The pace of all disks. At first, no call takes time, and none is watched.
+/// The harness's order to suspend a thread in its current call. The thread picks it up when it next gets the turn.
+#[repr(C)]
+#[derive(Clone, Copy, Debug)]
+struct PendingHold {
+    tid: u32,
+    /// The simulated time at which the thread may continue.
+    until_ns: u64,
+}
+
+impl PendingHold {
+    /// An unused entry in the table of holds.
+    const NONE: Self = Self { tid: 0, until_ns: 0 };
+}
+
+/// The sync latency of the disks, and the calls that the harness watches. Initially, syncs take no time, and no call is
+/// watched.
 #[repr(C)]
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Pace {
-    /// The mean time of a sync.
+    /// The mean duration of a sync.
     pub sync_ns: u64,
-    /// The time before which no sync of each host ends.
+    /// For each machine, the simulated time before which none of its syncs completes.
     pub stalled_until_ns: [u64; HOSTS],
-    /// The kinds of entries that give the harness the turn, with one bit for each [`Kind`].
+    /// A bit mask of the [`Kind`]s of record entries that the harness watches. A call that writes such an entry gives
+    /// the harness the turn before it returns.
     pub watched_kinds: u32,
-    /// The hosts on which they do so, with one bit for each.
+    /// A bit mask of the simulated machines whose calls are watched.
     pub watched_hosts: u64,
-    /// Whether the messages of these hosts do so, too.
+    /// Whether calls that send or receive network messages are watched too.
     pub watches_messages: bool,
-    /// Whether the running call has made such an entry.
+    /// Whether the current call did something that the harness watches, and so must give it the turn.
     pub has_news: bool,
-    /// The id of the thread that has made the last one.
+    /// The ID of the thread that last gave the harness the turn at a watched call or function.
     pub reporter: u32,
-    /// Threads that stay in such a call, by id, each until a time.
-    holds: [(u32, u64); HOLDS],
-    /// The number of times that the holds of each host have been ended early.
-    releases: [u32; HOSTS],
-    /// The calls that can fail, as far as the harness watches them.
+    pending_holds: [PendingHold; PENDING_HOLDS_MAX],
+    /// For each machine, how many times [`Kernel::end_holds`] has released its suspended threads.
+    hold_release_counts: [u32; HOSTS],
+    // RENAME failing -> failable_calls
+    /// The calls that the harness watches before they run, so that it can make them fail.
     #[doc(hidden)]
     pub failing: Failing,
 }
 
 impl Pace {
+    /// The initial state, in which syncs take no time, and no call is watched.
     pub(super) const NONE: Self = Self {
         sync_ns: 0,
         stalled_until_ns: [0; HOSTS],
@@ -57,43 +80,53 @@ impl Pace {
         watches_messages: false,
         has_news: false,
         reporter: 0,
-        holds: [(0, 0); HOLDS],
-        releases: [0; HOSTS],
+        pending_holds: [PendingHold::NONE; PENDING_HOLDS_MAX],
+        hold_release_counts: [0; HOSTS],
         failing: Failing::NONE,
     };
 
-    /// The last reporter stays in its call until a time. It takes the place of the hold that ends first.
+    /// Suspends the thread [`Pace::reporter`] in its call until the simulated time `until_ns`. If the table of pending
+    /// holds is full, this replaces the one that ends first.
     pub fn hold(&mut self, until_ns: u64) {
-        if let Some(hold) = self.holds.iter_mut().min_by_key(|hold| hold.1) {
-            *hold = (self.reporter, until_ns);
+        if let Some(hold) = self.pending_holds.iter_mut().min_by_key(|hold| hold.until_ns) {
+            *hold = PendingHold { tid: self.reporter, until_ns };
         }
     }
 
-    /// Takes away the hold of a thread, which may go on with another goroutine. Returns its end, or zero.
-    pub(crate) fn take_hold(&mut self, thread: u32) -> u64 {
-        let until_ns = self.held_until_ns(thread);
-        self.holds.iter_mut().filter(|hold| hold.0 == thread).for_each(|hold| *hold = (0, 0));
+    /// Removes the harness's order to suspend the thread `tid`. Returns the time until which it was to be suspended, or
+    /// zero if there is no such order.
+    ///
+    /// The order is removed because the shim may suspend only a goroutine, while the thread goes on to run others.
+    pub(crate) fn take_hold(&mut self, tid: u32) -> u64 {
+        let until_ns = self.held_until_ns(tid);
+        for hold in &mut self.pending_holds {
+            if hold.tid == tid {
+                *hold = PendingHold::NONE;
+            }
+        }
         until_ns
     }
 
-    /// The time until which a thread stays in its call.
-    pub fn held_until_ns(&self, thread: u32) -> u64 {
-        self.holds.iter().filter(|hold| hold.0 == thread).map(|hold| hold.1).max().unwrap_or(0)
+    /// Returns the end of the thread's pending hold, or zero if it has none.
+    pub fn held_until_ns(&self, tid: u32) -> u64 {
+        self.pending_holds.iter().filter(|hold| hold.tid == tid).map(|hold| hold.until_ns).max().unwrap_or(0)
     }
 }
 
 impl Kernel {
-    /// The running call makes an entry of the record.
+    /// Notes that the current call writes a record entry of this kind. Sets [`Pace::has_news`] if the harness watches
+    /// such entries on this machine.
     pub fn notice_entry(&mut self, kind: Kind) {
-        let pace = &mut self.pace;
-        pace.has_news |=
-            pace.watched_kinds >> kind as u32 & 1 != 0 && pace.watched_hosts >> self.schedule.host() & 1 != 0;
+        let is_watched_kind = self.pace.watched_kinds >> kind as u32 & 1 != 0;
+        if is_watched_kind && self.pace.watched_hosts >> self.schedule.host() & 1 != 0 {
+            self.pace.has_news = true;
+        }
     }
 
-    /// Ends the holds of all threads and goroutines of a host.
+    /// Releases all threads and goroutines that `hold` steps have suspended on the machine `host`.
     #[doc(hidden)]
     pub fn end_holds(&mut self, host: u32) {
-        self.pace.releases[host as usize] += 1;
+        self.pace.hold_release_counts[host as usize] += 1;
         for slot in 0..self.schedule.threads_used {
             let thread = self.schedule.threads[slot as usize];
             if thread.state == State::Free || self.schedule.processes[thread.process as usize].host != host {
@@ -106,16 +139,25 @@ impl Kernel {
         }
     }
 
-    /// A number that changes when the holds of the running thread's host end early.
+    // RENAME releases -> hold_release_count
+    /// Returns how many times [`Kernel::end_holds`] was called for the running thread's machine. A suspended thread or
+    /// goroutine knows that it was released early when this number changes.
     pub(crate) fn releases(&self) -> u32 {
-        self.pace.releases[self.schedule.host() as usize]
+        self.pace.hold_release_counts[self.schedule.host() as usize]
     }
 
-    /// The time at which a sync ends that begins now. It takes between half and one and a half times the mean.
+    /// Returns the simulated time at which a sync that starts now completes.
+    ///
+    /// A sync with something to write takes between 0.5 and 1.5 times [`Pace::sync_ns`], and any other takes no time.
+    /// Neither completes while the machine's disk is stalled.
     pub fn sync_end_ns(&mut self, has_work: bool) -> u64 {
-        let (mean_ns, now_ns) = (if has_work { self.pace.sync_ns } else { 0 }, self.schedule.now_ns);
-        let stalled_ns = self.pace.stalled_until_ns.get(self.schedule.host() as usize).copied().unwrap_or(0);
-        let spread = now_ns.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 24;
-        stalled_ns.max(now_ns + mean_ns / 2 + spread % mean_ns.max(1))
+        let now_ns = self.schedule.now_ns;
+        let mean_ns = if has_work { self.pace.sync_ns } else { 0 };
+        // The jitter is a hash of the start time, so it consumes no number from a random stream.
+        let time_hash = now_ns.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 24;
+        let end_ns = now_ns + mean_ns / 2 + time_hash % mean_ns.max(1);
+
+        let stalled_until_ns = self.pace.stalled_until_ns.get(self.schedule.host() as usize).copied().unwrap_or(0);
+        end_ns.max(stalled_until_ns)
     }
 }

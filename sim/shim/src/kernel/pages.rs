@@ -1,82 +1,90 @@
-//! The shim's requests to the harness about the pages of a mapped file, and the answers.
+//! Lets the shim ask the harness which pages of a memory-mapped file may have changed.
 //!
-//! `lseek` finds the holes of a file, and `/proc/PID/pagemap` the pages that a process has touched. Both need a
-//! descriptor. The shim cannot keep one, because the program would see it, and closing that of a file would release the
-//! program's locks. So the harness keeps them.
+//! The shim detects writes through a mapping by comparing it with a copy. For a large mapping, it wants to skip the
+//! holes, which `lseek` finds, and the pages that no process touched, which `/proc/PID/pagemap` shows. Both need a
+//! descriptor. The shim cannot keep one open, because the program would see it, and because closing a descriptor for a
+//! file releases the program's locks on that file. So the harness keeps them; see `mapped` in `machine`.
 
-/// The most pages of one answer. Only the used part takes memory.
-const ANSWERED_MAX: usize = 1 << 14;
+/// The maximum number of pages in one response from the harness. Only the used part takes up memory.
+const RESPONSE_PAGES_MAX: usize = 1 << 14;
 
-/// The size of the filter for inodes. Inodes that share a place only cause needless requests.
-const FILTER_PLACES: usize = 4096;
+/// The size of the filter that tells whether a file may have a large writable mapping. Inodes are reduced modulo this
+/// number, and a collision only causes needless requests to the harness.
+const MAPPED_FILTER_SIZE: usize = 4096;
 
-/// The number of a mapping whose page table the harness does not read.
+/// The value of [`Pages::watch`] for a mapping whose page table the harness does not read.
 pub const UNWATCHED: u64 = 0;
 
-/// The last request about a mapped file on the disk, and its answer.
+/// The shim's latest request about a mapped file on a simulated disk, and the harness's response.
 #[repr(C)]
 #[non_exhaustive]
 pub struct Pages {
-    /// The kind of the request.
+    /// The kind of request.
     pub request: Request,
-    /// The file.
+    /// The inode of the file.
     pub inode: u64,
-    /// The first page of the request, and the one behind its last.
+    /// The first page of the file that the request covers, and the page after the last.
     pub range: [u64; 2],
-    /// The running thread's descriptor of the file if it is mapping the file now, and -1 otherwise.
+    /// The running thread's descriptor for the file if it is mapping the file right now, and -1 otherwise.
     pub descriptor: i32,
     /// The address of the mapping.
     pub address: u64,
-    /// The number that the harness has given to the mapping, or [`UNWATCHED`].
+    /// The ID that the harness assigned to the mapping, or [`UNWATCHED`].
     pub watch: u64,
-    /// Whether a file with such an inode may have a large writable mapping.
-    is_mapped: [bool; FILTER_PLACES],
-    count: usize,
-    found: [u64; ANSWERED_MAX],
+    /// For each inode modulo the filter size, whether such a file has ever had a large writable mapping.
+    mapped_filter: [bool; MAPPED_FILTER_SIZE],
+    response_length: usize,
+    /// The numbers of the pages that may have changed, in ascending order.
+    response: [u64; RESPONSE_PAGES_MAX],
 }
 
-/// The kinds of requests.
+/// A kind of request about a mapped file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u32)]
 #[non_exhaustive]
 pub enum Request {
-    /// The process has a new small mapping, of which the shim compares all pages.
+    /// Reports a new small mapping. The shim always compares all of its pages.
     MapSmall,
-    /// The process has a new large mapping. The answer is its number.
+    /// Reports a new large mapping. The harness responds with its ID in [`Pages::watch`].
     Map,
-    /// A large mapping ends.
+    /// Reports that a large mapping was removed.
     Unmap,
-    /// The pages may have changed, although no page table shows it.
+    /// Reports that the pages may have changed in a way that no page table shows.
     Change,
-    /// The answer is the pages that may have changed since the last such request for this mapping.
+    /// Asks for the pages that may have changed since the last such request for this mapping.
     List,
-    /// The answer is the rest of that list.
+    /// Asks for the next part of a list that did not fit into one response.
     ListMore,
 }
 
 impl Pages {
-    /// Stores the first of some pages, which are in ascending order.
+    /// Stores the harness's response: as many of `pages` as fit. They must be in ascending order.
     pub fn answer(&mut self, pages: impl Iterator<Item = u64>) {
-        self.count = self.found.iter_mut().zip(pages).map(|(place, page)| *place = page).count();
+        self.response_length = 0;
+        for (entry, page) in self.response.iter_mut().zip(pages) {
+            *entry = page;
+            self.response_length += 1;
+        }
     }
 
-    /// Notes that a file has a large writable mapping.
+    /// Notes that a file has a large writable mapping, so that other changes to it are reported to the harness.
     pub(crate) fn note_mapped(&mut self, inode: u64) {
-        self.is_mapped[inode as usize % FILTER_PLACES] = true;
+        self.mapped_filter[inode as usize % MAPPED_FILTER_SIZE] = true;
     }
 
-    /// Whether a file may have one.
+    /// Returns whether a file may have a large writable mapping. There can be false positives, but no false negatives.
     pub(crate) fn may_be_mapped(&self, inode: u64) -> bool {
-        self.is_mapped[inode as usize % FILTER_PLACES]
+        self.mapped_filter[inode as usize % MAPPED_FILTER_SIZE]
     }
 
-    /// A page of the answer, by position.
-    pub(crate) fn get(&self, position: usize) -> Option<u64> {
-        self.found[..self.count].get(position).copied()
+    // RENAME get -> listed_page
+    /// Returns the page number at `index` in the harness's list of possibly changed pages, or `None` past its end.
+    pub(crate) fn get(&self, index: usize) -> Option<u64> {
+        self.response[..self.response_length].get(index).copied()
     }
 
-    /// The page with which the next question begins, if the answer had no room for all.
+    /// If the response is full, returns the page at which the next [`Request::ListMore`] must start.
     pub fn rest(&self) -> Option<u64> {
-        self.get(ANSWERED_MAX - 1).map(|last| last + 1)
+        self.get(RESPONSE_PAGES_MAX - 1).map(|last_page| last_page + 1)
     }
 }

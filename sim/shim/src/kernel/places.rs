@@ -1,107 +1,128 @@
-//! The *places* of a run: the instructions in front of which a thread can stall.
+//! The *stall points* of a run: the instructions before which a thread can be made to stall, to expose races.
 //!
-//! The harness finds them when a process first needs them; see `places` of the crate `machine`.
+//! The harness finds them by decoding a process's code when the process first needs them, and stores them here. At any
+//! time, only a selection of them has a breakpoint. The [`stalls`](super::stalls) module makes that selection.
+// RENAME-FILE stall_points
 
 use super::{random::Random, trace::mix};
 
-/// The most places of a run. Files that come later get none.
+// RENAME PLACES -> STALL_POINTS_MAX
+/// The maximum number of stall points in a run. A file whose stall points do not fit gets none.
 pub const PLACES: usize = 1 << 21;
 
-/// The most mappings with places in one process.
+// RENAME MAPPINGS -> MAPPINGS_MAX
+/// The maximum number of code mappings with stall points in one process.
 pub const MAPPINGS: usize = 32;
 
-/// The number of a register that an address does not have. Others have the numbers of the instruction set.
+/// Marks an [`Operand`] as having no base or no index register. Real registers have their x86-64 numbers, 0 to 15.
 pub const NO_REGISTER: u8 = 16;
 
-/// The base of an address that is relative to the beginning of its instruction.
+// RENAME INSTRUCTION -> INSTRUCTION_POINTER
+/// The base register of an [`Operand`] whose address is relative to the start of its own instruction.
 pub const INSTRUCTION: u8 = 17;
 
-/// The kinds of places.
+/// How many more times the share of selected stall points is halved in CPython's interpreter loop. Every bytecode runs
+/// through the same few instructions, so the loop gets fewer stall points, each of which may be hit more often.
+const INTERPRETER_EXTRA_HALVINGS: u32 = 3;
+
+/// The kind of instruction at a stall point.
 #[repr(u8)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Kind {
-    /// It reads memory outside of the stack.
+    /// An instruction that reads memory outside the stack.
     #[default]
     Read = 0,
-    /// It may write such memory.
+    /// An instruction that may write memory outside the stack.
     Write,
-    /// It has the prefix `lock`, or is `xchg`.
+    /// An instruction with the `lock` prefix, or `xchg`.
     Atomic,
-    /// A call. Its first argument stands for the memory that it uses.
+    /// A function call. Its first argument is taken as the address of the memory that it accesses.
     Call,
-    /// An instruction of the loop in which CPython interprets its bytecode.
+    /// An instruction in the loop in which CPython interprets bytecode.
     Interpreter,
-    /// `pause`, with which a thread waits in a loop. No round chooses it.
+    /// A `pause` instruction, which marks a spin loop. It is never selected for a stall. The shim sets a breakpoint on
+    /// it to notice threads that spin while another thread stalls.
     Pause,
 }
 
-/// An instruction.
+// RENAME Place -> StallPoint
+/// An instruction before which a thread can be made to stall.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct Place {
-    /// Its position in the file.
+    /// The file offset of the instruction.
     pub offset: u32,
-    /// The hash from which its stalls are drawn. It stays the same in another build, unless its function changes.
+    /// The hash that seeds all random choices about this stall point. It stays the same in another build of the
+    /// program, unless the enclosing function changes.
     pub key: u32,
-    /// The byte that `int3` replaces.
+    /// The original byte that `int3` replaces.
     pub byte: u8,
-    /// Its kind.
+    /// The kind of instruction.
     pub kind: Kind,
-    /// The memory that it uses.
+    /// The memory that the instruction accesses.
     pub operand: Operand,
-    /// Its hits in the round of its last one, that round, and all its hits.
-    pub(crate) count: u8,
-    pub(crate) round: u32,
+    /// How many times threads hit this stall point in the round `last_hit_round`.
+    pub(crate) hits_in_round: u8,
+    /// The [`Selection::round`] in which a thread last hit this stall point, or zero.
+    pub(crate) last_hit_round: u32,
+    // RENAME hits -> total_hits
+    /// How many times threads hit this stall point in the whole run. It gives each hit its own random numbers.
     pub(crate) hits: u32,
 }
 
-/// The address `base + index * scale + displacement`.
+/// The memory operand of an instruction. Its address is `base + index * scale + displacement`.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct Operand {
-    /// A constant.
+    /// The constant part of the address.
     pub displacement: i32,
-    /// A register, [`NO_REGISTER`] or [`INSTRUCTION`].
+    /// A register number, [`NO_REGISTER`] or [`INSTRUCTION_POINTER`].
     pub base: u8,
-    /// A register, or [`NO_REGISTER`].
+    /// A register number, or [`NO_REGISTER`].
     pub index: u8,
-    /// The factor of the index.
+    /// The factor by which the index register is multiplied.
     pub scale: u8,
 }
 
-/// A mapping of a file with places.
+/// A process's memory mapping of a file that contains stall points.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct Mapping {
-    /// Its addresses.
+    /// The start and end address of the mapping.
     pub addresses: [usize; 2],
-    /// The position of its first byte in the file.
+    /// The file offset of the mapping's first byte.
     pub offset: usize,
-    /// The range of its places, which are in the order of their offsets.
+    // RENAME places -> point_range
+    /// The start and end of the mapping's stall points in [`StallPointTable::points`]. They are sorted by offset.
     pub places: [usize; 2],
-    /// The same for its instructions `pause`.
+    // RENAME pauses -> pause_range
+    /// The start and end of the mapping's `pause` instructions in [`StallPointTable::points`], also sorted by offset.
     pub pauses: [usize; 2],
 }
 
-/// The mappings of one process.
+/// The code mappings of one process that contain stall points.
 #[repr(C)]
 #[derive(Clone, Copy)]
 #[non_exhaustive]
 pub struct Mappings {
-    /// The mappings, and their number.
+    // RENAME all -> entries
+    /// The mappings. Only the first `count` are valid.
     pub all: [Mapping; MAPPINGS],
-    /// See `all`.
+    // RENAME used -> count
+    /// The number of valid mappings in `entries`.
     pub used: usize,
-    /// The addresses of CPython's runtime, which has the global interpreter lock.
+    // RENAME interpreter -> python_runtime
+    /// The start and end address of CPython's runtime state, which contains the global interpreter lock. Both are zero
+    /// in other programs.
     pub interpreter: [usize; 2],
 }
 
 impl Mappings {
-    /// No mapping.
+    /// An empty list of mappings.
     pub const NONE: Self = Self {
         all: [Mapping { addresses: [0; 2], offset: 0, places: [0; 2], pauses: [0; 2] }; MAPPINGS],
         used: 0,
@@ -109,51 +130,62 @@ impl Mappings {
     };
 }
 
-/// All places. Zeroes mean that there are none.
+// RENAME Places -> StallPointTable
+/// The stall points of all executables and libraries that the harness has decoded. It is empty when zeroed.
 #[repr(C)]
 #[non_exhaustive]
 pub struct Places {
-    /// The harness's answer to the last process that has asked.
+    // RENAME answer -> response
+    /// The harness's response to the last process that asked for its stall points.
     pub answer: Mappings,
-    /// The places of all files.
+    // RENAME all -> points
+    /// The stall points and `pause` instructions. Those of one file are contiguous.
     pub all: [Place; PLACES],
 }
 
-/// The places that have a breakpoint in a round. The default has none.
+// RENAME Choice -> Selection
+/// A rule that selects the stall points that have a breakpoint during one *round*, a period of the run. The default
+/// selects none.
 #[repr(C)]
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Choice {
+    /// The seed of this round's random choices.
     pub seed: u64,
-    /// The round, from 1 on.
+    /// The number of the round, counting from 1.
     pub round: u32,
-    /// The share of chosen places is halved so many times. Each halving keeps a part of those before.
+    /// One in `2^halvings` stall points is selected. A higher value selects a subset of what a lower value does.
     pub halvings: u32,
-    /// The kinds of places, as bits.
+    /// A bit mask of the [`Kind`]s of stall points that can be selected.
     pub kinds: u8,
-    /// A place loses its breakpoint after so many hits in a round, so that a hot loop soon has its full speed.
+    /// A stall point loses its breakpoint after this many hits in the round, so that a hot loop soon runs at full
+    /// speed again.
     pub hits_max: u8,
 }
 
 impl Choice {
+    /// Selects no stall point.
     pub const NONE: Self = Self { seed: 0, round: 0, halvings: 0, kinds: 0, hits_max: 0 };
 
-    /// The numbers of a place in this round. The first one chooses it.
-    pub fn draws(&self, place: &Place) -> Random {
-        Random::new(mix(self.seed, place.key.into()))
+    /// Returns the random stream of a stall point in this round. Its first number decides whether it is selected.
+    pub fn random_for(&self, point: &Place) -> Random {
+        Random::new(mix(self.seed, point.key.into()))
     }
 
-    /// Each bytecode passes the same few instructions. So an interpreter has fewer places, with more hits.
-    pub fn has(&self, place: &Place) -> bool {
-        let (is_of_kind, halvings) = match place.kind {
-            Kind::Interpreter => (self.kinds != 0, self.halvings + 3),
+    // RENAME has -> includes
+    /// Returns whether this round selects a stall point, however often it has been hit.
+    pub fn has(&self, point: &Place) -> bool {
+        let (is_eligible, halvings) = match point.kind {
+            Kind::Interpreter => (self.kinds != 0, self.halvings + INTERPRETER_EXTRA_HALVINGS),
             kind => (self.kinds >> kind as u8 & 1 != 0, self.halvings),
         };
-        is_of_kind && self.draws(place).draw().leading_zeros() >= halvings
+        is_eligible && self.random_for(point).draw().leading_zeros() >= halvings
     }
 
-    /// Whether a place needs its breakpoint now.
-    pub fn needs(&self, place: &Place) -> bool {
-        let hits_max = if place.kind == Kind::Interpreter { u8::MAX } else { self.hits_max };
-        (place.round != self.round || place.count < hits_max) && self.has(place)
+    // RENAME needs -> needs_breakpoint
+    /// Returns whether a stall point is selected in this round, and has not yet reached its limit of hits.
+    pub fn needs(&self, point: &Place) -> bool {
+        let hits_max = if point.kind == Kind::Interpreter { u8::MAX } else { self.hits_max };
+        let has_hits_left = point.last_hit_round != self.round || point.hits_in_round < hits_max;
+        has_hits_left && self.has(point)
     }
 }

@@ -1,135 +1,161 @@
-//! Finds the threads in `poll`, `select` and `epoll_wait` that were woken in vain.
+//! Avoids switching to a thread in `poll`, `select` or `epoll_wait` that would find no descriptor ready.
 //!
-//! A closed file or a packet wakes all threads of the host that wait for a change. Most find no ready descriptor, and
-//! wait again. If the schedule knows that beforehand, it lets such a thread wait again without a switch. The thread
-//! still takes part in the draw, so the run is the same.
+//! Closing a file or receiving a packet wakes all threads on the machine that wait for a change. Most of them find
+//! nothing ready, and go back to waiting. If the scheduler knows that in advance, it puts the thread back to sleep
+//! without a context switch. The thread still takes part in the random choice of the next thread, so the run is the
+//! same as without this optimisation.
 //!
-//! A thread is *idle* from a real call that has found nothing, until one of these events:
+//! A thread is *idle* from the moment that its real poll call finds nothing, until one of these events:
 //!
-//! * Any thread of its process runs, or the process gets a signal.
-//! * A pipe, a Unix socket, a timer or a process changes. Hosts can share some of these, so all hosts count.
-//! * The wire uses its end of a socket that the process has ever polled.
+//! * Any thread of its process runs, or the process receives a signal.
+//! * A pipe, a Unix socket, a timer or a process changes. Machines can share some of these, so this affects them all.
+//! * The harness uses its end of a network socket that the process has ever polled.
 //!
-//! That requires that no other process changes which descriptors the thread polls. If one could, no thread of the host
-//! counts as idle any more.
+//! This assumes that no other process changes the set of descriptors that the thread polls. Once that becomes possible
+//! on a machine, none of its threads counts as idle again.
 
 use super::{
+    bits::set_bits,
     process::PROCESSES,
     schedule::{Schedule, State},
     signal::FREE,
 };
 
-/// Sockets whose slots are equal modulo this number count as one.
+/// The number of bits in a mask of sockets. Each socket uses the bit of its slot modulo this number. Sockets that share
+/// a bit only cause needless thread switches.
 const SOCKET_BITS: u32 = u64::BITS;
 
-/// The idle threads, and the events that could make their descriptors ready. Events are numbered from 1.
+/// Tracks which polling threads found nothing ready, and the events that could have made a descriptor ready since.
 #[repr(C)]
 pub(crate) struct Pollers {
-    events: u64,
-    /// The last event that concerns all threads, and the last one of each socket.
-    last_change: u64,
-    last_of_sockets: [u64; SOCKET_BITS as usize],
-    /// The hosts on which processes may share a set of descriptors, as bits.
-    sharing_hosts: u64,
-    processes: [Poller; PROCESSES],
-    /// Whether `epoll_ctl` wakes the threads that wait for its set. An old plan can have this fix without its version.
+    /// The number of events so far that may have made a descriptor ready. It serves as their sequence number.
+    event_count: u64,
+    /// The sequence number of the last event that may have made any descriptor ready.
+    last_global_event: u64,
+    /// For each bit in a mask of sockets, the sequence number of the last event on one of its sockets.
+    last_socket_events: [u64; SOCKET_BITS as usize],
+    /// A bit mask of the simulated machines on which one process may change the descriptors that another one polls.
+    /// Polling threads on these machines are never skipped.
+    hosts_sharing_descriptors: u64,
+    /// The polling state of the process in each slot.
+    processes: [PollState; PROCESSES],
+    // RENAME control_wakes -> epoll_ctl_wakes
+    /// Whether `epoll_ctl` wakes the threads that wait on an epoll set, if the set is ready afterwards. It is separate
+    /// from the kernel version, because an old plan can enable this fix on its own.
     pub(crate) control_wakes: bool,
 }
 
+/// The sockets that one process polls, and which of its threads, if any, is known to have nothing ready.
 #[repr(C)]
 #[derive(Clone, Copy)]
-struct Poller {
-    /// The sockets that the process or its ancestors have polled, as bits.
-    sockets: u64,
-    /// The last event before its idle thread found nothing.
-    seen: u64,
-    /// The slot of that thread, or [`FREE`].
-    idle: u32,
+struct PollState {
+    /// A bit mask of the sockets that the process or its ancestors have ever polled; see [`SOCKET_BITS`].
+    polled_sockets: u64,
+    /// The value of [`Pollers::event_count`] when `idle_thread` polled. Later events may have made it ready.
+    last_seen_event: u64,
+    /// The slot of the thread whose last poll found nothing ready, or [`FREE`].
+    idle_thread: u32,
 }
 
-impl Poller {
-    const NEW: Self = Self { sockets: 0, seen: 0, idle: FREE };
+impl PollState {
+    /// The state of a process that has not polled anything.
+    const NEW: Self = Self { polled_sockets: 0, last_seen_event: 0, idle_thread: FREE };
 }
 
 impl Pollers {
+    /// The initial state, in which no thread has polled.
     pub(super) const NONE: Self = Self {
-        events: 0,
-        last_change: 0,
-        last_of_sockets: [0; _],
-        sharing_hosts: 0,
-        processes: [Poller::NEW; PROCESSES],
+        event_count: 0,
+        last_global_event: 0,
+        last_socket_events: [0; _],
+        hosts_sharing_descriptors: 0,
+        processes: [PollState::NEW; PROCESSES],
         control_wakes: false,
     };
 
-    /// A new process inherits the epoll instances of its parent, if it has one.
+    /// Resets the polling state for a new process. It inherits the epoll instances of its parent, if it has one, and
+    /// so counts as polling the same sockets.
     pub(super) fn add_process(&mut self, process: u32, parent: u32) {
-        let sockets = self.processes.get(parent as usize).map_or(0, |parent| parent.sockets);
-        self.processes[process as usize] = Poller { sockets, ..Poller::NEW };
+        let polled_sockets = self.processes.get(parent as usize).map_or(0, |parent| parent.polled_sockets);
+        self.processes[process as usize] = PollState { polled_sockets, ..PollState::NEW };
     }
 
-    /// Any descriptor may have become ready.
+    /// Records that any descriptor may have become ready, so that every polling thread must really check again.
     pub(super) fn note_change(&mut self) {
-        self.events += 1;
-        self.last_change = self.events;
+        self.event_count += 1;
+        self.last_global_event = self.event_count;
     }
 
-    /// The idle thread of a process, if there is one, must look at its descriptors again.
+    // RENAME end_idleness -> clear_idle_thread
+    /// Forgets that a thread of `process` found no descriptor ready, so that it really polls again when it is woken.
     pub(crate) fn end_idleness(&mut self, process: u32) {
-        self.processes[process as usize].idle = FREE;
+        self.processes[process as usize].idle_thread = FREE;
     }
 
-    /// Processes of the hosts that are the bits of a number may change the descriptors that others poll.
+    // RENAME share_descriptors -> note_shared_descriptors
+    /// Permanently stops skipping polling threads on the machines in the bit mask `hosts`, because a process there may
+    /// be able to change the descriptors that another one polls.
     pub(crate) fn share_descriptors(&mut self, hosts: u64) {
-        self.sharing_hosts |= hosts;
+        self.hosts_sharing_descriptors |= hosts;
     }
-}
 
-/// The positions of the bits of a number.
-fn positions(bits: u64) -> impl Iterator<Item = usize> {
-    super::queues::slots(0, bits).map(|position| position as usize)
+    /// Returns whether the thread in `slot` found nothing ready when it last polled, and nothing has happened since
+    /// that could change that. `process` and `host` are its process and machine.
+    fn is_still_idle(&self, slot: u32, process: u32, host: u32) -> bool {
+        let PollState { polled_sockets, last_seen_event, idle_thread } = self.processes[process as usize];
+        idle_thread == slot
+            && self.last_global_event <= last_seen_event
+            && self.hosts_sharing_descriptors >> host & 1 == 0
+            && set_bits(polled_sockets).all(|bit| self.last_socket_events[bit] <= last_seen_event)
+    }
 }
 
 impl Schedule {
-    /// From now on, a descriptor that is ready when it joins an epoll set wakes the threads that wait for the set.
+    /// From now on, adding a ready descriptor to an epoll set wakes the threads that wait on the set.
     pub fn wake_at_epoll_ctl(&mut self) {
         self.pollers.control_wakes = true;
     }
 
-    /// The running process polls the socket in a slot.
+    // RENAME poll_socket -> note_polled_socket
+    /// Records that the running process polls the socket in `slot`, so that activity on it is not skipped.
     pub(crate) fn poll_socket(&mut self, slot: u32) {
-        self.pollers.processes[self.process() as usize].sockets |= 1 << (slot % SOCKET_BITS);
+        self.pollers.processes[self.process() as usize].polled_sockets |= 1 << (slot % SOCKET_BITS);
     }
 
-    /// The wire has used its ends of some sockets. Each sets the bit of its slot modulo 64.
+    /// Records that the harness used its ends of some sockets, which may have made them ready. Each of them sets the
+    /// bit of its slot modulo 64 in the mask `sockets`.
     pub fn wire_used(&mut self, sockets: u64) {
         let pollers = &mut self.pollers;
-        pollers.events += 1;
-        positions(sockets).for_each(|socket| pollers.last_of_sockets[socket] = pollers.events);
+        pollers.event_count += 1;
+        for bit in set_bits(sockets) {
+            pollers.last_socket_events[bit] = pollers.event_count;
+        }
     }
 
-    /// The running thread has found no ready descriptor.
+    // RENAME begin_idleness -> mark_poller_idle
+    /// Marks the running thread as having no descriptor ready, so that needless wake-ups skip it. The shim calls this
+    /// just before each real poll, and clears the mark when the program's call returns.
     pub(crate) fn begin_idleness(&mut self) {
-        let poller = &mut self.pollers.processes[self.process() as usize];
-        (poller.idle, poller.seen) = (self.holder, self.pollers.events);
+        let state = &mut self.pollers.processes[self.process() as usize];
+        state.idle_thread = self.holder;
+        state.last_seen_event = self.pollers.event_count;
     }
 
-    /// Lets a chosen thread wait again if it would find nothing. Returns false if it needs the turn.
-    pub(super) fn keep_waiting(&mut self, slot: u32) -> bool {
+    /// Puts the thread that was chosen to run back to sleep if it is polling and is certain to find nothing ready.
+    /// Returns false if the thread has to run.
+    pub(super) fn skip_idle_poller(&mut self, slot: u32) -> bool {
         let thread = &self.threads[slot as usize];
-        let pollers = &self.pollers;
-        let (process, Poller { sockets, seen, idle }) = (thread.process, pollers.processes[thread.process as usize]);
-        let is_in_vain = idle == slot
-            && !(thread.timed_out || thread.interrupted)
-            && pollers.last_change <= seen
-            && pollers.sharing_hosts >> self.processes[process as usize].host & 1 == 0
-            && positions(sockets).all(|socket| pollers.last_of_sockets[socket] <= seen)
-            // The next thread that really runs frees the slot of one that has ended.
+        let process = thread.process;
+        let can_skip = self.pollers.is_still_idle(slot, process, self.processes[process as usize].host)
+            && !thread.timed_out
+            && !thread.interrupted
+            // The slot of a thread that exited is freed by the next thread that really runs.
             && self.leaving_thread == u32::MAX;
-        if is_in_vain {
+        if can_skip {
             self.set_state(slot, State::Waiting);
         } else {
             self.pollers.end_idleness(process);
         }
-        is_in_vain
+        can_skip
     }
 }

@@ -1,19 +1,29 @@
-//! The simulated processor, and the places in files where programs ask for it.
+//! The simulated CPU, and the patches that the shim applies to mapped code.
 //!
-//! Programs choose their code by the answers of `cpuid`, so all computers give the same ones: one core of level
-//! x86-64-v3 with AES and PCLMULQDQ. It has no `rdrand` and no transactions, which would bring chance into a run.
+//! Programs pick their code paths by the results of `cpuid`, so every host must give the same ones: a single x86-64-v3
+//! core with AES and PCLMULQDQ. It has neither `rdrand` nor transactional memory, which would make runs random.
+//!
+//! To intercept `cpuid` and a few other instructions, the harness scans each executable file once, and stores a list of
+//! byte patches here. The shim's `mapped_code` module applies them to every private mapping of that file.
 
-/// The room for the registers that `xsave` writes. The real processor decides how many these are, so this is the
-/// size with AVX-512, although programs do not see that. For the same reason, the processor has no `xsavec`.
-const SAVED_BYTES: u32 = 2696;
+/// The size of the `xsave` area that `cpuid` reports. The real CPU decides which registers `xsave` writes, so this is
+/// the size with AVX-512, although programs do not see that feature. For the same reason, `xsavec` is not advertised.
+const XSAVE_AREA_BYTES: u32 = 2696;
 
-/// The features in edx of leaf 1, which are also `AT_HWCAP`.
+/// The maximum number of files whose code patches are cached at a time.
+const SCANNED_FILES_MAX: usize = 4096;
+
+/// The maximum number of patched bytes that are cached at a time, for all files together.
+const PATCHES_MAX: usize = 1 << 16;
+
+/// The feature bits in edx of `cpuid` leaf 1, which are also the value of `AT_HWCAP`.
 pub const OLD_FEATURES: u32 = 0x078b_fbff;
 
-/// The words of `cpuid` with newer features: the leaf, and the position of the register from eax to edx.
+/// The `cpuid` results that hold the [`FEATURES`] bits. Each is a leaf and a register, from 0 for eax to 3 for edx.
 pub const FEATURE_WORDS: [(u32, usize); 3] = [(1, 2), (7, 1), (0x8000_0001, 2)];
 
-/// The newer features: the name in `/proc/cpuinfo`, the position in [`FEATURE_WORDS`], and the bit.
+/// The features beyond [`OLD_FEATURES`]. Each has its name in `/proc/cpuinfo`, its index in [`FEATURE_WORDS`] and its
+/// bit number.
 pub const FEATURES: [(&str, usize, u32); 19] = [
     ("pni", 0, 0),
     ("pclmulqdq", 0, 1),
@@ -36,86 +46,109 @@ pub const FEATURES: [(&str, usize, u32); 19] = [
     ("abm", 2, 5),
 ];
 
-/// `mov esi, 1`: the first instruction of `pthread_mutex_unlock` in the GNU C library.
+/// `mov esi, 1`: the first instruction of glibc's `pthread_mutex_unlock`.
 pub const UNLOCK: [u8; 5] = [0xbe, 1, 0, 0, 0];
 
-/// The same with `int 0xa3` over its beginning; see `unlocks`.
+/// [`UNLOCK`] with `int 0xa3` written over its start, so that an unlock traps into the shim's `unlocks` module.
 pub const UNLOCK_MARK: [u8; 5] = [0xcd, 0xa3, 0, 0, 0];
 
-/// The beginnings of `cmp rsp, [r14 + 16]` and of `lea r12, [rsp - FRAME]`, with which Go checks its stack.
+/// The first bytes of `cmp rsp, [r14 + 16]`, one form of the stack check at the start of a Go function.
 pub const GO_COMPARE: [u8; 2] = [0x49, 0x3b];
-/// See [`GO_COMPARE`].
+/// The first bytes of `lea r12, [rsp - FRAME]`, another form of the stack check at the start of a Go function.
 pub const GO_LOAD: [u8; 2] = [0x4c, 0x8d];
 
-/// `int 0xa5` in the place of [`GO_COMPARE`]; see `computing`.
+/// `int 0xa5`, which replaces [`GO_COMPARE`] so that the function traps into the shim's `go_preemption` module.
 pub const GO_COMPARE_MARK: [u8; 2] = [0xcd, 0xa5];
-/// `int 0xa6` in the place of [`GO_LOAD`].
+/// `int 0xa6`, which replaces [`GO_LOAD`] so that the function traps into the shim's `go_preemption` module.
 pub const GO_LOAD_MARK: [u8; 2] = [0xcd, 0xa6];
 
-/// A file: its device, inode, size and time of change.
+/// Identifies a file and its version, by its device, inode, size and ctime.
 pub type Key = [u64; 4];
 
-/// A new byte of a file, with its offset.
+/// A one-byte patch to a file's code: the file offset, and the new byte.
 pub type Change = (u32, u8);
 
-/// The processor, and the changes of the files that programs have mapped. Zeroes mean that there are no files.
+/// An executable or library that the harness has scanned for instructions to patch.
+#[repr(C)]
+struct ScannedFile {
+    key: Key,
+    /// The start and end of the file's patches in [`Processor::patches`].
+    patch_range: [usize; 2],
+}
+
+/// The features of the simulated CPU, and a cache of the code patches for mapped files. The cache is empty when zeroed.
 #[repr(C)]
 pub struct Processor {
-    /// The bits of the features that programs see. They lack only those that the real processor lacks.
+    /// The feature bits that programs see in each of the [`FEATURE_WORDS`]: all [`FEATURES`] that the real CPU has.
     pub features: [u32; FEATURE_WORDS.len()],
-    /// The file for whose changes the running thread waits, and its descriptor there.
+    /// The file that the running thread is asking the harness to scan, and that thread's descriptor for it.
     pub question: (Key, i32),
-    /// Whether the changes include marks at the functions of Go.
+    /// Whether the patches also cover the stack checks of Go functions, so that busy goroutines can be preempted.
     pub marks_go: bool,
     files_used: usize,
-    changes_used: usize,
-    files: [(Key, [usize; 2]); 4096],
-    changes: [Change; 1 << 16],
+    patches_used: usize,
+    files: [ScannedFile; SCANNED_FILES_MAX],
+    patches: [Change; PATCHES_MAX],
 }
 
 impl Processor {
-    /// The answer of `cpuid` for these values of eax and ecx.
-    pub fn describe(&self, leaf: u32, part: u32) -> [u32; 4] {
-        let word = |text: &[u8; 4]| u32::from_le_bytes(*text);
-        match (leaf, part) {
-            (0, _) => [0xd, word(b"Genu"), word(b"ntel"), word(b"ineI")],
-            // Haswell.
+    /// Emulates `cpuid`. `leaf` and `subleaf` are the inputs in eax and ecx. Returns eax, ebx, ecx and edx.
+    pub fn describe(&self, leaf: u32, subleaf: u32) -> [u32; 4] {
+        let ascii = |text: &[u8; 4]| u32::from_le_bytes(*text);
+        match (leaf, subleaf) {
+            // The highest basic leaf, and the vendor.
+            (0, _) => [0xd, ascii(b"Genu"), ascii(b"ntel"), ascii(b"ineI")],
+            // The model is Haswell.
             (1, _) => [0x306f2, 0x1_0800, self.features[0], OLD_FEATURES],
-            // Leaf 4 describes the caches: twice 32 KiB, then 256 KiB and 8 MiB.
+            // Leaf 2 refers to leaf 4 for the caches: two L1 caches of 32 KiB, 256 KiB of L2 and 8 MiB of L3.
             (2, _) => [0xff01, 0, 0, 0],
-            (4, 0 | 1) => [0x121 + part, 0x01c0_003f, 0x3f, 0],
+            (4, 0 | 1) => [0x121 + subleaf, 0x01c0_003f, 0x3f, 0],
             (4, 2) => [0x143, 0x01c0_003f, 0x1ff, 0],
             (4, 3) => [0x163, 0x03c0_003f, 0x1fff, 0],
             (7, 0) => [0, self.features[1], 0, 0],
-            (0xb, 0 | 1) => [0, 1, (part + 1) << 8 | part, 0],
-            (0xd, 0) => [7, SAVED_BYTES, SAVED_BYTES, 0],
+            // The topology: one core with one thread.
+            (0xb, 0 | 1) => [0, 1, (subleaf + 1) << 8 | subleaf, 0],
+            // `xsave` covers the x87, SSE and AVX state. Subleaf 2 gives the size and offset of the AVX part.
+            (0xd, 0) => [7, XSAVE_AREA_BYTES, XSAVE_AREA_BYTES, 0],
             (0xd, 2) => [256, 576, 0, 0],
+            // The highest extended leaf.
             (0x8000_0000, _) => [0x8000_0008, 0, 0, 0],
             (0x8000_0001, _) => [0, 0, self.features[2], 0x2810_0800],
-            (0x8000_0002, _) => [word(b"simu"), word(b"late"), word(b"d\0\0\0"), 0],
+            // The brand string.
+            (0x8000_0002, _) => [ascii(b"simu"), ascii(b"late"), ascii(b"d\0\0\0"), 0],
+            // The L2 cache.
             (0x8000_0006, _) => [0, 0, 0x0100_6040, 0],
-            // The counter of cycles has a constant rate.
+            // The time stamp counter has a constant rate.
             (0x8000_0007, _) => [0, 0, 0, 0x100],
+            // Physical addresses have 46 bits, and virtual ones 48.
             (0x8000_0008, _) => [0x302e, 0, 0, 0],
             _ => [0; 4],
         }
     }
 
-    /// The changes of a file, if the harness has searched it.
+    /// Returns the patches for a file, or `None` if they are not cached, so that the harness has to scan it.
     pub fn changes_of(&self, key: Key) -> Option<&[Change]> {
-        let (_, [begin, end]) = self.files.iter().take(self.files_used).find(|(known, _)| *known == key)?;
-        self.changes.get(*begin..*end)
+        let file = self.files.iter().take(self.files_used).find(|file| file.key == key)?;
+        let [begin, end] = file.patch_range;
+        self.patches.get(begin..end)
     }
 
-    /// Answers the question. If the table is full, it forgets all other files.
-    pub fn answer(&mut self, changes: &[Change]) {
-        let changes = &changes[..changes.len().min(self.changes.len())];
-        if self.files_used == self.files.len() || self.changes_used + changes.len() > self.changes.len() {
-            (self.files_used, self.changes_used) = (0, 0);
+    /// Stores the patches for the file in [`Processor::question`]. If they do not fit, this evicts all other files
+    /// first, and then drops any patches beyond the capacity of the whole cache.
+    pub fn answer(&mut self, patches: &[Change]) {
+        let patches = &patches[..patches.len().min(PATCHES_MAX)];
+        if self.files_used == SCANNED_FILES_MAX || self.patches_used + patches.len() > PATCHES_MAX {
+            self.files_used = 0;
+            self.patches_used = 0;
         }
-        let (begin, end) = (self.changes_used, self.changes_used + changes.len());
-        self.changes[begin..end].copy_from_slice(changes);
-        self.files[self.files_used] = (self.question.0, [begin, end]);
-        (self.files_used, self.changes_used) = (self.files_used + 1, end);
+
+        let begin = self.patches_used;
+        let end = begin + patches.len();
+        self.patches[begin..end].copy_from_slice(patches);
+        self.patches_used = end;
+
+        let (key, _descriptor) = self.question;
+        self.files[self.files_used] = ScannedFile { key, patch_range: [begin, end] };
+        self.files_used += 1;
     }
 }

@@ -1,17 +1,17 @@
-//! A small random stream (SplitMix64), because the kernel model can use no crate.
+//! A small random number generator (SplitMix64). The model needs its own, because the shim cannot link other crates.
 
-/// A stream of random numbers. The same seed gives the same numbers.
+/// A deterministic stream of random numbers: the same seed always produces the same sequence.
 #[repr(C)]
 #[derive(Clone, Copy, Debug)]
 pub struct Random(u64);
 
 impl Random {
-    /// The stream of a seed.
+    /// Returns the stream for a seed.
     pub const fn new(seed: u64) -> Self {
         Self(seed)
     }
 
-    /// The next number.
+    /// Returns the next 64 random bits.
     pub fn draw(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mut mixed = self.0;
@@ -20,12 +20,12 @@ impl Random {
         mixed ^ (mixed >> 31)
     }
 
-    /// A number below `count`, or zero if `count` is zero.
+    /// Returns a number below `count`, or zero if `count` is zero. Either way, it consumes one number.
     pub fn below(&mut self, count: u64) -> u64 {
         ((u128::from(self.draw()) * u128::from(count)) >> 64) as u64
     }
 
-    /// True once in `count` calls on average, and never if `count` is zero.
+    /// Returns true with a probability of one in `count`. If `count` is zero, returns false and consumes no number.
     pub fn one_in(&mut self, count: u64) -> bool {
         count != 0 && self.below(count) == 0
     }
@@ -33,21 +33,27 @@ impl Random {
     /// Fills the slice with random bytes.
     pub fn fill(&mut self, bytes: &mut [u8]) {
         for chunk in bytes.chunks_mut(8) {
-            let drawn = self.draw().to_le_bytes();
-            chunk.copy_from_slice(&drawn[..chunk.len()]);
+            let word = self.draw().to_le_bytes();
+            chunk.copy_from_slice(&word[..chunk.len()]);
         }
     }
 }
 
-/// A random number in the form of a UUID, with the end of the line.
+/// Generates a random (version 4) UUID as text with a trailing newline, as in `/proc/sys/kernel/random/uuid`.
 pub fn uuid(random: &mut Random) -> [u8; 37] {
-    let (mut bytes, mut text) = ([0; 16], [b'-'; 37]);
+    const HYPHEN_POSITIONS: [usize; 4] = [8, 13, 18, 23];
+
+    let mut bytes = [0; 16];
     random.fill(&mut bytes);
-    (bytes[6], bytes[8]) = (bytes[6] & 15 | 0x40, bytes[8] & 0x3f | 0x80);
-    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-    let places = (0..36).filter(|place| ![8, 13, 18, 23].contains(place));
-    for (place, digit) in places.zip(digits) {
-        text[place] = b"0123456789abcdef"[usize::from(digit)];
+    // Set the version and the variant.
+    bytes[6] = bytes[6] & 0x0f | 0x40;
+    bytes[8] = bytes[8] & 0x3f | 0x80;
+
+    let mut text = [b'-'; 37];
+    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 0x0f]);
+    let digit_positions = (0..36).filter(|position| !HYPHEN_POSITIONS.contains(position));
+    for (position, digit) in digit_positions.zip(digits) {
+        text[position] = b"0123456789abcdef"[usize::from(digit)];
     }
     text[36] = b'\n';
     text

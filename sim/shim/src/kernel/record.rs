@@ -1,92 +1,96 @@
-//! The record: everything that a machine did to its disk, and everything that its programs said, in
-//! the order in which it happened.
+//! The *record*: an ordered log of the file operations on the simulated disks, and of everything that programs printed.
 //!
-//! An entry is a [`Head`], the payload, and padding up to the next multiple of eight bytes. Files
-//! are named by inode, and names by the inode of their directory, so renamed directories need no
-//! care.
+//! The shim appends to it, and the harness reads it to feed the disk model and to produce events. An entry consists of
+//! a [`Head`], a payload, and padding up to a multiple of eight bytes. Files are identified by inode, and names by the
+//! inode of their directory, so renaming a directory needs no special handling.
 
 use super::{End, Kernel, RECORD_BYTES, full::Table};
 
-/// The beginning of the note that a signal ends a process of a cluster. The number of the signal and the path of the
-/// program follow, then a zero byte and the name of the function.
+/// The prefix of the note that a signal killed a process in a cluster. It is followed by the signal number, a space,
+/// the path of the executable, a zero byte and the name of the crashing function.
 pub const DIED: &str = "died of signal ";
 
-/// The harness of a cluster gets the turn when the record has this size, so that it can enforce its limits.
-const READ_AT_BYTES: usize = 16 << 20;
+/// In a cluster, the harness gets the turn as soon as the record grows beyond this size, so that it can read the record
+/// and enforce its limits.
+const READ_THRESHOLD_BYTES: usize = 16 << 20;
 
-/// The kind of an entry. The comments say what `a`, `b`, `c` and the payload are.
+/// The payload of each record entry is padded to a multiple of this size, which keeps the next [`Head`] aligned.
+const ENTRY_ALIGNMENT: usize = 8;
+
+/// The kind of a record entry. It determines what the payload and the fields `a`, `b` and `c` of the [`Head`] contain.
 #[repr(u32)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// A file or a directory was made. Directory, inode, mode; the name.
+    /// A file or directory was created. Fields: parent directory, inode, mode. Payload: the name.
     Create = 1,
-    /// A file got another name. Directory, inode; the name.
+    /// A hard link was created. Fields: directory, inode. Payload: the name.
     Link,
-    /// A name was removed. Directory, inode; the name.
+    /// A name was removed. Fields: directory, inode. Payload: the name.
     Remove,
-    /// A name was moved. Old directory, new directory, length of the old name; both names.
+    /// A file was renamed. Fields: old directory, new directory, length of the old name. Payload: both names.
     Rename,
-    /// Two names were exchanged. As [`Kind::Rename`].
+    /// Two names were swapped. The fields and the payload are those of [`Kind::Rename`].
     Exchange,
-    /// A symbolic link was made. Directory, inode, length of the name; the name and the target.
+    /// A symlink was created. Fields: directory, inode, length of the name. Payload: the name and the target.
     Symlink,
-    /// Bytes were written. Inode, offset, whether they were durable when the call returned.
+    /// A call wrote to a file. Fields: inode, offset, whether the data was durable on return. Payload: the data.
     Write,
-    /// Bytes were changed through a shared memory mapping. Inode, offset. Changes that no other
-    /// entry separates belong to the same moment, in no order.
+    /// A file was changed through a shared memory mapping. Fields: inode, offset. Payload: the data. Consecutive
+    /// entries of this kind count as simultaneous, because the order of their writes is unknown.
     WriteThroughMemory,
-    /// The length was set. Inode, length.
+    /// A file's length was set. Fields: inode, length.
     Length,
-    /// A file or a directory was synced. Inode, one if the call was `fdatasync`.
+    /// A file or directory was synced. Fields: inode, and 1 if the call was `fdatasync`.
     Sync,
     /// The whole disk was synced.
     SyncAll,
-    /// The mode was set. Inode, mode.
+    /// A file's mode was set. Fields: inode, mode.
     Mode,
-    /// A fault affected a call. Inode, the [`Effect`](super::fault::Effect).
+    /// A disk fault affected a call. Fields: inode, [`Effect`](super::fault::Effect).
     Fault,
-    /// A program wrote a note for the harness. The text.
+    /// A program or the shim wrote a note for the harness. Payload: the text.
     Note,
-    /// A program wrote to standard output or standard error. 1 or 2, for the stream; the text.
+    /// A program printed something. Field: 1 for standard output, or 2 for standard error. Payload: the text.
     Output,
-    /// A program made a call that the machine does not have, and got an error. The number, two
-    /// arguments.
+    /// A program made an unsupported call, and got an error. Fields: the call number, and its first two arguments.
     Missing,
 }
 
-/// The beginning of an entry.
+/// The fixed-size header of a record entry.
 #[repr(C)]
 #[derive(Clone, Copy, Debug)]
 pub struct Head {
-    /// The kind.
+    /// The kind of entry.
     pub kind: Kind,
-    /// The thread.
+    /// The thread that wrote the entry: its slot in the low 16 bits, and its process's slot in the high 16 bits.
     pub thread: u32,
-    /// The simulated time.
+    /// The simulated time at which the entry was written.
     pub now_ns: u64,
-    /// See [`Kind`].
+    /// The first of the fields that [`Kind`] describes.
     pub a: u64,
-    /// See [`Kind`].
+    /// The second of the fields that [`Kind`] describes.
     pub b: u64,
-    /// See [`Kind`].
+    /// The third of the fields that [`Kind`] describes.
     pub c: u64,
-    /// The length of the payload.
+    /// The length of the payload, without padding.
     pub bytes: u64,
 }
 
 impl Kernel {
-    /// Makes room for an entry. Returns its place in the record, or `None` if the record is full.
-    pub fn reserve(&mut self, bytes: usize) -> Option<usize> {
-        let at = self.recorded as usize;
-        let end = at + size_of::<Head>() + bytes.next_multiple_of(8);
+    /// Appends space for an entry to the record, and returns its offset. If the record is full, marks the run as ended
+    /// and returns `None`.
+    pub fn reserve(&mut self, payload_bytes: usize) -> Option<usize> {
+        let start = self.recorded as usize;
+        let end = start + size_of::<Head>() + payload_bytes.next_multiple_of(ENTRY_ALIGNMENT);
         if end > RECORD_BYTES {
-            self.end(End::Full, [Table::Record as u64, bytes as u64, 0]);
+            self.end(End::Full, [Table::Record as u64, payload_bytes as u64, 0]);
             return None;
         }
+
         self.recorded = end as u64;
-        if self.settings.cluster && end > READ_AT_BYTES {
+        if self.settings.cluster && end > READ_THRESHOLD_BYTES {
             self.schedule.harness_ns = self.schedule.harness_ns.min(self.schedule.now_ns);
         }
-        Some(at)
+        Some(start)
     }
 }

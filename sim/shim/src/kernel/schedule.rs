@@ -1,293 +1,161 @@
-//! Threads, and which of them runs next.
+//! The scheduler: all threads and processes, the simulated time, and which thread runs next.
 //!
-//! One thread of the whole machine runs at a time. At a call that waits, and at some others, it
-//! gives the turn to a thread that the seed chooses. Time goes on by calls, and jumps to the next
-//! timer when all threads wait.
+//! Only one thread runs at a time, across all machines. That thread is said to have *the turn*. When it blocks in a
+//! call, and at some other calls, it passes the turn to a thread that the seed chooses. Each call advances the
+//! simulated time a little, and when all threads are blocked, the time jumps to the next timer.
+//!
+//! `thread` defines the state of a thread, and `switching` decides when to switch threads and to which one. Sibling
+//! modules, such as `process`, `futex`, `signal` and `timer`, add more methods to [`Schedule`].
 
-use core::sync::atomic::{AtomicU8, AtomicU32};
+mod switching;
+mod thread;
 
+pub use self::thread::{Key, SharedThread, State, Thread, Wait, WaitKind};
 use super::{
     pollers::Pollers,
-    process::OPEN_FILES,
+    process::{INITIAL_OPEN_FILE_LIMITS, NO_PARENT},
     queues::{Queue, Queues},
     random::Random,
     signal::{NOTICES, Notice},
     timer::{ALARMS, Alarm},
 };
+use crate::abi::SECOND_NS;
 
-// The first release had these here. New code takes them from `process`.
+// These paths are released API. New code should import the items from `process`.
 pub use super::process::{PROCESSES, Process};
 
-/// The most threads at a time. Unit tests have fewer, because they build the model on a small stack.
+/// The number of thread slots, for all machines together. Unit tests use fewer, because they build the model on a small
+/// stack.
 pub const THREADS: usize = if cfg!(test) { 512 } else { 8192 };
 
-/// The place of the harness among the threads. In a cluster it moves the bytes of the network and
-/// carries out the story, so it needs a turn like a thread.
+/// The thread slot that is reserved for the harness. In a cluster, the harness moves network data and executes the
+/// plan's steps, so it has to get the turn like any thread.
 pub const HARNESS: u32 = THREADS as u32 - 1;
 
-/// A moment that never comes.
+/// A simulated time that is never reached, for waits and timers without a deadline.
 pub const NEVER: u64 = u64::MAX;
 
-/// A thread that waits for a time after this one waits for ever. Some programs wait for days, again
-/// and again.
-const FOREVER_NS: u64 = 365 * 24 * 3600 * 1_000_000_000;
-
-/// The part of a thread that others may read while it does not have the turn.
-#[repr(C)]
-pub struct SharedThread {
-    /// [`TURN`] if the thread has the turn. It sleeps on this word.
-    pub go: AtomicU32,
-    /// The real kernel sets this word to zero when the thread has ended.
-    pub alive: AtomicU32,
-    /// Whether the kernel sends the calls of this thread to the shim.
-    pub selector: AtomicU8,
-}
-
-/// The thread has the turn.
+/// The value of [`SharedThread::go`] that gives a thread, or the harness, the turn.
+///
+/// The harness's word can also receive one of the requests below, such as [`SCANS`]. The requesting thread then keeps
+/// the turn, and sleeps until the harness has responded.
 pub const TURN: u32 = 1;
 
-/// The thread with the turn is about to change its program. Only the harness gets this value.
+/// A request to the harness: the running thread is about to call `execve`, so load the shim into the new program.
 pub const EXECUTES: u32 = 2;
 
-/// The thread with the turn waits for the places of `cpuid` in a file. Only the harness gets this value.
+/// A request to the harness: scan a newly mapped file for `cpuid` and the other instructions that need patching.
 pub const SCANS: u32 = 3;
 
-/// The thread with the turn waits for the breakpoints of a file. Only the harness gets this value.
+/// A request to the harness: list the functions in a newly mapped file that can have a breakpoint.
 pub const LISTS_FUNCTIONS: u32 = 4;
 
-/// The thread with the turn has a request about the pages of a mapped file. Only the harness gets this value.
+/// A request to the harness: handle the request about a mapped file that is in [`Pages`](super::pages::Pages).
 pub const LISTS_PAGES: u32 = 5;
 
-/// The thread with the turn dies, and waits for the name of its function. Only the harness gets this value.
+/// A request to the harness: find the name of the function in which the running thread is crashing.
 pub const NAMES_CRASH: u32 = 6;
 
-/// The thread with the turn has filled the buffer of the transcript. Only the harness gets this value.
+/// A request to the harness: empty the transcript buffer, which is full.
 pub const TRANSCRIBES: u32 = 8;
 
-/// The thread with the turn waits for the places of its process. Only the harness gets this value.
+// RENAME LISTS_PLACES -> LISTS_STALL_POINTS
+/// A request to the harness: list the stall points in the code of the running process.
 #[doc(hidden)]
 pub const LISTS_PLACES: u32 = 9;
 
-/// The state of a thread.
-#[repr(u32)]
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum State {
-    /// The slot is free.
-    Free = 0,
-    /// It can run.
-    Ready,
-    /// It lets others run first.
-    Yielded,
-    /// It waits for a wake-up or for a time.
-    Waiting,
-    /// It has ended, but the real thread may still run its last instructions.
-    Ended,
-}
+/// XORed into the scheduler's seed, so that its random stream differs from the others with the same seed.
+const SCHEDULE_SEED_SALT: u64 = 0x7475_726E;
 
-/// The event that a thread waits for, besides a time.
-#[repr(C)]
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Wait {
-    /// The kind.
-    pub kind: WaitKind,
-    /// For a futex: the bits of which one must be in the wake-up.
-    pub bits: u32,
-    /// For a futex: the memory that holds it, and the place in it.
-    pub key: Key,
-}
-
-/// The kinds of waiting.
-#[repr(u32)]
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum WaitKind {
-    /// For the time alone.
-    Time = 0,
-    /// For a futex.
-    Futex,
-    /// For a change of a pipe, a lock, a child or the like, or of the one socket in the key. The thread then tries its
-    /// call again.
-    Change,
-    /// For the end, or the next program, of a child that uses the memory of this process. The key has the
-    /// position of the child.
-    Child,
-}
-
-/// The place of a futex. Processes that share the memory share the key.
-#[repr(C)]
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Key {
-    /// The process, or the inode behind a shared mapping.
-    pub memory: u64,
-    /// The address, or the offset in the file.
-    pub place: u64,
-}
-
-impl Key {
-    /// The key of a wait that has none.
-    pub const NONE: Self = Self { memory: 0, place: 0 };
-
-    /// The key of a wait for the socket with this real inode.
-    pub const fn of_socket(inode: u64) -> Self {
-        Self { memory: u64::MAX, place: inode }
-    }
-}
-
-/// A thread.
-#[repr(C)]
-#[derive(Clone, Copy, Debug)]
-pub struct Thread {
-    /// The state. Only [`Schedule::set_state`] and waits may change it.
-    pub state: State,
-    /// The process, as a position.
-    pub process: u32,
-    /// The number in the real kernel.
-    pub tid: u32,
-    /// The number of its signal stack.
-    pub stack: u32,
-    /// Whether the last wait ended because its time was over.
-    pub timed_out: bool,
-    /// Whether a signal ended the last wait.
-    pub interrupted: bool,
-    /// The end of the wait.
-    pub until_ns: u64,
-    /// The other end of the wait.
-    pub wait: Wait,
-    /// The thread runs only when no other can, until this time.
-    pub starved_until_ns: u64,
-    /// The address of the word that is cleared, and woken as a futex, when the thread ends.
-    pub exit_word: u64,
-    /// The list of robust futexes.
-    pub robust_list: u64,
-    /// The signal stack that the program asked for: address, flags, size.
-    pub signal_stack: [u64; 3],
-    /// The signals that the program blocks.
-    pub blocked: u64,
-    /// The signals on their way to this thread alone.
-    pub pending: u64,
-    /// The last calls in a row that did not get it anywhere, without a wait.
-    pub idle_calls: u32,
-}
-
-impl Thread {
-    /// A thread of a process that can run.
-    pub const fn ready(process: u32) -> Self {
-        let wait = Wait { kind: WaitKind::Time, bits: 0, key: Key::NONE };
-        Self {
-            state: State::Ready,
-            process,
-            tid: 0,
-            stack: 0,
-            timed_out: false,
-            interrupted: false,
-            until_ns: NEVER,
-            wait,
-            starved_until_ns: 0,
-            exit_word: 0,
-            robust_list: 0,
-            signal_stack: [0, crate::abi::SS_DISABLE, 0],
-            blocked: 0,
-            pending: 0,
-            idle_calls: 0,
-        }
-    }
-}
-
-/// All threads and processes.
+/// The scheduler's state: the simulated time, and the threads, processes, timers and signals of all machines.
 #[repr(C)]
 pub struct Schedule {
-    /// The time since the machine started.
+    /// The simulated time. It starts at one second.
     pub now_ns: u64,
-    /// The time at which the harness wants the turn.
+    /// The simulated time at which the harness wants the turn. It is [`NEVER`] outside a cluster.
     pub harness_ns: u64,
-    /// The end of the running thread's time slice. It counts in clusters only.
+    /// The simulated time at which the running thread's time slice ends. Only clusters use time slices.
     slice_end_ns: u64,
-    /// The thread that has the turn.
+    /// The slot of the thread that has the turn.
     pub holder: u32,
-    /// Slots of threads beyond this one are free.
+    /// The number of thread slots that have ever been used. All slots from this one on are free.
     pub threads_used: u32,
-    /// Slots of processes beyond this one are free.
+    /// The number of process slots that have ever been used. All slots from this one on are free.
     pub processes_used: u32,
-    /// The slot of the last new process.
+    /// The slot of the most recently created process. The search for a free slot starts after it.
     pub(super) last_process: u32,
-    /// The thread that has just ended, or `u32::MAX`. The next one waits until it is gone.
+    /// The slot of a thread that just exited, or `u32::MAX`. The next thread to get the turn waits until the real
+    /// thread is gone, and then frees the slot.
     pub leaving_thread: u32,
-    /// The number of the process that has just ended, or zero.
+    /// The PID of a process that just exited, or zero. The next thread to get the turn waits until the real process is
+    /// gone, so that its locks and descriptors are released.
     pub leaving_process: u32,
-    /// The number of the last thread or process.
+    /// The most recently assigned thread or process ID.
     pub last_tid: u32,
-    /// Calls so far.
+    /// The number of system calls so far. Each [spin](Schedule::spin) counts as a call too.
     pub calls: u64,
-    /// The number of the last spin among them.
+    /// The value of `calls` right after the last [spin](Schedule::spin), or zero if there was none.
     pub last_spin: u64,
-    /// The slot of a thread whose loop counts as one that waits, whatever its registers show, until it makes a call.
+    // RENAME overdue -> looping_thread
+    /// The slot of a thread that the harness suspects of looping endlessly. Until it makes a system call, it gives up
+    /// the turn at every interrupt, as if it were spinning. This shows whether another thread would end its loop.
     #[doc(hidden)]
     pub overdue: Option<u32>,
-    /// Whether a program waits for changes of files.
+    /// Whether any program uses inotify. If so, every call wakes the threads that wait for a change.
     pub watches_files: bool,
-    /// The anonymous memory that processes have shared so far.
+    /// The number of anonymous shared mappings created so far. It gives each one a unique [`Key::memory`].
     pub shared_memories: u64,
-    /// Changes of the running thread so far.
+    /// The number of times that the turn has been handed over.
     pub switches: u64,
-    /// How often in a row nothing but threads that yield could run.
+    /// The number of consecutive scheduling attempts in which only yielded threads were left, and none was chosen.
     idle_yields: u32,
+    /// The source of all scheduling decisions.
     random: Random,
-    preempt: u64,
-    starve: bool,
-    next_starving_ns: u64,
-    /// The hosts whose threads get no turn, one bit for each.
-    paused: u64,
-    /// How often in a row a timer changed nothing.
-    idle_rings: u32,
-    /// The next time of a timer.
+    /// On average, one in this many calls preempts the running thread. Zero turns this random preemption off.
+    preempt_one_in: u64,
+    /// Whether random threads are starved for a while, by running them only when no other thread can run.
+    starves_threads: bool,
+    /// The simulated time at which the scheduler next picks the threads to starve.
+    next_starvation_ns: u64,
+    /// A bit mask of the simulated machines that are paused, so that their threads never get the turn.
+    paused_hosts: u64,
+    /// The number of times that the clock jumped to the next timer since a thread was last chosen to run.
+    idle_time_jumps: u32,
+    /// The simulated time at which the next timer fires, or [`NEVER`]. It can be too early if a timer was cancelled.
     pub alarm_ns: u64,
-    /// Places of timers beyond this one are free.
+    /// The number of timer slots that have ever been used. All slots from this one on are free.
     pub(super) alarms_used: u32,
-    /// The timers.
+    /// The timers of all processes.
     pub alarms: [Alarm; ALARMS],
-    /// The signals that the real kernel does not hold yet, and their number.
+    /// The signals that the model generated and has not yet handed to the real kernel. Free entries can be anywhere.
     pub notices: [Notice; NOTICES],
-    /// The number of notices.
+    /// The number of entries in use in `notices`.
     pub notified: u32,
-    /// The threads.
+    /// The threads, indexed by slot.
     pub threads: [Thread; THREADS],
-    /// The processes.
+    /// The processes, indexed by slot.
     pub processes: [Process; PROCESSES],
-    /// The limits of open files that each process sees.
+    // RENAME open_files -> open_file_limits
+    /// For each process slot, the soft and hard limit on open files (`RLIMIT_NOFILE`) that the process sees.
     pub(crate) open_files: [[u32; 2]; PROCESSES],
     pub(super) queues: Queues,
     pub(crate) pollers: Pollers,
-    /// The simulated time for which each thread and each process has worked.
-    pub(super) threads_ns: [u64; THREADS],
-    pub(super) processes_ns: [u64; PROCESSES],
-    /// For each thread, its spins since its last call that directly followed a spin of any thread.
+    /// The simulated CPU time that the thread in each slot has used.
+    pub(super) thread_cpu_ns: [u64; THREADS],
+    /// The simulated CPU time that the process in each slot has used.
+    pub(super) process_cpu_ns: [u64; PROCESSES],
+    /// For each thread slot, the number of *idle* spins since the thread's last system call. A spin (giving up the turn
+    /// in a busy-wait loop) is idle if no thread made a call since the previous spin of any thread.
     pub(crate) idle_spins: [u32; THREADS],
-    /// The version of the kernel.
+    /// The version of the simulated kernel, which determines the [`Fix`](super::version::Fix)es that apply.
     pub(super) version: u32,
 }
 
-/// Makes the stream of the schedule differ from others with the same seed.
-const TURNS: u64 = 0x7475_726E;
-
-/// The rounds after which threads that only yield see the next timer.
-const IDLE_YIELDS_MAX: u32 = 100;
-
-/// The spins after which a thread waits for some time, if all other threads that can run only spin, too.
-const IDLE_SPINS_MAX: u32 = 32;
-
-/// The number of rings in a row that wake no thread, after which the threads count as stuck.
-const IDLE_RINGS_MAX: u32 = 1_000_000;
-
-/// The longest time that a thread of a cluster runs while others could.
-const SLICE_NS: u64 = 1_000_000;
-
-/// The mean time between two draws of the threads that get no turn.
-const STARVING_NS: u64 = 2_000_000;
-
 impl Schedule {
-    /// No thread and no process.
+    /// Returns a scheduler without threads or live processes. [`Settings`](super::Settings) describes the arguments.
     pub const fn new(seed: u64, preempt: u64, starve: bool) -> Self {
         Self {
-            now_ns: 1_000_000_000,
+            now_ns: SECOND_NS,
             harness_ns: NEVER,
             slice_end_ns: 0,
             holder: 0,
@@ -304,276 +172,172 @@ impl Schedule {
             shared_memories: 0,
             switches: 0,
             idle_yields: 0,
-            random: Random::new(seed ^ TURNS),
-            preempt,
-            starve,
-            next_starving_ns: 0,
-            paused: 0,
-            idle_rings: 0,
+            random: Random::new(seed ^ SCHEDULE_SEED_SALT),
+            preempt_one_in: preempt,
+            starves_threads: starve,
+            next_starvation_ns: 0,
+            paused_hosts: 0,
+            idle_time_jumps: 0,
             alarm_ns: NEVER,
             alarms_used: 0,
             alarms: [Alarm::NONE; ALARMS],
             notices: [Notice::NONE; NOTICES],
             notified: 0,
             threads: [Thread { state: State::Free, ..Thread::ready(0) }; THREADS],
-            processes: [Process { is_alive: false, ..Process::new(0, u32::MAX) }; PROCESSES],
-            open_files: [OPEN_FILES; PROCESSES],
+            processes: [Process { is_alive: false, ..Process::new(0, NO_PARENT) }; PROCESSES],
+            open_files: [INITIAL_OPEN_FILE_LIMITS; PROCESSES],
             queues: Queues::EMPTY,
             pollers: Pollers::NONE,
-            threads_ns: [0; THREADS],
-            processes_ns: [0; PROCESSES],
+            thread_cpu_ns: [0; THREADS],
+            process_cpu_ns: [0; PROCESSES],
             idle_spins: [0; THREADS],
             version: super::version::FIRST,
         }
     }
 
-    /// The same for a schedule without threads, in its place.
-    pub(super) const fn set_seed(&mut self, seed: u64, preempt: u64, starve: bool) {
-        (self.random, self.preempt, self.starve) = (Random::new(seed ^ TURNS), preempt, starve);
+    /// Replaces the seed and the preemption and starvation settings of a scheduler that has not run yet. It works in
+    /// place, whereas [`Schedule::new`] needs a large stack.
+    pub(super) const fn configure(&mut self, seed: u64, preempt: u64, starve: bool) {
+        self.random = Random::new(seed ^ SCHEDULE_SEED_SALT);
+        self.preempt_one_in = preempt;
+        self.starves_threads = starve;
     }
 
-    /// The running thread works for a time.
+    /// Advances the simulated time by `ns`, and charges it as CPU time to the running thread and its process.
     pub fn work(&mut self, ns: u64) {
         self.now_ns += ns;
-        self.threads_ns[self.holder as usize] += ns;
-        self.processes_ns[self.process() as usize] += ns;
+        self.thread_cpu_ns[self.holder as usize] += ns;
+        self.process_cpu_ns[self.process() as usize] += ns;
     }
 
-    /// The time for which a thread, or its whole process, has worked.
-    pub fn worked_ns(&self, slot: u32, is_whole: bool) -> u64 {
+    /// Returns the simulated CPU time of the thread in `slot`, or of its process if `whole_process` is true.
+    pub fn worked_ns(&self, slot: u32, whole_process: bool) -> u64 {
         let process = self.threads[slot as usize].process;
-        if is_whole { self.processes_ns[process as usize] } else { self.threads_ns[slot as usize] }
+        if whole_process { self.process_cpu_ns[process as usize] } else { self.thread_cpu_ns[slot as usize] }
     }
 
-    /// The thread that has the turn.
+    /// Returns the running thread, which is the one that has the turn.
     pub fn running(&mut self) -> &mut Thread {
         &mut self.threads[self.holder as usize]
     }
 
-    /// The process that has the turn, as a position.
+    /// Returns the slot of the running thread's process.
     pub fn process(&self) -> u32 {
         self.threads[self.holder as usize].process
     }
 
-    /// Whether another thread of the running process can run.
-    pub(crate) fn has_ready_sibling(&self) -> bool {
-        let mut ready = self.queue(Queue::Ready).chain(self.queue(Queue::Yielded));
-        ready.any(|slot| slot != self.holder && self.threads[slot as usize].process == self.process())
-    }
-
-    /// The other threads of the running process.
-    pub(crate) fn siblings(&self) -> impl Iterator<Item = u32> {
-        (0..self.threads_used).filter(|slot| {
-            let Thread { process, state, .. } = self.threads[*slot as usize];
-            *slot != self.holder && process == self.process() && !matches!(state, State::Free | State::Ended)
-        })
-    }
-
-    /// The threads that exist or existed.
-    pub(super) fn known(&mut self) -> &mut [Thread] {
-        &mut self.threads[..self.threads_used as usize]
-    }
-
-    /// Adds a thread, which gets the next number.
-    pub fn add_thread(&mut self, process: u32) -> Option<u32> {
-        let slot = (0..HARNESS as usize).find(|&slot| self.threads[slot].state == State::Free)?;
-        let mut is_used = [false; THREADS];
-        let alive = self.known().iter().filter(|thread| thread.state != State::Free);
-        alive.for_each(|thread| is_used[thread.stack as usize] = true);
-        let stack = is_used.iter().position(|is_used| !is_used)? as u32;
-        self.last_tid += 1;
-        let tid = self.last_tid;
-        self.update(slot as u32, |thread| *thread = Thread { tid, stack, ..Thread::ready(process) });
-        (self.threads_ns[slot], self.idle_spins[slot]) = (0, 0);
-        self.threads_used = self.threads_used.max(slot as u32 + 1);
-        Some(slot as u32)
-    }
-
-    /// The host of the running thread.
+    /// Returns the index of the simulated machine that the running thread is on.
     pub fn host(&self) -> u32 {
         self.processes[self.process() as usize].host
     }
 
-    /// The threads of a host get no turn from now on, or get it again.
-    pub fn pause(&mut self, host: u32, stands: bool) {
-        let bit = 1 << host;
-        self.paused = if stands { self.paused | bit } else { self.paused & !bit };
+    /// Returns whether another thread of the running process is runnable. A thread that yielded counts as runnable.
+    pub(crate) fn has_ready_sibling(&self) -> bool {
+        let mut runnable = self.queue(Queue::Ready).chain(self.queue(Queue::Yielded));
+        runnable.any(|slot| slot != self.holder && self.threads[slot as usize].process == self.process())
     }
 
-    /// A pipe, a lock or the like changed: threads that wait for such a change try again.
+    /// Returns the slots of the other live threads of the running process.
+    pub(crate) fn siblings(&self) -> impl Iterator<Item = u32> {
+        (0..self.threads_used).filter(|slot| {
+            let thread = &self.threads[*slot as usize];
+            *slot != self.holder && thread.process == self.process() && thread.is_alive()
+        })
+    }
+
+    /// Adds a runnable thread to the process in slot `process`. The thread gets the next thread ID, the lowest free
+    /// slot and the lowest free signal stack. Returns its slot, or `None` if the table is full.
+    pub fn add_thread(&mut self, process: u32) -> Option<u32> {
+        let slot = (0..HARNESS).find(|slot| self.threads[*slot as usize].state == State::Free)?;
+        let stack = self.lowest_free_stack()?;
+        self.last_tid += 1;
+        let tid = self.last_tid;
+
+        self.update_thread(slot, |thread| *thread = Thread { tid, stack, ..Thread::ready(process) });
+        self.thread_cpu_ns[slot as usize] = 0;
+        self.idle_spins[slot as usize] = 0;
+        self.threads_used = self.threads_used.max(slot + 1);
+        Some(slot)
+    }
+
+    /// Returns the lowest index of one of the shim's signal stacks that no thread of any process is using.
+    fn lowest_free_stack(&self) -> Option<u32> {
+        let mut is_used = [false; THREADS];
+        for thread in &self.threads[..self.threads_used as usize] {
+            if thread.state != State::Free {
+                is_used[thread.stack as usize] = true;
+            }
+        }
+        is_used.iter().position(|is_used| !is_used).map(|stack| stack as u32)
+    }
+
+    /// Pauses or resumes the machine `host`. The threads of a paused machine never get the turn.
+    pub fn pause(&mut self, host: u32, is_paused: bool) {
+        if is_paused {
+            self.paused_hosts |= 1 << host;
+        } else {
+            self.paused_hosts &= !(1 << host);
+        }
+    }
+
+    /// Reports that a pipe, a lock or a similar object changed on the running thread's machine. The threads there that
+    /// wait for a change retry their calls.
+    ///
+    /// Every call that can make another process's descriptor ready must call this; see the `pollers` module.
     pub fn changed(&mut self) {
         self.changed_on(self.host());
     }
 
-    /// The same for a host.
+    /// Reports that a pipe, a lock or a similar object changed on the machine `host`. The threads there that wait for a
+    /// change retry their calls.
     pub fn changed_on(&mut self, host: u32) {
         self.pollers.note_change();
-        self.wake_host(host);
+        self.wake_change_waiters_on(host);
     }
 
-    /// The same for a change that can make no descriptor of another process ready, such as that of a lock.
+    /// A cheaper [`Schedule::changed`] for changes that cannot make another process's descriptor ready, such as
+    /// releasing a lock. Blocked calls are still retried, but the scheduler may skip threads that only poll.
     pub(crate) fn changed_without_readiness(&mut self) {
-        self.wake_host(self.host());
+        self.wake_change_waiters_on(self.host());
     }
 
-    fn wake_host(&mut self, host: u32) {
-        self.wake(Queue::Change, |all, thread| all.processes[thread.process as usize].host == host);
+    /// Wakes the threads on the machine `host` that wait for any change, so that they retry their calls.
+    fn wake_change_waiters_on(&mut self, host: u32) {
+        self.wake_in_queue(Queue::Change, |schedule, thread| schedule.processes[thread.process as usize].host == host);
     }
 
-    /// Something has arrived from the network, at the hosts that are the bits of a number.
+    /// Reports that network traffic arrived at the machines in the bit mask `hosts`. The threads there that wait for a
+    /// change retry their calls, if their process uses the network.
     pub fn arrived(&mut self, hosts: u64) {
-        self.wake(Queue::Change, |all, thread| {
-            let process = &all.processes[thread.process as usize];
+        self.wake_in_queue(Queue::Change, |schedule, thread| {
+            let process = &schedule.processes[thread.process as usize];
             process.uses_network && hosts >> process.host & 1 != 0
         });
     }
 
-    /// The socket with this real inode has changed: threads that wait for it alone try again.
+    /// Reports that the network socket with this real inode changed. The threads that wait for that particular socket
+    /// retry their calls.
     pub fn socket_changed(&mut self, inode: u64) {
         let key = Key::of_socket(inode);
-        self.wake(Queue::Key(key), |_, thread| thread.wait.key == key);
+        self.wake_in_queue(Queue::Key(key), |_, thread| thread.wait.key == key);
     }
 
-    /// The running thread waits. It must give away the turn next.
+    /// Blocks the running thread until the event `wait` or the simulated time `until_ns`. The thread must give up the
+    /// turn next.
     pub fn wait(&mut self, wait: Wait, until_ns: u64) {
-        self.update(self.holder, |thread| {
-            (thread.timed_out, thread.interrupted, thread.idle_calls) = (false, false, 0);
-            (thread.wait, thread.until_ns, thread.state) = (wait, until_ns, State::Waiting);
+        self.update_thread(self.holder, |thread| {
+            thread.state = State::Waiting;
+            thread.wait = wait;
+            thread.until_ns = until_ns;
+            thread.timed_out = false;
+            thread.interrupted = false;
+            thread.idle_calls = 0;
         });
     }
 
-    /// Whether the running thread gives away the turn although it could go on.
-    ///
-    /// Threads change at calls only. Single steps of up to 1,024 instructions after some calls found a lost
-    /// update in 23 of 400 runs of a test program, and none was found without them. But they took up to two
-    /// thirds of the speed, and were not tried on real programs.
-    pub fn preempts(&mut self) -> bool {
-        let preempt = self.preempt;
-        self.is_slice_over() || self.threads_used > 1 && self.random.one_in(preempt)
-    }
-
-    /// Whether others need the turn of a thread that never waits: the network, or other threads of a cluster
-    /// after a while.
-    pub fn is_slice_over(&mut self) -> bool {
-        if self.harness_ns <= self.now_ns {
-            return true;
-        }
-        let is_over = self.harness_ns != NEVER && self.now_ns >= self.slice_end_ns;
-        if is_over {
-            self.slice_end_ns = self.now_ns + SLICE_NS;
-        }
-        is_over
-    }
-
-    /// Chooses a number below `count` for a choice that the real kernel leaves open.
+    /// Returns a random number below `count` from the scheduler's stream, for a choice that Linux leaves unspecified.
     pub fn below(&mut self, count: usize) -> usize {
         self.random.below(count as u64) as usize
-    }
-
-    /// Chooses the next thread, and returns it. `None`: all threads wait without a timer.
-    pub fn next_thread(&mut self) -> Option<u32> {
-        loop {
-            if self.harness_ns <= self.now_ns {
-                return Some(HARNESS);
-            }
-            self.ring();
-            self.end_waits();
-            if let Some(chosen) = self.choose() {
-                self.release_yielded();
-                (self.idle_yields, self.idle_rings) = (0, 0);
-                self.slice_end_ns = self.now_ns + SLICE_NS;
-                if self.keep_waiting(chosen) {
-                    continue;
-                }
-                return Some(chosen);
-            }
-            // Threads that wait by yielding see the next timer after a few rounds, not after the
-            // many that would fill the time up to it.
-            let yielded = self.release_yielded();
-            self.idle_yields += u32::from(yielded);
-            let next_ns = self.next_timer_ns();
-            if yielded && (self.idle_yields < IDLE_YIELDS_MAX || next_ns == NEVER) {
-                continue;
-            }
-            self.idle_rings += 1;
-            if next_ns == NEVER || self.idle_rings > IDLE_RINGS_MAX {
-                return None;
-            }
-            self.now_ns = self.now_ns.max(next_ns);
-            self.idle_yields = 0;
-        }
-    }
-
-    fn next_timer_ns(&self) -> u64 {
-        let next_ns = self.first_wait_ns().min(self.alarm_ns);
-        if next_ns < FOREVER_NS { next_ns.min(self.harness_ns) } else { self.harness_ns }
-    }
-
-    /// The running thread waits in a loop without calls. Others run first, or the next timer comes.
-    pub fn spin(&mut self) {
-        // The time stands still, so a thread that gets no turn for a while would never get one.
-        self.known().iter_mut().for_each(|thread| thread.starved_until_ns = 0);
-        let is_idle = core::mem::replace(&mut self.last_spin, self.calls + 1) == self.calls;
-        self.calls += 1;
-        let idle_spins = &mut self.idle_spins[self.holder as usize];
-        *idle_spins += u32::from(is_idle);
-        let excess = idle_spins.checked_sub(IDLE_SPINS_MAX).filter(|_| is_idle);
-        let others_run = self.queue(Queue::Ready).nth(1).is_some();
-        if let Some(excess) = excess.filter(|_| others_run) {
-            // Threads that only give the turn to each other would stop the time. The waits grow from 0.1 to 26 ms.
-            self.wait(Thread::ready(0).wait, self.now_ns + (100_000 << (excess / 4).min(8)));
-        } else if others_run {
-            self.set_state(self.holder, State::Yielded);
-        } else if self.next_timer_ns() != NEVER {
-            let until_ns = self.next_timer_ns();
-            self.wait(Thread::ready(0).wait, until_ns);
-        }
-    }
-
-    /// Chooses the instruction of a loop at which its thread gives away the turn. Returns the
-    /// number of steps until there. The choice does not depend on the instruction with which
-    /// `round` begins.
-    pub fn choose_in_loop(&mut self, round: &[usize]) -> usize {
-        // The registers may take several rounds to repeat.
-        let is_whole = |length: &usize| round.chunks(*length).all(|part| part == &round[..*length]);
-        let round = &round[..(1..=round.len()).find(is_whole).unwrap_or(0)];
-        let from = |start: usize| round[start..].iter().chain(&round[..start]);
-        let first = (0..round.len()).min_by(|&one, &other| from(one).cmp(from(other))).unwrap_or(0);
-        (first + self.below(round.len())) % round.len().max(1)
-    }
-
-    fn choose(&mut self) -> Option<u32> {
-        if self.starve && self.now_ns >= self.next_starving_ns {
-            self.draw_starving();
-        }
-        let may_run = |all: &Self, slot: u32, is_preferred: bool| {
-            let thread = &all.threads[slot as usize];
-            let process = &all.processes[thread.process as usize];
-            let is_starved = is_preferred && thread.starved_until_ns > all.now_ns;
-            process.stopped_by == 0 && all.paused >> process.host & 1 == 0 && !is_starved
-        };
-        let (is_preferred, count) = [true, false].into_iter().find_map(|is_preferred| {
-            let count = self.queue(Queue::Ready).filter(|slot| may_run(self, *slot, is_preferred)).count();
-            (count > 0).then_some((is_preferred, count))
-        })?;
-        let nth = self.below(count);
-        self.queue(Queue::Ready).filter(|slot| may_run(self, *slot, is_preferred)).nth(nth)
-    }
-
-    /// Draws the threads that get no turn for a while: none, or about a third of them.
-    fn draw_starving(&mut self) {
-        let lasting = self.random.below(2 * STARVING_NS) + 1;
-        self.next_starving_ns = self.now_ns + lasting;
-        let some = self.random.one_in(2);
-        for slot in 0..self.threads_used as usize {
-            if some && self.random.one_in(3) {
-                self.threads[slot].starved_until_ns = self.next_starving_ns;
-            }
-        }
-    }
-
-    fn release_yielded(&mut self) -> bool {
-        self.wake(Queue::Yielded, |_, _| true) > 0
     }
 }
 

@@ -1,76 +1,121 @@
-//! Notes in a recording run which places use memory that threads share.
+//! Records which stall points access memory that threads share.
 //!
-//! A tiny program passes hundreds of places, and only a few can be part of a race. The other runs leave out those that
-//! this one has seen only with private memory.
+//! Even a tiny program passes hundreds of stall points, and only a few of them can be part of a race. So a short
+//! recording run first logs the memory that each one accesses. Other runs then skip the stall points that accessed only
+//! private memory.
 
 use super::{places::Kind, random::Random, trace::mix};
 
-/// A recording run ends after so many calls or uses, so that it costs a long test little.
+/// The run that records memory sharing ends after this many system calls, so that it adds little to a long test.
 const CALLS_MAX: u64 = 4_000;
-const USES: usize = 1 << 13;
 
-/// The table of words is at most half full.
-const WORDS: usize = 2 * USES;
+/// The run that records memory sharing ends after it has logged this many memory accesses at stall points.
+const ACCESSES_MAX: usize = 1 << 13;
 
-/// Lower numbers are no addresses, but other arguments of calls.
-const LOWEST: usize = 1 << 16;
+/// The size of the hash table of accessed memory words. Each access adds at most one, so it is never over half full.
+const WORD_BUCKETS: usize = 2 * ACCESSES_MAX;
 
-/// Four bytes of memory.
+/// The value of [`Access::word_bucket`] for an access without a valid address. It is past the end of the hash table.
+const NO_WORD: usize = WORD_BUCKETS;
+
+/// The granularity at which sharing is tracked: accesses within the same aligned four bytes count as the same memory.
+const WORD_BYTES: usize = 4;
+
+/// Values below this are not treated as addresses. A function call's first argument counts as the memory that the call
+/// accesses, but it may be a plain number.
+const LOWEST_ADDRESS: usize = 1 << 16;
+
+/// How threads have accessed four bytes of memory.
 #[repr(C)]
 #[derive(Clone, Copy)]
 struct Word {
-    /// Its address, divided by four, or zero if the entry is free.
-    address: usize,
-    /// The first thread that has used it.
-    tid: u32,
+    /// The address divided by [`WORD_BYTES`], or zero if this bucket of the hash table is empty.
+    number: usize,
+    /// The ID of the first thread that accessed the word.
+    first_tid: u32,
+    /// Whether any thread other than `first_tid` accessed the word.
     has_several_threads: bool,
+    /// Whether any access may have written the word. Function calls and atomic instructions count as writes.
     is_written: bool,
 }
 
-/// The uses of memory. Zeroes mean that the run records none.
+impl Word {
+    /// Returns whether threads could race on this memory: several of them accessed it, and at least one may have
+    /// written it.
+    fn is_shared(&self) -> bool {
+        self.has_several_threads && self.is_written
+    }
+}
+
+/// One memory access by a thread at a stall point.
+#[repr(C)]
+struct Access {
+    /// The index of the stall point in the run's table of stall points.
+    point: u32,
+    /// The index of the accessed memory in [`Sharing::words`], or [`NO_WORD`].
+    word_bucket: u32,
+}
+
+/// The log of memory accesses at stall points. When zeroed, it is empty, and the run records nothing.
 #[repr(C)]
 #[non_exhaustive]
 pub struct Sharing {
-    /// Whether the run records.
+    // RENAME is_on -> is_recording
+    /// Whether this run records the memory accesses at stall points.
     pub is_on: bool,
-    used: usize,
-    /// The position of a place, and that of its word if it has one.
-    uses: [(u32, u32); USES],
-    words: [Word; WORDS],
+    access_count: usize,
+    accesses: [Access; ACCESSES_MAX],
+    /// A hash table with linear probing, keyed by address.
+    words: [Word; WORD_BUCKETS],
 }
 
 impl Sharing {
-    /// Whether a recording run with so many calls has seen enough.
+    /// Returns whether this run records memory accesses and should end, because its log is full or because it has made
+    /// enough system calls. `calls` is the number of calls so far.
     pub(crate) fn is_done(&self, calls: u64) -> bool {
-        self.is_on && (calls > CALLS_MAX || self.used == USES)
+        self.is_on && (calls > CALLS_MAX || self.access_count == ACCESSES_MAX)
     }
 
-    /// A thread uses an address at a place. Processes are not told apart, because they may share the memory.
-    pub(crate) fn note(&mut self, (place, kind): (usize, Kind), tid: u32, address: usize) {
-        if self.used == USES {
+    // RENAME note -> record_access
+    /// Logs that the thread `tid` accesses `address` at the stall point with the index `point`, unless the log is full.
+    ///
+    /// The same address in different processes counts as the same memory, because they may share it.
+    pub(crate) fn note(&mut self, (point, kind): (usize, Kind), tid: u32, address: usize) {
+        if self.access_count == ACCESSES_MAX {
             return;
         }
-        let word = (address >= LOWEST).then(|| self.word(address / 4, tid, kind != Kind::Read));
-        (self.uses[self.used], self.used) = ((place as u32, word.unwrap_or(WORDS) as u32), self.used + 1);
+        let may_write = kind != Kind::Read;
+        let word_bucket = if address >= LOWEST_ADDRESS { self.update_word(address, tid, may_write) } else { NO_WORD };
+        self.accesses[self.access_count] = Access { point: point as u32, word_bucket: word_bucket as u32 };
+        self.access_count += 1;
     }
 
-    fn word(&mut self, address: usize, tid: u32, writes: bool) -> usize {
-        let first = Random::new(mix(0, address as u64)).below(WORDS as u64) as usize;
-        let mut probes = (first..WORDS).chain(0..first);
-        let position = probes.find(|at| [0, address].contains(&self.words[*at].address)).unwrap_or(first);
-        let word = &mut self.words[position];
-        if word.address == 0 {
-            (word.address, word.tid) = (address, tid);
+    /// Marks the memory word at `address` as accessed by the thread `tid`, adding it to the hash table if it is new.
+    /// Returns its bucket.
+    fn update_word(&mut self, address: usize, tid: u32, may_write: bool) -> usize {
+        let number = address / WORD_BYTES;
+        let first_bucket = Random::new(mix(0, number as u64)).below(WORD_BUCKETS as u64) as usize;
+        let is_empty_or_match = |bucket: &usize| [0, number].contains(&self.words[*bucket].number);
+        let mut probe_sequence = (first_bucket..WORD_BUCKETS).chain(0..first_bucket);
+        let bucket = probe_sequence.find(is_empty_or_match).unwrap_or(first_bucket);
+
+        let word = &mut self.words[bucket];
+        if word.number == 0 {
+            word.number = number;
+            word.first_tid = tid;
         }
-        word.has_several_threads |= word.tid != tid;
-        word.is_written |= writes;
-        position
+        word.has_several_threads |= word.first_tid != tid;
+        word.is_written |= may_write;
+        bucket
     }
 
-    /// The place of each use, and whether several threads have used its memory and one has written it.
+    // RENAME uses -> accesses
+    /// Returns, for each logged access, the index of its stall point and whether its memory turned out to be shared.
+    /// Memory is shared if several threads accessed it, and at least one may have written it.
     pub fn uses(&self) -> impl Iterator<Item = (usize, bool)> {
-        let is_shared = |word: &Word| word.has_several_threads && word.is_written;
-        let uses = self.uses[..self.used].iter();
-        uses.map(move |(place, word)| (*place as usize, self.words.get(*word as usize).is_some_and(is_shared)))
+        self.accesses[..self.access_count].iter().map(|access| {
+            let is_shared = self.words.get(access.word_bucket as usize).is_some_and(Word::is_shared);
+            (access.point as usize, is_shared)
+        })
     }
 }

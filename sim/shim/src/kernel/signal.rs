@@ -1,291 +1,332 @@
-//! Signals: which thread gets one, and which of its waits the signal ends.
+//! Signals: which thread receives one, and which wait it interrupts.
 //!
-//! The model decides when a signal arrives: between two calls of the thread that has the turn. The
-//! real kernel blocks all signals, holds those that have arrived, and runs the handlers. A signal that
-//! the machine itself sends is a [`Notice`] until its process gets the turn, and hands it to the real
-//! kernel.
+//! The model decides when a signal is delivered, which is between two calls of the thread that has the turn. Signals
+//! are blocked in the real kernel, which only queues them and their details until the shim runs the handler. A signal
+//! that the model itself generates, such as a timer's, starts out as a [`Notice`]. When its process next gets the turn,
+//! the shim hands the notice to the real kernel.
+//!
+//! A set of signals is a bit mask; see [`bit`].
 
 use super::{
     process::Process,
     queues::Queue,
-    schedule::{Schedule, State, Thread, WaitKind},
+    schedule::{Schedule, State, WaitKind},
 };
 use crate::abi::*;
 
-/// Ends a process at once.
+/// `SIGKILL`, which terminates a process unconditionally.
 pub const KILL: u32 = SIGKILL;
-/// The other end of a pipe or socket is closed.
+/// `SIGPIPE`, which reports a write to a pipe or socket whose other end is closed.
 pub const PIPE: u32 = SIGPIPE;
-/// A child has ended or stopped.
+/// `SIGCHLD`, which reports that a child exited, stopped or continued.
 pub const CHILD: u32 = SIGCHLD;
-/// Lets a stopped process go on.
+/// `SIGCONT`, which resumes a stopped process.
 pub const CONTINUE: u32 = SIGCONT;
-/// Stops a process.
+/// `SIGSTOP`, which stops a process unconditionally.
 pub const STOP: u32 = SIGSTOP;
 
-/// These signals do nothing unless a program handles them.
+/// The set of signals that have no effect unless the process has a handler for them.
 const IGNORED_BY_DEFAULT: u64 = bit(CHILD) | bit(CONTINUE) | bit(SIGURG) | bit(SIGWINCH);
 
-/// The signals with which a terminal stops a group of processes.
+/// The set of job control signals with which a terminal stops a process group.
 pub const FROM_TERMINALS: u64 = bit(SIGTSTP) | bit(SIGTTIN) | bit(SIGTTOU);
 
-/// The signals that stop a process.
-const STOPS: u64 = bit(STOP) | FROM_TERMINALS;
+/// The set of signals whose default action is to stop the process.
+const STOP_SIGNALS: u64 = bit(STOP) | FROM_TERMINALS;
 
-/// Signals from this one on wait in a queue, and none is lost.
-const FIRST_QUEUED: u32 = SIGRTMIN;
+/// Stands for "none" in a field that holds a process slot or a thread slot.
+pub const FREE: u32 = u32::MAX;
 
-/// The bit of a signal in a set.
+/// The maximum number of [`Notice`]s at a time, for all processes together.
+pub const NOTICES: usize = 1024;
+
+/// Returns the bit that represents a signal in a set.
 pub const fn bit(signal: u32) -> u64 {
     1 << (signal - 1)
 }
 
-/// The effect of a signal on a process.
+/// The effect that a signal has on a process when it is delivered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// None.
+    /// Nothing happens.
     Ignored,
-    /// It runs a handler.
+    /// A handler runs.
     Handled,
-    /// It stops the process.
+    /// The process stops.
     Stops,
-    /// It ends the process.
+    /// The process is terminated.
     Fatal,
 }
 
-/// A signal that the real kernel does not hold yet.
+/// A signal that the model generated, and that has not yet been handed to the real kernel.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Notice {
-    /// The process, or [`FREE`].
+    /// The slot of the receiving process, or [`FREE`] if this entry is unused.
     pub process: u32,
-    /// The slot of the only thread that may take it, or [`FREE`] if any may.
+    /// The slot of the only thread that may take the signal, or [`FREE`] if any thread may.
     pub thread: u32,
-    /// The signal.
+    /// The signal number.
     pub signal: u32,
-    /// The reason, as in `si_code`.
+    /// The `si_code`, which says why the signal was sent.
     pub code: i32,
-    /// The first words of the details in `siginfo`: for most reasons, a process and a user.
+    /// The first two words of the union in `siginfo`. For most codes, these are `si_pid` and `si_uid`.
     pub details: [u32; 2],
-    /// The word behind them: a value, or the status of a child.
+    /// The word that follows `details` in `siginfo`: `si_value`, or a child's `si_status`.
     pub value: u64,
 }
 
-/// No process, or no thread.
-pub const FREE: u32 = u32::MAX;
-
-/// The most notices at a time.
-pub const NOTICES: usize = 1024;
-
 impl Notice {
-    /// A free place.
+    /// An unused entry in the table of notices.
     pub const NONE: Self = Self { process: FREE, thread: FREE, signal: 0, code: 0, details: [0; 2], value: 0 };
 }
 
-/// A change of a process that its parent can wait for.
+/// A change in a process's state, other than its exit, that its parent can collect with a `wait` call.
 #[repr(u32)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum News {
-    /// None, or the parent knows it.
+    /// There was no change, or the parent already collected it.
     None = 0,
-    /// It has stopped.
+    /// The process stopped.
     Stopped,
-    /// It goes on.
+    /// The process continued after a stop.
     Continued,
 }
 
 impl Process {
-    /// The effect of a signal.
+    /// Returns the effect that a signal would have on this process, given its current signal dispositions.
     pub fn effect(&self, signal: u32) -> Effect {
-        match bit(signal) {
-            set if self.caught & set != 0 => Effect::Handled,
-            set if (self.ignored | IGNORED_BY_DEFAULT) & set != 0 => Effect::Ignored,
-            set if STOPS & set != 0 => Effect::Stops,
-            _ => Effect::Fatal,
+        let signal_bit = bit(signal);
+        if self.caught & signal_bit != 0 {
+            Effect::Handled
+        } else if (self.ignored | IGNORED_BY_DEFAULT) & signal_bit != 0 {
+            Effect::Ignored
+        } else if STOP_SIGNALS & signal_bit != 0 {
+            Effect::Stops
+        } else {
+            Effect::Fatal
         }
     }
 
-    /// The program sets a handler: `SIG_DFL`, `SIG_IGN` or a function.
+    /// Records a signal's new disposition. `handler` is `SIG_DFL`, `SIG_IGN` or the address of a function.
     pub fn set_handler(&mut self, signal: u32, handler: usize) {
-        let set = bit(signal);
-        (self.caught, self.ignored) = (self.caught & !set, self.ignored & !set);
+        let signal_bit = bit(signal);
+        self.caught &= !signal_bit;
+        self.ignored &= !signal_bit;
         match handler {
             SIG_DFL => {}
-            SIG_IGN => self.ignored |= set,
-            _ => self.caught |= set,
+            SIG_IGN => self.ignored |= signal_bit,
+            _ => self.caught |= signal_bit,
         }
     }
-}
-
-fn lives(thread: &Thread) -> bool {
-    !matches!(thread.state, State::Free | State::Ended)
 }
 
 impl Schedule {
-    /// A signal is on its way to a process, or to one of its threads. It ends the wait of the thread that
-    /// takes it. Returns false if the process ignores it.
+    /// Makes a signal pending for a process, or only for its thread in the slot `thread`, and interrupts the wait of
+    /// the thread that will take it.
+    ///
+    /// Returns false if the signal does not become pending, because the process ignores it or is stopped by it at once.
+    /// This does not store the signal's details. Use [`Schedule::notify`] unless the real kernel already has them.
     pub fn post(&mut self, process: u32, thread: Option<u32>, signal: u32) -> bool {
         self.pollers.end_idleness(process);
         if signal == CONTINUE {
             self.continue_process(process);
         }
-        let taker = thread.filter(|slot| self.threads[*slot as usize].blocked & bit(signal) == 0);
-        let taker = if thread.is_some() { taker } else { self.taker(process, signal) };
+
+        // There is no recipient while the signal is blocked.
+        let recipient = match thread {
+            Some(slot) if self.threads[slot as usize].blocked & bit(signal) != 0 => None,
+            Some(slot) => Some(slot),
+            None => self.recipient_thread(process, signal),
+        };
         match self.processes[process as usize].effect(signal) {
-            // A program can wait for a blocked signal, even if it would be ignored otherwise.
-            Effect::Ignored if taker.is_some() => return false,
-            Effect::Stops if signal == STOP || taker.is_some() => {
+            // An ignored signal still becomes pending if it is blocked, because a program can wait for it.
+            Effect::Ignored if recipient.is_some() => return false,
+            Effect::Stops if signal == STOP || recipient.is_some() => {
                 self.stop_process(process, signal);
                 return false;
             }
             _ => {}
         }
+
         match thread {
             Some(slot) => self.threads[slot as usize].pending |= bit(signal),
             None => self.processes[process as usize].pending |= bit(signal),
         }
-        match taker {
-            Some(slot) => self.update(slot, |taker| {
-                if taker.state == State::Waiting && taker.wait.kind != WaitKind::Child {
-                    (taker.state, taker.interrupted) = (State::Ready, true);
-                }
-            }),
-            // Threads that wait for it with `sigwait` or `signalfd` look again.
-            None => self.changed_in(process),
+        match recipient {
+            Some(slot) => self.interrupt_wait(slot),
+            // A thread may be waiting for the blocked signal with `sigwait` or `signalfd`.
+            None => self.wake_change_waiters_in(process),
         }
         true
     }
 
-    /// Sends a signal that the real kernel does not hold. Returns false if there is no space.
+    /// Wakes the thread in `slot` for a signal if it is blocked, unless it is waiting for a `vfork` child.
+    fn interrupt_wait(&mut self, slot: u32) {
+        self.update_thread(slot, |thread| {
+            if thread.state == State::Waiting && thread.wait.kind != WaitKind::Child {
+                thread.state = State::Ready;
+                thread.interrupted = true;
+            }
+        });
+    }
+
+    /// Sends a signal that the model generated: posts it, and keeps its details until the shim hands them to the real
+    /// kernel. Returns false if the table of notices is full.
     pub fn notify(&mut self, notice: Notice) -> bool {
-        let Notice { process, thread, signal, .. } = notice;
+        let Notice { process, signal, .. } = notice;
+        let thread = (notice.thread != FREE).then_some(notice.thread);
         let pending = match thread {
-            FREE => self.processes[process as usize].pending,
-            slot => self.threads[slot as usize].pending,
+            Some(slot) => self.threads[slot as usize].pending,
+            None => self.processes[process as usize].pending,
         };
-        if signal < FIRST_QUEUED && pending & bit(signal) != 0 {
+        // Only real-time signals are queued. Any other signal merges with an instance that is already pending.
+        if signal < SIGRTMIN && pending & bit(signal) != 0 {
             return true;
         }
-        let Some(place) = self.notices.iter().position(|notice| notice.process == FREE) else { return false };
-        if self.post(process, (thread != FREE).then_some(thread), signal) {
-            self.notices[place] = notice;
+
+        let Some(free_index) = self.notices.iter().position(|notice| notice.process == FREE) else { return false };
+        if self.post(process, thread, signal) {
+            self.notices[free_index] = notice;
             self.notified += 1;
         }
         true
     }
 
-    /// Takes a notice that the running thread can hand to the real kernel.
+    /// Removes and returns a notice for the running thread or its process whose signal is in the set `signals`.
     pub fn take_notice(&mut self, signals: u64) -> Option<Notice> {
         if self.notified == 0 {
             return None;
         }
-        let (process, me) = (self.process(), self.holder);
-        let is_own = |notice: &&mut Notice| {
-            notice.process == process && matches!(notice.thread, thread if thread == FREE || thread == me)
-        };
-        let notice = self.notices.iter_mut().filter(is_own).find(|notice| bit(notice.signal) & signals != 0)?;
+        let process = self.process();
+        let thread = self.holder;
+        let notice = self.notices.iter_mut().find(|notice| {
+            let is_for_caller = notice.process == process && (notice.thread == FREE || notice.thread == thread);
+            is_for_caller && bit(notice.signal) & signals != 0
+        })?;
         self.notified -= 1;
         Some(core::mem::replace(notice, Notice::NONE))
     }
 
-    /// The thread that takes a signal to the whole process: the first one, if it does not block it.
-    fn taker(&self, process: u32, signal: u32) -> Option<u32> {
+    /// Returns the slot of the thread that takes a signal that was sent to a whole process. That is the main thread if
+    /// it is alive and does not block the signal, and otherwise the first such thread. Returns `None` if all block it.
+    fn recipient_thread(&self, process: u32, signal: u32) -> Option<u32> {
         let pid = self.processes[process as usize].pid;
-        let takes = |slot: &u32| {
+        let can_take = |slot: &u32| {
             let thread = &self.threads[*slot as usize];
-            thread.process == process && lives(thread) && thread.blocked & bit(signal) == 0
+            thread.process == process && thread.is_alive() && thread.blocked & bit(signal) == 0
         };
-        let mut all = (0..self.threads_used).filter(takes);
-        let first = all.clone().find(|slot| self.threads[*slot as usize].tid == pid);
-        first.or_else(|| all.next())
+        let mut candidates = (0..self.threads_used).filter(can_take);
+        let main_thread = candidates.clone().find(|slot| self.threads[*slot as usize].tid == pid);
+        main_thread.or_else(|| candidates.next())
     }
 
-    /// Takes a signal that the running thread does not block.
+    /// Removes and returns the lowest-numbered of the [signals that the running thread can take](Self::open_signals).
     pub fn take_signal(&mut self) -> Option<u32> {
-        let open = self.open_signals();
-        let signal = (open != 0).then(|| open.trailing_zeros() + 1)?;
-        // The handler may wait for something else.
-        self.pollers.end_idleness(self.process());
-        let process = self.process() as usize;
+        let deliverable = self.open_signals();
+        if deliverable == 0 {
+            return None;
+        }
+        let signal = lowest_signal(deliverable);
+
+        // If the thread was polling, its handler may wait for something else, so the scheduler must not skip it.
+        let process = self.process();
+        self.pollers.end_idleness(process);
         if self.running().pending & bit(signal) != 0 {
             self.running().pending &= !bit(signal);
         } else {
-            self.processes[process].pending &= !bit(signal);
+            self.processes[process as usize].pending &= !bit(signal);
         }
         Some(signal)
     }
 
-    /// The signals that the running thread takes now.
+    /// Returns the set of pending signals that the running thread can take now. These are the unblocked signals that
+    /// were sent to the thread, and those for its process that are not destined for another thread.
     pub fn open_signals(&mut self) -> u64 {
-        let (me, process) = (self.holder, self.process());
-        let thread = self.threads[me as usize];
-        let mut shared = self.processes[process as usize].pending & !thread.blocked;
-        let mut rest = shared;
-        while rest != 0 {
-            let signal = rest.trailing_zeros() + 1;
-            rest &= !bit(signal);
-            // The end of a process does not wait for a certain thread.
-            let is_fatal = self.processes[process as usize].effect(signal) == Effect::Fatal;
-            if !is_fatal && self.taker(process, signal) != Some(me) {
-                shared &= !bit(signal);
+        let process_slot = self.process();
+        let process = &self.processes[process_slot as usize];
+        let thread = &self.threads[self.holder as usize];
+
+        let mut deliverable = thread.pending & !thread.blocked;
+        let mut remaining = process.pending & !thread.blocked;
+        while remaining != 0 {
+            let signal = lowest_signal(remaining);
+            remaining &= !bit(signal);
+            // A fatal signal terminates the whole process, so it does not wait for a particular thread to run.
+            let is_fatal = process.effect(signal) == Effect::Fatal;
+            if is_fatal || self.recipient_thread(process_slot, signal) == Some(self.holder) {
+                deliverable |= bit(signal);
             }
         }
-        shared | thread.pending & !thread.blocked
+        deliverable
     }
 
-    /// Something else has taken these signals of the running thread.
+    /// Clears a set of signals from those pending for the running thread and its process, for example because a read
+    /// from a `signalfd` consumed them.
     pub fn forget_signals(&mut self, signals: u64) {
         let process = self.process() as usize;
         self.processes[process].pending &= !signals;
         self.running().pending &= !signals;
     }
 
-    /// Whether the process that has the turn must stop.
+    /// Returns whether a signal has stopped the running process, so that its thread must give up the turn.
     pub fn is_stopped(&self) -> bool {
         self.processes[self.process() as usize].stopped_by != 0
     }
 
-    /// A process stops: none of its threads gets the turn.
-    fn stop_process(&mut self, process: u32, signal: u32) {
-        let stopped = &mut self.processes[process as usize];
-        stopped.pending &= !bit(CONTINUE);
-        if stopped.stopped_by == 0 {
-            (stopped.stopped_by, stopped.news) = (signal, News::Stopped);
-            self.tell_parent(process, CLD_STOPPED, signal);
+    /// Handles a stop signal such as `SIGSTOP`: the process's threads get no turn until it is continued. Also discards
+    /// a pending `SIGCONT`, and tells the parent.
+    fn stop_process(&mut self, slot: u32, signal: u32) {
+        let process = &mut self.processes[slot as usize];
+        process.pending &= !bit(CONTINUE);
+        if process.stopped_by == 0 {
+            process.stopped_by = signal;
+            process.news = News::Stopped;
+            self.notify_parent(slot, CLD_STOPPED, signal);
         }
     }
 
-    /// A stopped process goes on.
-    fn continue_process(&mut self, process: u32) {
-        let stopped = &mut self.processes[process as usize];
-        stopped.pending &= !STOPS;
-        if stopped.stopped_by != 0 {
-            (stopped.stopped_by, stopped.news) = (0, News::Continued);
-            self.tell_parent(process, CLD_CONTINUED, CONTINUE);
+    /// Handles `SIGCONT`: discards pending stop signals and, if the process is stopped, resumes it and tells the
+    /// parent.
+    fn continue_process(&mut self, slot: u32) {
+        let process = &mut self.processes[slot as usize];
+        process.pending &= !STOP_SIGNALS;
+        if process.stopped_by != 0 {
+            process.stopped_by = 0;
+            process.news = News::Continued;
+            self.notify_parent(slot, CLD_CONTINUED, CONTINUE);
         }
     }
 
-    fn tell_parent(&mut self, process: u32, code: i32, status: u32) {
-        let Process { parent, pid, .. } = self.processes[process as usize];
-        let Some(known) = self.processes.get(parent as usize).filter(|parent| parent.is_alive) else { return };
-        if !known.wants_no_news {
-            let (details, value) = ([pid, 0], u64::from(status));
-            self.notify(Notice { process: parent, signal: CHILD, code, details, value, ..Notice::NONE });
+    /// Tells the parent that the process `child` stopped or continued. Sends `SIGCHLD` with this `si_code` and
+    /// `si_status` unless the parent set `SA_NOCLDSTOP`, and wakes the parent's `wait` calls either way.
+    fn notify_parent(&mut self, child: u32, code: i32, status: u32) {
+        let Process { parent: parent_slot, pid, .. } = self.processes[child as usize];
+        let Some(parent) = self.processes.get(parent_slot as usize).filter(|parent| parent.is_alive) else { return };
+        if !parent.wants_no_news {
+            let details = [pid, 0];
+            let value = u64::from(status);
+            self.notify(Notice { process: parent_slot, signal: CHILD, code, details, value, ..Notice::NONE });
         }
-        self.changed_in(parent);
+        self.wake_change_waiters_in(parent_slot);
     }
 
-    /// Threads of a process that wait for a change try again.
-    fn changed_in(&mut self, process: u32) {
-        self.wake(Queue::Change, |_, thread| thread.process == process);
+    /// Wakes the threads of one process that wait for any change, so that they retry their calls.
+    fn wake_change_waiters_in(&mut self, process: u32) {
+        self.wake_in_queue(Queue::Change, |_, thread| thread.process == process);
     }
 
-    /// The process with this number in the real kernel.
+    /// Returns the slot of the live process with this PID.
     pub fn process_of(&self, pid: u32) -> Option<u32> {
         let processes = &self.processes[..self.processes_used as usize];
-        let found = processes.iter().position(|process| process.pid == pid && process.is_alive);
-        found.map(|position| position as u32)
+        let slot = processes.iter().position(|process| process.pid == pid && process.is_alive)?;
+        Some(slot as u32)
     }
+}
+
+/// Returns the lowest signal number in a set, which must not be empty.
+fn lowest_signal(signals: u64) -> u32 {
+    signals.trailing_zeros() + 1
 }
 
 #[cfg(test)]
@@ -295,7 +336,8 @@ mod tests {
 
     const TERM: u32 = 15;
 
-    fn waiting() -> Box<Schedule> {
+    /// Returns a schedule with one process, whose only thread sleeps forever.
+    fn with_sleeping_thread() -> Box<Schedule> {
         let mut schedule = Box::new(Schedule::new(1, 0, false));
         schedule.add_thread(0);
         schedule.processes[0].is_alive = true;
@@ -304,16 +346,16 @@ mod tests {
     }
 
     #[test]
-    fn a_signal_ends_a_wait_and_is_taken_once() {
-        let mut schedule = waiting();
+    fn a_signal_interrupts_a_wait_and_is_taken_once() {
+        let mut schedule = with_sleeping_thread();
         schedule.post(0, None, TERM);
         assert_eq!((schedule.threads[0].state, schedule.threads[0].interrupted), (State::Ready, true));
         assert_eq!((schedule.take_signal(), schedule.take_signal()), (Some(TERM), None));
     }
 
     #[test]
-    fn a_blocked_signal_waits() {
-        let mut schedule = waiting();
+    fn a_blocked_signal_stays_pending() {
+        let mut schedule = with_sleeping_thread();
         schedule.threads[0].blocked = bit(TERM);
         schedule.post(0, None, TERM);
         assert_eq!((schedule.threads[0].state, schedule.take_signal()), (State::Waiting, None));
@@ -323,8 +365,8 @@ mod tests {
 
     #[test]
     fn an_ignored_signal_does_nothing() {
-        let mut schedule = waiting();
-        schedule.processes[0].set_handler(TERM, 1);
+        let mut schedule = with_sleeping_thread();
+        schedule.processes[0].set_handler(TERM, SIG_IGN);
         schedule.post(0, None, TERM);
         schedule.post(0, None, CHILD);
         assert_eq!((schedule.threads[0].state, schedule.take_signal()), (State::Waiting, None));
@@ -332,7 +374,7 @@ mod tests {
 
     #[test]
     fn a_signal_to_one_thread_is_not_taken_by_another() {
-        let mut schedule = waiting();
+        let mut schedule = with_sleeping_thread();
         schedule.add_thread(0);
         schedule.post(0, Some(1), TERM);
         assert_eq!(schedule.take_signal(), None);
@@ -342,7 +384,7 @@ mod tests {
 
     #[test]
     fn a_stopped_process_gets_no_turn_until_it_continues() {
-        let mut schedule = waiting();
+        let mut schedule = with_sleeping_thread();
         schedule.set_state(0, State::Ready);
         schedule.post(0, None, STOP);
         assert_eq!(schedule.next_thread(), None);

@@ -1,11 +1,16 @@
-//! Decides at which places threads stall and for how long, and keeps the cost of that bounded.
+//! Decides at which stall points threads stall and for how long, and keeps the cost of that bounded.
 //!
-//! A *round* chooses some places, and gives each its own length of stall. These lengths differ by powers of two, so a
-//! few places outweigh all others, and all threads stall at the same ones. Three rules bound the cost:
+//! A run is divided into *rounds*. Each round selects some stall points, and assigns each its own stall length. The
+//! lengths differ by powers of two, so a few points outweigh all the others, and all threads stall at the same ones.
 //!
-//! * A round that has many hits drops half of its places, again and again. So the density follows the code that runs.
-//! * The next round begins only when the programs have made enough calls to pay for the hits of the last one.
+//! A *hit* is a thread reaching the breakpoint of a selected point. Hits cost real time, and stalls cost simulated
+//! time. Three rules bound these costs:
+//!
+//! * A round with many hits repeatedly drops half of its points, so their density adapts to the code that is running.
+//! * The next round starts only when the programs have made enough system calls to amortise the hits of the last one.
 //! * Stalls get shorter as they use up an allowance of simulated time, so that they do not add up to a timeout.
+//!
+//! The module also keeps a journal of the first stalls, and of what other threads did meanwhile, for failure reports.
 
 use super::{
     places::{Choice, Kind, Place},
@@ -13,230 +18,303 @@ use super::{
     trace::mix,
 };
 
-const READS_AND_WRITES: u8 = 1 << Kind::Read as u8 | 1 << Kind::Write as u8;
-const ATOMICS: u8 = 1 << Kind::Atomic as u8;
-const CALLS: u8 = 1 << Kind::Call as u8;
-const ALL: u8 = READS_AND_WRITES | ATOMICS | CALLS;
+/// A bit mask of the stall point kinds for atomic instructions and function calls.
+const ATOMICS_AND_CALLS: u8 = 1 << Kind::Atomic as u8 | 1 << Kind::Call as u8;
 
-/// The settings of a round.
+/// A bit mask of all stall point kinds in compiled code: plain reads and writes, atomic instructions and calls.
+const ALL_KINDS: u8 = 1 << Kind::Read as u8 | 1 << Kind::Write as u8 | ATOMICS_AND_CALLS;
+
+/// The parameters of one round of stalls: which stall points it selects, and how much the stall lengths vary.
 #[repr(C)]
 #[derive(Clone, Copy)]
-pub struct Mixture {
+struct Strategy {
+    /// A bit mask of the [`Kind`]s of stall points that can be selected.
     kinds: u8,
-    /// The halvings of the share of chosen places.
+    /// The round starts with at most one in `2^thinning` of these stall points.
     thinning: u8,
-    /// The stalls of a place are up to so many halvings shorter than the longest, and each one up to `spread` more.
-    halvings: u8,
-    spread: u8,
+    /// Each stall point's length is the longest stall, halved a random number of times up to this one.
+    point_halvings: u8,
+    /// At each hit, the stall point's length is halved again, a random number of times up to this one.
+    hit_halvings: u8,
+    /// A stall point loses its breakpoint after this many hits in the round.
     hits_max: u8,
 }
 
-const fn mixture(kinds: u8, thinning: u8, halvings: u8, spread: u8, hits_max: u8) -> Mixture {
-    Mixture { kinds, thinning, halvings, spread, hits_max }
-}
-
-/// No single mixture finds the most races, so the seed chooses the first one, and its rounds take them in turn.
-const MIXTURES: [Mixture; 7] = [
-    mixture(ALL, 0, 10, 0, 64),
-    mixture(ALL, 2, 1, 0, 255),
-    mixture(ALL, 0, 8, 0, 16),
-    mixture(ALL, 1, 3, 0, 255),
-    mixture(ALL, 0, 5, 3, 64),
-    mixture(ALL, 1, 6, 0, 255),
-    mixture(ATOMICS | CALLS, 0, 6, 1, 16),
+/// The strategies that rounds of stalls cycle through, starting at one that the seed chooses. There are several,
+/// because no single one is best at finding races.
+const STRATEGIES: [Strategy; 7] = [
+    Strategy { kinds: ALL_KINDS, thinning: 0, point_halvings: 10, hit_halvings: 0, hits_max: 64 },
+    Strategy { kinds: ALL_KINDS, thinning: 2, point_halvings: 1, hit_halvings: 0, hits_max: 255 },
+    Strategy { kinds: ALL_KINDS, thinning: 0, point_halvings: 8, hit_halvings: 0, hits_max: 16 },
+    Strategy { kinds: ALL_KINDS, thinning: 1, point_halvings: 3, hit_halvings: 0, hits_max: 255 },
+    Strategy { kinds: ALL_KINDS, thinning: 0, point_halvings: 5, hit_halvings: 3, hits_max: 64 },
+    Strategy { kinds: ALL_KINDS, thinning: 1, point_halvings: 6, hit_halvings: 0, hits_max: 255 },
+    Strategy { kinds: ATOMICS_AND_CALLS, thinning: 0, point_halvings: 6, hit_halvings: 1, hits_max: 16 },
 ];
 
-/// A recording run has one round, which keeps all its places.
-const OF_RECORDING: Mixture = mixture(ALL, 0, 3, 0, 16);
+/// The stall strategy of the run that records which stall points access shared memory. That run has a single round,
+/// which selects every stall point and never thins them out.
+const RECORDING_STRATEGY: Strategy =
+    Strategy { kinds: ALL_KINDS, thinning: 0, point_halvings: 3, hit_halvings: 0, hits_max: 16 };
 
-const OF_INTERPRETER: Mixture = mixture(ALL, 0, 0, 4, 0);
+/// Determines the stall lengths in CPython's interpreter loop, in every round; only the two `halvings` fields are used.
+///
+/// Those stall points do not correspond to lines of the Python program, so none should outweigh the others. The length
+/// varies from hit to hit instead.
+const INTERPRETER_STRATEGY: Strategy =
+    Strategy { kinds: ALL_KINDS, thinning: 0, point_halvings: 0, hit_halvings: 4, hits_max: 0 };
 
-/// A round drops half of its places after each such number of hits.
+/// A round drops half of its remaining stall points each time that threads have hit their breakpoints this many times.
 const HITS_PER_HALVING: u64 = 512;
 
-/// Each round begins with at least one in two to the power of this many places.
-const CROWDING_MAX: u32 = 10;
+/// The limit for [`Stalls::extra_thinning`]. However many hits earlier rounds had, a round starts with at least one in
+/// `2^10` of the stall points that its strategy would select.
+const EXTRA_THINNING_MAX: u32 = 10;
 
-/// The calls that pay for a round, and for each of its hits.
-const ROUND_CALLS: u64 = 100;
+/// The minimum length of a round of stalls, in system calls.
+const ROUND_CALLS_MIN: u64 = 100;
+
+/// Each breakpoint hit extends the current round of stalls by this many system calls, which amortises its cost.
 const CALLS_PER_HIT: u64 = 4;
 
-/// The whole allowance is so many times the longest stall.
-const ALLOWANCE: u64 = 16;
+/// The allowance of simulated time that stalls can use up, as a multiple of the longest stall.
+const ALLOWANCE_IN_LONGEST_STALLS: u64 = 16;
 
-/// The allowance gets back this part of the time that passes, and some time for each call, since the work between two
-/// calls takes no simulated time.
-const REFILL_ONE_IN: u64 = 4;
+/// The allowance for stalls refills by the elapsed simulated time divided by this number.
+const REFILL_TIME_DIVISOR: u64 = 4;
+
+/// The allowance for stalls also refills by this much for each system call, because the computation between calls takes
+/// no simulated time.
 const REFILL_PER_CALL_NS: u64 = 8_000;
 
-/// The room for entries. Later ones are left out.
-const ENTRIES: usize = 1 << 12;
+/// The capacity of the stall journal. Later entries are dropped.
+const JOURNAL_ENTRIES_MAX: usize = 1 << 12;
 
-/// The most entries about other threads after each stall.
-const MEANWHILE_MAX: u32 = 128;
+/// The maximum number of journal entries about the progress of other threads after each stall begins.
+const PROGRESS_ENTRIES_MAX: u32 = 128;
 
-/// The things that the journal notes.
+// RENAME Moment -> EntryKind
+/// Where a thread was in its execution when an entry of the stall journal was written.
 #[repr(u8)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Moment {
-    /// A thread is in front of a place.
+    // RENAME Place -> StallPoint
+    /// The thread was about to execute the instruction at a stall point.
     Place = 0,
-    /// It is about to make its first call.
+    /// The thread was new, and about to make its first system call.
     Start,
-    /// It has ended a call.
+    /// The thread had just finished a system call.
     Call,
-    /// It is about to end its process.
+    /// The thread was about to make its process exit.
     Exit,
-    /// Its wait for a futex ends without a wake-up.
+    /// The thread's futex wait returned without a wake-up.
     SpuriousWakeUp,
 }
 
-/// A stall, or something that another thread does during one.
+// RENAME Entry -> JournalEntry
+/// An entry of the stall journal: a stall, a spurious wake-up, or a point that another thread passed during a stall.
 #[repr(C)]
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Entry {
-    /// The time.
+    /// The simulated time at which the stall began, or at which the thread passed the point.
     pub at_ns: u64,
-    /// The length of the stall, or zero if the thread goes on.
+    // RENAME lasting_ns -> duration_ns
+    /// The length of the stall, or zero if the thread did not stall.
     pub lasting_ns: u64,
-    /// The timed wait that the stall outlasts, or zero.
+    // RENAME outlasted_ns -> outlasted_wait_ns
+    /// If the thread stalls until another thread's timed wait expires, the length of that wait. Otherwise zero.
     pub outlasted_ns: u64,
-    /// The position of the place, or the number of the call.
+    /// Depending on `kind`, the index of the stall point, the number of the system call, or zero.
     pub subject: u32,
-    /// The thread.
+    /// The thread's ID.
     pub tid: u32,
-    /// Its host.
+    /// The simulated machine on which the thread runs.
     pub host: u32,
-    /// The kind.
+    // RENAME moment -> kind
+    /// Where the thread was in its execution.
     pub moment: Moment,
-    /// The name of a thread that stalls, filled with zeroes.
+    // RENAME name -> thread_name
+    /// The thread's name, padded with zeroes. The shim fills it in only for the first stalls of a run.
     pub name: [u8; 16],
 }
 
-/// The stalls of a run. Zeroes mean that there are none.
+/// The settings, current round, totals and journal of a run's stalls. When zeroed, no thread stalls.
 #[repr(C)]
 #[non_exhaustive]
 pub struct Stalls {
-    /// The longest stall at a place. Without it, no further stall begins.
+    /// The longest stall at a stall point. While this is zero, no new stall begins.
     pub longest_ns: u64,
-    /// Whether the places with private memory are left out.
+    // RENAME is_aimed -> skips_private_points
+    /// Whether the harness removed the stall points that accessed only private memory in a recording run.
     pub is_aimed: bool,
-    /// The number of stalls so far.
+    /// The number of stalls so far, including spurious wake-ups.
     pub count: u64,
-    /// The longest one, except for those in front of an exit.
+    /// The longest stall so far, not counting those just before a process exits.
     pub longest_so_far_ns: u64,
-    /// The time in which any thread has stalled.
+    /// The total simulated time during which at least one thread was stalled.
     pub total_ns: u64,
+    // RENAME choice -> selection
+    /// The stall points that have a breakpoint in the current round.
     pub(crate) choice: Choice,
-    mixture: Mixture,
-    /// The hits of this round.
-    hits: u64,
-    /// The further halvings with which the next round begins.
-    crowding: u32,
-    /// The number of calls at which the next round begins.
-    due_calls: u64,
-    /// The used part of the allowance, and the time and the calls at its last refill.
-    spent_ns: u64,
-    refilled: [u64; 2],
-    /// The end of the last stall.
+    /// The parameters of the current round.
+    strategy: Strategy,
+    /// The number of breakpoint hits in the current round, plus other costs that were charged as hits.
+    round_hits: u64,
+    /// How many more times than its strategy says a round halves its share of stall points from the start. This grows
+    /// after rounds with many hits, and otherwise decays by one per round.
+    extra_thinning: u32,
+    /// The next round starts when the run's total number of system calls reaches this value.
+    next_round_at_calls: u64,
+    /// The part of the allowance of simulated time that stalls have used up, and that has not been refilled.
+    allowance_used_ns: u64,
+    /// The simulated time at which the allowance was last refilled.
+    last_refill_ns: u64,
+    /// The run's total number of system calls when the allowance was last refilled.
+    last_refill_calls: u64,
+    /// The simulated time at which all stalls that have begun are over.
     pub(crate) until_ns: u64,
-    meanwhile_left: u32,
-    entries_used: usize,
-    entries: [Entry; ENTRIES],
+    /// How many more journal entries about the progress of other threads may follow the latest stall.
+    progress_entries_left: u32,
+    journal_length: usize,
+    journal: [Entry; JOURNAL_ENTRIES_MAX],
 }
 
 impl Stalls {
-    /// The first stalls, and what other threads did meanwhile.
+    // RENAME entries -> journal
+    /// Returns the journal: the first stalls of the run, and what other threads did meanwhile, in order.
     pub fn entries(&self) -> &[Entry] {
-        &self.entries[..self.entries_used]
+        &self.journal[..self.journal_length]
     }
 
-    /// Begins the next round if it is due.
-    pub(crate) fn renew(&mut self, seed: u64, calls: u64, records: bool) {
-        if calls < self.due_calls || records && self.choice.round > 0 {
+    // RENAME renew -> start_round_if_due
+    /// Starts a new round, with the next strategy and a new selection of stall points, once the run has made enough
+    /// system calls. `calls` is their number so far. A run that records memory sharing has only one round.
+    pub(crate) fn renew(&mut self, seed: u64, calls: u64, is_recording: bool) {
+        if calls < self.next_round_at_calls || (is_recording && self.choice.round > 0) {
             return;
         }
         let round = self.choice.round + 1;
-        self.mixture = MIXTURES[(seed.wrapping_add(round.into()) % MIXTURES.len() as u64) as usize];
-        if records {
-            self.mixture = OF_RECORDING;
-        }
-        self.crowding = (self.crowding + (self.hits / HITS_PER_HALVING) as u32).saturating_sub(1).min(CROWDING_MAX);
-        let Mixture { kinds, thinning, hits_max, .. } = self.mixture;
-        let halvings = u32::from(thinning) + self.crowding;
-        self.choice = Choice { seed: Random::new(mix(seed, round.into())).draw(), round, halvings, kinds, hits_max };
-        (self.hits, self.due_calls) = (0, calls + ROUND_CALLS);
+        self.strategy = if is_recording {
+            RECORDING_STRATEGY
+        } else {
+            STRATEGIES[(seed.wrapping_add(round.into()) % STRATEGIES.len() as u64) as usize]
+        };
+
+        let last_round_halvings = (self.round_hits / HITS_PER_HALVING) as u32;
+        self.extra_thinning = (self.extra_thinning + last_round_halvings).saturating_sub(1).min(EXTRA_THINNING_MAX);
+
+        let Strategy { kinds, thinning, hits_max, .. } = self.strategy;
+        let round_seed = Random::new(mix(seed, round.into())).draw();
+        let halvings = u32::from(thinning) + self.extra_thinning;
+        self.choice = Choice { seed: round_seed, round, halvings, kinds, hits_max };
+        self.round_hits = 0;
+        self.next_round_at_calls = calls + ROUND_CALLS_MIN;
     }
 
-    /// Setting breakpoints has cost as much as so many calls.
+    // RENAME pay -> extend_round
+    /// Extends the current round of stalls by `calls` system calls, to amortise the cost of setting its breakpoints.
     pub(crate) fn pay(&mut self, calls: u64) {
-        self.due_calls += calls;
+        self.next_round_at_calls += calls;
     }
 
-    /// Counts a hit of a chosen place. Returns the length of its stall before the allowance shortens it.
-    pub(crate) fn hit(&mut self, place: &mut Place, records: bool) -> u64 {
-        let is_same_round = core::mem::replace(&mut place.round, self.choice.round) == self.choice.round;
-        place.count = if is_same_round { place.count + 1 } else { 1 };
-        place.hits = place.hits.wrapping_add(1);
-        let mut of_place = self.choice.draws(place);
-        let mut of_hit = Random::new(mix(of_place.draw(), place.hits.into()));
-        // The places of an interpreter stand for no line of the program, so none should outweigh the others.
-        let Mixture { halvings, spread, .. } =
-            if place.kind == Kind::Interpreter { OF_INTERPRETER } else { self.mixture };
-        let halvings = of_place.below(u64::from(halvings) + 1) + of_hit.below(u64::from(spread) + 1);
-        self.charge(1, records);
-        let most_ns = self.longest_ns >> halvings;
-        most_ns - of_place.below(most_ns / 2)
+    // RENAME hit -> record_hit
+    /// Counts a thread reaching a selected stall point, and returns a random length for its stall. The caller must
+    /// still pass that length through [`Self::shorten`].
+    pub(crate) fn hit(&mut self, point: &mut Place, is_recording: bool) -> u64 {
+        if point.last_hit_round != self.choice.round {
+            point.last_hit_round = self.choice.round;
+            point.hits_in_round = 0;
+        }
+        point.hits_in_round += 1;
+        point.hits = point.hits.wrapping_add(1);
+
+        // The first stream is the same for all hits of this point in this round, and the second differs for each hit.
+        let mut point_random = self.choice.random_for(point);
+        let mut hit_random = Random::new(mix(point_random.draw(), point.hits.into()));
+        let strategy = if point.kind == Kind::Interpreter { INTERPRETER_STRATEGY } else { self.strategy };
+        let point_halvings = point_random.below(u64::from(strategy.point_halvings) + 1);
+        let hit_halvings = hit_random.below(u64::from(strategy.hit_halvings) + 1);
+
+        self.charge(1, is_recording);
+        let upper_bound_ns = self.longest_ns >> (point_halvings + hit_halvings);
+        upper_bound_ns - point_random.below(upper_bound_ns / 2)
     }
 
-    /// The stalls of this round have cost as much as so many hits.
-    pub(crate) fn charge(&mut self, hits: u64, records: bool) {
-        let halvings = (self.hits + hits) / HITS_PER_HALVING - self.hits / HITS_PER_HALVING;
-        (self.hits, self.due_calls) = (self.hits + hits, self.due_calls + hits * CALLS_PER_HIT);
-        self.choice.halvings += if records { 0 } else { halvings as u32 };
+    // RENAME charge -> charge_hits
+    /// Charges the current round for work that cost as much as `hits` breakpoint hits. This extends the round. It also
+    /// halves the selection of stall points at every [`HITS_PER_HALVING`] hits, unless the run records memory sharing.
+    pub(crate) fn charge(&mut self, hits: u64, is_recording: bool) {
+        let halvings_before = self.round_hits / HITS_PER_HALVING;
+        self.round_hits += hits;
+        self.next_round_at_calls += hits * CALLS_PER_HIT;
+        if !is_recording {
+            self.choice.halvings += (self.round_hits / HITS_PER_HALVING - halvings_before) as u32;
+        }
     }
 
-    /// Whether a thread stalls at this time.
+    /// Returns whether any thread, on any machine, is stalled at the simulated time `now_ns`.
     pub(crate) fn is_stalling(&self, now_ns: u64) -> bool {
         now_ns < self.until_ns
     }
 
-    /// Shortens a stall by the share of the allowance that is used up.
+    /// Scales a stall's length by the fraction of the time allowance that is left, so that many stalls in a row do not
+    /// add up to a timeout. Returns at least 1 ns. `calls` is the number of system calls so far.
     pub(crate) fn shorten(&mut self, stall_ns: u64, now_ns: u64, calls: u64) -> u64 {
-        let [then_ns, calls_then] = core::mem::replace(&mut self.refilled, [now_ns, calls]);
-        let refill_ns = (now_ns - then_ns) / REFILL_ONE_IN + (calls - calls_then) * REFILL_PER_CALL_NS;
-        self.spent_ns = self.spent_ns.saturating_sub(refill_ns);
-        let whole_ns = ALLOWANCE * self.longest_ns;
-        let left = u128::from(stall_ns) * u128::from(whole_ns.saturating_sub(self.spent_ns)) / u128::from(whole_ns);
-        (left as u64).max(1)
+        self.refill_allowance(now_ns, calls);
+        let allowance_ns = ALLOWANCE_IN_LONGEST_STALLS * self.longest_ns;
+        let left_ns = allowance_ns.saturating_sub(self.allowance_used_ns);
+        let scaled_ns = u128::from(stall_ns) * u128::from(left_ns) / u128::from(allowance_ns);
+        (scaled_ns as u64).max(1)
     }
 
-    /// Notes a stall. Stalls that overlap use the allowance only once.
+    /// Credits the time allowance for stalls with the simulated time and the system calls since the last refill.
+    fn refill_allowance(&mut self, now_ns: u64, calls: u64) {
+        let for_time_ns = (now_ns - self.last_refill_ns) / REFILL_TIME_DIVISOR;
+        let for_calls_ns = (calls - self.last_refill_calls) * REFILL_PER_CALL_NS;
+        self.allowance_used_ns = self.allowance_used_ns.saturating_sub(for_time_ns + for_calls_ns);
+        self.last_refill_ns = now_ns;
+        self.last_refill_calls = calls;
+    }
+
+    // RENAME begin -> record_stall
+    /// Adds a stall that is beginning to the journal and the totals, and charges it to the time allowance.
+    ///
+    /// Time in which stalls overlap is charged only once. A stall that outlasts another thread's timed wait is free.
     pub(crate) fn begin(&mut self, entry: Entry) {
-        let until_ns = entry.at_ns + entry.lasting_ns;
-        let further_ns = until_ns.saturating_sub(self.until_ns.max(entry.at_ns));
-        self.spent_ns += if entry.outlasted_ns == 0 { further_ns } else { 0 };
-        (self.count, self.total_ns) = (self.count + 1, self.total_ns + further_ns);
+        let end_ns = entry.at_ns + entry.lasting_ns;
+        let added_ns = end_ns.saturating_sub(self.until_ns.max(entry.at_ns));
+        self.until_ns = self.until_ns.max(end_ns);
+        if entry.outlasted_ns == 0 {
+            self.allowance_used_ns += added_ns;
+        }
+
+        self.count += 1;
+        self.total_ns += added_ns;
         if entry.moment != Moment::Exit {
             self.longest_so_far_ns = self.longest_so_far_ns.max(entry.lasting_ns);
         }
-        (self.until_ns, self.meanwhile_left) = (self.until_ns.max(until_ns), MEANWHILE_MAX);
-        self.add(entry);
+
+        self.progress_entries_left = PROGRESS_ENTRIES_MAX;
+        self.append_to_journal(entry);
     }
 
-    /// Notes what a thread does, if another one stalls.
+    // RENAME pass -> record_progress
+    /// Notes in the journal that a thread passed a stall point or finished a call while another thread is stalled. Does
+    /// nothing if no thread is stalled, or if the latest stall already has its share of such entries.
     pub(crate) fn pass(&mut self, entry: Entry) {
-        if self.is_stalling(entry.at_ns) && self.meanwhile_left > 0 {
-            self.meanwhile_left -= 1;
-            self.add(entry);
+        if self.is_stalling(entry.at_ns) && self.progress_entries_left > 0 {
+            self.progress_entries_left -= 1;
+            self.append_to_journal(entry);
         }
     }
 
-    fn add(&mut self, entry: Entry) {
-        if let Some(free) = self.entries.get_mut(self.entries_used) {
-            (*free, self.entries_used) = (entry, self.entries_used + 1);
+    /// Appends an entry to the stall journal, unless it is full.
+    fn append_to_journal(&mut self, entry: Entry) {
+        if let Some(free) = self.journal.get_mut(self.journal_length) {
+            *free = entry;
+            self.journal_length += 1;
         }
     }
 }

@@ -1,4 +1,7 @@
-//! Timers that send signals, or that a program reads from a descriptor.
+//! Timers in simulated time: `alarm` and `setitimer`, POSIX timers, and timerfds.
+//!
+//! All three kinds share one table, [`Schedule::alarms`]. When a timer expires, it sends a signal or, for a timerfd,
+//! wakes the threads that may be waiting for the descriptor. The shim's `calls::timers` module implements the calls.
 
 use super::{
     schedule::{NEVER, Schedule, THREADS},
@@ -6,17 +9,17 @@ use super::{
 };
 use crate::abi::{SI_KERNEL, SI_TIMER, SIGALRM};
 
-/// The most timers at a time.
+/// The maximum number of live timers on all machines.
 pub const ALARMS: usize = THREADS;
 
-/// The signal of `alarm` and `setitimer`.
+/// `SIGALRM`, the signal that `alarm` and `setitimer` send.
 pub const ALARM: u32 = SIGALRM;
 
-/// The use of a timer.
+/// The API through which a timer was created.
 #[repr(u32)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Use {
-    /// `setitimer`, with the number of its clock, and `alarm`.
+    /// `setitimer` or `alarm`. A process has at most one such timer for each `ITIMER_*` clock.
     Interval = 0,
     /// `timer_create`.
     Timer,
@@ -24,32 +27,33 @@ pub enum Use {
     Descriptor,
 }
 
-/// A timer.
+/// A timer of a simulated process.
 #[repr(C)]
 #[derive(Clone, Copy, Debug)]
 pub struct Alarm {
-    /// The process, or [`FREE`].
+    /// The slot of the process that owns the timer, or [`FREE`] if this entry is unused.
     pub process: u32,
-    /// The use.
+    /// The API through which the timer was created.
     pub purpose: Use,
-    /// The clock: for intervals, the number that `setitimer` takes.
+    /// An `ITIMER_*` number for an interval timer, and a `CLOCK_*` number for the others.
     pub clock: u32,
-    /// The signal, or zero if there is none.
+    /// The signal that the timer sends, or zero for none.
     pub signal: u32,
-    /// The slot of the thread that gets the signal, or [`FREE`].
+    /// The slot of the thread that receives the signal, or [`FREE`] if it goes to the process.
     pub thread: u32,
-    /// How often its time came without a signal, or since the last read.
+    /// The number of expirations since the timer was set. For a timerfd, the shim resets it whenever it passes the
+    /// count on to the descriptor.
     pub count: u32,
-    /// The value that the signal carries.
+    /// The `si_value` that the signal carries.
     pub value: u64,
-    /// The next time.
+    /// The simulated time of the next expiration, or [`NEVER`] if the timer is disarmed.
     pub at_ns: u64,
-    /// The time between two signals, or zero.
+    /// The interval between expirations, or zero for a one-shot timer.
     pub every_ns: u64,
 }
 
 impl Alarm {
-    /// A free place.
+    /// An unused entry in the table of timers.
     pub const NONE: Self = Self {
         process: FREE,
         purpose: Use::Interval,
@@ -64,58 +68,69 @@ impl Alarm {
 }
 
 impl Schedule {
-    /// Adds a timer, which does not run yet.
+    /// Adds a disarmed timer, and returns its slot. Returns `None` if the table is full.
     pub fn add_alarm(&mut self, alarm: Alarm) -> Option<usize> {
-        let place = self.alarms.iter().position(|alarm| alarm.process == FREE)?;
-        (self.alarms[place], self.alarms_used) = (alarm, self.alarms_used.max(place as u32 + 1));
-        Some(place)
+        let slot = self.alarms.iter().position(|alarm| alarm.process == FREE)?;
+        self.alarms[slot] = alarm;
+        self.alarms_used = self.alarms_used.max(slot as u32 + 1);
+        Some(slot)
     }
 
-    /// The timers that exist or existed.
+    /// Returns the part of the timer table that has ever been used. It can contain free entries.
     pub fn known_alarms(&mut self) -> &mut [Alarm] {
         &mut self.alarms[..self.alarms_used as usize]
     }
 
-    /// The time until a timer's next signal, and its interval.
-    pub fn alarm_left(&self, place: usize) -> [u64; 2] {
-        let alarm = &self.alarms[place];
+    /// Returns the time until a timer's next expiration, and its interval. That time is zero only if it is disarmed.
+    pub fn alarm_left(&self, slot: usize) -> [u64; 2] {
+        let alarm = &self.alarms[slot];
         let left_ns = if alarm.at_ns == NEVER { 0 } else { alarm.at_ns.saturating_sub(self.now_ns).max(1) };
         [left_ns, alarm.every_ns]
     }
 
-    /// Sets a timer. Returns what it had left, and its interval.
-    pub fn set_alarm(&mut self, place: usize, at_ns: u64, every_ns: u64) -> [u64; 2] {
-        let before = self.alarm_left(place);
-        let alarm = &mut self.alarms[place];
-        (alarm.at_ns, alarm.every_ns, alarm.count) = (at_ns, every_ns, 0);
+    /// Arms a timer, or disarms it if `at_ns` is [`NEVER`]. Returns its previous [`Schedule::alarm_left`].
+    pub fn set_alarm(&mut self, slot: usize, at_ns: u64, every_ns: u64) -> [u64; 2] {
+        let previous = self.alarm_left(slot);
+        let alarm = &mut self.alarms[slot];
+        alarm.at_ns = at_ns;
+        alarm.every_ns = every_ns;
+        alarm.count = 0;
         self.alarm_ns = self.alarm_ns.min(at_ns);
-        before
+        previous
     }
 
-    /// Lets all timers ring whose time has come.
+    /// Fires all timers that are due.
     pub fn ring(&mut self) {
         if self.now_ns < self.alarm_ns {
             return;
         }
-        for place in 0..self.alarms_used as usize {
-            let alarm = &mut self.alarms[place];
-            if alarm.process == FREE || alarm.at_ns > self.now_ns {
-                continue;
-            }
-            let late_ns = self.now_ns - alarm.at_ns;
-            let times = 1 + late_ns.checked_div(alarm.every_ns).unwrap_or(0);
-            alarm.at_ns = if alarm.every_ns == 0 { NEVER } else { alarm.at_ns + times * alarm.every_ns };
-            let Alarm { process, purpose, signal, thread, value, .. } = *alarm;
-            alarm.count += times as u32;
-            if purpose == Use::Descriptor {
-                self.changed_on(self.processes[process as usize].host);
-            } else if signal != 0 {
-                let (code, details) =
-                    if purpose == Use::Timer { (SI_TIMER, [place as u32, 0]) } else { (SI_KERNEL, [0; 2]) };
-                self.notify(Notice { process, thread, signal, code, details, value });
+        for slot in 0..self.alarms_used as usize {
+            let alarm = &self.alarms[slot];
+            if alarm.process != FREE && alarm.at_ns <= self.now_ns {
+                self.fire_timer(slot);
             }
         }
         self.alarm_ns = self.known_alarms().iter().map(|alarm| alarm.at_ns).min().unwrap_or(NEVER);
+    }
+
+    /// Handles a timer that is due: counts its expirations, and re-arms it if it is periodic. Then sends its signal
+    /// once or, for a timerfd, wakes the threads that may be waiting for it.
+    fn fire_timer(&mut self, slot: usize) {
+        let alarm = &mut self.alarms[slot];
+        let late_ns = self.now_ns - alarm.at_ns;
+        let expirations = 1 + late_ns.checked_div(alarm.every_ns).unwrap_or(0);
+        alarm.at_ns = if alarm.every_ns == 0 { NEVER } else { alarm.at_ns + expirations * alarm.every_ns };
+        alarm.count += expirations as u32;
+
+        let Alarm { process, purpose, signal, thread, value, .. } = *alarm;
+        if purpose == Use::Descriptor {
+            self.changed_on(self.processes[process as usize].host);
+        } else if signal != 0 {
+            // The signal of a POSIX timer carries the timer's ID, which is its slot.
+            let (code, details) =
+                if purpose == Use::Timer { (SI_TIMER, [slot as u32, 0]) } else { (SI_KERNEL, [0; 2]) };
+            self.notify(Notice { process, thread, signal, code, details, value });
+        }
     }
 }
 
@@ -124,17 +139,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_timer_rings_as_often_as_its_interval_has_passed() {
+    fn a_periodic_timer_counts_every_elapsed_interval() {
         let mut schedule = Box::new(Schedule::new(1, 0, false));
         schedule.add_thread(0);
-        (schedule.processes[0].is_alive, schedule.now_ns) = (true, 100);
+        schedule.processes[0].is_alive = true;
+        schedule.now_ns = 100;
         let timer = Alarm { process: 0, purpose: Use::Descriptor, ..Alarm::NONE };
-        let place = schedule.add_alarm(timer).expect("there is space");
-        schedule.set_alarm(place, 150, 10);
+        let slot = schedule.add_alarm(timer).expect("there is space");
+        schedule.set_alarm(slot, 150, 10);
         schedule.ring();
-        assert_eq!((schedule.alarms[place].count, schedule.alarm_left(place)), (0, [50, 10]));
+        assert_eq!((schedule.alarms[slot].count, schedule.alarm_left(slot)), (0, [50, 10]));
         schedule.now_ns = 175;
         schedule.ring();
-        assert_eq!((schedule.alarms[place].count, schedule.alarm_left(place)), (3, [5, 10]));
+        assert_eq!((schedule.alarms[slot].count, schedule.alarm_left(slot)), (3, [5, 10]));
     }
 }

@@ -1,26 +1,27 @@
-//! The trace of a run: a rolling hash over all calls, and the calls themselves.
+//! The trace of a run: a rolling hash of all system calls, and a list of the first ones.
 //!
-//! Two runs of one seed must have the same trace. If they differ, the first entry that differs
-//! names the call.
+//! Two runs with the same seed must have the same trace, so comparing the hashes checks determinism. If they differ,
+//! the first entry that differs shows the call at which the runs diverged.
 
 use core::fmt;
 
 use super::call;
 
-/// The number of calls that the machine keeps for a comparison. Only the used part takes memory.
+/// The number of calls that are kept for comparing runs. Later ones are only hashed. Only the used part of the list
+/// takes up memory.
 pub const ENTRIES: usize = 1 << 20;
 
-/// One call.
+/// One completed system call in the trace.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Entry {
-    /// The number of the call.
+    /// The system call number.
     pub call: u16,
-    /// The thread.
+    /// The slot of the calling thread.
     pub thread: u16,
-    /// The time, so that a difference in clocks shows early.
+    /// The low 32 bits of the simulated time, so that a difference in timing shows up early.
     pub digest: u32,
-    /// The result.
+    /// The return value, or the negated errno.
     pub result: i64,
 }
 
@@ -31,32 +32,33 @@ impl fmt::Display for Entry {
     }
 }
 
-/// The hash and the number of all calls.
+/// A summary of all system calls so far.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Trace {
-    /// The hash.
+    /// The rolling hash of all entries.
     pub hash: u64,
-    /// The number.
+    /// The number of entries.
     pub count: u64,
 }
 
 impl Trace {
-    /// An empty trace.
+    /// Returns an empty trace.
     pub const fn new() -> Self {
         Self { hash: 0, count: 0 }
     }
 
-    /// Adds a call. Returns its place among the entries.
+    /// Adds a call to the hash and the count. Returns the index at which the caller should store the entry in
+    /// [`Shared::calls`](super::Shared::calls), if that is within bounds.
     pub fn add(&mut self, entry: Entry) -> usize {
-        let head = u64::from(entry.call) << 48 | u64::from(entry.thread) << 32 | u64::from(entry.digest);
-        self.hash = mix(mix(self.hash, head), entry.result as u64);
+        let packed = u64::from(entry.call) << 48 | u64::from(entry.thread) << 32 | u64::from(entry.digest);
+        self.hash = mix(mix(self.hash, packed), entry.result as u64);
         self.count += 1;
         self.count as usize - 1
     }
 }
 
-/// Adds a word to a hash.
+/// Mixes a word into a hash. The model also uses this function for its hash tables, and to derive seeds.
 pub fn mix(hash: u64, word: u64) -> u64 {
     let mixed = (hash ^ word).wrapping_mul(0x9E37_79B9_7F4A_7C15);
     mixed ^ (mixed >> 29)

@@ -1,45 +1,50 @@
-//! The transcript: each call with its bytes, as a line of text. It shows where two runs begin to differ.
+//! The buffer for the *transcript*, a text log with one line for each system call and its data. Comparing two
+//! transcripts shows where the runs diverge.
 //!
-//! The shim writes it only on demand. When the buffer is full, the harness empties it without taking a turn. So the
-//! transcript has any length, and changes nothing in the run.
+//! The shim's `call_log` module writes it only on request. When the buffer is full, the harness empties it without
+//! taking the turn. The transcript can therefore have any length, and does not affect the run.
 
 use core::fmt;
 
 use super::net::HOSTS;
 
-/// The size of the buffer.
-const BYTES: usize = 1 << 20;
+/// The size of the buffer that holds transcript lines until the harness takes them.
+const BUFFER_BYTES: usize = 1 << 20;
 
-/// The longest line.
+/// The maximum length of a line. The buffer counts as full when less space than this is left.
 pub const LINE_BYTES: usize = 1 << 15;
 
-/// The buffer. Zeroes mean that there is no transcript.
+/// The transcript lines that the harness has not yet taken. When zeroed, no transcript is written.
 #[repr(C)]
 pub struct Transcript {
-    /// Whether the harness wants it.
+    /// Whether the harness asked for a transcript.
     pub is_wanted: bool,
-    /// The name of each host, and zeroes behind it.
+    /// The name of each simulated machine, padded with zeroes.
     pub hosts: [[u8; 64]; HOSTS],
-    used: usize,
-    text: [u8; BYTES],
+    /// The number of bytes in use in `text`.
+    length: usize,
+    text: [u8; BUFFER_BYTES],
 }
 
 impl Transcript {
-    /// Whether the harness must take the text before the next line.
+    /// Returns whether the next line might not fit, so that the harness must empty the buffer first.
     pub fn is_full(&self) -> bool {
-        self.used + LINE_BYTES > BYTES
+        self.length + LINE_BYTES > BUFFER_BYTES
     }
 
-    /// Takes the text out of the buffer.
+    /// Returns the buffered text, and marks the buffer as empty.
     pub fn take(&mut self) -> &[u8] {
-        &self.text[..core::mem::take(&mut self.used)]
+        let length = core::mem::take(&mut self.length);
+        &self.text[..length]
     }
 }
 
 impl fmt::Write for Transcript {
     fn write_str(&mut self, text: &str) -> fmt::Result {
-        self.text[self.used..].get_mut(..text.len()).ok_or(fmt::Error)?.copy_from_slice(text.as_bytes());
-        self.used += text.len();
+        let end = self.length + text.len();
+        let space = self.text.get_mut(self.length..end).ok_or(fmt::Error)?;
+        space.copy_from_slice(text.as_bytes());
+        self.length = end;
         Ok(())
     }
 }

@@ -1,77 +1,83 @@
 //! The versions of the simulated kernel.
 //!
-//! A fix of the simulation changes the runs that meet it, but a saved plan must repeat its run. So each plan names a
-//! version, and gets only the fixes up to it. Version 1 has none. A new fix is one row with a version that no release
-//! has yet, and code that asks [`Schedule::has`]. `docs/kernel.md` lists the versions for users.
+//! Fixing a bug in the simulation changes every run that hits the bug, but a saved plan must keep reproducing its run.
+//! So each plan names a kernel version, and gets only the fixes up to that version. Version 1 has none.
+//!
+//! To add a fix, append a row to the table with a version that has not been released, and keep the old behaviour
+//! wherever [`Schedule::has_fix`] returns false. `docs/kernel.md` lists the versions for users.
 
 use super::schedule::Schedule;
 
+/// Defines the [`Fix`] enum and `FIX_VERSIONS` from one table. Each row names a fix and the first kernel version that
+/// includes it. The rows must be sorted by version.
 macro_rules! fixes {
     ($($(#[doc = $doc:literal])+ $name:ident => $version:literal;)*) => {
-        /// A change of the simulation that alters runs.
+        /// A fix to the simulation that changes runs, and so applies only from a certain kernel version on.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         #[non_exhaustive]
         pub enum Fix {
             $($(#[doc = $doc])+ $name,)*
         }
 
-        /// The first version with each fix, in the order of the table.
-        const VERSIONS: &[u32] = &[$($version),*];
+        /// The first kernel version that includes each fix, indexed by [`Fix`].
+        const FIX_VERSIONS: &[u32] = &[$($version),*];
     };
 }
 
 fixes! {
-    /// Machines have a name server, and commands have the variables with their addresses.
+    /// Machines have a name server, and commands get variables with the machines' addresses.
     NameServer => 2;
-    /// A descriptor that is ready when it joins an epoll set wakes the threads that wait for the set.
+    /// Adding a ready descriptor to an epoll set wakes the threads that wait on the set.
     EpollWakes => 2;
-    /// Data that a call sends within its host has arrived when the call returns.
+    /// Data that a call sends to its own machine is delivered before the call returns.
     InstantLoopback => 3;
-    /// A socket that connects again after a refusal keeps its copies, and its places in epoll sets.
+    /// A socket that reconnects after being refused keeps its duplicated descriptors, and stays in its epoll sets.
     ReconnectKeepsSocket => 3;
-    /// A blocking read of a stream waits for the bytes that `SO_RCVLOWAT` asks for.
+    /// A blocking TCP read waits for as many bytes as `SO_RCVLOWAT` asks for.
     LowWaterMark => 3;
-    /// `shutdown` has an effect on a UDP socket.
+    /// `shutdown` works on UDP sockets.
     UdpShutdown => 3;
-    /// The name server truncates long answers, and knows TCP, EDNS and names that only have names below them.
+    /// The name server truncates long responses. It supports TCP, EDNS, and names that have only subdomains.
     LongDnsAnswers => 3;
-    /// A full disk refuses only the calls that need new blocks.
+    /// A full disk rejects only the calls that need new blocks.
     AllocatedBlocks => 3;
-    /// A file can get a time up to the year 1970.
+    /// File timestamps can be set to 1970 or earlier.
     EarlyFileTimes => 3;
-    /// The copy of a project keeps hard links.
+    /// The copy of a project preserves hard links.
     CopiedHardLinks => 3;
-    /// The memory of the shim does not count towards a limit that a program sets.
+    /// The shim's own memory does not count towards the memory limits that a program sets.
     MemoryLimits => 3;
-    /// A function with a breakpoint may begin with an instruction that the shim emulates, or with `pushf`.
+    /// Breakpoints work on a function that starts with `pushf`, or with an instruction that the shim emulates.
     BreakpointInstructions => 3;
-    /// A step can end a hold, a watchdog may end a program in a long one, and a held goroutine wakes less often.
+    /// A step can end a hold, that is, release a suspended thread. During a long hold, a watchdog may terminate the
+    /// program, and a suspended goroutine wakes up less often.
     LongHolds => 3;
-    /// The files that a test sees are older than the date at which its clock begins.
+    /// The files that a test sees are older than the date at which its clock starts.
     FilesBeforeDate => 3;
 }
 
-/// The version of releases up to 0.4.0. A machine has it until its harness sets another one.
+/// The kernel version of releases up to 0.4.0, which has no fixes. It applies unless the harness sets another one.
 pub const FIRST: u32 = 1;
 
-/// The version of new plans.
-pub const NEWEST: u32 = VERSIONS[VERSIONS.len() - 1];
+/// The kernel version that includes all fixes. New plans use it.
+pub const NEWEST: u32 = FIX_VERSIONS[FIX_VERSIONS.len() - 1];
 
 impl Fix {
-    /// The first version that has this fix.
+    /// Returns the first kernel version that includes this fix.
     pub const fn version(self) -> u32 {
-        VERSIONS[self as usize]
+        FIX_VERSIONS[self as usize]
     }
 }
 
 #[doc(hidden)]
 impl Schedule {
-    /// Sets the version, before any program runs.
+    /// Sets the kernel version. Call this before any program runs.
     pub fn set_version(&mut self, version: u32) {
         self.version = version;
     }
 
-    /// Whether the version of this run has a fix.
+    // RENAME has -> has_fix
+    /// Returns whether this run's kernel version includes a fix.
     pub fn has(&self, fix: Fix) -> bool {
         self.version >= fix.version()
     }
@@ -82,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_row_has_the_newest_version() {
-        assert!(VERSIONS.is_sorted() && VERSIONS[0] > FIRST);
+    fn fixes_are_sorted_by_version() {
+        assert!(FIX_VERSIONS.is_sorted() && FIX_VERSIONS[0] > FIRST);
     }
 }

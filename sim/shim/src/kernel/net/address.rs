@@ -1,41 +1,46 @@
-//! Addresses, and the hosts to which they belong.
+//! IP addresses, and the simulated machines that they belong to.
 //!
-//! An IPv4 address is the IPv6 address that stands for it, such as `::ffff:10.0.0.1`.
+//! Every address is stored as a 128-bit IPv6 address. An IPv4 address takes its IPv4-mapped form, such as
+//! `::ffff:10.0.0.1`. The machine with index `n` has the addresses `10.0.0.(n + 1)` and `fd00::(n + 1)`.
 
 use super::HOSTS;
 
-/// The beginning of an IPv4 address.
-const V4: u128 = 0xffff << 32;
+/// The prefix `::ffff:0:0/96`, which marks an IPv4-mapped address.
+const V4_PREFIX: u128 = 0xffff << 32;
 
-/// All addresses of a host: `::` and `0.0.0.0`.
+/// The IPv6 wildcard address `::`. It also covers IPv4, unless the socket is IPv6-only.
 pub const ANY: u128 = 0;
-/// The same for IPv4 alone.
-pub const ANY_V4: u128 = V4;
+/// The IPv4 wildcard address `0.0.0.0`.
+pub const ANY_V4: u128 = V4_PREFIX;
 
-/// `::1` and `127.0.0.1`.
+/// The IPv6 loopback address `::1`.
 pub const LOOPBACK: u128 = 1;
-/// The same for IPv4.
-pub const LOOPBACK_V4: u128 = V4 | 0x7f00_0001;
+/// The IPv4 loopback address `127.0.0.1`.
+pub const LOOPBACK_V4: u128 = V4_PREFIX | 0x7f00_0001;
 
-/// The network of the cluster: `10.0.0.0/24` and `fd00::/64`.
-const NETWORK_V4: u128 = V4 | 10 << 24;
-const NETWORK: u128 = 0xfd00 << 112;
+/// The IPv4 subnet that contains all simulated machines: `10.0.0.0/24`.
+const CLUSTER_SUBNET_V4: u128 = V4_PREFIX | 10 << 24;
+/// The IPv6 subnet that contains all simulated machines: `fd00::/64`.
+const CLUSTER_SUBNET_V6: u128 = 0xfd00 << 112;
 
-/// An address and a port.
+/// An address in the cluster's subnet that no machine has, so it is routable but never responds: `10.0.0.254`.
+const UNASSIGNED_V4: u128 = CLUSTER_SUBNET_V4 | 254;
+
+/// An IP address and a port.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Address {
-    /// The address of the host.
+    /// An IPv6 address, or an IPv4-mapped one.
     pub ip: u128,
-    /// The port.
+    /// The port, in native byte order.
     pub port: u16,
 }
 
-/// The bytes of an address in front of a datagram.
+/// The size of a serialized [`Address`], as it appears in the header of a datagram on the real socket.
 pub const HEAD: usize = 18;
 
 impl Address {
-    /// The address as bytes.
+    /// Serializes the IP address and then the port, both in big-endian byte order.
     pub fn to_bytes(self) -> [u8; HEAD] {
         let mut bytes = [0; HEAD];
         bytes[..16].copy_from_slice(&self.ip.to_be_bytes());
@@ -43,7 +48,7 @@ impl Address {
         bytes
     }
 
-    /// The address that these bytes are.
+    /// Parses the result of [`Address::to_bytes`].
     pub fn from_bytes(bytes: &[u8; HEAD]) -> Self {
         let mut ip = [0; 16];
         ip.copy_from_slice(&bytes[..16]);
@@ -51,91 +56,102 @@ impl Address {
     }
 }
 
-/// Whether an address means all hosts of a network.
+/// Returns whether `ip` is one of the broadcast addresses `255.255.255.255`, `127.255.255.255` and `10.0.0.255`.
 pub const fn is_broadcast(ip: u128) -> bool {
     is_v4(ip) && matches!(ip as u32, 0xffff_ffff | 0x7fff_ffff | 0x0a00_00ff)
 }
 
-/// Whether an address is that of a group.
+/// Returns whether `ip` is a multicast address, that is, in `224.0.0.0/4` or `ff00::/8`.
 pub const fn is_multicast(ip: u128) -> bool {
     if is_v4(ip) { ip as u32 >> 28 == 0xe } else { ip >> 120 == 0xff }
 }
 
-/// Whether an address belongs to IPv4.
+/// Returns whether `ip` is an IPv4-mapped address.
 pub const fn is_v4(ip: u128) -> bool {
-    ip >> 32 == V4 >> 32
+    ip >> 32 == V4_PREFIX >> 32
 }
 
-/// An IPv4 address in the form that this module uses.
+/// Converts an IPv4 address to its IPv4-mapped form.
 pub const fn from_v4(ip: u32) -> u128 {
-    V4 | ip as u128
+    V4_PREFIX | ip as u128
 }
 
-/// Whether an address belongs to the loopback network.
+/// Returns whether `ip` is `::1`, or in `127.0.0.0/8`.
 pub const fn is_loopback(ip: u128) -> bool {
     ip == LOOPBACK || ip >> 24 == LOOPBACK_V4 >> 24
 }
 
-/// The IPv4 address of a host.
+/// Returns the IPv4 address that the model uses for a machine. [`Fixed`] can make programs see a different one.
 pub const fn ip_of(host: u32) -> u32 {
     10 << 24 | (host + 1)
 }
 
-/// The address of a host that fits to another address.
-pub const fn own_ip(host: u32, other: u128) -> u128 {
-    if is_loopback(other) {
-        if is_v4(other) { LOOPBACK_V4 } else { LOOPBACK }
-    } else if is_v4(other) {
+/// Returns the source address with which a machine sends to `destination`. It has the same address family, and is a
+/// loopback address if the destination is one.
+pub const fn own_ip(host: u32, destination: u128) -> u128 {
+    if is_loopback(destination) {
+        if is_v4(destination) { LOOPBACK_V4 } else { LOOPBACK }
+    } else if is_v4(destination) {
         from_v4(ip_of(host))
     } else {
-        NETWORK | (host + 1) as u128
+        CLUSTER_SUBNET_V6 | (host + 1) as u128
     }
 }
 
-/// Whether there can be a host with this address.
+/// Returns whether `ip` is in one of the cluster's subnets, so that it is routable even if no machine has it.
 pub const fn is_near(ip: u128) -> bool {
-    ip >> 8 == NETWORK_V4 >> 8 || ip >> 64 == NETWORK >> 64
+    is_in_cluster_subnet_v4(ip) || ip >> 64 == CLUSTER_SUBNET_V6 >> 64
 }
 
-/// The host with an address, as a program on `from` sees it.
+/// Returns whether `ip` is in `10.0.0.0/24`, the IPv4 subnet of the simulated machines.
+const fn is_in_cluster_subnet_v4(ip: u128) -> bool {
+    ip >> 8 == CLUSTER_SUBNET_V4 >> 8
+}
+
+/// Returns the index of the machine that a program on the machine `from` reaches at `ip`. A wildcard or loopback
+/// address leads to `from` itself. The cluster does not necessarily have a machine with the returned index.
 pub const fn host_of(ip: u128, from: u32) -> Option<u32> {
     if ip == ANY || ip == ANY_V4 || is_loopback(ip) {
         return Some(from);
     }
-    let number = if ip >> 8 == NETWORK_V4 >> 8 { ip & 255 } else { ip ^ NETWORK };
+    // For an address in neither subnet, the XOR leaves high bits set, so the range check below fails.
+    let number = if is_in_cluster_subnet_v4(ip) { ip & 255 } else { ip ^ CLUSTER_SUBNET_V6 };
     if number != 0 && number <= HOSTS as u128 { Some(number as u32 - 1) } else { None }
 }
 
-/// The IPv4 address that programs use for each host, if a compose file fixes some. All zeroes mean that it does not.
+/// The IPv4 address that programs use for each machine, if the user chose any, for example in a compose file. All
+/// entries are zero otherwise.
 ///
-/// The model keeps its own addresses. The shim exchanges them where programs pass or get one.
+/// The model always works with the addresses from [`ip_of`]. The shim translates each address that a program passes to
+/// a call or gets back from one.
 #[repr(C)]
 pub struct Fixed(pub [u32; HOSTS]);
 
 impl Fixed {
-    /// The address that programs see for one of the model.
+    /// Translates an address of the model into the one that programs see.
     pub fn outer(&self, ip: u128) -> u128 {
-        let host = host_of(ip, 0).filter(|host| ip == from_v4(ip_of(*host)) && self.0[*host as usize] != 0);
-        host.map_or(ip, |host| from_v4(self.0[host as usize]))
+        let Some(host) = host_of(ip, 0) else { return ip };
+        let fixed_ip = self.0[host as usize];
+        if ip == from_v4(ip_of(host)) && fixed_ip != 0 { from_v4(fixed_ip) } else { ip }
     }
 
-    /// The address of the model for one that a program uses.
+    /// Translates an address that a program uses into the one in the model.
     pub fn inner(&self, ip: u128) -> u128 {
         if self.0[0] == 0 || !is_v4(ip) || ip == ANY_V4 {
             return ip;
         }
-        match self.0.iter().position(|fixed| *fixed == ip as u32) {
+        match self.0.iter().position(|fixed_ip| *fixed_ip == ip as u32) {
             Some(host) => from_v4(ip_of(host as u32)),
-            // No host has it, but there is a way to it.
-            None if self.outer(ip) != ip => from_v4(ip_of(253)),
+            // The model uses this address for a machine that programs know by another. It must not lead there.
+            None if self.outer(ip) != ip => UNASSIGNED_V4,
             None => ip,
         }
     }
 }
 
-/// Whether a socket with the address `own` receives data for `ip`.
-pub const fn covers(own: u128, only_v6: bool, ip: u128) -> bool {
-    own == ip || own == ANY_V4 && is_v4(ip) || own == ANY && !(only_v6 && is_v4(ip))
+/// Returns whether a socket that is bound to `bound_ip` receives traffic for `ip`. `only_v6` is its `IPV6_V6ONLY`.
+pub const fn covers(bound_ip: u128, only_v6: bool, ip: u128) -> bool {
+    bound_ip == ip || (bound_ip == ANY_V4 && is_v4(ip)) || (bound_ip == ANY && !(only_v6 && is_v4(ip)))
 }
 
 #[cfg(test)]
@@ -143,16 +159,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_host_has_two_addresses() {
+    fn addresses_resolve_to_their_machines() {
         assert_eq!(host_of(from_v4(ip_of(3)), 0), Some(3));
-        assert_eq!(host_of(own_ip(3, NETWORK | 9), 0), Some(3));
+        assert_eq!(host_of(own_ip(3, CLUSTER_SUBNET_V6 | 9), 0), Some(3));
         assert_eq!(host_of(LOOPBACK_V4 + 7, 5), Some(5));
         assert_eq!(host_of(from_v4(0x0a00_00ff), 5), None);
         assert_eq!(host_of(from_v4(0x0800_0001), 5), None);
     }
 
     #[test]
-    fn a_socket_for_both_families_receives_both() {
+    fn only_a_dual_stack_socket_receives_both_families() {
         assert!(covers(ANY, false, LOOPBACK_V4) && covers(ANY, false, LOOPBACK));
         assert!(!covers(ANY, true, LOOPBACK_V4) && !covers(ANY_V4, false, LOOPBACK));
     }

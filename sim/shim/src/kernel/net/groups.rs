@@ -1,63 +1,82 @@
-//! Multicast: the groups that sockets have joined, and the sockets that receive a datagram for many.
+//! Multicast and broadcast: the groups that sockets have joined, and the sockets that receive such a datagram.
 
 use super::{
     Net, Protocol, State,
     address::{Address, is_multicast},
-    port_key,
+    ports::port_key,
 };
 
-/// The most memberships of all sockets.
-const MEMBERS: usize = 4096;
+/// The maximum number of multicast group memberships, for all sockets together.
+const MEMBERSHIPS_MAX: usize = 4096;
 
-/// A socket has joined a group.
+// RENAME Member -> Membership
+/// One socket's membership of one multicast group, on one interface.
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Member {
+    /// The group's multicast address.
     pub group: u128,
+    /// The socket's slot.
     pub slot: u32,
-    /// Whether it has joined on `lo`, and not on `eth0`.
+    // RENAME is_local -> is_loopback
+    /// Whether the socket joined the group on `lo` rather than on `eth0`.
     pub is_local: bool,
 }
 
-/// All memberships. All zeroes are none.
+/// The multicast group memberships of all sockets, in no particular order. It is empty when zeroed.
 #[repr(C)]
 pub(crate) struct Groups {
-    used: usize,
-    all: [Member; MEMBERS],
+    count: usize,
+    memberships: [Member; MEMBERSHIPS_MAX],
 }
 
 impl Groups {
-    pub fn has(&self, member: Member) -> bool {
-        self.all[..self.used].contains(&member)
+    // RENAME has -> contains
+    /// Returns whether the socket has already joined this multicast group on this interface.
+    pub fn has(&self, membership: Member) -> bool {
+        self.current().contains(&membership)
     }
 
-    /// Returns false if there is no room.
-    pub fn join(&mut self, member: Member) -> bool {
-        let Some(free) = self.all.get_mut(self.used) else { return false };
-        (*free, self.used) = (member, self.used + 1);
+    /// Adds a socket to a multicast group. Returns false if the table is full.
+    pub fn join(&mut self, membership: Member) -> bool {
+        let Some(free) = self.memberships.get_mut(self.count) else { return false };
+        *free = membership;
+        self.count += 1;
         true
     }
 
-    pub fn leave(&mut self, is_meant: impl Fn(&Member) -> bool) {
-        while let Some(place) = self.all[..self.used].iter().position(&is_meant) {
-            self.used -= 1;
-            self.all[place] = self.all[self.used];
+    /// Removes all multicast memberships that satisfy `predicate`.
+    pub fn leave(&mut self, predicate: impl Fn(&Member) -> bool) {
+        while let Some(index) = self.current().iter().position(&predicate) {
+            self.count -= 1;
+            self.memberships[index] = self.memberships[self.count];
         }
+    }
+
+    /// Returns the part of the membership table that is in use.
+    fn current(&self) -> &[Member] {
+        &self.memberships[..self.count]
     }
 }
 
 impl Net {
-    /// The sockets of a host that receive a broadcast, or a datagram for a group. As on Linux, it is enough that any
-    /// socket of the host has joined the group. `is_local` says whether the datagram comes through `lo`.
+    /// Returns the slots of the sockets on the machine `host` that receive a broadcast or multicast datagram.
+    ///
+    /// As on Linux, a socket need not have joined the group itself, as long as any socket on its machine has.
+    /// `is_local` says whether the datagram arrives on `lo`.
     pub fn all_receivers(&self, host: u32, from: Address, to: Address, is_local: bool) -> impl Iterator<Item = u32> {
-        let is_meant = |member: &Member| {
-            (member.group, member.is_local, self.sockets[member.slot as usize].host) == (to.ip, is_local, host)
+        let subscribes_machine = |membership: &Member| {
+            membership.group == to.ip
+                && membership.is_local == is_local
+                && self.sockets[membership.slot as usize].host == host
         };
-        let arrives = !is_multicast(to.ip) || self.groups.all[..self.groups.used].iter().any(is_meant);
+        let reaches_machine = !is_multicast(to.ip) || self.groups.current().iter().any(subscribes_machine);
+
         self.by_port.candidates(port_key(host, Protocol::Datagram, to.port)).filter(move |slot| {
             let socket = &self.sockets[*slot as usize];
-            let fits = socket.state == State::Fresh || socket.peer == from;
-            arrives && fits && socket.host == host && socket.protocol == Protocol::Datagram && socket.receives(to)
+            let is_destination = socket.host == host && socket.protocol == Protocol::Datagram && socket.receives(to);
+            let accepts_sender = socket.state == State::Fresh || socket.peer == from;
+            reaches_machine && is_destination && accepts_sender
         })
     }
 }

@@ -1,24 +1,28 @@
-//! The state of one socket in the model.
+//! The state of one simulated socket: everything about it that the real Unix socket behind it cannot represent.
 
 use super::address::{ANY, Address, covers, host_of};
 
-/// The state of a socket.
+/// The maximum number of options that a socket remembers in [`Socket::options`].
+pub const OPTIONS_MAX: usize = 16;
+
+/// The connection state of a socket.
 #[repr(u32)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
-    /// The slot is free.
+    /// The slot holds no socket.
     Free = 0,
-    /// It has no connection.
+    /// The socket is neither connected nor listening. It may be bound.
     Fresh,
-    /// It accepts connections.
+    /// The socket accepts connections.
     Listening,
-    /// It waits for the answer of the other host.
+    /// The socket is waiting for the other machine to respond to its `connect`.
     Connecting,
-    /// It has a connection.
+    /// The socket has a TCP connection, or a default UDP peer.
     Connected,
-    /// It got no connection, and the wire is gone.
+    /// The `connect` failed, and the harness closed its end of the real socket.
     Refused,
-    /// The connection was reset, and the wire is gone.
+    /// The connection was reset, and the harness closed its end of the real socket. A listening socket also enters this
+    /// state when it is shut down.
     Broken,
 }
 
@@ -30,93 +34,93 @@ pub enum Protocol {
     Stream = 0,
     /// UDP.
     Datagram,
-    /// Netlink: the program asks for its interfaces.
+    /// Netlink, which programs mainly use to list their network interfaces.
     Interfaces,
 }
 
-/// A socket.
+/// A simulated TCP, UDP or Netlink socket.
 #[repr(C)]
 #[derive(Clone, Copy, Debug)]
 pub struct Socket {
-    /// The state.
+    /// The connection state.
     pub state: State,
     /// The protocol.
     pub protocol: Protocol,
-    /// The host.
+    /// The simulated machine that the socket belongs to.
     pub host: u32,
-    /// The inode of the real socket, by which the shim finds this entry.
+    /// The inode of the real Unix socket. The shim uses it to get from a descriptor to this entry.
     pub inode: u64,
-    /// Its own address.
+    /// The local address.
     pub local: Address,
     /// The address of the other end.
     pub peer: Address,
-    /// The error that `SO_ERROR` or the next call returns.
+    /// The pending errno that `SO_ERROR` or the next call returns, or zero.
     pub error: i32,
-    /// Whether the program sees IPv6 addresses.
+    /// Whether the socket's family is `AF_INET6`, so that the program sees IPv6 addresses.
     pub is_v6: bool,
-    /// Whether it has nothing to do with IPv4.
+    /// `IPV6_V6ONLY`: whether the socket rejects IPv4 traffic.
     pub only_v6: bool,
-    /// Whether others may have the same port while none of them listens.
+    /// `SO_REUSEADDR`: whether other sockets with this option may bind to the same port, while none of them listens.
     pub reuses_address: bool,
-    /// Whether others may listen on the same port.
+    /// `SO_REUSEPORT`: whether other sockets with this option may bind to the same port, and even listen on it.
     pub shares_port: bool,
-    /// Whether it has been in the table of ports since `bind`.
-    pub(super) has_port: bool,
-    /// Whether the program has learned how its `connect` ended.
+    /// Whether the socket was bound to its port, and so is in `Net::by_port`. This is false for an accepted connection,
+    /// which uses its listener's port.
+    pub(super) is_bound: bool,
+    /// Whether a call has told the program how its `connect` ended.
     pub knows_result: bool,
-    /// Whether no more bytes will come, because the other end said so.
+    /// Whether the peer has closed its sending side, so that no more data will arrive.
     pub is_at_end: bool,
-    /// Whether the program said that it sends no more bytes.
+    /// Whether the program has shut the socket down for writing.
     pub sends_no_more: bool,
-    /// Whether the harness waits until the program reads.
+    /// Whether the receive buffer is full, so that the harness is holding back data until the program reads.
     pub is_full: bool,
-    /// Whether a program waits until there is space to send.
+    /// Whether the program's last send did not fit into the send buffer.
     pub wants_space: bool,
-    /// The bytes that it sent without its buffer, and that have not arrived.
+    /// The number of bytes in flight that were sent through [`Net::letters`](super::Net::letters).
     pub mailed: u32,
-    /// All bytes of a stream that it sent, and that have not arrived.
+    /// The total number of bytes that this TCP socket sent and that have not yet arrived.
     pub unsent: u32,
-    /// The bytes behind them that only fill the real buffer, because the program has asked for a smaller one.
+    /// The number of filler bytes that follow the data in the real buffer. They make the real socket unwritable when
+    /// the program chose a smaller send buffer, and that one is full.
     pub padding: u32,
-    /// The user who made it.
+    /// The effective user ID of the process that created the socket.
     pub user: u32,
-    /// Whether it sends to groups through `lo`.
+    /// Whether multicast datagrams are sent through `lo` rather than `eth0`.
     pub multicasts_locally: bool,
-    /// Whether a Netlink socket is for `sock_diag`.
+    /// Whether this is a Netlink socket for `sock_diag`.
     pub asks_for_sockets: bool,
-    /// Whether a program has the descriptor: `accept` has returned it.
+    /// Whether a program got a descriptor for the socket. It is false only while a connection waits for `accept`.
     pub is_accepted: bool,
-    /// The option `SO_LINGER`: whether it is on, and seconds.
+    /// `SO_LINGER`: whether it is on, and the timeout in seconds.
     pub linger: [i32; 2],
-    /// The connections that it may keep, and keeps, for `accept`.
+    /// For a listening socket, the backlog that limits how many connections may wait for `accept`.
     pub backlog: u32,
-    /// The connections that wait for `accept`.
+    /// For a listening socket, the number of connections that are waiting for `accept`.
     pub queued: u32,
-    /// The longest waits of calls that receive and send. Zero: for ever.
+    /// `SO_RCVTIMEO` and `SO_SNDTIMEO`, in that order. Zero means no timeout.
     pub timeouts_ns: [u64; 2],
-    /// Options that the program has set: level and name, and value.
-    pub options: [(u32, i32); OPTIONS],
+    /// Other options that the program set, as pairs of key and value; see [`Socket::option`].
+    pub options: [(u32, i32); OPTIONS_MAX],
 }
 
-/// The options that a socket remembers.
-pub const OPTIONS: usize = 16;
-
 impl Socket {
+    /// Returns an unbound and unconnected socket on the machine `host`, backed by the real socket with this inode.
     pub(super) const fn new(host: u32, inode: u64, protocol: Protocol) -> Self {
-        let none = Address { ip: ANY, port: 0 };
+        let unspecified = Address { ip: ANY, port: 0 };
         Self {
             state: State::Fresh,
             protocol,
             host,
             inode,
-            local: none,
-            peer: none,
+            local: unspecified,
+            peer: unspecified,
             error: 0,
             is_v6: false,
             only_v6: false,
             reuses_address: false,
             shares_port: false,
-            has_port: false,
+            is_bound: false,
             knows_result: false,
             is_at_end: false,
             sends_no_more: false,
@@ -133,37 +137,39 @@ impl Socket {
             backlog: 0,
             queued: 0,
             timeouts_ns: [0; 2],
-            options: [(0, 0); OPTIONS],
+            options: [(0, 0); OPTIONS_MAX],
         }
     }
 
-    /// The value of an option that the program has set. The key is the level and the name.
+    /// Returns the value of an option, if the program set it. The key is `level << 16 | name`.
     pub fn option(&self, key: u32) -> Option<i32> {
-        self.options.iter().find(|(known, _)| *known == key).map(|(_, value)| *value)
+        self.options.iter().find(|(option_key, _)| *option_key == key).map(|(_, value)| *value)
     }
 
-    /// Whether closing it breaks the connection: the program asked for it, or never got the socket.
+    /// Returns whether closing the socket resets its connection. It does if `SO_LINGER` is on with a timeout of zero,
+    /// or if the connection was never accepted.
     pub fn resets_at_end(&self) -> bool {
         self.linger == [1, 0] || !self.is_accepted
     }
 
-    /// Whether it is an end of a TCP connection.
+    /// Returns whether this is one end of an established TCP connection.
     pub fn is_stream_with_peer(&self) -> bool {
         self.state == State::Connected && self.protocol == Protocol::Stream
     }
 
-    /// Whether it is an end of a TCP connection between two hosts.
+    /// Returns whether this is either end of an established TCP connection between the machines `one` and `other`.
     pub fn is_between(&self, one: u32, other: u32) -> bool {
-        let hosts = (self.host, self.other_host());
-        self.is_stream_with_peer() && [(one, Some(other)), (other, Some(one))].contains(&hosts)
+        let connects = |local, remote| self.host == local && self.other_host() == Some(remote);
+        self.is_stream_with_peer() && (connects(one, other) || connects(other, one))
     }
 
-    /// Whether the socket receives data for this address.
+    /// Returns whether the socket's local port and address, which may be a wildcard, match the destination `to`.
     pub(super) fn receives(&self, to: Address) -> bool {
         self.local.port == to.port && covers(self.local.ip, self.only_v6, to.ip)
     }
 
-    /// The other host, if there can be one with its address.
+    /// Returns the machine that the peer address leads to, or `None` if no machine can have that address. For a socket
+    /// without a peer, this is its own machine.
     pub fn other_host(&self) -> Option<u32> {
         host_of(self.peer.ip, self.host)
     }

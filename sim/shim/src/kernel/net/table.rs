@@ -1,46 +1,64 @@
-//! Finds sockets by a key without a look at all others: lists in buckets, one for each hash.
+//! A hash table that finds sockets by a key, such as an inode or a port, without scanning all of them.
 
 use super::SOCKETS;
 use crate::kernel::trace::mix;
 
+/// The number of hash buckets in a [`SocketIndex`].
 const BUCKETS: usize = 1 << 12;
 
-/// A table of sockets. All zeroes are an empty one.
+/// The link that ends a bucket's list of sockets. Every other link is a socket slot plus one.
+const END_OF_LIST: u16 = 0;
+
+/// A chained hash table from keys to socket slots. It is empty when zeroed.
+///
+/// It does not store the keys, so callers must check each socket that a lookup returns.
 #[repr(C)]
-pub struct Table {
-    /// The first socket of each bucket, and one.
+pub struct SocketIndex {
+    /// For each bucket, the link to its first socket.
     first: [u16; BUCKETS],
-    /// The socket behind each one, and one.
+    /// For each socket slot, the link to the next socket in the same bucket.
     next: [u16; SOCKETS],
 }
 
-impl Table {
-    fn bucket(key: u64) -> usize {
-        mix(0, key) as usize % BUCKETS
-    }
-
-    /// Adds a socket, which must not be in the table.
+impl SocketIndex {
+    /// Adds a socket under `key`. The socket must not be in the table yet.
     pub fn add(&mut self, key: u64, slot: u32) {
-        let first = &mut self.first[Self::bucket(key)];
+        let first = &mut self.first[bucket_for(key)];
         self.next[slot as usize] = *first;
-        *first = slot as u16 + 1;
+        *first = link_to(slot);
     }
 
-    /// Removes a socket.
+    /// Removes a socket that was added under `key`. Does nothing if it is not there.
     pub fn remove(&mut self, key: u64, slot: u32) {
-        let behind = self.next[slot as usize];
-        let mut place = &mut self.first[Self::bucket(key)];
-        while *place != 0 && *place != slot as u16 + 1 {
-            place = &mut self.next[usize::from(*place) - 1];
+        let successor = self.next[slot as usize];
+        let mut link = &mut self.first[bucket_for(key)];
+        while *link != END_OF_LIST && *link != link_to(slot) {
+            link = &mut self.next[usize::from(*link) - 1];
         }
-        if *place != 0 {
-            *place = behind;
+        if *link != END_OF_LIST {
+            *link = successor;
         }
     }
 
-    /// The sockets with this key, and perhaps others.
+    /// Returns the slots of all sockets in the bucket of `key`, newest first. This includes sockets whose different key
+    /// has the same hash.
     pub fn candidates(&self, key: u64) -> impl Iterator<Item = u32> {
-        let slot = |next: u16| next.checked_sub(1).map(u32::from);
-        core::iter::successors(slot(self.first[Self::bucket(key)]), move |last| slot(self.next[*last as usize]))
+        let first_slot = linked_slot(self.first[bucket_for(key)]);
+        core::iter::successors(first_slot, |slot| linked_slot(self.next[*slot as usize]))
     }
+}
+
+/// Returns the hash bucket that holds the sockets with this key.
+fn bucket_for(key: u64) -> usize {
+    mix(0, key) as usize % BUCKETS
+}
+
+/// Encodes a socket slot as a link in a bucket's list.
+fn link_to(slot: u32) -> u16 {
+    slot as u16 + 1
+}
+
+/// Returns the socket slot that a link points to, or `None` for [`END_OF_LIST`].
+fn linked_slot(link: u16) -> Option<u32> {
+    link.checked_sub(1).map(u32::from)
 }

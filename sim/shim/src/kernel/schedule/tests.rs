@@ -1,8 +1,9 @@
-//! Tests of the order of threads.
+//! Tests for how the scheduler orders threads and advances the time.
 
 use super::*;
 
-fn schedule(seed: u64, threads: u32) -> Box<Schedule> {
+/// Returns a scheduler with one process that has `threads` ready threads.
+fn with_threads(seed: u64, threads: u32) -> Box<Schedule> {
     let mut schedule = Box::new(Schedule::new(seed, 0, false));
     schedule.processes_used = 1;
     for _ in 0..threads {
@@ -14,7 +15,7 @@ fn schedule(seed: u64, threads: u32) -> Box<Schedule> {
 #[test]
 fn the_seed_chooses_the_order() {
     let order = |seed| {
-        let mut schedule = schedule(seed, 4);
+        let mut schedule = with_threads(seed, 4);
         (0..64).map(|_| schedule.next_thread()).collect::<Vec<_>>()
     };
     assert_eq!(order(1), order(1));
@@ -24,35 +25,34 @@ fn the_seed_chooses_the_order() {
 
 #[test]
 fn time_jumps_to_the_next_timer_only_if_all_threads_wait() {
-    let mut schedule = schedule(1, 2);
-    let wait = Thread::ready(0).wait;
+    let mut schedule = with_threads(1, 2);
     let start_ns = schedule.now_ns;
-    schedule.wait(wait, start_ns + 500);
+    schedule.wait(Wait::SLEEP, start_ns + 500);
     assert_eq!((schedule.next_thread(), schedule.now_ns), (Some(1), start_ns));
     schedule.holder = 1;
-    schedule.wait(wait, NEVER);
+    schedule.wait(Wait::SLEEP, NEVER);
     assert_eq!((schedule.next_thread(), schedule.now_ns), (Some(0), start_ns + 500));
     assert!(schedule.threads[0].timed_out);
     schedule.holder = 0;
-    schedule.wait(wait, NEVER);
+    schedule.wait(Wait::SLEEP, NEVER);
     assert_eq!(schedule.next_thread(), None);
 }
 
 #[test]
-fn the_place_in_a_loop_does_not_depend_on_where_the_loop_was_found() {
-    let round = [30, 10, 20, 10, 25];
+fn the_switch_point_in_a_loop_does_not_depend_on_where_the_loop_was_interrupted() {
+    let addresses = [30, 10, 20, 10, 25];
     for seed in 0..20 {
-        let chosen = |start: usize, rounds: usize| {
-            let found = [&round[start..], &round[..start]].concat().repeat(rounds);
-            (start + schedule(seed, 1).choose_in_loop(&found)) % round.len()
+        let chosen = |start: usize, iterations: usize| {
+            let observed = [&addresses[start..], &addresses[..start]].concat().repeat(iterations);
+            (start + with_threads(seed, 1).choose_in_loop(&observed)) % addresses.len()
         };
-        assert!((0..round.len()).all(|start| chosen(start, 1 + start % 3) == chosen(0, 1)), "seed {seed}");
+        assert!((0..addresses.len()).all(|start| chosen(start, 1 + start % 3) == chosen(0, 1)), "seed {seed}");
     }
 }
 
 #[test]
 fn a_thread_that_yields_lets_others_run_first() {
-    let mut schedule = schedule(3, 2);
+    let mut schedule = with_threads(3, 2);
     for _ in 0..20 {
         schedule.holder = 0;
         schedule.set_state(0, State::Yielded);
