@@ -1,7 +1,12 @@
-//! The system file: machines with their programs, the client, and the limits of a run.
+//! The system file: the TOML file that describes a system's machines and programs, its clients, and the limits of a
+//! run.
 //!
-//! `read` parses the text once into a [`SystemFile`], which plans, runs and commands share. The other modules read
-//! single tables or keys, and define the steps and knobs of plans.
+//! `file` loads the file, and `read` parses its text once into a [`SystemFile`], which plans, runs and commands share.
+//! Most other modules parse one table or key. `steps` and `knobs` define what a plan can contain, `obligations` lists
+//! what runs must exercise before a pass counts, and `setup` embeds the system file in a plan.
+//!
+//! Parsing functions work on two types from `harness`. A `Spot` is a TOML value with its key and its position in the
+//! text, so that an error can point at it. `Fields` is a TOML table.
 
 mod aliases;
 pub mod calls;
@@ -29,8 +34,8 @@ pub mod obligations;
 pub mod operations;
 pub mod operator;
 pub mod paths;
-mod present;
 mod read;
+mod repin;
 pub mod secrets;
 pub mod settings;
 mod setup;
@@ -61,76 +66,83 @@ use self::{
 pub use self::{client::Client, error::SystemError, keys::KEYS, node::Node};
 pub use harness::isolated::defects;
 
-/// The most machines of a system, with those of the clients.
+/// The maximum number of simulated machines in a system, counting nodes and client machines.
 const MACHINES_MAX: u64 = 60;
 
-/// A system of installed programs.
+/// The marker type that identifies clusters of installed programs to the harness, as in `Plan<Installed>`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Installed;
 
-/// A parsed system file. Its clones share their tables until one of them is changed.
+/// A parsed system file. Clones are cheap: they share one [`ParsedSystem`], which is copied on write.
 #[derive(Clone, Debug)]
 pub struct SystemFile(Arc<Parsed>);
 
-/// The contents of a system file.
+// RENAME Parsed -> ParsedSystem
+/// The contents of a system file, with defaults filled in. [`SystemFile`] dereferences to it.
 #[derive(Clone, Debug)]
 pub struct Parsed {
-    /// The text of the system file. Plans contain it.
+    /// The TOML text, with aliases replaced by their released names. Every plan embeds it.
     pub text: String,
-    /// The directory of the system file.
+    // RENAME folder -> directory
+    /// The host directory that contains the system file. Relative paths in the file start here.
     pub folder: String,
-    /// The machines with a program.
+    /// The machines that run the system's programs. A table with `count = 3` contributes three.
     pub nodes: Vec<Node>,
-    /// For each node, those that it waits for before its first start.
+    // RENAME after -> start_dependencies
+    /// The `after` key of each node, indexed like `nodes`. Each entry is the index of another node, and the state that
+    /// it must reach before this node first starts.
     pub after: Vec<Vec<(usize, State)>>,
+    /// The `[client]` table. Its `count` is 0 if the system needs no client machine.
     pub client: Client,
-    /// The roles, procedures and invariants.
+    /// The roles, admin tables and invariants.
     pub operator: Operator,
-    /// All workloads, whichever keys define them. Runs see the clients only through this list.
+    /// All workloads, no matter which tables or keys define them. A run drives its clients only through this list.
     pub workloads: Vec<Arc<<Installed as Registry>::Workload>>,
-    /// The tables `[workload.KIND]`, of which each run draws one.
+    /// The `[workload.KIND]` tables other than `operations`. Each run uses at most one of them.
     pub workload_tables: Vec<workloads::Table>,
-    /// The table `test`.
+    /// The `[test]` table, which runs the user's existing test suite.
     pub test: Option<Test>,
-    /// The only test template that runs.
+    /// The name of the only Antithesis test template to run. If it is `None`, each run picks one.
     pub template: Option<String>,
     pub limits: Limits,
-    /// Log lines with one of these texts are failures. `*` stands for any text.
+    /// Patterns for log lines that fail a run. `*` matches any text.
     pub alarms: Vec<String>,
-    /// The known failures.
+    /// The entries of `known`, which match the failures that the user already knows about.
     pub known: Vec<harness::system::KnownEntry>,
-    /// Whether random plans have steps.
+    /// Whether random plans inject faults. It is false with `faults = []`, and for a test without a system.
     pub has_faults: bool,
-    /// The parts of the search that random plans leave out.
+    // RENAME without -> disabled_search_parts
+    /// The search features that the `without` key turns off.
     pub without: Vec<SearchPart>,
-    /// Whether a machine may go back to the first release.
+    /// Whether an upgraded machine may be rolled back to the first release.
     pub has_rollback: bool,
-    /// Whether machines of both releases may run at the same time.
+    /// Whether upgrades are rolling, so that both releases may run at the same time.
     pub is_rolling: bool,
-    /// The variables of the table `choices`.
+    /// The environment variables from `[choices]`. A variable that still has a list takes its first value.
     pub choices: Variables,
-    /// The directories of the releases.
+    /// The host directories that contain the releases under test.
     pub paths: Paths,
-    /// The digest of each image, by its name.
+    /// The `[images]` table, which maps each image name to its pinned digest.
     pub digests: BTreeMap<String, String>,
-    /// The Unix time at which the clocks begin.
+    /// The Unix time at which the machines' clocks start.
     pub date_ns: u64,
 }
 
-/// The limits of a run.
+/// The settings from `[run]` that bound a run and select its faults.
 #[derive(Clone, Debug)]
 pub struct Limits {
-    /// The time with clients and faults.
+    /// The length of the fault phase, during which clients work and faults are injected.
     pub time: Nanos,
-    /// The time within which everything works again after the last fault.
+    /// How long programs may take to start, and to work again after the last fault.
     pub recovery: Nanos,
-    /// The kinds of steps in random plans. Empty: all that suit the system, unless the file says `[]`.
+    /// The step kinds that the `faults` key lists. If the key is absent, this is empty and random plans use the default
+    /// kinds. `faults = []` also leaves it empty, so check [`ParsedSystem::has_faults`] to tell the two apart.
     pub faults: Vec<String>,
-    /// The rules for what a power loss leaves.
+    /// The disk model, which decides which unsynced writes survive a power loss.
     pub disk: DiskModel,
-    /// The limit of all files.
+    /// The size limit for all files, and for all writes since the last power loss.
     pub disk_space: Size,
-    /// The limit of all logs.
+    /// The size limit for all output and log files.
     pub log_space: Size,
 }
 
@@ -148,7 +160,7 @@ impl DerefMut for SystemFile {
     }
 }
 
-/// A plan saves only the text and the directory, so they decide.
+/// Compares only the text and the directory, because a plan saves nothing else.
 impl PartialEq for SystemFile {
     fn eq(&self, other: &Self) -> bool {
         self.text == other.text && self.folder == other.folder
@@ -158,53 +170,58 @@ impl PartialEq for SystemFile {
 impl Eq for SystemFile {}
 
 impl Parsed {
-    /// Whether the only workload is that of operations without a model.
+    /// Whether the file has a `[workload.operations]` table, and no workload with clients that change data on their
+    /// own.
     pub fn has_only_operations(&self) -> bool {
         self.operator.operations.is_some() && !self.workloads.iter().any(|workload| workload.has_clients())
     }
 
-    /// Whether random plans have a part of the search.
+    /// Whether a search feature is enabled, which means that the `without` key does not list it.
     pub fn searches_with(&self, part: SearchPart) -> bool {
         !self.without.contains(&part)
     }
 
-    /// Whether the file has a system to start. Otherwise its only workload runs alone.
+    /// Whether the file has `[node]` tables whose programs a run must start. Otherwise it only has a standalone test.
     pub fn has_servers(&self) -> bool {
         self.lone_test().is_none()
     }
 
-    /// The test, if the file has nothing else.
+    // RENAME lone_test -> standalone_test
+    /// Returns the test if it is standalone, which means that the file has no `[node]` table.
     pub fn lone_test(&self) -> Option<&Test> {
         self.test.as_ref().filter(|test| test.is_alone)
     }
 
-    /// The surroundings of the test, if it has those of a shell.
+    /// Returns the recorded shell environment, if the file has a test with `surroundings = "shell"`.
     pub fn shell(&self) -> Option<&test::Shell> {
         self.test.as_ref()?.shell.as_ref()
     }
 
-    /// The machines that have data at first, by position.
+    // RENAME holders -> data_nodes
+    /// Returns the indexes of the nodes that store client data when a run starts. Spare machines do not count.
     pub fn holders(&self) -> Vec<usize> {
         self.members().filter(|node| self.nodes[*node].holds != Holds::Nothing).collect()
     }
 
-    /// The machines that are a part of the system at first, by position.
+    /// Returns the indexes of the nodes that belong to the system when a run starts: all but the spare machines.
     pub fn members(&self) -> impl Iterator<Item = usize> {
         (0..self.nodes.len()).filter(|node| !self.nodes[*node].is_spare)
     }
 
-    /// The files of the user that programs see in `/here`.
+    // RENAME here -> project_entries
+    /// Returns the entries of the system file's directory that programs see in `/here`, as host paths.
     pub fn here(&self) -> Vec<PathBuf> {
         files::beside(&self.text, Path::new(&self.folder))
     }
 
-    /// The names of the clients.
+    // RENAME clients -> client_names
+    /// Returns the hostnames of the client machines.
     pub fn clients(&self) -> Vec<String> {
         client_names(self.client.count)
     }
 }
 
-/// The names of so many clients.
+/// Returns the hostnames of `count` client machines. They are numbered only if there are several.
 pub fn client_names(count: u64) -> Vec<String> {
     match count {
         1 => vec!["client".to_owned()],
@@ -227,14 +244,14 @@ mod tests {
     }
 
     #[test]
-    fn an_error_has_its_place() {
+    fn invalid_files_are_rejected_with_a_position_and_a_reason() {
         let error = |text: &str| SystemFile::parse(text, ".").expect_err("the file has an error").to_string();
         assert!(error("[node.a]\ncomand = 'x'").starts_with("2:1: unknown key `comand`"));
         assert!(error("[node.a]\n").contains("needs `command`"));
         assert!(error("[client]\ncommand = 'x'").contains("needs `node`"));
         assert!(error("[node.'a b']\ncommand = 'x'").contains("letters, digits"));
         assert!(error("[node.a]\ncommand = 'x'\n[run]\ntime = '3 parsecs'").starts_with("4:8"));
-        let with = |more: &str| error(&format!("[node.a]\ncommand = 'x'\n{more}"));
+        let error_after_node = |more: &str| error(&format!("[node.a]\ncommand = 'x'\n{more}"));
         for (more, message) in [
             ("[run]\ntime = '0s'", "4:8"),
             ("[client]\ncommand = 'x'\ncount = 0", "at least one machine"),
@@ -246,12 +263,12 @@ mod tests {
             ("holds = 'nothing'\n[client]\nread = 'r'", "no machine to ask"),
             ("count = 1\n[node.a-1]\ncommand = 'x'", "two machines are called `a-1`"),
         ] {
-            assert!(with(more).contains(message), "{more}: {}", with(more));
+            assert!(error_after_node(more).contains(message), "{more}: {}", error_after_node(more));
         }
     }
 
     #[test]
-    fn line_ends_of_windows_change_nothing() {
+    fn crlf_line_endings_parse_like_lf() {
         let text = "[node.a]\ncommand = '''\nmkdir data\nserver \\\n --flag\n'''\nfiles.a = \"one\\r\\n\"\n";
         let system = SystemFile::parse(&text.replace('\n', "\r\n"), ".").expect("the file is valid");
         assert_eq!(Ok(&system), SystemFile::parse(text, ".").as_ref());

@@ -1,71 +1,99 @@
-//! Clearer names for words of the system file that have several meanings.
+//! Clearer names for system file keys and values whose released names have several meanings.
 //!
-//! The parser accepts both spellings. It then rewrites the text with the released one, so plans, campaigns and the
-//! comparison of two files never see a difference.
+//! For example, a node may say `stores` instead of `holds`. The parser accepts both spellings, and then rewrites the
+//! text with the released one. Plans, campaigns and comparisons of two files therefore never see a difference.
 
-use harness::plan::{Field as _, Fields, PlanError, Spot, Vocabulary, read_file};
+use std::ops::Range;
 
-use super::settings::SearchPart;
+use harness::plan::{Field as _, Fields, PlanError, Spot};
 
-/// A clear name, and the released name that it stands for.
+use super::{
+    read::{parse_toml, table_entries},
+    settings::SearchPart,
+};
+
+/// A pair of a clearer name and the released name that it stands for, in that order.
 pub type Alias = (&'static str, &'static str);
 
+/// The key of `[node.NAME]` that says how much of the client data the node stores.
 pub const STORES: Alias = ("stores", "holds");
+
+/// The key of `[invariant.NAME]` that says what must be true of the command's output.
 pub const PROPERTY: Alias = ("property", "holds");
 
-/// Kinds of steps, in plans and in `faults`.
-pub const STEPS: &[Alias] = &[("clean-restart", "restart")];
+/// The aliases for step kinds. They are valid in a plan's steps and in the `faults` key.
+pub const STEP_KINDS: &[Alias] = &[("clean-restart", "restart")];
 
-/// Parts of the search, in `without`.
-const PARTS: &[Alias] = &[("thread-holds", "holds"), ("overlapping-work", "pairs")];
+/// The aliases for the search features in the `without` key.
+const SEARCH_PARTS: &[Alias] = &[("thread-holds", "holds"), ("overlapping-work", "pairs")];
 
-/// Returns the value of a key with two names. A table must not use both.
-pub fn spot<'a, 'i>(table: &Fields<'a, 'i>, (clear, released): Alias) -> Result<Option<Spot<'a, 'i>>, PlanError> {
-    match (table.spot(clear), table.spot(released)) {
-        (Some(_), Some(other)) => Err(other.wrong_value(format!("this is an alias of `{clear}`; remove one of them"))),
-        (one, other) => Ok(one.or(other)),
+/// Looks up a key under both of its names. Fails if the table uses both.
+pub fn lookup<'a, 'i>(table: &Fields<'a, 'i>, (alias, released): Alias) -> Result<Option<Spot<'a, 'i>>, PlanError> {
+    match (table.spot(alias), table.spot(released)) {
+        (Some(_), Some(other)) => Err(other.wrong_value(format!("this is an alias of `{alias}`; remove one of them"))),
+        (under_alias, under_released) => Ok(under_alias.or(under_released)),
     }
 }
 
-/// Returns the released name, if the value is a clear name in `aliases`.
-pub fn released_word(value: &Spot<'_, '_>, aliases: &[Alias]) -> Option<&'static str> {
-    let word = value.text("").ok()?;
-    aliases.iter().find(|(clear, _)| *clear == word).map(|(_, released)| *released)
+/// Returns the released name for `value`, if it is a string that one of `aliases` stands in for.
+pub fn released_name(value: &Spot<'_, '_>, aliases: &[Alias]) -> Option<&'static str> {
+    let name = value.text("").ok()?;
+    aliases.iter().find(|(alias, _)| *alias == name).map(|(_, released)| *released)
 }
 
-/// Reads an entry of `without`.
-pub fn search_part(value: &Spot<'_, '_>) -> Result<SearchPart, PlanError> {
-    let released = released_word(value, PARTS);
-    let part = SearchPart::ALL.iter().find(|part| Some(part.as_str()) == released);
-    part.map_or_else(|| SearchPart::read(value), |part| Ok(*part))
+/// Parses an entry of the `without` key, which names a search feature by its alias or its released name.
+pub fn read_search_part(value: &Spot<'_, '_>) -> Result<SearchPart, PlanError> {
+    let released = released_name(value, SEARCH_PARTS);
+    match SearchPart::ALL.iter().find(|part| Some(part.as_str()) == released) {
+        Some(part) => Ok(*part),
+        None => SearchPart::read(value),
+    }
 }
 
-/// Returns the text of a valid system file with the released names, or `None` if it uses no others.
-pub fn released_text(text: &str) -> Option<String> {
-    let read = |file: &Fields<'_, '_>| {
-        let entries =
-            |key| file.spot(key).and_then(|spot| spot.fields("").ok()).into_iter().flat_map(|all| all.spots());
-        let mut edits = Vec::new();
-        for (table, (clear, released)) in [("node", STORES), ("invariant", PROPERTY)] {
-            let keys = entries(table).filter_map(|(_, entry)| entry.fields("").ok()).flat_map(|entry| entry.spots());
-            edits.extend(keys.filter(|(_, spot)| spot.key == clear).map(|(key, _)| (key.span(), released.to_owned())));
-        }
-        for (key, aliases) in [("faults", STEPS), ("without", PARTS)] {
-            let Some((_, spot)) = entries("run").find(|(_, spot)| spot.key == key) else { continue };
-            let values: Vec<_> = spot.items("").map_or_else(|_| vec![spot], Iterator::collect);
-            for value in values {
-                edits.extend(released_word(&value, aliases).map(|word| (value.value.span(), format!("\"{word}\""))));
-            }
-        }
-        Ok(edits)
-    };
-    let mut edits = read_file(text, "the system file", &Vocabulary::default(), read).ok()?;
-    edits.sort_by_key(|(place, _)| place.start);
-    let mut text = (!edits.is_empty()).then(|| text.to_owned())?;
-    for (place, word) in edits.into_iter().rev() {
-        text.replace_range(place, &word);
+/// Rewrites the text of a valid system file to use only released names. Returns `None` if it contains no alias.
+pub fn with_released_names(text: &str) -> Option<String> {
+    let mut edits = parse_toml(text, |file| Ok(find_aliases(file))).ok()?;
+    if edits.is_empty() {
+        return None;
+    }
+
+    // Work from the end, so that an edit does not shift the spans of the remaining ones.
+    edits.sort_by_key(|(span, _)| span.start);
+    let mut text = text.to_owned();
+    for (span, replacement) in edits.into_iter().rev() {
+        text.replace_range(span, &replacement);
     }
     Some(text)
+}
+
+/// Returns the byte range of each alias in a system file, and the TOML text to replace it with.
+fn find_aliases(file: &Fields<'_, '_>) -> Vec<(Range<usize>, String)> {
+    let mut edits = Vec::new();
+
+    for (table, (alias, released)) in [("node", STORES), ("invariant", PROPERTY)] {
+        for entry in table_entries(file, table) {
+            let Ok(fields) = entry.fields("") else { continue };
+            for (key, spot) in fields.spots() {
+                if spot.key == alias {
+                    edits.push((key.span(), released.to_owned()));
+                }
+            }
+        }
+    }
+
+    for (key, aliases) in [("faults", STEP_KINDS), ("without", SEARCH_PARTS)] {
+        let Some(spot) = table_entries(file, "run").find(|spot| spot.key == key) else { continue };
+        let values = match spot.items("") {
+            Ok(items) => items.collect(),
+            Err(_) => vec![spot],
+        };
+        for value in values {
+            if let Some(released) = released_name(&value, aliases) {
+                edits.push((value.value.span(), format!("\"{released}\"")));
+            }
+        }
+    }
+    edits
 }
 
 #[cfg(test)]
@@ -74,7 +102,7 @@ mod tests {
 
     use crate::spec::{Installed, SystemFile};
 
-    const CLEAR: &str = "[node.db]\ncommand = 'x'\nstores = 'part'\nenv = { stores = 'a' }\n\
+    const WITH_ALIASES: &str = "[node.db]\ncommand = 'x'\nstores = 'part'\nenv = { stores = 'a' }\n\
                          [invariant.a]\ncommand = 'x'\nproperty = 'never-falls'\n[run]\n\
                          faults = [\"clean-restart\"]\nwithout = [\"thread-holds\", \"overlapping-work\"]\n";
     const RELEASED: &str = "[node.db]\ncommand = 'x'\nholds = 'part'\nenv = { stores = 'a' }\n\
@@ -82,8 +110,8 @@ mod tests {
                             faults = [\"restart\"]\nwithout = [\"holds\", \"pairs\"]\n";
 
     #[test]
-    fn clear_names_give_the_same_system_as_released_ones() {
-        for text in [CLEAR, RELEASED] {
+    fn aliases_are_rewritten_to_released_names() {
+        for text in [WITH_ALIASES, RELEASED] {
             assert_eq!(SystemFile::parse(text, ".").expect("the file is valid").text, RELEASED);
         }
     }
@@ -92,7 +120,7 @@ mod tests {
     fn a_table_with_both_names_is_refused() {
         for line in ["stores = 'part'", "property = 'never-falls'"] {
             let both = format!("{line}\nholds = {}", line.rsplit(' ').next().expect("it has a value"));
-            let error = SystemFile::parse(&CLEAR.replace(line, &both), ".").expect_err("it has both names");
+            let error = SystemFile::parse(&WITH_ALIASES.replace(line, &both), ".").expect_err("it has both names");
             assert!(error.problem.to_string().contains("is an alias of"), "{error}");
         }
     }

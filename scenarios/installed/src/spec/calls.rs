@@ -1,36 +1,53 @@
-//! The steps that wait for a call that can fail.
+//! Plan steps that wait for a program to make a system call that Reenact can fail, such as a sync.
+//!
+//! Such a step has `on = { fact = "calls", call = "sync" }`. This module validates it, and tells the run which kinds of
+//! calls the machines must report.
 
 use harness::plan::{FactValue, Fields, PlanError, Step, When};
 use machine::kernel::failable::Failable;
 
 use super::steps::Action;
 
-/// The fact that a program is about to make such a call. `CALL` is its field with the kind, and `OF` has the subject.
+// RENAME CALLS -> CALLS_FACT
+/// The name of the fact that says that a program is about to make a system call that Reenact can fail.
 pub const CALLS: &str = "calls";
+
+// RENAME CALL -> CALL_FIELD
+/// The field of the `calls` fact that names the kind of call, such as `sync`.
 pub const CALL: &str = "call";
+
+// RENAME OF -> SUBJECT_FIELD
+/// The field of the `calls` fact that names what the call acts on, such as a file.
 pub const OF: &str = "of";
 
-/// The set of all kinds of calls, as bits.
+// RENAME all -> all_kinds
+/// Returns a bit mask of every kind of system call that Reenact can fail.
 pub fn all() -> u16 {
     Failable::ALL.into_iter().map(Failable::bit).sum()
 }
 
-/// The kinds of calls that a step waits for, as bits, if it waits for one.
+// RENAME awaited -> awaited_kinds
+/// Returns a bit mask of the kinds of system calls that a step waits for, or `None` if it does not wait for a call. A
+/// step that names no kind waits for all of them.
 pub fn awaited(step: &Step<Action>) -> Option<u16> {
     let When::On(on) = &step.when else { return None };
-    (on.fact == CALLS).then(|| match on.fields.get(CALL) {
+    if on.fact != CALLS {
+        return None;
+    }
+    match on.fields.get(CALL) {
         Some(FactValue::Text(name)) => {
-            Failable::ALL.into_iter().filter(|it| it.name() == name).map(Failable::bit).sum()
+            Some(Failable::ALL.into_iter().filter(|kind| kind.name() == name).map(Failable::bit).sum())
         }
-        _ => all(),
-    })
+        _ => Some(all()),
+    }
 }
 
-/// Refuses a step that waits for an unknown kind of call.
-pub fn check(steps: &[Fields<'_, '_>]) -> Result<(), PlanError> {
+/// Rejects a plan in which a step waits for an unknown kind of system call.
+pub fn validate_steps(steps: &[Fields<'_, '_>]) -> Result<(), PlanError> {
     for spot in steps.iter().filter_map(|step| step.spot("on")) {
-        if let Some(call) = spot.fields("an `on`")?.spot(CALL)
-            && spot.fields("an `on`")?.spot("fact").is_some_and(|fact| fact.text("") == Ok(CALLS))
+        let on = spot.fields("an `on`")?;
+        if let Some(call) = on.spot(CALL)
+            && on.spot("fact").is_some_and(|fact| fact.text("") == Ok(CALLS))
         {
             call.word("kind of call", &Failable::ALL.map(Failable::name))?;
         }

@@ -1,153 +1,201 @@
-//! The values that each run draws: the lists of `[choices]`, and lists in `count` of a node and in `disk`.
+//! Choices: lists of values in a system file, of which each plan picks one.
 //!
-//! A plan has the system file with one value in the place of each list. So the plan shows its values, and keeps them
-//! when shrinking changes its seed. A list that is still there stands for its first value.
+//! A list is allowed for each variable in `[choices]`, for a node's `count`, and for `disk` in `[run]`.
+//!
+//! A plan embeds the system file with each list replaced by the picked value. The plan therefore shows its values, and
+//! keeps them when shrinking changes its seed. Wherever a list remains, it stands for its first value.
 
 use std::{collections::BTreeSet, ops::Range};
 
-use harness::plan::{Fields, PlanError, Spot, Vocabulary, read_file};
+use harness::plan::{Fields, PlanError, Spot};
 
 use super::{
     SystemFile,
-    settings::{variable, word},
+    read::{parse_toml, table_entries},
+    settings::{read_scalar, read_variable},
 };
 
-/// A key that may have a list.
+/// A key in a system file that may list several values, of which each plan picks one. In the copy of the file that a
+/// plan embeds, only the picked value is left.
 pub struct Choice {
-    /// The name of the variable, or that of the node.
+    /// The name of the variable, the name of the node table for a `count`, or `disk`.
     pub key: String,
+    // RENAME of -> kind
     pub of: Of,
-    /// The values, as they stand in the file.
+    /// The values as they are written in the file, including quotes. There is at least one.
     pub values: Vec<String>,
-    /// The values without their quotes and escapes.
-    meanings: Vec<String>,
-    place: Range<usize>,
+    /// The values without quotes and escapes, in the same order as `values`.
+    unquoted_values: Vec<String>,
+    /// The byte range of the whole list, or of the single value, in the text of the file.
+    span: Range<usize>,
 }
 
-/// The thing that a choice is about.
+// RENAME Of -> ChoiceKind
+/// The setting that a [`Choice`] varies between plans.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Of {
+    /// The number of machines for a `[node.NAME]` table.
     Count,
+    /// An environment variable in `[choices]`.
     Variable,
+    /// The disk model in `[run]`.
     Disk,
 }
 
 impl Choice {
-    /// The first value of the choice as an ingredient of a failure, such as `db count = 3`.
+    // RENAME ingredient -> cause_label
+    /// Formats the choice and its first value as they appear in a failure's cause, such as `db count = 3`.
     pub fn ingredient(&self) -> String {
         let count = if self.of == Of::Count { " count" } else { "" };
-        // Entries of `known` have the value as it stands in the file.
+        // Keep the escapes, because `known` entries spell the value as the file does.
         let value = self.values[0].trim_matches(['"', '\'']);
+        // Commas separate the parts of a cause.
         format!("{}{count} = {value}", self.key).replace(',', "").trim_end().to_owned()
     }
 
-    /// The first value of the choice, without quotes.
+    /// Returns the first value, without quotes. In a plan's copy of the system file, this is the picked value.
     pub fn first_value(&self) -> String {
-        self.meanings[0].clone()
+        self.unquoted_values[0].clone()
     }
 
-    /// The position of a value without quotes.
-    pub fn position_of(&self, value: &str) -> Option<usize> {
-        self.meanings.iter().position(|own| own == value)
+    // RENAME extreme -> extreme_count_index
+    /// For a node's `count`, returns the index of the largest value, or of the smallest if `largest` is false. For any
+    /// other choice, returns 0.
+    pub fn extreme(&self, largest: bool) -> usize {
+        if self.of != Of::Count {
+            return 0;
+        }
+        let parse_count = |value: &String| value.replace('_', "").parse::<u64>().unwrap_or(u64::MAX);
+        let counts = self.values.iter().map(parse_count).zip(0..);
+        let extreme = if largest { counts.max() } else { counts.min() };
+        extreme.map_or(0, |(_, index)| index)
     }
 
-    /// The position of the most or the fewest machines. For a variable, that of its first value.
-    pub fn extreme(&self, is_most: bool) -> usize {
-        let size = |value: &String| value.replace('_', "").parse::<u64>().unwrap_or(u64::MAX);
-        let sizes = self.values.iter().map(size).zip(0..).filter(|_| self.of == Of::Count);
-        if is_most { sizes.max() } else { sizes.min() }.map_or(0, |(_, position)| position)
+    /// Returns the index of `value`, which is given without quotes, among the values of this choice.
+    fn index_of(&self, value: &str) -> Option<usize> {
+        self.unquoted_values.iter().position(|candidate| candidate == value)
+    }
+
+    /// Whether `other`, a choice in another version of the system file, varies the same setting.
+    fn has_same_key(&self, other: &Self) -> bool {
+        self.key == other.key && self.of == other.of
     }
 }
 
-/// The values of a key: those of its list, or the only one.
-pub fn values<'a, 'i>(spot: Spot<'a, 'i>) -> Result<Vec<Spot<'a, 'i>>, PlanError> {
+/// Returns the items of a TOML array, or the value itself if it is not an array. Rejects an empty array.
+pub fn one_or_many<'a, 'i>(spot: Spot<'a, 'i>) -> Result<Vec<Spot<'a, 'i>>, PlanError> {
     let Ok(items) = spot.items("") else { return Ok(vec![spot]) };
     let items: Vec<_> = items.collect();
     if items.is_empty() { Err(spot.wrong_value("a run needs a value to choose")) } else { Ok(items) }
 }
 
-/// The variables of the table `choices`, each with its first value.
-pub fn variables(file: &Fields<'_, '_>) -> Result<Vec<(String, String)>, PlanError> {
+/// Parses the `[choices]` table. Validates all values, and returns each variable with its first one.
+pub fn read_variables(file: &Fields<'_, '_>) -> Result<Vec<(String, String)>, PlanError> {
     let Some(table) = file.spot("choices") else { return Ok(Vec::new()) };
-    let mut all = Vec::new();
+    let mut variables = Vec::new();
     for (_, spot) in table.fields("the table `choices`")?.spots() {
-        all.push(values(spot)?.iter().map(variable).collect::<Result<Vec<_>, _>>()?.swap_remove(0));
+        let mut alternatives = one_or_many(spot)?.iter().map(read_variable).collect::<Result<Vec<_>, _>>()?;
+        variables.push(alternatives.swap_remove(0));
     }
-    Ok(all)
+    Ok(variables)
 }
 
-/// The choices of a valid system file, in the order of the text.
+// RENAME all -> find_all
+/// Returns the choices in a system file, in the order of the text. A key with a single value counts too.
+///
+/// Panics if `text` is not a valid system file.
 pub fn all(text: &str) -> Vec<Choice> {
     let read = |file: &Fields<'_, '_>| {
-        let table = |key| file.spot(key).and_then(|spot| spot.fields("").ok()).into_iter().flat_map(|all| all.spots());
-        let counts =
-            table("node").filter_map(|(_, node)| Some((node.key, Of::Count, node.fields("").ok()?.spot("count")?)));
-        let mut all = Vec::new();
-        let disk = table("run").filter(|(_, spot)| spot.key == "disk").map(|(_, spot)| (spot.key, Of::Disk, spot));
-        let variables = table("choices").map(|(_, spot)| (spot.key, Of::Variable, spot));
-        for (key, of, spot) in counts.chain(variables).chain(disk) {
-            let meanings = values(spot)?.iter().map(word).collect::<Result<_, _>>()?;
-            let values = values(spot)?.iter().map(|value| text[value.value.span()].to_owned()).collect();
-            all.push(Choice { key: key.to_owned(), of, values, meanings, place: spot.value.span() });
+        let counts = table_entries(file, "node")
+            .filter_map(|node| Some((node.key, Of::Count, node.fields("").ok()?.spot("count")?)));
+        let variables = table_entries(file, "choices").map(|spot| (spot.key, Of::Variable, spot));
+        let disk = table_entries(file, "run").filter(|spot| spot.key == "disk").map(|spot| (spot.key, Of::Disk, spot));
+
+        let mut choices = Vec::new();
+        for (key, kind, spot) in counts.chain(variables).chain(disk) {
+            let items = one_or_many(spot)?;
+            choices.push(Choice {
+                key: key.to_owned(),
+                of: kind,
+                values: items.iter().map(|item| text[item.value.span()].to_owned()).collect(),
+                unquoted_values: items.iter().map(read_scalar).collect::<Result<_, _>>()?,
+                span: spot.value.span(),
+            });
         }
-        all.sort_by_key(|choice| choice.place.start);
-        Ok(all)
+        choices.sort_by_key(|choice| choice.span.start);
+        Ok(choices)
     };
-    read_file(text, "the system file", &Vocabulary::default(), read).expect("the text is that of a system file")
+    parse_toml(text, read).expect("the text is that of a system file")
 }
 
-/// The text with one value for each choice. `choose` returns its position.
-pub fn made(text: &str, mut choose: impl FnMut(&Choice) -> usize) -> String {
-    replaced(text, |choice| choice.values[choose(choice)].clone())
+/// Rewrites the text of a system file so that each choice has a single value. `choose` returns that value's index.
+pub fn pick_values(text: &str, mut choose: impl FnMut(&Choice) -> usize) -> String {
+    replace_choices(text, |choice| choice.values[choose(choice)].clone())
 }
 
-fn replaced(text: &str, mut value: impl FnMut(&Choice) -> String) -> String {
-    let mut made = String::new();
-    let mut end = 0;
+/// Rewrites the text of a system file, replacing each choice's list or value with the TOML that `replacement` returns.
+fn replace_choices(text: &str, mut replacement: impl FnMut(&Choice) -> String) -> String {
+    let mut rewritten = String::new();
+    let mut copied_until = 0;
     for choice in all(text) {
-        made.extend([&text[end..choice.place.start], &value(&choice)]);
-        end = choice.place.end;
+        rewritten += &text[copied_until..choice.span.start];
+        rewritten += &replacement(&choice);
+        copied_until = choice.span.end;
     }
-    made + &text[end..]
+    rewritten + &text[copied_until..]
 }
 
-/// For each choice of a plan's system: its ingredient, and that system with each other value of the system file.
-pub fn others(file: &SystemFile, drawn: &SystemFile) -> Vec<(String, Vec<SystemFile>)> {
-    let lists = all(&file.text);
-    let of = |choice: Choice| {
-        let list = lists.iter().filter(|list| (&list.key, list.of) == (&choice.key, choice.of));
-        let values: BTreeSet<_> = list.flat_map(|list| &list.values).filter(|it| **it != choice.values[0]).collect();
-        let with = |value: &String| {
-            let text = [&drawn.text[..choice.place.start], value, &drawn.text[choice.place.end..]].concat();
-            SystemFile::read_text(&text, &drawn.folder, false).ok()
+/// Returns the variations of a plan's system that differ from it in one choice. Rerunning the plan with them shows
+/// whether a failure depends on that choice.
+///
+/// `picked` is the plan's copy of the system file, and `file` is the original with its lists. The result has one entry
+/// for each choice: its label in a failure's cause, and a copy of `picked` for each other value that `file` lists.
+/// Copies that don't parse are skipped.
+pub fn alternatives(file: &SystemFile, picked: &SystemFile) -> Vec<(String, Vec<SystemFile>)> {
+    let offered = all(&file.text);
+    let mut alternatives = Vec::new();
+    for choice in all(&picked.text) {
+        let other_values: BTreeSet<&String> = offered
+            .iter()
+            .filter(|list| list.has_same_key(&choice))
+            .flat_map(|list| &list.values)
+            .filter(|value| **value != choice.values[0])
+            .collect();
+        let with_value = |value: &String| {
+            let text = [&picked.text[..choice.span.start], value, &picked.text[choice.span.end..]].concat();
+            SystemFile::read_text(&text, &picked.folder, false).ok()
         };
-        (choice.ingredient(), values.into_iter().filter_map(with).collect())
-    };
-    all(&drawn.text).into_iter().map(of).collect()
+        alternatives.push((choice.ingredient(), other_values.into_iter().filter_map(with_value).collect()));
+    }
+    alternatives
 }
 
-/// Returns the system file with the values that a plan has drawn, and a sentence for each value that the file does not
-/// offer.
-pub fn of_plan(file: &SystemFile, drawn: &SystemFile) -> (SystemFile, Vec<String>) {
-    let made = all(&drawn.text);
+// RENAME of_plan -> carry_over
+/// Applies the values that a plan picked to `file`, which may be a newer version of the plan's system file `picked`.
+///
+/// A choice takes its first value if the plan lacks it, or if `file` does not offer the plan's value. In the second
+/// case, the result also includes a message for the user.
+pub fn of_plan(file: &SystemFile, picked: &SystemFile) -> (SystemFile, Vec<String>) {
+    let plan_choices = all(&picked.text);
     let mut differences = Vec::new();
-    let choose = |choice: &Choice| {
-        let Some(made) = made.iter().find(|made| (&made.key, made.of) == (&choice.key, choice.of)) else { return 0 };
-        choice.position_of(&made.first_value()).unwrap_or_else(|| {
-            let old = made.ingredient();
-            let new = choice.first_value();
-            differences.push(format!("the system file no longer offers `{old}`, so the plan takes `{new}`"));
-            0
-        })
-    };
-    (file.chosen(choose), differences)
+    let system = file.chosen(|choice| {
+        let Some(in_plan) = plan_choices.iter().find(|in_plan| in_plan.has_same_key(choice)) else { return 0 };
+        if let Some(index) = choice.index_of(&in_plan.first_value()) {
+            return index;
+        }
+        let old = in_plan.ingredient();
+        let new = choice.first_value();
+        differences.push(format!("the system file no longer offers `{old}`, so the plan takes `{new}`"));
+        0
+    });
+    (system, differences)
 }
 
 impl SystemFile {
-    /// Returns this system with its numbers of machines, but with empty variables and the usual disk in place of the
-    /// other choices.
+    /// Returns a copy that keeps the node counts, but resets the other choices: variables become empty, and the disk
+    /// model becomes `ext4`. Plans that differ only in those choices can then share the disk that `once` prepares.
     pub fn with_only_counts(&self) -> Self {
-        let text = replaced(&self.text, |choice| match choice.of {
+        let text = replace_choices(&self.text, |choice| match choice.of {
             Of::Count => choice.values[0].clone(),
             Of::Variable => "''".to_owned(),
             Of::Disk => "'ext4'".to_owned(),
@@ -155,9 +203,11 @@ impl SystemFile {
         Self::read_text(&text, &self.folder, false).expect("no other key depends on these values")
     }
 
-    /// The system with one value for each choice. `choose` returns its position.
+    // RENAME chosen -> with_picked_values
+    /// Returns a copy in which each choice (a list of values) is reduced to one value. `choose` returns that value's
+    /// index, and is called once for each choice, in the order of the text.
     pub fn chosen(&self, choose: impl FnMut(&Choice) -> usize) -> Self {
-        let text = made(&self.text, choose);
+        let text = pick_values(&self.text, choose);
         if text == self.text {
             return self.clone();
         }

@@ -1,4 +1,4 @@
-//! The table `[client]`: the machines of the clients, and their operations on keys.
+//! The `[client]` table, which says how many client machines there are, and how they write and read keys.
 
 use harness::plan::{Field as _, Fields, Nanos, PlanError, Problem, Size};
 
@@ -7,64 +7,76 @@ use super::{
     settings::{Holds, Login},
 };
 
-/// The time after which an operation has no answer, unless the file has another.
-const TIMEOUT: Nanos = Nanos::secs(5);
+/// The default for `timeout` in `[client]`: how long a key operation may take before it is killed.
+const DEFAULT_TIMEOUT: Nanos = Nanos::secs(5);
 
-/// The client: commands for single operations, or a program that makes them by itself.
+/// The default for `keys` in `[client]`: the number of distinct keys that the clients use.
+const DEFAULT_KEY_COUNT: u64 = 80;
+
+/// The default for `every` in `[client]`: the mean time between two operations of one client.
+const DEFAULT_INTERVAL: Nanos = Nanos::millis(200);
+
+/// The `[client]` table. It gives either one shell command for each kind of key operation, or one long-running program
+/// that performs all operations. The default value stands for a system without client machines.
 #[derive(Clone, Debug, Default)]
 pub struct Client {
-    /// A program that makes all operations and prints them.
+    /// The command for a program that performs all operations, instead of `write` and `remove`.
     pub command: Option<String>,
     /// A command that runs once, when all machines are ready.
     pub setup: Option<String>,
-    /// Stores `$VALUE` for `$KEY`.
+    /// A command that stores `$VALUE` under `$KEY`.
     pub write: Option<String>,
-    /// Prints the value of `$KEY`, or nothing.
+    /// A command that prints the value of `$KEY`, or nothing if the key does not exist.
     pub read: Option<String>,
-    /// Removes `$KEY`.
+    /// A command that removes `$KEY`.
     pub remove: Option<String>,
-    /// Prints everything that `$NODE` contains, as lines `KEY VALUE`.
+    /// A command that prints everything stored on `$NODE`, as lines of `KEY VALUE`.
     pub dump: Option<String>,
-    /// Checks the system at the end.
+    /// A command that runs at the end of a run, and fails if the system's state is wrong.
     pub verify: Option<String>,
-    /// The number of clients.
+    /// The number of clients, each on its own machine.
     pub count: u64,
-    /// The number of keys.
+    /// The number of distinct keys that the clients use.
     pub keys: u64,
     /// The mean time between two operations of a client.
     pub every: Nanos,
-    /// The time after which an operation has no answer.
+    /// The time after which the command for a key operation is killed.
     pub timeout: Nanos,
-    /// Whether all operations must have one order that explains their results.
+    /// Whether the history of key operations must be linearizable.
     pub is_linearizable: bool,
-    /// Whether each read must see all writes that were acknowledged before it.
+    /// Whether each read must see all writes that were acknowledged before it. This is the case for a system with a
+    /// single node, unless the file sets `linearizable`.
     pub are_reads_fresh: bool,
-    /// The command for compare-and-set.
+    /// A compare-and-set command, which stores `$VALUE` under `$KEY` if the current value is `$OLD`.
     pub cas: Option<String>,
-    /// The fewest machines that must have each key at the end. Zero if the file does not say.
+    // RENAME copies -> replicas_min
+    /// The `copies` key: the minimum number of machines that must store each key at the end of a run. It is 0 if the
+    /// key is absent.
     pub copies: u64,
-    /// The size of the longest value.
+    /// The maximum size of a written value. It is 0 if the key is absent, and values are then a few bytes long.
     pub value_size: Size,
-    /// The user and the variables of the client's commands.
+    /// The user, environment variables and image for the client's commands.
     pub login: Login,
 }
 
 impl Client {
-    /// Whether the client makes operations on keys, or has its own checks. Otherwise only workloads use its machines.
+    /// Whether the table sets `command`, `write`, `read` or `remove`, so that the clients have work of their own.
+    /// Otherwise, their machines only serve other workloads and `verify`.
     pub fn has_program(&self) -> bool {
         [&self.command, &self.write, &self.read, &self.remove].iter().any(|command| command.is_some())
     }
 
-    /// The single machine on which the workloads of a file without the table run.
+    /// Returns the client for a file that has workloads but no `[client]` table: one machine, on which the workloads
+    /// run.
     pub fn implied() -> Self {
-        Self { count: 1, timeout: TIMEOUT, ..Self::default() }
+        Self { count: 1, timeout: DEFAULT_TIMEOUT, ..Self::default() }
     }
 }
 
-/// Reads the table. With `has_workloads`, it needs no commands of its own.
+/// Parses the `[client]` table. If `has_workloads` is true, the table may omit all commands.
 pub fn read(fields: &Fields<'_, '_>, nodes: &[Node], has_workloads: bool) -> Result<Client, PlanError> {
-    fields.only(&keys::of("client"))?;
-    // Only nodes can have a list.
+    fields.only(&keys::in_table("client"))?;
+    // Reject a list, which `node::read_count` would accept. Only the `count` of a node can be a choice.
     fields.optional::<u64>("count")?;
     let client = Client {
         command: fields.optional("command")?,
@@ -74,48 +86,55 @@ pub fn read(fields: &Fields<'_, '_>, nodes: &[Node], has_workloads: bool) -> Res
         remove: fields.optional("remove")?,
         dump: fields.optional("dump")?,
         verify: fields.optional("verify")?,
-        count: node::count(fields)?.unwrap_or(1),
-        keys: fields.optional("keys")?.unwrap_or(80).max(1),
-        every: fields.optional("every")?.unwrap_or(Nanos::millis(200)),
-        timeout: fields.optional("timeout")?.unwrap_or(TIMEOUT),
+        count: node::read_count(fields)?.unwrap_or(1),
+        keys: fields.optional("keys")?.unwrap_or(DEFAULT_KEY_COUNT).max(1),
+        every: fields.optional("every")?.unwrap_or(DEFAULT_INTERVAL),
+        timeout: fields.optional("timeout")?.unwrap_or(DEFAULT_TIMEOUT),
         is_linearizable: fields.optional("linearizable")?.unwrap_or(false),
-        // A single machine has no copy that could lag behind.
+        // A single machine has no replica that could lag behind.
         are_reads_fresh: nodes.len() == 1 && fields.spot("linearizable").is_none(),
         cas: fields.optional("cas")?,
-        copies: copies(fields, nodes)?,
-        value_size: value_size(fields)?,
+        copies: read_replicas_min(fields, nodes)?,
+        value_size: read_value_size(fields)?,
         login: Login::read(fields)?,
     };
-    let has_operations = client.write.is_some() || client.read.is_some() || client.remove.is_some();
-    match (&client.command, has_operations) {
-        (None, false) if !has_workloads && client.verify.is_none() => Err(fields.error(Problem::Conflict(
-            "the client needs `command`, `verify`, or commands for operations, such as `write` and `read`".to_owned(),
-        ))),
-        _ if client.write.is_some() && client.read.is_none() && client.dump.is_none() => {
-            Err(fields.error(Problem::Conflict(
-                "the client has `write`, but neither `read` nor `dump`, so nothing can be checked".to_owned(),
-            )))
-        }
-        _ => Ok(client),
+
+    let conflict = |problem: &str| Err(fields.error(Problem::Conflict(problem.to_owned())));
+    if !client.has_program() && !has_workloads && client.verify.is_none() {
+        return conflict(
+            "the client needs `command`, `verify`, or commands for operations, such as `write` and `read`",
+        );
     }
+    if client.write.is_some() && client.read.is_none() && client.dump.is_none() {
+        return conflict("the client has `write`, but neither `read` nor `dump`, so nothing can be checked");
+    }
+    Ok(client)
 }
 
-fn value_size(client: &Fields<'_, '_>) -> Result<Size, PlanError> {
+/// Parses the client's `value-size` key, the maximum size of a written value. Returns 0 if the key is absent.
+fn read_value_size(client: &Fields<'_, '_>) -> Result<Size, PlanError> {
     let Some(spot) = client.spot("value-size") else { return Ok(Size(0)) };
     let size = Size::read(&spot)?;
     if size > Size::kib(64) { Err(spot.wrong_value("the most is 64KiB")) } else { Ok(size) }
 }
 
-/// The key `copies` of the client, or zero.
-fn copies(client: &Fields<'_, '_>, nodes: &[Node]) -> Result<u64, PlanError> {
+/// Parses the client's `copies` key, the minimum number of machines that must store each key. Returns 0 if it is
+/// absent. It is valid only for a sharded system with a `dump` command.
+fn read_replicas_min(client: &Fields<'_, '_>, nodes: &[Node]) -> Result<u64, PlanError> {
     let Some(spot) = client.spot("copies") else { return Ok(0) };
-    let holders = nodes.iter().filter(|node| node.holds != Holds::Nothing && !node.is_spare).count() as u64;
-    match u64::read(&spot)? {
-        _ if nodes.iter().all(|node| node.holds != Holds::Part) => {
-            Err(spot.wrong_value("no node has `stores = \"part\"`, so each one must have every key; remove this key"))
-        }
-        _ if client.spot("dump").is_none() => Err(spot.wrong_value("only `dump` shows the copies; add it")),
-        copies if (1..=holders).contains(&copies) => Ok(copies),
-        _ => Err(spot.wrong_value(format!("name a number from 1 to {holders}, that of the machines with data"))),
+    let replicas = u64::read(&spot)?;
+
+    if nodes.iter().all(|node| node.holds != Holds::Part) {
+        return Err(
+            spot.wrong_value("no node has `stores = \"part\"`, so each one must have every key; remove this key")
+        );
     }
+    if client.spot("dump").is_none() {
+        return Err(spot.wrong_value("only `dump` shows the copies; add it"));
+    }
+    let data_nodes = nodes.iter().filter(|node| node.holds != Holds::Nothing && !node.is_spare).count() as u64;
+    if !(1..=data_nodes).contains(&replicas) {
+        return Err(spot.wrong_value(format!("name a number from 1 to {data_nodes}, that of the machines with data")));
+    }
+    Ok(replicas)
 }

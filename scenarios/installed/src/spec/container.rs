@@ -1,25 +1,36 @@
-//! The keys of a machine whose root is an image, and the table `images`, which pins each image by its digest.
+//! The keys for a machine whose root file system is a container image, such as `entrypoint` and `mounts`.
+//!
+//! This module also parses two related parts of the system file: a node's `after` key, which corresponds to Compose's
+//! `depends_on`, and the `[images]` table, which pins each image to a digest.
 
-use std::{collections::BTreeMap, net::Ipv4Addr, path::PathBuf};
+use std::{
+    collections::BTreeMap,
+    net::Ipv4Addr,
+    path::{Path, PathBuf},
+};
 
 use harness::plan::{Field as _, Fields, PlanError, Problem, Spot};
 
-use super::settings::{Variables, texts, variable, word};
+use super::{
+    names,
+    settings::{Variables, read_patterns, read_scalar, read_variable},
+};
 
 harness::closed_list! {
-    /// The state of a machine that another one waits for, before its first start.
+    // RENAME State -> StartCondition
+    /// The state that a node must reach before another node, which names it in `after`, first starts.
     State, "state", "started|ready|done" {
-        /// The machine's program has started.
+        /// The node's program started.
         Started = "started",
-        /// The machine can be used.
+        /// The node's program is ready to serve requests.
         Ready = "ready",
-        /// The machine's program has exited with the status 0.
+        /// The node's program exited with status 0.
         Done = "done",
     }
 }
 
-/// The keys that mean something only together with `image`.
-const KEYS: [&str; 10] = [
+/// The keys that are valid only in a table that also sets `image`.
+const IMAGE_ONLY_KEYS: [&str; 10] = [
     "entrypoint",
     "literal-env",
     "folder",
@@ -32,11 +43,16 @@ const KEYS: [&str; 10] = [
     "stdin-open",
 ];
 
-/// The character at the end of an alias that stands for the number of a machine among those of its table.
+// RENAME NUMBER -> MACHINE_NUMBER_PLACEHOLDER
+/// A placeholder at the end of a hostname alias. Each machine replaces it with its own number within its `[node.NAME]`
+/// table.
 pub const NUMBER: char = '#';
 
-/// The signals that can ask a program to stop.
-const SIGNALS: [(&str, i32); 12] = [
+/// The maximum length of a hostname on Linux.
+const HOSTNAME_BYTES_MAX: usize = 64;
+
+/// The signals that `stop-signal` accepts by name, without the `SIG` prefix.
+const STOP_SIGNALS: [(&str, i32); 12] = [
     ("TERM", libc::SIGTERM),
     ("INT", libc::SIGINT),
     ("QUIT", libc::SIGQUIT),
@@ -51,212 +67,309 @@ const SIGNALS: [(&str, i32); 12] = [
     ("PWR", libc::SIGPWR),
 ];
 
-/// A machine whose root is an image. A field that is `None` takes its value from the image.
+/// The settings of a machine whose root file system is a container image. Where an image has a corresponding setting,
+/// such as its entrypoint or user, `None` selects the image's.
 #[derive(Clone, Debug, Default)]
 pub struct Container {
-    /// The name of the image, then that of the one to upgrade to.
+    /// The name of the image, followed by the name of the image to upgrade to, if there is one.
     pub images: Vec<String>,
+    /// The program and its first arguments. A list in `command` follows them.
     pub entrypoint: Option<Vec<String>>,
-    /// Variables whose `$` means nothing.
+    /// The `literal-env` key: environment variables in whose values `$` is not expanded.
     pub env: Variables,
-    /// `USER` or `USER:GROUP`.
+    /// The user who runs the commands, as `USER` or `USER:GROUP`.
     pub user: Option<String>,
+    /// The user's supplementary groups.
     pub groups: Vec<String>,
+    // RENAME folder -> working_directory
+    /// The working directory of the commands.
     pub folder: Option<String>,
     pub mounts: Vec<Mount>,
+    /// The hostname that programs see. It defaults to the machine's name.
     pub hostname: Option<String>,
+    /// Additional names under which other machines can reach this one. A trailing `#` stands for the machine's number.
     pub aliases: Vec<String>,
+    /// A fixed IP address for the machine.
     pub address: Option<Ipv4Addr>,
+    /// The number of the signal that asks the programs to stop.
     pub stop_signal: Option<i32>,
-    /// Whether the standard input of the machine's program stays open.
+    /// Whether the program's standard input stays open and empty.
     pub is_stdin_open: bool,
 }
 
-/// Something that a machine sees at a path.
+/// An entry of the `mounts` key: a volume, file or directory that is mounted into a machine's image.
 #[derive(Clone, Debug)]
 pub struct Mount {
     pub source: Source,
+    /// The absolute path at which the machine sees the mount.
     pub target: String,
     pub is_read_only: bool,
-    /// The mode of a file with a text.
+    /// The permission bits of the file, if the source is [`MountSource::Text`].
     pub mode: Option<u32>,
 }
 
-/// The thing behind a mount.
+// RENAME Source -> MountSource
+/// Where the contents of a [`Mount`] come from.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Source {
-    /// A directory that begins with the files of the image. Machines share those with one name.
+    /// A directory that starts out with the image's files at the target path. Machines that use the same volume name
+    /// share it.
     Volume(Option<String>),
-    /// A file or a directory of this host. A relative path begins at the directory of the system file.
+    /// A file or directory on the host. A relative path starts at the system file's directory.
     Path(PathBuf),
-    /// A file with this text.
+    /// A file with these contents.
     Text(String),
-    /// A directory that a power loss empties.
+    /// A directory in memory, like a tmpfs. A power loss empties it.
     Memory,
 }
 
 impl Container {
-    /// Reads the keys of a node or of the client. `None` if it has no image.
+    /// Parses the container keys of a node's or the client's table. Returns `None` if the table has no `image`, and
+    /// rejects any other container key in that case.
     pub fn read(table: &Fields<'_, '_>) -> Result<Option<Self>, PlanError> {
         let Some(image) = table.optional::<String>("image")? else {
-            let lone = KEYS.iter().find_map(|key| table.spot(key));
-            return lone
-                .map_or(Ok(None), |spot| Err(spot.error(Problem::Conflict(format!("`{}` needs `image`", spot.key)))));
+            return match IMAGE_ONLY_KEYS.iter().find_map(|key| table.spot(key)) {
+                Some(spot) => Err(spot.error(Problem::Conflict(format!("`{}` needs `image`", spot.key)))),
+                None => Ok(None),
+            };
         };
-        let upgrade =
-            upgrade_table(table).map(|upgrade| upgrade.required("image", Some("image = \"db:2\""))).transpose()?;
-        let literal = table.spot("literal-env").map(|spot| spot.fields("the table of variables")).transpose()?;
+        let mut images = vec![image];
+        if let Some(upgrade) = upgrade_table(table) {
+            images.push(upgrade.required("image", Some("image = \"db:2\""))?);
+        }
+        let env = table.spot("literal-env").map(|spot| spot.fields("the table of variables")).transpose()?;
         let mounts = table.spot("mounts").map(|spot| spot.items("a list of mounts")).transpose()?;
-        let address = |spot: Spot<'_, '_>| {
-            let is_free = |ip: &Ipv4Addr| !(ip.is_loopback() || ip.is_unspecified() || ip.octets()[0] >= 224);
-            let address = spot.text("an address")?.parse().ok().filter(|_| table.spot("count").is_none());
-            address
-                .filter(is_free)
-                .ok_or_else(|| spot.wrong_value("expected an address such as 10.5.0.2, for one machine"))
-        };
-        let stop = |spot: Spot<'_, '_>| {
-            signal(&word(&spot)?).ok_or_else(|| spot.wrong_value("expected a signal such as SIGINT"))
-        };
+
         let container = Self {
-            images: [image].into_iter().chain(upgrade).collect(),
-            entrypoint: table.spot("entrypoint").map(|spot| list(&spot)).transpose()?,
-            env: literal.iter().flat_map(Fields::spots).map(|(_, spot)| variable(&spot)).collect::<Result<_, _>>()?,
-            user: table.spot("user").map(|spot| word(&spot)).transpose()?,
-            groups: table.spot("groups").map(|spot| list(&spot)).transpose()?.unwrap_or_default(),
+            images,
+            entrypoint: table.spot("entrypoint").map(|spot| read_scalars(&spot)).transpose()?,
+            env: env.iter().flat_map(Fields::spots).map(|(_, spot)| read_variable(&spot)).collect::<Result<_, _>>()?,
+            user: table.spot("user").map(|spot| read_scalar(&spot)).transpose()?,
+            groups: table.spot("groups").map(|spot| read_scalars(&spot)).transpose()?.unwrap_or_default(),
             folder: table.optional("folder")?,
-            mounts: mounts.into_iter().flatten().map(|spot| mount(&spot)).collect::<Result<_, _>>()?,
+            mounts: mounts.into_iter().flatten().map(|spot| read_mount(&spot)).collect::<Result<_, _>>()?,
             hostname: table.optional("hostname")?,
-            aliases: texts(table.spot("aliases"))?,
-            address: table.spot("address").map(address).transpose()?,
-            stop_signal: table.spot("stop-signal").map(stop).transpose()?,
+            aliases: read_patterns(table.spot("aliases"))?,
+            address: read_address(table)?,
+            stop_signal: table.spot("stop-signal").map(|spot| read_signal(&spot)).transpose()?,
             is_stdin_open: table.optional("stdin-open")?.unwrap_or(false),
         };
-        for (key, names) in [("hostname", container.hostname.as_slice()), ("aliases", &container.aliases)] {
-            let most = if key == "hostname" { 64 } else { 253 };
-            let bare =
-                |name: &'_ String| name.strip_suffix(NUMBER).filter(|_| key == "aliases").unwrap_or(name).to_owned();
-            if let Some(spot) =
-                table.spot(key).filter(|_| !names.iter().all(|name| is_name(&bare(name)) && name.len() <= most))
-            {
-                return Err(spot.wrong_value(format!("a name has at most {most} letters, digits, `-`, `_` and `.`")));
-            }
-        }
+        container.validate_names(table)?;
         Ok(Some(container))
+    }
+
+    /// Rejects a `hostname` or an entry of `aliases` that is too long, or that contains invalid characters. `table` is
+    /// the one that they were read from.
+    fn validate_names(&self, table: &Fields<'_, '_>) -> Result<(), PlanError> {
+        let invalid = |spot: Spot<'_, '_>, bytes_max: usize| {
+            Err(spot.wrong_value(format!("a name has at most {bytes_max} letters, digits, `-`, `_` and `.`")))
+        };
+
+        if let (Some(spot), Some(hostname)) = (table.spot("hostname"), &self.hostname)
+            && (!is_valid_hostname(hostname) || hostname.len() > HOSTNAME_BYTES_MAX)
+        {
+            return invalid(spot, HOSTNAME_BYTES_MAX);
+        }
+
+        let is_valid_alias = |alias: &String| {
+            is_valid_hostname(alias.strip_suffix(NUMBER).unwrap_or(alias)) && alias.len() <= names::NAME_BYTES_MAX
+        };
+        if let Some(spot) = table.spot("aliases")
+            && !self.aliases.iter().all(is_valid_alias)
+        {
+            return invalid(spot, names::NAME_BYTES_MAX);
+        }
+        Ok(())
     }
 }
 
-/// Whether a machine with an image can have this name. Compose allows more than other machines do.
-pub fn is_name(name: &str) -> bool {
+/// Whether a name uses only the characters that are allowed for a machine with an image. Like Compose, this accepts `_`
+/// and `.`, which the names of other machines must not contain.
+pub fn is_valid_hostname(name: &str) -> bool {
     name.starts_with(|c: char| c.is_ascii_alphanumeric())
         && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
 }
 
-/// The number of a signal that is given by its name or its number.
-pub fn signal(name: &str) -> Option<i32> {
-    let known = SIGNALS.iter().find(|(known, _)| known.eq_ignore_ascii_case(name.strip_prefix("SIG").unwrap_or(name)));
-    known.map(|(_, number)| *number).or_else(|| name.parse().ok().filter(|number| (1..32).contains(number)))
-}
-
-/// The key `command`, `ready` or `upgrade` of a node.
-///
-/// With an image, a list stands for arguments without a shell. It becomes a text in JSON, as in a Dockerfile. The empty
-/// list stands for the command of the image.
-pub fn command(node: &Fields<'_, '_>, key: &str) -> Result<Option<String>, PlanError> {
-    let own = |spot: Spot<'_, '_>| match spot.items("").is_ok() {
-        true => Ok(serde_json::to_string(&list(&spot)?).expect("a list is plain data")),
-        false => String::read(&spot),
-    };
-    match (key, node.spot(key), upgrade_table(node)) {
-        _ if node.spot("image").is_none() => node.optional(key),
-        ("upgrade", _, Some(upgrade)) => {
-            upgrade.only(&["image", "command"])?;
-            upgrade.spot("command").map_or_else(|| command(node, "command"), |spot| own(spot).map(Some))
-        }
-        ("command", None, _) => Ok(Some("[]".to_owned())),
-        (_, spot, _) => spot.map(own).transpose(),
+/// Parses the `address` key, a fixed IPv4 address. It must be an ordinary unicast address, and the table must not have
+/// a `count`, because machines cannot share it.
+fn read_address(table: &Fields<'_, '_>) -> Result<Option<Ipv4Addr>, PlanError> {
+    let Some(spot) = table.spot("address") else { return Ok(None) };
+    // The addresses from 224.0.0.0 on are multicast or reserved.
+    let is_unicast = |ip: Ipv4Addr| !(ip.is_loopback() || ip.is_unspecified() || ip.octets()[0] >= 224);
+    match spot.text("an address")?.parse() {
+        Ok(address) if is_unicast(address) && table.spot("count").is_none() => Ok(Some(address)),
+        _ => Err(spot.wrong_value("expected an address such as 10.5.0.2, for one machine")),
     }
 }
 
+/// Parses the `stop-signal` key into a signal number.
+fn read_signal(spot: &Spot<'_, '_>) -> Result<i32, PlanError> {
+    signal(&read_scalar(spot)?).ok_or_else(|| spot.wrong_value("expected a signal such as SIGINT"))
+}
+
+// RENAME signal -> parse_signal
+/// Converts a stop signal, given as `SIGINT`, `INT` or `2`, to its number. Returns `None` for an unsupported name, or
+/// for a number outside of 1 to 31.
+pub fn signal(name: &str) -> Option<i32> {
+    let bare_name = name.strip_prefix("SIG").unwrap_or(name);
+    match STOP_SIGNALS.iter().find(|(known, _)| known.eq_ignore_ascii_case(bare_name)) {
+        Some((_, number)) => Some(*number),
+        None => name.parse().ok().filter(|number| (1..32).contains(number)),
+    }
+}
+
+/// Parses a node's `command`, `ready` or `upgrade` key.
+///
+/// Without an image, the value is a shell command. With an image, there are more forms:
+///
+/// * A list holds arguments that run without a shell. It is returned as a JSON array, as in a Dockerfile.
+/// * If `command` is absent, the result is `[]`, which stands for the image's default command.
+/// * `upgrade` may be a table with an `image`. Its `command` defaults to the node's.
+pub fn read_command(node: &Fields<'_, '_>, key: &str) -> Result<Option<String>, PlanError> {
+    if node.spot("image").is_none() {
+        return node.optional(key);
+    }
+    if key == "upgrade"
+        && let Some(upgrade) = upgrade_table(node)
+    {
+        upgrade.only(&["image", "command"])?;
+        return match upgrade.spot("command") {
+            Some(spot) => read_shell_or_exec_form(&spot).map(Some),
+            None => read_command(node, "command"),
+        };
+    }
+    match node.spot(key) {
+        Some(spot) => read_shell_or_exec_form(&spot).map(Some),
+        None if key == "command" => Ok(Some("[]".to_owned())),
+        None => Ok(None),
+    }
+}
+
+/// Reads a command in an image. A string is returned as it is, and a list of arguments as a JSON array.
+fn read_shell_or_exec_form(spot: &Spot<'_, '_>) -> Result<String, PlanError> {
+    if spot.items("").is_ok() {
+        Ok(serde_json::to_string(&read_scalars(spot)?).expect("a list is plain data"))
+    } else {
+        String::read(spot)
+    }
+}
+
+/// Returns a node's `upgrade` key if it is a table, as in `upgrade = { image = "db:2" }`, and not a command.
 fn upgrade_table<'a, 'i>(node: &Fields<'a, 'i>) -> Option<Fields<'a, 'i>> {
     node.spot("upgrade")?.fields("the table `upgrade`").ok()
 }
 
-fn list(spot: &Spot<'_, '_>) -> Result<Vec<String>, PlanError> {
-    spot.items("a list")?.map(|item| word(&item)).collect()
+/// Reads a TOML array of strings, numbers or booleans, each as text.
+fn read_scalars(spot: &Spot<'_, '_>) -> Result<Vec<String>, PlanError> {
+    spot.items("a list")?.map(|item| read_scalar(&item)).collect()
 }
 
-fn mount(spot: &Spot<'_, '_>) -> Result<Mount, PlanError> {
+/// Parses an entry of the `mounts` key, which is either a table or just the target path of an anonymous volume. Rejects
+/// mounts that involve `/`, the kernel's file systems or a socket on the host.
+fn read_mount(spot: &Spot<'_, '_>) -> Result<Mount, PlanError> {
     let mount = match spot.text("") {
         Ok(target) => {
             Mount { source: Source::Volume(None), target: target.to_owned(), is_read_only: false, mode: None }
         }
-        Err(_) => {
-            let fields = spot.fields("a mount")?;
-            fields.only(&["target", "volume", "path", "text", "memory", "read-only", "mode"])?;
-            let (path, memory) = (fields.optional::<String>("path")?, fields.optional::<bool>("memory")?);
-            let source = match (fields.optional("volume")?, path, fields.optional("text")?, memory) {
-                (name, None, None, None | Some(false)) => Source::Volume(name),
-                (None, Some(path), None, None) => Source::Path(PathBuf::from(path).components().collect()),
-                (None, None, Some(text), None) => Source::Text(text),
-                (None, None, None, Some(true)) => Source::Memory,
-                _ => return Err(spot.wrong_value("a mount has one of `volume`, `path`, `text` and `memory`")),
-            };
-            let target = fields.required("target", Some("target = \"/data\""))?;
-            let mode = fields.optional::<u64>("mode")?;
-            if mode.is_some_and(|mode| mode > 0o7777 || !matches!(source, Source::Text(_))) {
-                return Err(spot.wrong_value("only a mount with `text` has a `mode`, such as 0o755"));
-            }
-            let (is_read_only, mode) = (fields.optional("read-only")?.unwrap_or(false), mode.map(|mode| mode as u32));
-            Mount { source, target, is_read_only, mode }
-        }
+        Err(_) => read_mount_table(spot)?,
     };
-    let is_of_kernel =
-        |path: &std::path::Path| path == "/" || ["/dev", "/proc", "/sys"].iter().any(|own| path.starts_with(own));
-    match &mount.source {
-        _ if !mount.target.starts_with('/') || is_of_kernel(mount.target.as_ref()) => {
-            Err(spot.wrong_value("the target must be a path below `/`, and outside of /dev, /proc and /sys"))
-        }
-        Source::Path(path) if is_of_kernel(path) || path.extension().is_some_and(|ending| ending == "sock") => {
-            Err(spot.wrong_value("a machine sees neither the kernel nor the sockets of this host; remove the mount"))
-        }
-        _ => Ok(mount),
+
+    if !mount.target.starts_with('/') || is_root_or_kernel_path(Path::new(&mount.target)) {
+        return Err(spot.wrong_value("the target must be a path below `/`, and outside of /dev, /proc and /sys"));
     }
+    if let Source::Path(path) = &mount.source
+        && (is_root_or_kernel_path(path) || path.extension().is_some_and(|extension| extension == "sock"))
+    {
+        return Err(
+            spot.wrong_value("a machine sees neither the kernel nor the sockets of this host; remove the mount")
+        );
+    }
+    Ok(mount)
 }
 
-/// The key `after` of each node, with the positions of the machines. `kinds` has the name of the table of each.
-pub fn after(file: &Fields<'_, '_>, kinds: &[&str]) -> Result<Vec<Vec<(usize, State)>>, PlanError> {
-    let mut all = vec![Vec::new(); kinds.len()];
-    let positions = |kind: &str| (0..kinds.len()).filter(|node| kinds[*node] == kind).collect::<Vec<_>>();
-    let nodes = file.spot("node").map(|spot| spot.fields("the table of nodes")).transpose()?;
-    for (_, node) in nodes.iter().flat_map(Fields::spots) {
-        let Some(after) = node.fields("a node")?.spot("after") else { continue };
-        for (_, other) in after.fields("the table `after`")?.spots() {
-            if !kinds.contains(&other.key) {
-                return Err(other.unknown("node", other.key, kinds.iter().map(|kind| (*kind).to_owned()).collect()));
+/// Parses a mount that is written as a table, such as `{ volume = "data", target = "/data" }`.
+fn read_mount_table(spot: &Spot<'_, '_>) -> Result<Mount, PlanError> {
+    let fields = spot.fields("a mount")?;
+    fields.only(&["target", "volume", "path", "text", "memory", "read-only", "mode"])?;
+
+    let path = fields.optional::<String>("path")?;
+    let memory = fields.optional::<bool>("memory")?;
+    let volume = fields.optional("volume")?;
+    let text = fields.optional("text")?;
+    let source = match (volume, path, text, memory) {
+        (name, None, None, None | Some(false)) => Source::Volume(name),
+        // Collecting the components drops repeated slashes and inner `.` components.
+        (None, Some(path), None, None) => Source::Path(PathBuf::from(path).components().collect()),
+        (None, None, Some(text), None) => Source::Text(text),
+        (None, None, None, Some(true)) => Source::Memory,
+        _ => return Err(spot.wrong_value("a mount has one of `volume`, `path`, `text` and `memory`")),
+    };
+
+    let target = fields.required("target", Some("target = \"/data\""))?;
+    let mode = fields.optional::<u64>("mode")?;
+    if mode.is_some_and(|mode| mode > 0o7777 || !matches!(source, Source::Text(_))) {
+        return Err(spot.wrong_value("only a mount with `text` has a `mode`, such as 0o755"));
+    }
+    let is_read_only = fields.optional("read-only")?.unwrap_or(false);
+    Ok(Mount { source, target, is_read_only, mode: mode.map(|mode| mode as u32) })
+}
+
+/// Whether a path is `/`, or lies in `/dev`, `/proc` or `/sys`. Such a path can be neither end of a mount.
+fn is_root_or_kernel_path(path: &Path) -> bool {
+    path == "/" || ["/dev", "/proc", "/sys"].iter().any(|kernel_path| path.starts_with(kernel_path))
+}
+
+/// Parses the `after` keys of all nodes, and rejects circular dependencies.
+///
+/// `kinds` holds the name of each machine's `[node.NAME]` table. For each of these machines, the result lists the
+/// indexes of the machines that it waits for before its first start, and the state that each must reach.
+pub fn read_start_dependencies(file: &Fields<'_, '_>, kinds: &[&str]) -> Result<Vec<Vec<(usize, State)>>, PlanError> {
+    let machines_of = |kind: &str| (0..kinds.len()).filter(|node| kinds[*node] == kind).collect::<Vec<_>>();
+
+    let mut dependencies = vec![Vec::new(); kinds.len()];
+    let tables = file.spot("node").map(|spot| spot.fields("the table of nodes")).transpose()?;
+    for (_, table) in tables.iter().flat_map(Fields::spots) {
+        let Some(after) = table.fields("a node")?.spot("after") else { continue };
+        for (_, awaited) in after.fields("the table `after`")?.spots() {
+            if !kinds.contains(&awaited.key) {
+                let allowed = kinds.iter().map(|kind| (*kind).to_owned()).collect();
+                return Err(awaited.unknown("node", awaited.key, allowed));
             }
-            let state = State::read(&other)?;
-            for own in positions(node.key) {
-                all[own].extend(positions(other.key).into_iter().map(|other| (other, state)));
+            let state = State::read(&awaited)?;
+            for waiter in machines_of(table.key) {
+                dependencies[waiter].extend(machines_of(awaited.key).into_iter().map(|machine| (machine, state)));
             }
         }
-        // A circle has no machine that could start first.
-        let mut left: Vec<usize> = (0..kinds.len()).collect();
-        while let Some(free) = left.iter().position(|node| all[*node].iter().all(|(other, _)| !left.contains(other))) {
-            left.swap_remove(free);
-        }
-        if !left.is_empty() {
+        // Check after each table, so that the error points at the key that closes the cycle.
+        if has_cycle(&dependencies) {
             return Err(after.wrong_value("machines wait for each other in a circle; remove one of these conditions"));
         }
     }
-    Ok(all)
+    Ok(dependencies)
 }
 
-/// The table `images`: the digest of each name.
-pub fn digests(file: &Fields<'_, '_>) -> Result<BTreeMap<String, String>, PlanError> {
-    let table = file.spot("images").map(|spot| spot.fields("the table `images`")).transpose()?;
-    let read = |spot: Spot<'_, '_>| match spot.text("a digest")? {
-        digest if images::is_digest(digest) => Ok((spot.key.to_owned(), digest.to_owned())),
-        _ => Err(spot.wrong_value("a digest is `sha256:` and 64 digits")),
-    };
-    table.iter().flat_map(Fields::spots).map(|(_, spot)| read(spot)).collect()
+/// Whether some machines could never start because they wait for each other. `dependencies` lists, for each machine,
+/// the indexes of those that it waits for.
+fn has_cycle(dependencies: &[Vec<(usize, State)>]) -> bool {
+    let mut waiting: Vec<usize> = (0..dependencies.len()).collect();
+    while let Some(startable) =
+        waiting.iter().position(|node| dependencies[*node].iter().all(|(awaited, _)| !waiting.contains(awaited)))
+    {
+        waiting.swap_remove(startable);
+    }
+    !waiting.is_empty()
+}
+
+/// Parses the `[images]` table, which maps each image name to its pinned digest.
+pub fn read_digests(file: &Fields<'_, '_>) -> Result<BTreeMap<String, String>, PlanError> {
+    let mut digests = BTreeMap::new();
+    let Some(table) = file.spot("images") else { return Ok(digests) };
+    for (_, spot) in table.fields("the table `images`")?.spots() {
+        let digest = spot.text("a digest")?;
+        if !images::is_digest(digest) {
+            return Err(spot.wrong_value("a digest is `sha256:` and 64 digits"));
+        }
+        digests.insert(spot.key.to_owned(), digest.to_owned());
+    }
+    Ok(digests)
 }

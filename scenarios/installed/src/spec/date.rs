@@ -1,4 +1,7 @@
-//! The key `date`: the time at which the clocks of all machines begin.
+//! The `date` key in `[run]`, which sets the time at which the clocks of all machines start.
+//!
+//! The default is a fixed day in 2023, on which newer TLS certificates are not yet valid. So this module also suggests
+//! a current date, for new system files and for errors about certificates.
 
 use std::time::{Duration, SystemTime};
 
@@ -6,92 +9,117 @@ use harness::plan::{PlanError, Spot};
 use machine::kernel::EPOCH_NS;
 use toml::value::{Datetime, Offset};
 
-const HOUR: u64 = 3600;
-const DAY: u64 = 24 * HOUR;
+const NANOS_PER_SECOND: u64 = 1_000_000_000;
+const SECONDS_PER_HOUR: u64 = 3600;
+const SECONDS_PER_DAY: u64 = 24 * SECONDS_PER_HOUR;
 
-/// Clocks count nanoseconds in 63 bits, which last until 2262.
+/// The last year that `date` may name. Clocks count nanoseconds in 63 bits, which overflow in 2262.
 const YEAR_MAX: u16 = 2200;
 
-/// The variable that takes the place of the present day.
-const VARIABLE: &str = "REENACT_DATE";
+/// The environment variable that overrides the date that [`today`] returns.
+const TODAY_OVERRIDE_VARIABLE: &str = "REENACT_DATE";
 
-/// Reads the key, with or without quotes. Returns nanoseconds of Unix time.
-pub fn read(spot: Option<Spot<'_, '_>>) -> Result<u64, PlanError> {
-    let Some(spot) = spot else { return Ok(EPOCH_NS) };
-    let text = spot.text("").unwrap_or(&spot.context.text[spot.value.span()]);
-    parse(text).map_err(|why| spot.wrong_value(why.to_string()))
-}
+/// Lower-case fragments of the errors that TLS libraries print if a certificate may not be valid yet.
+const CERTIFICATE_ERRORS: [&str; 6] =
+    ["certificate verify failed", "not yet valid", "notvalidyet", "not_yet_valid", "notyetvalid", "bad certificate"];
 
+/// The reason why a value of the `date` key is invalid.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 enum DateError {
     #[error("write a date such as 2026-05-31, or a time such as 2026-05-31T23:00:00Z")]
-    Form,
+    Malformed,
     #[error("name a date from 2023-11-15 to {YEAR_MAX}; installed files have the time of the day before")]
-    Range,
+    OutOfRange,
 }
 
+/// Parses the `date` key, which is a TOML date with or without quotes, into Unix time in nanoseconds. Returns the
+/// default date if the key is absent.
+pub fn read(spot: Option<Spot<'_, '_>>) -> Result<u64, PlanError> {
+    let Some(spot) = spot else { return Ok(EPOCH_NS) };
+    let text = spot.text("").unwrap_or(&spot.context.text[spot.value.span()]);
+    parse(text).map_err(|error| spot.wrong_value(error.to_string()))
+}
+
+/// Converts a TOML date, with an optional time and UTC offset, to Unix time in nanoseconds. Rejects times before the
+/// default date, and years after [`YEAR_MAX`].
 fn parse(text: &str) -> Result<u64, DateError> {
     let Ok(Datetime { date: Some(date), time, offset }) = text.trim().parse() else {
-        return Err(DateError::Form);
+        return Err(DateError::Malformed);
     };
-    let months = (1970..date.year).flat_map(|year| (1..=12).map(move |month| (year, month)));
-    let days: u64 = months.chain((1..date.month).map(|month| (date.year, month))).map(days_of).sum();
-    let in_day =
-        time.map_or(0, |time| u64::from(time.hour) * HOUR + u64::from(time.minute) * 60 + u64::from(time.second));
-    let ahead = if let Some(Offset::Custom { minutes }) = offset { i64::from(minutes) * 60 } else { 0 };
-    let seconds = ((days + u64::from(date.day) - 1) * DAY + in_day).saturating_add_signed(-ahead);
+
+    let days_before_year: u64 =
+        (1970..date.year).flat_map(|year| (1..=12).map(move |month| days_in_month(year, month))).sum();
+    let days_before_month: u64 = (1..date.month).map(|month| days_in_month(date.year, month)).sum();
+    let days = days_before_year + days_before_month + u64::from(date.day) - 1;
+
+    let seconds_in_day = time.map_or(0, |time| {
+        u64::from(time.hour) * SECONDS_PER_HOUR + u64::from(time.minute) * 60 + u64::from(time.second)
+    });
+    let offset_seconds = if let Some(Offset::Custom { minutes }) = offset { i64::from(minutes) * 60 } else { 0 };
+    let seconds = (days * SECONDS_PER_DAY + seconds_in_day).saturating_add_signed(-offset_seconds);
+
     match u64::try_from(Duration::from_secs(seconds).as_nanos()) {
         Ok(ns) if ns >= EPOCH_NS && date.year <= YEAR_MAX => Ok(ns),
-        _ => Err(DateError::Range),
+        _ => Err(DateError::OutOfRange),
     }
 }
 
-/// Returns the value of `date` for the present day. It is the last hour of the day, so that certificates which were
-/// issued today are valid.
+/// Returns a value for the `date` key that stands for today, as TOML. It is 23:00 UTC, or the next full hour if that
+/// has passed, so that certificates that were issued today are valid.
 pub fn today() -> String {
-    if let Some(date) = std::env::var(VARIABLE).ok().filter(|date| parse(date).is_ok()) {
+    if let Ok(date) = std::env::var(TODAY_OVERRIDE_VARIABLE)
+        && parse(&date).is_ok()
+    {
         return date;
     }
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
-    let now = now.max(EPOCH_NS / 1_000_000_000);
-    text((now / DAY * DAY + DAY - HOUR).max(now.next_multiple_of(HOUR)))
+    let now = now.max(EPOCH_NS / NANOS_PER_SECOND);
+    let start_of_day = now / SECONDS_PER_DAY * SECONDS_PER_DAY;
+    let last_hour = start_of_day + SECONDS_PER_DAY - SECONDS_PER_HOUR;
+    format_hour(last_hour.max(now.next_multiple_of(SECONDS_PER_HOUR)))
 }
 
-/// Returns a whole hour of Unix time as TOML.
-fn text(seconds: u64) -> String {
-    let mut days = seconds / DAY;
-    let mut month = (1970, 1);
-    while days >= days_of(month) {
-        days -= days_of(month);
-        month = if month.1 == 12 { (month.0 + 1, 1) } else { (month.0, month.1 + 1) };
+/// Formats a Unix time as a TOML date and time in UTC, rounded down to the hour.
+fn format_hour(seconds: u64) -> String {
+    let mut days = seconds / SECONDS_PER_DAY;
+    let mut year = 1970;
+    let mut month = 1;
+    while days >= days_in_month(year, month) {
+        days -= days_in_month(year, month);
+        if month == 12 {
+            year += 1;
+            month = 1;
+        } else {
+            month += 1;
+        }
     }
-    format!("{}-{:02}-{:02}T{:02}:00:00Z", month.0, month.1, days + 1, seconds % DAY / HOUR)
+    let hour = seconds % SECONDS_PER_DAY / SECONDS_PER_HOUR;
+    format!("{}-{:02}-{:02}T{:02}:00:00Z", year, month, days + 1, hour)
 }
 
-fn days_of((year, month): (u16, u8)) -> u64 {
+fn days_in_month(year: u16, month: u8) -> u64 {
     match month {
-        2 if year % 4 == 0 && (year % 100 != 0 || year % 400 == 0) => 29,
+        2 if year.is_multiple_of(4) && (!year.is_multiple_of(100) || year.is_multiple_of(400)) => 29,
         2 => 28,
         4 | 6 | 9 | 11 => 30,
         _ => 31,
     }
 }
 
-/// Returns the remedy if a message may be about a certificate that is not valid at the date of the machines.
+// RENAME hint -> certificate_hint
+/// Returns advice to set the `date` key, if `message` looks like an error about a TLS certificate that is not yet
+/// valid. `date_ns` is the time at which the machines' clocks start.
 pub fn hint(message: &str, date_ns: u64) -> Option<String> {
-    const WORDS: [&str; 6] = [
-        "certificate verify failed",
-        "not yet valid",
-        "notvalidyet",
-        "not_yet_valid",
-        "notyetvalid",
-        "bad certificate",
-    ];
-    let lower = message.to_lowercase();
-    WORDS.iter().any(|words| lower.contains(words)).then(|| {
-        let day = &text(date_ns / 1_000_000_000)[..10];
-        format!("the clocks of the machines begin on {day}, so a newer certificate needs `date = {}` in [run]", today())
-    })
+    let message = message.to_lowercase();
+    if !CERTIFICATE_ERRORS.iter().any(|fragment| message.contains(fragment)) {
+        return None;
+    }
+    // The first ten characters are `YYYY-MM-DD`.
+    let day = &format_hour(date_ns / NANOS_PER_SECOND)[..10];
+    Some(format!(
+        "the clocks of the machines begin on {day}, so a newer certificate needs `date = {}` in [run]",
+        today()
+    ))
 }
 
 #[cfg(test)]
@@ -99,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_date_is_a_time_of_unix() {
+    fn dates_convert_to_and_from_unix_time() {
         for (written, seconds) in [
             ("2024-02-29", 1_709_164_800),
             ("2026-12-29T23:00:00Z", 1_798_585_200),
@@ -107,7 +135,7 @@ mod tests {
             ("2100-03-01", 4_107_542_400),
         ] {
             assert_eq!(parse(written), Ok(seconds * 1_000_000_000), "{written}");
-            assert_eq!(parse(&text(seconds)), parse(written));
+            assert_eq!(parse(&format_hour(seconds)), parse(written));
         }
         for wrong in ["2023-02-29", "2019-01-01", "9999-01-01", "29.12.2026", "12:00:00", ""] {
             assert!(parse(wrong).is_err(), "{wrong}");

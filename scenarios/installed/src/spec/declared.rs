@@ -1,7 +1,7 @@
-//! A workload as the system file declares it.
+//! The interface between the system file parser and the workloads.
 //!
-//! Each workload lives in `run/workloads`, with its state and its phases. This layer cannot name anything there, so it
-//! reaches the workloads through these two traits.
+//! Each workload is implemented in `run/workloads`, which is a higher layer that `spec` may not import. So the parser
+//! reaches the workloads through the two traits here, which that layer implements.
 
 use std::{fmt, sync::Arc};
 
@@ -12,29 +12,34 @@ use super::{
     obligations::{Obligation, Sort},
 };
 
-/// The part of a workload that the parser and the search need.
+/// A workload as the system file declares it: what the parser and the search need to know without running it.
 pub trait Declared: fmt::Debug + Send + Sync {
-    /// The name under which the programs and tasks of a run belong to this workload.
+    /// Returns the workload's name. A run uses it to attribute programs and tasks to this workload.
     fn name(&self) -> &'static str;
 
-    /// Whether programs of this workload change the data at times of their own choice.
+    /// Whether this workload runs clients that change the data on their own schedule, and not only when a plan step
+    /// tells them to.
     fn has_clients(&self) -> bool {
         true
     }
 
-    /// The things that some run must show before a pass counts.
+    /// Returns what at least one run must exercise before a pass counts. By default, a result of the workload must have
+    /// been checked.
     fn obligations(&self, _system: &Parsed) -> Vec<Obligation> {
         vec![Sort::Workload.named(self.name())]
     }
 }
 
-/// The list of all kinds of workloads.
+/// Gives the parser access to all kinds of workloads. `run/workloads` implements it for `Installed`.
 pub trait Registry {
+    /// The trait object through which a run drives a workload.
     type Workload: Declared + ?Sized;
 
-    /// The names of the tables `[workload.NAME]` that workloads read themselves.
+    /// Returns the names of the `[workload.NAME]` tables that a workload parses itself, so that the parser accepts
+    /// them.
     fn tables() -> Vec<&'static str>;
 
-    /// Returns the workloads of a file. `system` has all other tables.
+    /// Builds the workloads that a system file defines. `file` is its top-level table, and `system` is already complete
+    /// except for its `workloads` field.
     fn read(system: &Parsed, file: &Fields<'_, '_>) -> Result<Vec<Arc<Self::Workload>>, PlanError>;
 }

@@ -1,26 +1,37 @@
-//! The steps that wait until a machine enters a function, or returns from it.
+//! Plan steps that wait until a program enters a function, or returns from it.
+//!
+//! Such a step has `on = { fact = "enters", function = "PATTERN" }`. The machines watch the matching functions with
+//! breakpoints, and can watch only a fixed number of patterns.
+// RENAME-FILE function_steps
 
 use harness::plan::{FactValue, Fields, On, PlanError, Step, When};
 use machine::kernel::breakpoints::WATCHES;
 
 use super::steps::Action;
 
-/// The facts of the entry and of the return. `FUNCTION` is their field with the pattern.
+/// The name of the fact that says that a thread entered a watched function.
 pub const ENTERS: &str = "enters";
+
+/// The name of the fact that says that a thread returned from a watched function.
 pub const RETURNS: &str = "returns";
+
+/// The field of the `enters` and `returns` facts that a step sets to a pattern for function names.
 pub const FUNCTION: &str = "function";
 
-/// The condition and the pattern of a step, if it waits for a function.
+// RENAME awaited -> awaited_function
+/// Returns a step's `on` condition and its pattern for function names, if the step waits for a function to be entered
+/// or to return.
 pub fn awaited(step: &Step<Action>) -> Option<(&On, &str)> {
     let When::On(on) = &step.when else { return None };
     match on.fields.get(FUNCTION) {
-        Some(FactValue::Text(pattern)) if [ENTERS, RETURNS].contains(&&on.fact[..]) => Some((on, pattern)),
+        Some(FactValue::Text(pattern)) if [ENTERS, RETURNS].contains(&on.fact.as_str()) => Some((on, pattern)),
         _ => None,
     }
 }
 
-/// Refuses a step that waits for a function without a pattern, and a plan with too many steps that wait for functions.
-pub fn check(steps: &[Fields<'_, '_>]) -> Result<(), PlanError> {
+/// Rejects a plan if a step waits for a function without giving a pattern, or if more steps wait for functions than the
+/// machines can watch.
+pub fn validate_steps(steps: &[Fields<'_, '_>]) -> Result<(), PlanError> {
     let mut count = 0;
     for spot in steps.iter().filter_map(|step| step.spot("on")) {
         let on = spot.fields("an `on` of the fact `enters`")?;

@@ -1,4 +1,4 @@
-//! Finds and reads the system file that a command names.
+//! Loads the system file or compose file that the user names on the command line.
 
 use std::{
     collections::BTreeSet,
@@ -12,77 +12,110 @@ use harness::{System as _, cli::output::hint, plan::is_plan};
 
 use super::{Installed, SystemError, SystemFile, compose, images, settings::Variables};
 
-/// The longest system file, in bytes. Each plan contains it.
-const BYTES_MAX: u64 = 1 << 20;
+/// The maximum size of a system file. Every plan embeds the whole text.
+const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// Whether an argument stands for a system file, and not for a scenario or a program. The file need not exist.
-pub fn is_named(name: &Path) -> bool {
-    let is_toml = name.extension().is_some_and(|ending| ending.eq_ignore_ascii_case("toml"));
+// RENAME is_named -> names_system_file
+/// Whether a command-line argument refers to a system file or compose file, and not to a scenario or a program.
+///
+/// It does if it has a TOML or YAML extension, even if no such file exists. It also does if it names anything on the
+/// host other than an executable file.
+pub fn is_named(argument: &Path) -> bool {
+    let is_toml = argument.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("toml"));
     is_toml
-        || compose::is_named(name)
-        || fs::metadata(name).is_ok_and(|file| !file.is_file() || file.permissions().mode() & 0o111 == 0)
+        || compose::has_yaml_extension(argument)
+        || fs::metadata(argument).is_ok_and(|file| !file.is_file() || file.permissions().mode() & 0o111 == 0)
 }
 
-/// Reads a system file.
+/// Loads and parses a system file or compose file, and pins its images to their digests. It may print hints.
 pub fn read(path: &Path) -> Result<SystemFile, SystemError> {
-    if path.is_dir() {
-        return Err(SystemError::IsDirectory(path.to_owned()));
-    }
-    let mut bytes = Vec::new();
-    let read = File::open(path).and_then(|file| file.take(BYTES_MAX + 1).read_to_end(&mut bytes));
-    read.map_err(|error| SystemError::Unreadable { path: path.to_owned(), error })?;
-    if bytes.len() as u64 > BYTES_MAX {
-        return Err(SystemError::TooLong { path: path.to_owned(), bytes_max: BYTES_MAX });
-    }
-    let text = String::from_utf8(bytes).map_err(|error| {
-        let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
-        SystemError::NotText { path: path.to_owned(), line: 1 + valid.iter().filter(|byte| **byte == b'\n').count() }
-    })?;
-    // Editors add byte order marks and carriage returns. A plan must be the same as that of a clean file.
-    let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+    let text = read_normalized_text(path)?;
     if is_plan(&text) {
         return Err(SystemError::IsPlan { path: path.to_owned(), program: Installed::command() });
     }
-    let folder = folder_of(path);
-    let mistake = |error| SystemError::Mistake { path: path.to_owned(), text: text.clone(), error: Box::new(error) };
-    let plain = || SystemFile::parse(&text, &folder.to_string_lossy()).map_err(mistake);
-    let system = match compose::is_named(path) {
-        // Compose reads the files beside a link, not those beside its target.
-        true => {
-            compose::of_compose_file(path, path.parent().filter(|own| *own != Path::new("")).unwrap_or(Path::new(".")))?
-        }
-        false => compose::of_system_file(path, &text, &folder).unwrap_or_else(plain)?,
+
+    let directory = project_directory(path);
+    let system = if compose::has_yaml_extension(path) {
+        // For a symlink, Docker Compose reads the files next to the link, not those next to its target.
+        compose::load_compose_file(path, parent_or_current(path))?
+    } else if let Some(translated) = compose::load_from_compose_key(path, &text, &directory) {
+        translated?
+    } else {
+        let parsed = SystemFile::parse(&text, &directory.to_string_lossy());
+        parsed.map_err(|error| SystemError::Invalid { path: path.to_owned(), text, error: Box::new(error) })?
     };
-    hint_at_empty_choices(&system);
-    images::pinned(system)
+
+    warn_about_choices_in_once(&system);
+    images::pin(system)
 }
 
-/// Prints a hint for each choice that the command `once` uses, but `env` lacks. `once` gets only the variables of
-/// `env`, so the choice is empty there.
-fn hint_at_empty_choices(system: &SystemFile) {
-    let mut empty = BTreeSet::new();
-    for node in &system.nodes {
-        let used = node.once.iter().flat_map(|text| text.split('$').skip(1)).map(|rest| rest.trim_start_matches('{'));
-        let used = used.filter_map(|rest| rest.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').next());
-        let has = |all: &Variables, name: &str| all.iter().any(|(own, _)| own == name);
-        let used = used.filter(|name| has(&system.choices, name) && !has(&node.login.env, name));
-        empty.extend(used.map(|name| (&node.kind, name)));
+/// Reads a system file from disk, and checks its size and encoding. Removes the byte order mark and the CRLF line
+/// endings that some editors add, so that they don't change the plans.
+fn read_normalized_text(path: &Path) -> Result<String, SystemError> {
+    if path.is_dir() {
+        return Err(SystemError::IsDirectory(path.to_owned()));
     }
-    for (kind, name) in empty {
+
+    let mut bytes = Vec::new();
+    File::open(path)
+        .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes))
+        .map_err(|error| SystemError::Unreadable { path: path.to_owned(), error })?;
+    if bytes.len() as u64 > FILE_BYTES_MAX {
+        return Err(SystemError::TooLong { path: path.to_owned(), bytes_max: FILE_BYTES_MAX });
+    }
+
+    let text = String::from_utf8(bytes).map_err(|error| {
+        let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
+        let line = 1 + valid.iter().filter(|byte| **byte == b'\n').count();
+        SystemError::NotUtf8 { path: path.to_owned(), line }
+    })?;
+    Ok(text.trim_start_matches('\u{feff}').replace("\r\n", "\n"))
+}
+
+/// Prints a hint for each `[choices]` variable that a node's `once` command uses but that the node's `env` lacks.
+/// `once` gets only the variables in `env`, so the variable would be empty.
+fn warn_about_choices_in_once(system: &SystemFile) {
+    let defines = |variables: &Variables, name: &str| variables.iter().any(|(defined, _)| defined == name);
+
+    // Several machines can come from one table, which needs only one hint.
+    let mut missing = BTreeSet::new();
+    for node in &system.nodes {
+        let Some(command) = &node.once else { continue };
+        for name in referenced_variables(command) {
+            if defines(&system.choices, name) && !defines(&node.login.env, name) {
+                missing.insert((&node.kind, name));
+            }
+        }
+    }
+
+    for (kind, name) in missing {
         hint(&format!("`{name}` is empty in `once` of `{kind}`; add `{name} = \"${name}\"` to `env` of that node"));
     }
 }
 
-/// The directory with the scripts of a system file. For a link, it is that of the target. It stays relative if it can,
-/// so that plans also work in another checkout.
-fn folder_of(path: &Path) -> PathBuf {
+/// Returns the names that follow `$` or `${` in a shell command. It ignores quoting.
+fn referenced_variables(command: &str) -> impl Iterator<Item = &str> {
+    let ends_name = |c: char| !c.is_ascii_alphanumeric() && c != '_';
+    command.split('$').skip(1).filter_map(move |rest| rest.trim_start_matches('{').split(ends_name).next())
+}
+
+/// Returns the directory that contains a system file and its scripts. If `path` is a symlink, this is the directory of
+/// its target. If it is not a regular file, such as a pipe, this is the current directory.
+///
+/// The result stays relative where possible, so that plans also work in another checkout.
+fn project_directory(path: &Path) -> PathBuf {
     if !path.is_file() {
         return ".".into();
     }
     let mut file = path.to_owned();
-    // The kernel has just followed these links, so they form no loop.
+    // `is_file` just followed these links, so they don't form a loop.
     while let Ok(target) = fs::read_link(&file) {
         file = file.with_file_name("").join(target);
     }
-    file.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new(".")).to_owned()
+    parent_or_current(&file).to_owned()
+}
+
+/// Returns the parent directory of `path`, or `.` if it is a bare file name.
+fn parent_or_current(path: &Path) -> &Path {
+    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }

@@ -1,7 +1,11 @@
-//! The files of the user that programs see in `/here`: the directory of the system file.
+//! Decides which of the user's project files a run can see.
 //!
-//! Reenact's own results are left out. They appear between a run and its replay, and a program that lists the directory
-//! would then run differently. So are other files that appear while a command runs.
+//! Programs see the system file's directory as `/here`. Reenact's own results, such as saved plans and reports, are
+//! hidden. They appear between a run and its replay, so a program that lists the directory would run differently. For
+//! the same reason, a command lists the directory once, and its workers ignore files that appear later.
+//!
+//! This module also shortens the list of the host files that a run used, which its plan records.
+// RENAME-FILE project_files
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,190 +14,258 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The most files and directories directly beside a system file. Each one is a mount.
+/// The maximum number of entries in the system file's directory, not counting nested ones. Each needs its own mount.
 pub const ENTRIES_MAX: usize = 1000;
 
-/// The endings of the files that stand beside the plan of a failure.
-const BESIDE_A_PLAN: [&str; 4] = ["toml", "txt", "html", "state"];
+/// The extensions of the files that Reenact writes for a failure: its plan, and the files with the same stem.
+const RESULT_EXTENSIONS: [&str; 4] = ["toml", "txt", "html", "state"];
 
-/// The directory to which commands write by default. Programs always see it, so that its creation changes nothing.
+// RENAME OUTPUT -> OUTPUT_DIRECTORY
+/// The project's subdirectory under which commands write their results by default. Programs always see it, even before
+/// it exists, so that creating it does not change a run.
 pub const OUTPUT: &str = "target";
 
-/// Stands for the user's home directory in the names of the files that a run has used.
+// RENAME HOME -> HOME_PLACEHOLDER
+/// Replaces the user's home directory in a plan's list of the host files that its run used.
 pub const HOME: &str = "~";
 
-/// The caches of Python's tools, which each real run changes.
-const CACHES: [&str; 4] = ["__pycache__", ".pytest_cache", ".mypy_cache", ".ruff_cache"];
+/// The cache directories of Python and its tools. They are hidden from tests, because any run outside Reenact changes
+/// them.
+const PYTHON_CACHES: [&str; 4] = ["__pycache__", ".pytest_cache", ".mypy_cache", ".ruff_cache"];
 
-/// The file that marks a directory for the results of a test.
-const MARK: &str = ".reenact";
+/// The name of the empty file that marks a directory as holding Reenact's results, so that it is hidden from tests.
+const RESULTS_MARKER: &str = ".reenact";
 
-/// The variable in which a command tells its workers the files that it has seen at its start.
+/// How many levels of subdirectories are searched to decide whether a directory holds only Reenact's results.
+const RESULTS_DEPTH_MAX: u32 = 2;
+
+// RENAME LISTING -> LISTING_VARIABLE
+/// The environment variable in which a command tells its workers which entries the project directory had when the
+/// command started. Its value is JSON for `(directory, entries)`.
 pub const LISTING: &str = "REENACT_HERE";
 
-/// Linux limits a variable to 128 KiB.
+/// The maximum size of the directory listing that is passed to workers. Linux limits an environment variable to
+/// 128 KiB.
 const LISTING_BYTES_MAX: usize = 100_000;
 
-/// Returns the name and the value of the variable `LISTING` for the directory of a system file with this text. Returns
-/// `None` if the value is too long.
-pub fn listing(text: &str, folder: &Path) -> Option<(&'static str, String)> {
-    let value = serde_json::to_string(&(folder, beside(text, folder))).ok()?;
+/// Returns the name and value of the environment variable that fixes the visible entries of `directory` for a command's
+/// workers. `system_text` is the text of the system file in it. Returns `None` if the value would be too long.
+pub fn listing_for_workers(system_text: &str, directory: &Path) -> Option<(&'static str, String)> {
+    let value = serde_json::to_string(&(directory, beside(system_text, directory))).ok()?;
     (value.len() <= LISTING_BYTES_MAX).then_some((LISTING, value))
 }
 
-/// The files, links and directories beside a system file with this text.
-pub fn beside(text: &str, folder: &Path) -> Vec<PathBuf> {
-    let listing =
-        std::env::var(LISTING).ok().and_then(|value| serde_json::from_str::<(PathBuf, Vec<PathBuf>)>(&value).ok());
-    if let Some((_, all)) = listing.filter(|(listed, _)| listed == folder) {
-        return all.into_iter().filter(|path| path.ends_with(OUTPUT) || path.exists()).collect();
+// RENAME beside -> visible_entries
+/// Returns the sorted paths of the entries of `directory` that programs see in `/here`. `system_text` is the text of
+/// the system file in it.
+///
+/// Reenact's results are omitted. So is a subdirectory that contains nothing else, unless the system file mentions its
+/// name. `target` is always included. In a worker, the result comes from the listing that the command passed down.
+pub fn beside(system_text: &str, directory: &Path) -> Vec<PathBuf> {
+    if let Some(listed) = inherited_listing(directory) {
+        return listed.into_iter().filter(|path| path.ends_with(OUTPUT) || path.exists()).collect();
     }
-    let is_named = |path: &Path| path.file_name().is_some_and(|name| text.contains(&*name.to_string_lossy()));
+
+    let is_mentioned =
+        |path: &Path| path.file_name().is_some_and(|name| system_text.contains(&*name.to_string_lossy()));
     // A test may write into an empty directory of its project.
-    let has_test = text.lines().any(|line| line.trim() == "[test]");
-    let is_shown = |path: &PathBuf| match path.metadata() {
-        Ok(file) if file.is_dir() => is_named(path) || has_test && is_empty(path) || !has_only_results(path, 2),
-        Ok(file) => file.is_file() && !is_result(path),
+    let has_test = system_text.lines().any(|line| line.trim() == "[test]");
+    let is_visible = |path: &PathBuf| match path.metadata() {
+        Ok(metadata) if metadata.is_dir() => {
+            is_mentioned(path) || (has_test && is_empty(path)) || !has_only_results(path, RESULTS_DEPTH_MAX)
+        }
+        Ok(metadata) => metadata.is_file() && !is_result(path),
         Err(_) => false,
     };
-    let output = folder.join(OUTPUT);
-    let others = entries(folder).filter(|path| *path != output).filter(is_shown).take(ENTRIES_MAX);
-    let mut all: Vec<PathBuf> = others.chain([output.clone()]).collect();
-    all.sort();
-    all
+
+    let output = directory.join(OUTPUT);
+    let mut visible: Vec<PathBuf> =
+        entries(directory).filter(|path| *path != output).filter(is_visible).take(ENTRIES_MAX).collect();
+    visible.push(output);
+    visible.sort();
+    visible
 }
 
-/// Whether a test does not see a path below `/here`. Results and caches change between a run and its replay.
+/// Returns the entries of `directory` as the parent command saw them at its start, if it passed a listing of that
+/// directory to this worker.
+fn inherited_listing(directory: &Path) -> Option<Vec<PathBuf>> {
+    let json = std::env::var(LISTING).ok()?;
+    let (listed_directory, entries): (PathBuf, Vec<PathBuf>) = serde_json::from_str(&json).ok()?;
+    (listed_directory == directory).then_some(entries)
+}
+
+// RENAME is_hidden_from_test -> is_hidden_from_isolated_test
+/// Whether a path under `/here` is hidden from a test that runs isolated from the user's environment. Python's caches
+/// and Reenact's results are, because they change between a run and its replay.
 pub fn is_hidden_from_test(path: &Path) -> bool {
-    let is_in_output = path.parent() == Some(&Path::new(machine::HERE).join(OUTPUT));
-    let is_output = || {
-        path.ends_with("reenact")
-            || if path.is_dir() { !is_empty(path) && has_only_results(path, 2) } else { is_result(path) }
-    };
-    CACHES.iter().any(|name| path.ends_with(name)) || is_in_output && is_output() || is_marked(path, 2)
-}
-
-/// The same for a path of the project, if the test has the surroundings of a shell. A directory is hidden only if
-/// Reenact has written all that is in it.
-pub fn is_hidden_in_shell(path: &Path) -> bool {
-    fn is_own(path: &Path, depth: u32) -> bool {
-        match path.symlink_metadata() {
-            Ok(file) if file.is_dir() => {
-                let has_only_own =
-                    || depth > 0 && !is_empty(path) && entries(path).all(|path| is_own(&path, depth - 1));
-                !path.ends_with(OUTPUT) && (is_corpus(path) || has_only_own())
-            }
-            // It may have vanished, as a file does that is being written.
-            file => file.is_err() || is_result(path) || is_by_product(path),
-        }
+    if is_python_cache(path) {
+        return true;
     }
-    CACHES.iter().any(|name| path.ends_with(name))
-        || path.ends_with(Path::new(OUTPUT).join("reenact"))
-        || is_own(path, 3)
+    let is_in_output = path.parent() == Some(&Path::new(machine::HERE).join(OUTPUT));
+    let holds_results =
+        || if path.is_dir() { !is_empty(path) && has_only_results(path, RESULTS_DEPTH_MAX) } else { is_result(path) };
+    if is_in_output && (path.ends_with("reenact") || holds_results()) {
+        return true;
+    }
+    is_marked_for_results(path, RESULTS_DEPTH_MAX)
 }
 
-/// Marks a new or empty directory for results, so that a test sees it neither before nor after the first failure.
+// RENAME is_hidden_in_shell -> is_hidden_from_shell_test
+/// Whether a path in the project is hidden from a test with `surroundings = "shell"`. Python's caches and Reenact's
+/// results are, because they change between a run and its replay.
+pub fn is_hidden_in_shell(path: &Path) -> bool {
+    is_python_cache(path) || path.ends_with(Path::new(OUTPUT).join("reenact")) || is_written_by_reenact(path, 3)
+}
+
+fn is_python_cache(path: &Path) -> bool {
+    PYTHON_CACHES.iter().any(|name| path.ends_with(name))
+}
+
+/// Whether Reenact wrote a file, or everything in a non-empty directory. It looks at most `depth` levels down, and
+/// never counts `target` itself.
+fn is_written_by_reenact(path: &Path, depth: u32) -> bool {
+    // A file can vanish after it was listed, as a temporary one does when it is renamed into place.
+    let Ok(metadata) = path.symlink_metadata() else { return true };
+    if !metadata.is_dir() {
+        return is_result(path) || is_auxiliary_output(path);
+    }
+    if path.ends_with(OUTPUT) {
+        return false;
+    }
+    is_corpus(path)
+        || (depth > 0 && !is_empty(path) && entries(path).all(|entry| is_written_by_reenact(&entry, depth - 1)))
+}
+
+// RENAME mark -> mark_results_directory
+/// Creates `out`, the directory for a command's results, with a marker file that hides it from tests. A test then sees
+/// the same project before and after the first failure is saved there.
+///
+/// Does nothing if `out` already has entries, or if it is under `target/reenact`, which is hidden anyway.
 pub fn mark(out: &Path) -> io::Result<()> {
     if !is_empty(out) || out.starts_with(Path::new(OUTPUT).join("reenact")) {
         return Ok(());
     }
-    fs::create_dir_all(out).and_then(|()| fs::write(out.join(MARK), ""))
+    fs::create_dir_all(out)?;
+    fs::write(out.join(RESULTS_MARKER), "")
 }
 
-/// Whether a directory has that mark and only results, or has only such directories down to a depth.
-fn is_marked(folder: &Path, depth: u32) -> bool {
-    match folder.join(MARK).exists() {
-        true => entries(folder).all(|path| is_result(&path) || is_by_product(&path)),
-        false => {
-            depth > 0
-                && !folder.ends_with(OUTPUT)
-                && !is_empty(folder)
-                && entries(folder).all(|path| is_marked(&path, depth - 1))
-        }
+/// Whether a directory contains the `.reenact` marker and nothing but Reenact's output. A directory other than `target`
+/// also qualifies if it contains only such directories, at most `depth` levels down.
+fn is_marked_for_results(directory: &Path, depth: u32) -> bool {
+    if directory.join(RESULTS_MARKER).exists() {
+        return entries(directory).all(|path| is_result(&path) || is_auxiliary_output(&path));
     }
+    depth > 0
+        && !directory.ends_with(OUTPUT)
+        && !is_empty(directory)
+        && entries(directory).all(|path| is_marked_for_results(&path, depth - 1))
 }
 
-/// Whether a file is the mark, a result that is still being written, or the file of `--junit`.
-fn is_by_product(path: &Path) -> bool {
+/// Whether a directory is a campaign's corpus, or contains nothing but saved failures, at most `depth` levels of
+/// subdirectories down. An empty directory qualifies.
+fn has_only_results(directory: &Path, depth: u32) -> bool {
+    let is_result_entry = |path: PathBuf| {
+        if path.is_dir() {
+            depth > 0 && has_only_results(&path, depth - 1)
+        } else {
+            is_result(&path) || path.ends_with(RESULTS_MARKER)
+        }
+    };
+    is_corpus(directory) || entries(directory).all(is_result_entry)
+}
+
+/// Whether a file is a plan, or a report or other file that Reenact saves next to a plan under the same stem.
+fn is_result(path: &Path) -> bool {
+    if path.extension().is_none_or(|extension| RESULT_EXTENSIONS.iter().all(|known| extension != *known)) {
+        return false;
+    }
+    // A saved plan starts with a comment that describes its failure.
+    let plan = read_head(&path.with_extension("toml"), 1 << 16);
+    plan.lines().find(|line| !line.is_empty() && !line.starts_with('#')) == Some("reenact = 1")
+}
+
+/// Whether a file is one that Reenact writes apart from saved failures: the `.reenact` marker, a `NAME.PID.partial`
+/// file that is still being written, or a `--junit` report.
+fn is_auxiliary_output(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let is_partial = name
         .strip_suffix(".partial")
-        .and_then(|it| it.rsplit_once('.'))
+        .and_then(|stem| stem.rsplit_once('.'))
         .is_some_and(|(_, pid)| pid.parse::<u32>().is_ok());
-    name == MARK || is_partial || name.ends_with(".xml") && head(path, 256).contains("<testsuites name=\"reenact\"")
+    name == RESULTS_MARKER
+        || is_partial
+        || (name.ends_with(".xml") && read_head(path, 256).contains("<testsuites name=\"reenact\""))
 }
 
-/// The first bytes of a file.
-fn head(path: &Path, bytes: u64) -> String {
+/// Whether a directory is a corpus, in which a `fuzz` campaign stores its state and its failures.
+fn is_corpus(directory: &Path) -> bool {
+    directory.join("campaign.json").is_file() && directory.join("shards").is_dir()
+}
+
+/// Returns up to `bytes` bytes from the start of a file, as text. It is empty if `path` is not a readable regular file.
+fn read_head(path: &Path, bytes: u64) -> String {
     let mut head = Vec::new();
     if path.is_file() {
-        // A file that cannot be read is none of Reenact's.
+        // Ignore errors: a file that cannot be read is not one of Reenact's.
         let _ = fs::File::open(path).and_then(|file| file.take(bytes).read_to_end(&mut head));
     }
     String::from_utf8_lossy(&head).into_owned()
 }
 
-fn is_corpus(folder: &Path) -> bool {
-    folder.join("campaign.json").is_file() && folder.join("shards").is_dir()
+/// Whether a directory has no entries. One that is missing or unreadable counts as empty.
+fn is_empty(directory: &Path) -> bool {
+    entries(directory).next().is_none()
 }
 
-/// The names for some paths. Several modules of one directory become one name, such as `/usr/lib/python3/json/*.py`,
-/// which keeps plans short. Programs, libraries, and the files beside the system file have names of their own.
+/// Returns the paths of a directory's entries, ignoring all errors.
+fn entries(directory: &Path) -> impl Iterator<Item = PathBuf> {
+    fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path())
+}
+
+// RENAME grouped -> collapse_to_globs
+/// Shortens the list of the host files that a run used, so that its plan stays small.
+///
+/// Files in one directory with the same extension collapse into a pattern, such as `/usr/lib/python3/json/*.py`. Files
+/// without an extension, shared libraries and the files directly in `/here` keep their own names. Paths that are not
+/// UTF-8 are dropped.
 pub fn grouped(paths: Vec<PathBuf>) -> Vec<String> {
     let mut groups = BTreeMap::<PathBuf, BTreeSet<PathBuf>>::new();
-    for path in paths.into_iter().map(source) {
-        let ending = path.extension().and_then(|ending| ending.to_str());
-        let is_module = |ending: &&str| ending.bytes().all(|byte| byte.is_ascii_alphabetic()) && *ending != "so";
-        let group = match ending.filter(is_module) {
-            Some(ending) if path.parent() != Some(Path::new(machine::HERE)) => {
-                path.with_file_name(format!("*.{ending}"))
-            }
-            _ => path.clone(),
+    for path in paths.into_iter().map(python_source) {
+        let pattern = glob_for(&path).unwrap_or_else(|| path.clone());
+        groups.entry(pattern).or_default().insert(path);
+    }
+
+    let mut names = Vec::new();
+    for (pattern, mut members) in groups {
+        let name = match members.pop_first() {
+            Some(only) if members.is_empty() => only,
+            _ => pattern,
         };
-        groups.entry(group).or_default().insert(path);
-    }
-    let name = |(group, mut paths): (PathBuf, BTreeSet<PathBuf>)| match paths.pop_first() {
-        Some(only) if paths.is_empty() => only,
-        _ => group,
-    };
-    groups.into_iter().filter_map(|group| name(group).into_os_string().into_string().ok()).collect()
-}
-
-/// Returns the source of a compiled Python module, or else the path itself. Python compiles its modules anew on each
-/// host, so the source stands for them.
-fn source(path: PathBuf) -> PathBuf {
-    let folder = path.parent().filter(|folder| folder.ends_with("__pycache__"));
-    let module = path.file_name().and_then(|name| name.to_str()?.split('.').next());
-    folder.zip(module).map_or(path.clone(), |(folder, module)| folder.with_file_name(format!("{module}.py")))
-}
-
-fn is_empty(folder: &Path) -> bool {
-    entries(folder).next().is_none()
-}
-
-fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> {
-    fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path())
-}
-
-/// Whether a directory is a corpus, or has nothing but the files of failures down to a depth.
-fn has_only_results(folder: &Path, depth: u32) -> bool {
-    let is_one = |path: PathBuf| {
-        if path.is_dir() {
-            depth > 0 && has_only_results(&path, depth - 1)
-        } else {
-            is_result(&path) || path.ends_with(MARK)
+        if let Ok(name) = name.into_os_string().into_string() {
+            names.push(name);
         }
-    };
-    is_corpus(folder) || entries(folder).all(is_one)
+    }
+    names
 }
 
-/// Whether a file is a plan, or belongs to one.
-fn is_result(path: &Path) -> bool {
-    if path.extension().is_none_or(|ending| BESIDE_A_PLAN.iter().all(|known| ending != *known)) {
-        return false;
+/// Returns the pattern `DIRECTORY/*.EXTENSION` under which a file may be listed together with its siblings. Returns
+/// `None` if it must be listed by name: it is directly in `/here`, or its extension is `so`, missing or not alphabetic.
+fn glob_for(path: &Path) -> Option<PathBuf> {
+    let extension = path.extension()?.to_str()?;
+    let is_module = extension.bytes().all(|byte| byte.is_ascii_alphabetic()) && extension != "so";
+    let is_beside_system_file = path.parent() == Some(Path::new(machine::HERE));
+    (is_module && !is_beside_system_file).then(|| path.with_file_name(format!("*.{extension}")))
+}
+
+/// Maps a compiled module in `__pycache__` to its `.py` source, and returns any other path unchanged. Each host
+/// compiles the modules for itself, so only the source identifies them.
+fn python_source(path: PathBuf) -> PathBuf {
+    let cache = path.parent().filter(|parent| parent.ends_with("__pycache__"));
+    let module = path.file_name().and_then(|name| name.to_str()?.split('.').next());
+    match (cache, module) {
+        (Some(cache), Some(module)) => cache.with_file_name(format!("{module}.py")),
+        _ => path,
     }
-    let head = head(&path.with_extension("toml"), 1 << 16);
-    head.lines().find(|line| !line.is_empty() && !line.starts_with('#')) == Some("reenact = 1")
 }
 
 #[cfg(test)]
@@ -201,7 +273,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn modules_of_one_folder_share_a_name() {
+    fn modules_in_one_directory_collapse_to_a_glob() {
         let paths = "/here/a.py /here/b.py /lib/a.so /lib/b.so /lib/c.so.6 /py/__pycache__/a.cpython-311.pyc /py/b.py \
                      /py/json/__pycache__/a.cpython-311.pyc";
         let found = grouped(paths.split(' ').map(PathBuf::from).collect());
@@ -210,7 +282,7 @@ mod tests {
 
     #[test]
     fn programs_see_everything_but_results() {
-        let folder = tempfile::tempdir().expect("a folder can be made");
+        let directory = tempfile::tempdir().expect("a folder can be made");
         let plan = "# a failure\n\nreenact = 1\n";
         for (name, text) in [
             ("client.py", ""),
@@ -224,11 +296,11 @@ mod tests {
             ("corpus/campaign.json", ""),
             ("corpus/shards/1.json", ""),
         ] {
-            let path = folder.path().join(name);
+            let path = directory.path().join(name);
             fs::create_dir_all(path.parent().expect("it is in the folder")).expect("the folder is writable");
             fs::write(path, text).expect("the folder is writable");
         }
-        let found = beside("", folder.path());
+        let found = beside("", directory.path());
         let names: Vec<_> = found.iter().filter_map(|path| path.file_name()?.to_str()).collect();
         assert_eq!(names, ["client.py", "node_modules", "notes.txt", "system.toml", "target"]);
     }

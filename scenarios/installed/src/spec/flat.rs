@@ -1,43 +1,51 @@
-//! A system file as a flat list of keys with their values.
+//! Flattens a system file into a map from dotted keys to values.
 //!
-//! Two files can then be compared by what they say: comments, the order of tables and the kind of quotes do not count.
+//! Two files can then be compared by what they say, regardless of comments, table order and quoting style.
 
 use std::collections::BTreeMap;
 
-use harness::plan::{Fields, Spot, Vocabulary, read_file};
+use harness::plan::{Fields, Spot};
 
-use super::settings::word;
+use super::{read::parse_toml, settings::read_scalar};
 
-/// The value of each key, such as `node.db.count`.
+// RENAME Flat -> FlatKeys
+/// A system file as a map from each dotted key, such as `node.db.count`, to its value as normalized text.
 pub type Flat = BTreeMap<String, String>;
 
-/// Reads the text of a valid system file.
+// RENAME of -> flatten
+/// Maps each dotted key in a system file to its value. Panics if `text` is not valid TOML.
 pub fn of(text: &str) -> Flat {
     let read = |file: &Fields<'_, '_>| {
         let mut flat = Flat::new();
-        add(file, "", &mut flat);
+        insert_table(file, "", &mut flat);
         Ok(flat)
     };
-    read_file(text, "the system file", &Vocabulary::default(), read).expect("the text is that of a system file")
+    parse_toml(text, read).expect("the text is that of a system file")
 }
 
-fn add(table: &Fields<'_, '_>, prefix: &str, flat: &mut Flat) {
+/// Inserts the keys of `table` and of its nested tables into `flat`. `prefix` is the table's own dotted path, including
+/// the trailing dot.
+fn insert_table(table: &Fields<'_, '_>, prefix: &str, flat: &mut Flat) {
     for (_, spot) in table.spots() {
-        match spot.fields("") {
-            Ok(inner) => add(&inner, &format!("{prefix}{}.", spot.key), flat),
-            Err(_) => drop(flat.insert(format!("{prefix}{}", spot.key), value(&spot))),
+        if let Ok(nested) = spot.fields("") {
+            insert_table(&nested, &format!("{prefix}{}.", spot.key), flat);
+        } else {
+            flat.insert(format!("{prefix}{}", spot.key), format_value(&spot));
         }
     }
 }
 
-fn value(spot: &Spot<'_, '_>) -> String {
+/// Formats a TOML value for comparison, so that its quoting, spacing and key order don't affect the result.
+fn format_value(spot: &Spot<'_, '_>) -> String {
     if let Ok(items) = spot.items("") {
-        return format!("[{}]", items.map(|item| value(&item)).collect::<Vec<_>>().join(", "));
+        let items: Vec<String> = items.map(|item| format_value(&item)).collect();
+        return format!("[{}]", items.join(", "));
     }
-    // A date is not a word.
-    let as_written = |_| spot.context.text[spot.value.span()].to_owned();
-    let Ok(table) = spot.fields("") else { return word(spot).unwrap_or_else(as_written) };
-    let mut flat = Flat::new();
-    add(&table, "", &mut flat);
-    format!("{flat:?}")
+    if let Ok(table) = spot.fields("") {
+        let mut flat = Flat::new();
+        insert_table(&table, "", &mut flat);
+        return format!("{flat:?}");
+    }
+    // `read_scalar` rejects dates, so take those as they are written.
+    read_scalar(spot).unwrap_or_else(|_| spot.context.text[spot.value.span()].to_owned())
 }

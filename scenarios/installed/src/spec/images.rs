@@ -1,4 +1,7 @@
-//! Pins the images of a system by their digests, and makes sure that a run has them.
+//! Pins a system's container images to their digests, and makes sure that they are in the cache before a run.
+//!
+//! A tag can move to another image. The digests therefore go into the text of the system file, which every plan embeds,
+//! so that a replay uses the same images.
 
 use std::{collections::BTreeSet, fmt::Write as _, path::Path};
 
@@ -7,38 +10,44 @@ use images::Store;
 
 use super::{SystemError, SystemFile};
 
-/// The directory of test templates.
+// RENAME TEMPLATES -> TEMPLATE_DIRECTORY
+/// The directory in an image that contains its Antithesis test templates.
 pub const TEMPLATES: &str = "/opt/antithesis/test/v1";
 
-/// The names of all images of a system.
+/// Returns the names of all images that the nodes and the client use, including those to upgrade to.
 pub fn names(system: &SystemFile) -> BTreeSet<&str> {
     let logins = system.nodes.iter().map(|node| &node.login).chain([&system.client.login]);
     logins.flat_map(|login| &login.container).flat_map(|container| &container.images).map(String::as_str).collect()
 }
 
-/// The system with the present digest of each image in its text, which plans contain.
-pub fn pinned(system: SystemFile) -> Result<SystemFile, SystemError> {
+/// Appends an `[images]` table with the current digest of each image to the system file.
+///
+/// If the file already pins all of its images, this only makes sure that they are cached. Pinning just some of them is
+/// an error.
+pub fn pin(system: SystemFile) -> Result<SystemFile, SystemError> {
     let mut lines = String::new();
     for name in names(&system).into_iter().filter(|name| !system.digests.contains_key(*name)) {
         let image = Store::of_user().find(name, Path::new(&system.folder))?;
         quote(name, &mut lines);
         writeln!(lines, " = \"{}\"", image.digest).expect("a String takes every write");
     }
+
     if lines.is_empty() {
-        return fetch(&system).map(|()| system);
+        fetch(&system)?;
+        return Ok(system);
     }
     if !system.digests.is_empty() {
         return Err(SystemError::SomeImagesUnpinned { lines });
     }
     let text = format!("{}\n\n[images]\n{lines}", system.text.trim_end());
-    SystemFile::parse(&text, &system.folder).map_err(SystemError::changed)
+    SystemFile::parse(&text, &system.folder).map_err(SystemError::after_edit)
 }
 
-/// Makes sure that the cache has each image of a system, undamaged.
+/// Makes sure that the cache holds an intact copy of each of the system's images, with its pinned digest. Fails if an
+/// image is not pinned.
 pub fn fetch(system: &SystemFile) -> Result<(), SystemError> {
     for name in names(system) {
-        let digest = system.digests.get(name);
-        let digest = digest.ok_or_else(|| SystemError::ImageUnpinned(name.to_owned()))?;
+        let digest = system.digests.get(name).ok_or_else(|| SystemError::ImageUnpinned(name.to_owned()))?;
         Store::of_user().pinned(name, Path::new(&system.folder), digest)?;
     }
     Ok(())

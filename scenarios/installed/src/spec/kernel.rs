@@ -1,7 +1,12 @@
-//! The version of the simulated kernel in plans. `version` of the kernel model has the table of versions.
+//! Derives version-dependent behaviour from a plan's kernel version.
 //!
-//! Release 0.5.0 switched two fixes on by knobs, and its `shrink` could leave one of them alone. No version describes
-//! such a plan, so a knob that a plan sets still decides for its fix.
+//! A saved plan must keep replaying the same run, so it names a version of the simulated kernel, and gets only the
+//! fixes up to that version. `machine::kernel::version` lists them. This crate ties some of its own changes to the same
+//! number.
+//!
+//! Release 0.5.0 had no `kernel` key. It enabled two fixes with the `name-server` and `epoll-wakes` knobs, and its
+//! `shrink` could remove just one of them. No version describes such a plan, so either knob, if set, overrides the
+//! version for its fix.
 
 use harness::{
     Plan,
@@ -11,20 +16,28 @@ use machine::kernel::version::{FIRST, Fix, NEWEST};
 
 use super::{Installed, knobs};
 
+/// Tells the plan parser which kernel versions exist, and how to infer the version of a plan without a `kernel` key.
 pub const KERNELS: Kernels = Kernels {
     newest: NEWEST,
     // The newest kernel of release 0.6.0. Never raise it.
     default: 3,
     former_knobs: &["name-server", "epoll-wakes"],
     drawn_knobs: &["throttle", "forks", "test-threads"],
-    of_release,
+    of_release: infer_version_from_knobs,
 };
 
-fn of_release(set: &Knobs) -> u32 {
-    if set.get(knobs::NAME_SERVER) && set.get(knobs::EPOLL_WAKES) { Fix::EpollWakes.version() } else { FIRST }
+/// The newest kernel version that release 0.5.0 could simulate. Plans up to this version keep that release's behaviour.
+const RELEASE_0_5_0_KERNEL: u32 = Fix::EpollWakes.version();
+
+/// Returns the kernel version of a plan that a release up to 0.5.0 saved without a `kernel` key.
+fn infer_version_from_knobs(plan_knobs: &Knobs) -> u32 {
+    let has_both_fixes = plan_knobs.get(knobs::NAME_SERVER) && plan_knobs.get(knobs::EPOLL_WAKES);
+    if has_both_fixes { RELEASE_0_5_0_KERNEL } else { FIRST }
 }
 
-/// Returns a random plan as release 0.5.0 wrote it: for the kernel of that release, with knobs in place of the key.
+// RENAME without_key -> downgrade_to_release_0_5_0
+/// Rewrites a random plan as release 0.5.0 would have written it: without the `kernel` key, and with the knobs that
+/// enabled that release's fixes. `compare` needs this form to run plans on a build of that release.
 pub fn without_key(mut plan: Plan<Installed>) -> Plan<Installed> {
     plan.knobs = plan.knobs.with_kernel(None);
     if plan.setup.has_servers() {
@@ -34,62 +47,82 @@ pub fn without_key(mut plan: Plan<Installed>) -> Plan<Installed> {
     plan
 }
 
-/// The version of a plan with these knobs.
-pub fn version(set: &Knobs) -> u32 {
-    set.kernel().unwrap_or(NEWEST)
+/// Returns the version of the simulated kernel for a plan with these knobs. It is the newest one if they name none.
+pub fn version(plan_knobs: &Knobs) -> u32 {
+    plan_knobs.kernel().unwrap_or(NEWEST)
 }
 
-/// Returns the knobs of the run of the command `once`, for a plan with the knobs `set`. Its disk is a part of that
-/// plan's run, so it has the same kernel. But release 0.5.0 did not give `once` its fixes.
-pub fn of_once(set: &Knobs) -> Knobs {
-    let version = if version(set) <= Fix::EpollWakes.version() { FIRST } else { version(set) };
-    let mut own = Knobs::default().with_kernel(Some(version));
-    // Machines share the disk, so it must not depend on their addresses.
-    own.set(knobs::NAME_SERVER, false);
-    own
+// RENAME of_once -> knobs_for_once
+/// Returns the knobs for the separate run in which a node's `once` command prepares its initial disk.
+///
+/// That disk is part of the plan's run, so `once` uses the plan's kernel version. The exception is release 0.5.0, which
+/// ran `once` without any fixes.
+pub fn of_once(plan_knobs: &Knobs) -> Knobs {
+    let once_version = if is_after_release_0_5_0(plan_knobs) { version(plan_knobs) } else { FIRST };
+    let mut once_knobs = Knobs::default().with_kernel(Some(once_version));
+    // Several machines start from this disk, so it must not depend on their addresses.
+    once_knobs.set(knobs::NAME_SERVER, false);
+    once_knobs
 }
 
-/// Whether `epoll_ctl` wakes the threads in `epoll_wait`.
-pub fn has_epoll_wakes(set: &Knobs) -> bool {
-    chosen(set, knobs::EPOLL_WAKES).unwrap_or(version(set) >= Fix::EpollWakes.version())
+/// Whether the plan's kernel wakes the threads in `epoll_wait` when `epoll_ctl` adds a descriptor that is ready.
+pub fn has_epoll_wakes(plan_knobs: &Knobs) -> bool {
+    explicit_value(plan_knobs, knobs::EPOLL_WAKES).unwrap_or(version(plan_knobs) >= Fix::EpollWakes.version())
 }
 
-/// Whether machines have a name server. A test without a system has no names to ask for, and must not find variables
-/// such as `ADDRESS` in its environment.
-pub fn has_name_server(set: &Knobs, is_lone_test: bool) -> bool {
-    chosen(set, knobs::NAME_SERVER).unwrap_or(version(set) >= Fix::NameServer.version() && !is_lone_test)
+/// Whether the plan's kernel version and knobs give the machines a name server.
+///
+/// By default, a standalone test gets none. It has no other machines to look up, and must not find variables such as
+/// `ADDRESS` in its environment.
+pub fn has_name_server(plan_knobs: &Knobs, is_standalone_test: bool) -> bool {
+    let by_default = version(plan_knobs) >= Fix::NameServer.version() && !is_standalone_test;
+    explicit_value(plan_knobs, knobs::NAME_SERVER).unwrap_or(by_default)
 }
 
-/// Whether steps can end holds, and whether a watchdog may end a program during a long one.
-pub fn has_long_holds(set: &Knobs) -> bool {
-    version(set) >= Fix::LongHolds.version()
+/// Whether the plan's kernel supports long holds (steps that suspend one thread). Another step can then end a hold
+/// early, and a program's watchdog is allowed to make it exit during one.
+pub fn has_long_holds(plan_knobs: &Knobs) -> bool {
+    version(plan_knobs) >= Fix::LongHolds.version()
 }
 
-/// Whether `once` runs at the date of the system file. Up to release 0.5.0, it did so only in an image.
-pub fn once_has_date(set: &Knobs) -> bool {
-    version(set) > Fix::EpollWakes.version()
+/// Whether a node's `once` command runs with its clock at the system file's `date`. Up to release 0.5.0, it did so only
+/// in an image.
+pub fn once_has_date(plan_knobs: &Knobs) -> bool {
+    is_after_release_0_5_0(plan_knobs)
 }
 
-/// Whether a plan that compares states gets its overtime with any client. Up to release 0.5.0, the clients had to take
-/// orders.
-pub fn states_have_overtime(set: &Knobs) -> bool {
-    version(set) > Fix::EpollWakes.version()
+/// Whether the `overtime` knob lets the steps of a plan that compares states continue past `time`, with any kind of
+/// client. Up to release 0.5.0, it did so only for clients that receive their operations from Reenact.
+pub fn states_have_overtime(plan_knobs: &Knobs) -> bool {
+    is_after_release_0_5_0(plan_knobs)
 }
 
-/// The size of the longest value. Up to release 0.5.0, a hand-written plan ignored that of its system file.
+/// Returns the maximum size of the values that a plan's clients write.
+///
+/// This is the `value-size` knob. A hand-written plan that omits the knob uses its system file's `value-size` instead,
+/// except on the kernels up to release 0.5.0, which ignored that key in such plans.
 pub fn value_size(plan: &Plan<Installed>) -> Size {
-    let is_of_file = plan.scenario == HAND_WRITTEN && version(&plan.knobs) > Fix::EpollWakes.version();
-    let is_set = is_set(&plan.knobs, knobs::VALUE_SIZE.name());
-    if is_of_file && !is_set { plan.setup.client.value_size } else { plan.knobs.get(knobs::VALUE_SIZE) }
+    let defaults_to_file = plan.scenario == HAND_WRITTEN && is_after_release_0_5_0(&plan.knobs);
+    if defaults_to_file && !is_set(&plan.knobs, knobs::VALUE_SIZE.name()) {
+        plan.setup.client.value_size
+    } else {
+        plan.knobs.get(knobs::VALUE_SIZE)
+    }
 }
 
-fn is_set(set: &Knobs, knob: &str) -> bool {
-    set.iter().any(|(name, _)| name == knob)
+/// Whether a plan uses a newer kernel version than release 0.5.0 had.
+fn is_after_release_0_5_0(plan_knobs: &Knobs) -> bool {
+    version(plan_knobs) > RELEASE_0_5_0_KERNEL
 }
 
-/// The value of a knob, if the plan sets it.
-fn chosen(set: &Knobs, knob: Knob<bool>) -> Option<bool> {
-    is_set(set, knob.name()).then(|| set.get(knob))
+/// Whether a plan sets the knob with this name explicitly, instead of relying on its default.
+fn is_set(plan_knobs: &Knobs, knob: &str) -> bool {
+    plan_knobs.iter().any(|(name, _)| name == knob)
+}
+
+/// Returns the value that a plan sets for a knob, or `None` if it relies on the default.
+fn explicit_value(plan_knobs: &Knobs, knob: Knob<bool>) -> Option<bool> {
+    is_set(plan_knobs, knob.name()).then(|| plan_knobs.get(knob))
 }
 
 #[cfg(test)]

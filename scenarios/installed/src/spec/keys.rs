@@ -1,6 +1,10 @@
-//! The keys of the system file. The parser and the reference both come from this table.
+//! The table of all keys in a system file.
+//!
+//! The parser uses it to reject unknown keys, and `reenact list keys` and the manual's reference pages are generated
+//! from it. A new key also needs a row in `obligations/keys`.
 
-/// All keys: the table, the name, the default, and the meaning.
+/// Every key of the system file, as `(table, key, default, description)`. The rows of the table `do` are not keys, but
+/// the actions that a procedure step can take.
 #[rustfmt::skip]
 pub const KEYS: &[(&str, &str, &str, &str)] = &[
     ("node", "command", "", "the command that starts the program, which must stay in the foreground"),
@@ -122,7 +126,7 @@ pub const KEYS: &[(&str, &str, &str, &str)] = &[
     ("path", "upgrade", "", "the directory of the release to upgrade to, as `--upgrade-path` sets it"),
 ];
 
-/// The names of the keys of a table.
-pub fn of(table: &str) -> Vec<&'static str> {
-    KEYS.iter().filter(|row| row.0 == table).map(|row| row.1).collect()
+/// Returns the keys that are allowed in one table of the system file, such as `node` or `run`.
+pub fn in_table(table: &str) -> Vec<&'static str> {
+    KEYS.iter().filter(|(row_table, ..)| *row_table == table).map(|(_, key, ..)| *key).collect()
 }

@@ -1,5 +1,7 @@
-//! The settings that a plan draws for the machines and for the workload. With their defaults, a plan runs as those
-//! of release 0.2.0 did.
+//! The knobs: the settings in a plan that tune the machines and the workload, such as how long a sync takes.
+//!
+//! The search picks their values for each random plan. With all knobs at their defaults, a plan runs as it did in
+//! release 0.2.0. The doc comments in the table are shown to users.
 
 use harness::plan::{Nanos, Ratio, Size};
 
@@ -9,10 +11,13 @@ use self::Configuration::{
 };
 use super::settings::SearchPart::{self, Duplicates, EarlyEnds, HotLoads, SlowSyncs, SplitWrites};
 
-/// The columns of the knob table that only this crate uses.
+/// How the search and the control runs treat one knob. These are the columns of the knob table that `harness` does not
+/// know about.
 pub struct Usage {
+    /// The knob's key in a plan.
     pub name: &'static str,
-    /// Whether the knob injects faults. A control run without faults resets such knobs to their defaults.
+    /// Whether the knob injects faults. A control run (the same plan without faults) resets such knobs to their
+    /// defaults.
     pub is_fault: bool,
     /// A large campaign should set the knob in some plan if the system file matches any of these. The list is empty if
     /// no campaign has to, for example because only `shrink` or an earlier release sets the knob.
@@ -26,9 +31,10 @@ pub enum Configuration {
     AnyTest,
     /// A test without servers whose threads may be delayed.
     TestWithDelays,
-    /// A system that only gets the operations of its `[operations]` table. No later variant matches such a system.
+    /// A system that only gets the operations of its `[workload.operations]` table. No later variant matches such a
+    /// system.
     OnlyOperations,
-    /// A system whose search may fork Python scripts, with or without faults.
+    /// A system whose plans may start Python scripts by forking, with or without faults.
     Forks,
     /// A system with more than one workload table, with or without faults.
     SeveralWorkloads,
@@ -42,7 +48,7 @@ pub enum Configuration {
     LongValues,
     /// A system with faults, and with an admin table that random plans run.
     Admin,
-    /// Like `Admin`, with a workload table as well.
+    /// A system with faults, a workload table, and an admin table that random plans run.
     AdminAndWorkloads,
 }
 
@@ -50,10 +56,10 @@ pub enum Configuration {
 macro_rules! knobs_with_usage {
     ($(
         #[doc = $doc:literal]
-        $id:ident $name:literal: $type:ident = $default:expr, $least:expr => $most:expr,
+        $id:ident $name:literal: $type:ident = $default:expr, $min:expr => $max:expr,
             is_fault: $is_fault:literal, expected_for: $expected_for:expr;
     )*) => {
-        harness::knobs! { $(#[doc = $doc] $id $name: $type = $default, $least => $most;)* }
+        harness::knobs! { $(#[doc = $doc] $id $name: $type = $default, $min => $max;)* }
 
         /// The usage of every knob, in the order of [`TABLE`].
         pub const USAGES: &[Usage] = &[$(Usage { name: $name, is_fault: $is_fault, expected_for: &$expected_for },)*];

@@ -1,4 +1,5 @@
-//! The SRV records of a system file, and the plans whose machines have a name server.
+//! DNS for the simulated machines: parses a system file's SRV records, and decides whether a run has a name server.
+// RENAME-FILE dns
 
 use harness::{
     Plan,
@@ -7,31 +8,39 @@ use harness::{
 
 use super::{Installed, kernel};
 
-/// The longest name of DNS, and the longest part between its dots.
-const NAME_MAX: usize = 253;
-const LABEL_MAX: usize = 63;
+/// The maximum length of a DNS name.
+pub const NAME_BYTES_MAX: usize = 253;
 
-/// Whether the machines of a plan have a name server and the variables with their addresses. The key `srv` asks for
-/// them on every kernel.
+/// The maximum length of a DNS label, which is the part of a name between two dots.
+const LABEL_BYTES_MAX: usize = 63;
+
+// RENAME are_served -> is_enabled
+/// Whether a plan's machines get a name server, and environment variables with their addresses. This depends on the
+/// plan's kernel version, except that a node with an `srv` key enables both on every version.
 pub fn are_served(plan: &Plan<Installed>) -> bool {
     kernel::has_name_server(&plan.knobs, plan.setup.lone_test().is_some())
         || plan.setup.nodes.iter().any(|node| !node.services.is_empty())
 }
 
-/// The key `srv` of a node: the name of each record, and its port.
-pub fn services(node: &Fields<'_, '_>) -> Result<Vec<(String, u16)>, PlanError> {
+/// Parses a node's `srv` key, and returns the name and port of each SRV record.
+pub fn read_srv_records(node: &Fields<'_, '_>) -> Result<Vec<(String, u16)>, PlanError> {
     let Some(spot) = node.spot("srv") else { return Ok(Vec::new()) };
-    spot.fields("the table of SRV records")?.spots().map(|(_, spot)| service(&spot)).collect()
+    spot.fields("the table of SRV records")?.spots().map(|(_, spot)| read_srv_record(&spot)).collect()
 }
 
-fn service(spot: &Spot<'_, '_>) -> Result<(String, u16), PlanError> {
-    let is_label = |label: &str| {
-        (1..=LABEL_MAX).contains(&label.len()) && label.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
-    };
+/// Parses one entry of the `srv` key, such as `"_db._tcp.shop" = 7000`, into a DNS name and a port. Drops a trailing
+/// dot from the name.
+fn read_srv_record(spot: &Spot<'_, '_>) -> Result<(String, u16), PlanError> {
     let name = spot.key.strip_suffix('.').unwrap_or(spot.key);
+    let is_valid_name = name.len() <= NAME_BYTES_MAX && name.split('.').all(is_valid_label);
     let port = u64::read(spot).ok().and_then(|port| u16::try_from(port).ok());
-    match port.filter(|port| *port != 0 && name.len() <= NAME_MAX && name.split('.').all(is_label)) {
-        Some(port) => Ok((name.to_owned(), port)),
-        None => Err(spot.wrong_value("expected a name in quotes and a port, as in `\"_db._tcp.shop\" = 7000`")),
+    match port {
+        Some(port) if port != 0 && is_valid_name => Ok((name.to_owned(), port)),
+        _ => Err(spot.wrong_value("expected a name in quotes and a port, as in `\"_db._tcp.shop\" = 7000`")),
     }
+}
+
+/// Whether `label` may appear between two dots in the name of an SRV record.
+fn is_valid_label(label: &str) -> bool {
+    (1..=LABEL_BYTES_MAX).contains(&label.len()) && label.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
 }

@@ -1,118 +1,136 @@
-//! The tables `[node.NAME]`: the machines with a program.
+//! The `[node.NAME]` tables, each of which describes one or more identical machines and the program that they run.
 
 use harness::plan::{Field as _, Fields, Nanos, PlanError, Problem, Spot};
 
 use super::{
     MACHINES_MAX, aliases, choices, container, keys, names,
-    settings::{Holds, Login, Restart, texts},
+    settings::{Holds, Login, Restart, read_patterns},
     test::{self, Test},
 };
 
-/// A machine with a program.
+/// A simulated machine that runs one of the system's programs. A `[node.NAME]` table with a `count` expands to several
+/// of these, which differ only in `name`.
 #[derive(Clone, Debug)]
 pub struct Node {
-    /// The name of the machine, which is also its name in the network.
+    /// The machine's hostname: the name of its table, followed by a number if the table has a `count`, as in `db-2`.
     pub name: String,
-    /// The command that starts the program.
+    /// The command that starts the program. For a node with an image, this may be a JSON array of arguments, and `[]`
+    /// stands for the default command of the image.
     pub command: String,
     /// The command that starts another release on the same data.
     pub upgrade: Option<String>,
-    /// A command that runs once, before the first start.
+    /// A command that runs before the program's first start, in every run.
     pub setup: Option<String>,
-    /// A command that succeeds when the program can be used.
+    /// A command that succeeds once the program is ready. Without it, the program is ready when it listens on its
+    /// ports.
     pub ready: Option<String>,
-    /// The files on the machine's disk, by name.
+    /// The path and the contents of each file to create on the machine's disk.
     pub files: Vec<(String, String)>,
-    /// The name of the node's table, which machines of one kind share.
+    /// The name of the `[node.NAME]` table, such as `db` for the machines `db-1` and `db-2`.
     pub kind: String,
-    /// The user and the variables of the node's commands.
+    /// The user, environment variables and image for the node's commands.
     pub login: Login,
-    /// The data that the node has.
+    // RENAME holds -> stores
+    /// How much of the clients' data the node stores.
     pub holds: Holds,
-    /// The patterns of the node's log files.
+    /// Patterns for log files that Reenact reads in addition to the program's output.
     pub logs: Vec<String>,
-    /// The exits after which the node's program starts again, and which are no failures.
+    /// Which exits of the program lead to a restart, instead of failing the run.
     pub restart: Restart,
-    /// Whether the node has no power until a procedure starts it.
+    /// Whether the machine stays powered off until a procedure starts it.
     pub is_spare: bool,
-    /// Whether random plans aim only faults of links at the node.
+    /// Whether the node sets `keep-up`, so that random plans inject only network faults on it.
     pub is_kept_up: bool,
-    /// The grace period of a node that stops as a container does.
+    /// If set, a clean stop works as in Docker: it signals only the main process, and kills all processes when that one
+    /// exits or after this time.
     pub stop_grace: Option<Nanos>,
-    /// The patterns of the files that plans may damage.
+    /// Patterns for the files that plans may corrupt.
     pub damage: Vec<String>,
-    /// The command that creates the node's first files, for all runs.
+    /// A command that prepares the machine's initial disk. It runs on its own, and its result is reused across runs.
     pub once: Option<String>,
-    /// The SRV records that name the node, each with its port.
+    // RENAME services -> srv_records
+    /// The name and port of each SRV record that points to this machine.
     pub services: Vec<(String, u16)>,
 }
 
-/// Reads the table `node`. Returns the machines, and the number that the file asks for. Of a table that asks for too
-/// many, it makes only one more than the limit.
+/// Parses all `[node.NAME]` tables. `file` is the top-level table, and `table` is its `node` entry.
+///
+/// Returns the machines, and the total number that the file requests. The two differ if a `count` is too large: such a
+/// table yields just one machine more than the limit, which is enough for the caller to reject it.
 pub fn read_all(file: &Fields<'_, '_>, table: &Spot<'_, '_>) -> Result<(Vec<Node>, u64), PlanError> {
     let mut nodes = Vec::<Node>::new();
-    let mut wanted = 0_u64;
+    let mut requested = 0_u64;
     for (_, spot) in table.fields("the table of nodes")?.spots() {
         let fields = spot.fields(format!("the node `{}`", spot.key))?;
-        wanted = wanted.saturating_add(count(&fields)?.unwrap_or(1));
+        requested = requested.saturating_add(read_count(&fields)?.unwrap_or(1));
         for node in read_table(&spot, &fields)? {
-            if nodes.iter().any(|known| known.name == node.name) {
+            if nodes.iter().any(|earlier| earlier.name == node.name) {
                 return Err(spot.error(Problem::Conflict(format!("two machines are called `{}`", node.name))));
             }
             nodes.push(node);
         }
     }
-    if nodes.is_empty() { Err(missing(file)) } else { Ok((nodes, wanted)) }
+    if nodes.is_empty() { Err(no_nodes_error(file)) } else { Ok((nodes, requested)) }
 }
 
-/// The error of a file without a machine.
-pub fn missing(file: &Fields<'_, '_>) -> PlanError {
+/// Returns the error for a system file that defines no machine.
+pub fn no_nodes_error(file: &Fields<'_, '_>) -> PlanError {
     file.error(Problem::Missing { what: file.inside.clone(), key: "node", example: Some("[node.server]") })
 }
 
-/// The only machine of a test without a system.
-pub fn of_test(test: &Test, table: &Spot<'_, '_>) -> Result<Node, PlanError> {
+/// Builds the single machine for a file that has a `[test]` table but no nodes. Its program is the test's command.
+pub fn for_standalone_test(test: &Test, table: &Spot<'_, '_>) -> Result<Node, PlanError> {
     Node::with_command(test::MACHINE, test.line.clone(), &table.fields("the test")?)
 }
 
+/// Parses one `[node.NAME]` table, and expands it into one machine, or into `count` numbered ones.
 fn read_table(spot: &Spot<'_, '_>, fields: &Fields<'_, '_>) -> Result<Vec<Node>, PlanError> {
     let name = spot.key;
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || c == '-';
-    let is_of_compose = fields.spot("image").is_some() && container::is_name(name);
-    if name == "localhost"
-        || !is_of_compose && (name.is_empty() || !name.chars().all(is_plain) || name.starts_with("client"))
-    {
+    if !is_valid_name(name, fields.spot("image").is_some()) {
         let why = "a machine's name may contain only letters, digits and `-`, and must not begin with `client`";
         return Err(spot.wrong_value(why));
     }
-    fields.only(&keys::of("node"))?;
+    fields.only(&keys::in_table("node"))?;
+
     let mut files = Vec::new();
     if let Some(spot) = fields.spot("files") {
         for (_, file) in spot.fields("the table of files")?.spots() {
             files.push((file.key.to_owned(), file.text("the text of the file")?.to_owned()));
         }
     }
-    let count = count(fields)?;
-    let command = container::command(fields, "command")?
-        .map_or_else(|| fields.required("command", Some("command = \"redis-server --port 6379\"")), Ok)?;
+    let count = read_count(fields)?;
+    let command = match container::read_command(fields, "command")? {
+        Some(command) => command,
+        None => fields.required("command", Some("command = \"redis-server --port 6379\""))?,
+    };
     let node = Node {
-        upgrade: container::command(fields, "upgrade")?,
+        upgrade: container::read_command(fields, "upgrade")?,
         setup: fields.optional("setup")?,
-        ready: container::command(fields, "ready")?,
+        ready: container::read_command(fields, "ready")?,
         files,
         ..Node::with_command(name, command, fields)?
     };
-    Ok(match count {
-        None => vec![node],
-        Some(count) => {
-            let numbers = 1..=count.min(MACHINES_MAX + 1);
-            numbers.map(|number| Node { name: format!("{name}-{number}"), ..node.clone() }).collect()
-        }
-    })
+
+    let Some(count) = count else { return Ok(vec![node]) };
+    let numbers = 1..=count.min(MACHINES_MAX + 1);
+    Ok(numbers.map(|number| Node { name: format!("{name}-{number}"), ..node.clone() }).collect())
+}
+
+/// Whether `name` is allowed in `[node.NAME]`. The rules are looser for a node with an image, because its name may come
+/// from a compose file.
+fn is_valid_name(name: &str, has_image: bool) -> bool {
+    if name == "localhost" {
+        return false;
+    }
+    if has_image && container::is_valid_hostname(name) {
+        return true;
+    }
+    !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-') && !name.starts_with("client")
 }
 
 impl Node {
-    /// Reads the keys of a table, but not its other commands and its files.
+    /// Builds a node that runs `command`, and parses its settings from `table`. Leaves `upgrade`, `setup`, `ready` and
+    /// `files` empty for the caller to fill in.
     fn with_command(name: &str, command: String, table: &Fields<'_, '_>) -> Result<Self, PlanError> {
         Ok(Self {
             name: name.to_owned(),
@@ -122,26 +140,28 @@ impl Node {
             setup: None,
             ready: None,
             files: Vec::new(),
-            holds: aliases::spot(table, aliases::STORES)?.map_or(Ok(Holds::All), |spot| Holds::read(&spot))?,
+            holds: aliases::lookup(table, aliases::STORES)?.map_or(Ok(Holds::All), |spot| Holds::read(&spot))?,
             is_spare: table.optional("spare")?.unwrap_or(false),
             login: Login::read(table)?,
-            logs: texts(table.spot("logs"))?,
+            logs: read_patterns(table.spot("logs"))?,
             restart: table.optional("restart")?.unwrap_or(Restart::Never),
             stop_grace: table.optional("stop-grace")?,
             is_kept_up: table.optional("keep-up")?.unwrap_or(false),
-            damage: texts(table.spot("damage"))?,
+            damage: read_patterns(table.spot("damage"))?,
             once: table.optional("once")?,
-            services: names::services(table)?,
+            services: names::read_srv_records(table)?,
         })
     }
 }
 
-/// The number of machines that a table asks for.
-pub fn count(fields: &Fields<'_, '_>) -> Result<Option<u64>, PlanError> {
-    let read = |spot: Spot<'_, '_>| match u64::read(&spot)? {
+/// Parses the `count` key of a node or of the client, which is a number of machines. If it is a list, validates all
+/// entries and returns the first.
+pub fn read_count(fields: &Fields<'_, '_>) -> Result<Option<u64>, PlanError> {
+    let Some(spot) = fields.spot("count") else { return Ok(None) };
+    let read_positive = |spot: Spot<'_, '_>| match u64::read(&spot)? {
         0 => Err(spot.wrong_value("at least one machine is needed")),
         count => Ok(count),
     };
-    let Some(spot) = fields.spot("count") else { return Ok(None) };
-    Ok(choices::values(spot)?.into_iter().map(read).collect::<Result<Vec<_>, _>>()?.first().copied())
+    let counts = choices::one_or_many(spot)?.into_iter().map(read_positive).collect::<Result<Vec<_>, _>>()?;
+    Ok(counts.first().copied())
 }

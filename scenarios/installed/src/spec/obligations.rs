@@ -1,6 +1,9 @@
-//! The obligations of a system file: all that it declares, and that runs must show to have happened.
+//! Obligations: the things that a system file declares, and that at least one run must therefore exercise.
 //!
-//! Each key of the reference has a sort of obligation in `keys`, or a reason to have none.
+//! If a file describes a restore, a pass should mean that a restore actually ran. This module lists the obligations of
+//! a file. Runs record evidence for them, and the summary reports those that no run met.
+//!
+//! The tests in `keys` require every system file key to have an obligation, or a stated reason why it needs none.
 
 #[cfg(test)]
 mod keys;
@@ -11,33 +14,45 @@ use super::{SystemFile, faults, operations, operator::Property, steps::Kind, ter
 
 pub use super::terms::Sort;
 
-/// Something that must happen in some run.
+/// Something that a system file declares, and that at least one run must exercise, such as an admin table or a kind of
+/// fault.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Obligation {
+    // RENAME sort -> kind
     pub sort: Sort,
-    /// The name of the thing, and that of the table or the kind of machine to which it belongs.
+    /// The name of the thing to exercise, such as an admin table or a pattern. It is empty if the kind says it all.
     pub name: String,
+    // RENAME of -> qualifier
+    /// A second name that narrows down `name`, or an empty string. Examples are the workload of a function, the node
+    /// table of a `logs` pattern, and the property of an invariant.
     pub of: String,
 }
 
 impl Sort {
+    /// Returns the obligation of this kind for the thing called `name`.
     pub fn named(self, name: &str) -> Obligation {
         self.of(name, "")
     }
 
-    pub fn of(self, name: &str, of: &str) -> Obligation {
-        Obligation { sort: self, name: name.to_owned(), of: of.to_owned() }
+    // RENAME of -> qualified
+    /// Returns the obligation of this kind for the thing called `name`, narrowed down by a second name, such as a
+    /// function's workload or an invariant's property.
+    pub fn of(self, name: &str, qualifier: &str) -> Obligation {
+        Obligation { sort: self, name: name.to_owned(), of: qualifier.to_owned() }
     }
 }
 
 impl Obligation {
-    /// The term for this obligation in the evidence.
+    /// Returns the term (a kind plus names) that identifies this obligation in a run's evidence. Trailing empty names
+    /// are omitted.
     pub fn term(&self) -> Term {
-        let names = [&self.name[..], &self.of];
-        self.sort.with(&names[..names.iter().rposition(|name| !name.is_empty()).map_or(0, |last| last + 1)])
+        let names = [self.name.as_str(), self.of.as_str()];
+        let used = names.iter().rposition(|name| !name.is_empty()).map_or(0, |last| last + 1);
+        self.sort.with(&names[..used])
     }
 
-    /// The reason that a run gives if it has no evidence about this obligation.
+    // RENAME lack -> default_unmet_reason
+    /// Returns the reason to report for this obligation if a run recorded nothing about it.
     pub fn lack(&self) -> Why {
         match self.sort {
             Sort::Workload if self.name == operations::NAME => Why::NoChange,
@@ -70,35 +85,48 @@ impl Obligation {
     }
 }
 
-/// The obligations that the text of a system file shows. A run adds those that only its programs show: the functions of
-/// clients, the commands of templates, and the pairs of what has happened with each workload.
+/// Returns the obligations that follow from the system file alone.
+///
+/// A run adds those that become known only when its programs run: the functions that clients implement, the commands in
+/// test templates, and the combinations of each workload with admin tables and upgrades.
 pub fn declared(system: &SystemFile) -> Vec<Obligation> {
+    let mut obligations: Vec<Obligation> =
+        system.workloads.iter().flat_map(|workload| workload.obligations(system)).collect();
+
     let operator = &system.operator;
-    let mut all: Vec<Obligation> = system.workloads.iter().flat_map(|workload| workload.obligations(system)).collect();
-    all.extend(operator.admins.iter().map(|admin| Sort::Admin.named(&admin.name)));
-    all.extend(operator.roles.iter().map(|(name, _)| Sort::Role.named(name)));
+    obligations.extend(operator.admins.iter().map(|admin| Sort::Admin.named(&admin.name)));
+    obligations.extend(operator.roles.iter().map(|(name, _)| Sort::Role.named(name)));
     for invariant in operator.all_invariants() {
-        all.extend(invariant.holds.iter().map(|property| Sort::Invariant.of(&invariant.name, property.as_str())));
+        for property in &invariant.holds {
+            obligations.push(Sort::Invariant.of(&invariant.name, property.as_str()));
+        }
     }
-    for own in &system.nodes {
-        all.extend(own.logs.iter().map(|pattern| Sort::Logs.of(pattern, &own.kind)));
-        all.extend(
-            own.damage.iter().flat_map(|pattern| [Sort::Pattern, Sort::Damage].map(|sort| sort.of(pattern, &own.kind))),
-        );
-        all.extend(own.is_spare.then(|| Sort::Spare.named(&own.kind)));
-        let releases = [Sort::Upgrade].into_iter().chain(system.has_rollback.then_some(Sort::Rollback));
-        all.extend(releases.filter(|_| own.upgrade.is_some() && !own.is_spare).map(|sort| sort.named(&own.kind)));
+
+    for node in &system.nodes {
+        obligations.extend(node.logs.iter().map(|pattern| Sort::Logs.of(pattern, &node.kind)));
+        for pattern in &node.damage {
+            obligations.push(Sort::Pattern.of(pattern, &node.kind));
+            obligations.push(Sort::Damage.of(pattern, &node.kind));
+        }
+        if node.is_spare {
+            obligations.push(Sort::Spare.named(&node.kind));
+        } else if node.upgrade.is_some() {
+            obligations.push(Sort::Upgrade.named(&node.kind));
+            if system.has_rollback {
+                obligations.push(Sort::Rollback.named(&node.kind));
+            }
+        }
     }
-    all.extend(system.paths.all().map(|folder| Sort::Folder.named(folder)));
-    let drawn = faults::drawn(system);
-    // Admin steps and upgrades have obligations of their own, and so has damage that a pattern names.
-    let has_own = |kind: &Kind| {
-        drawn.contains(kind) && matches!(kind, Kind::Upgrade | Kind::Damage)
-            || *kind == Kind::Admin
-            || kind.is_passive()
-    };
-    let kinds =
-        Kind::ALL.iter().filter(|kind| (drawn.contains(kind) || faults::is_asked(system, **kind)) && !has_own(kind));
-    all.extend(kinds.map(|kind| Sort::Fault.named(kind.as_str())));
-    all
+    obligations.extend(system.paths.all().map(|directory| Sort::Folder.named(directory)));
+
+    let expected_kinds = faults::drawn(system);
+    for kind in Kind::ALL {
+        let is_expected = expected_kinds.contains(kind);
+        // Admin tables, and the upgrades and damage that plans can generate, got more specific obligations above.
+        let is_covered = *kind == Kind::Admin || (is_expected && matches!(kind, Kind::Upgrade | Kind::Damage));
+        if (is_expected || faults::is_asked(system, *kind)) && !is_covered && !kind.is_passive() {
+            obligations.push(Sort::Fault.named(kind.as_str()));
+        }
+    }
+    obligations
 }

@@ -1,4 +1,7 @@
-//! The table `[workload.operations]`: operations without a model, and their lists in the steps of plans.
+//! The `[workload.operations]` table, and the operations in the steps of a plan.
+//!
+//! An operation is a line of text, such as `SET a 1`, that the user's `apply` command executes. Reenact has no model of
+//! what it does. It only checks that the resulting state, as printed by an invariant with `survives`, outlives faults.
 
 use std::{
     fs,
@@ -10,55 +13,62 @@ use harness::{
     plan::{Field, Fields, Nanos, PlanError, Problem, Spot, field::quote, vocabulary::Draw},
 };
 
-use super::{settings::texts, workloads};
+use super::{operator::read_duration, settings::read_patterns, workloads};
 
-/// The name of the workload.
+/// The name of this workload, which is also the key of its table under `[workload]`.
 pub const NAME: &str = "operations";
 
-/// The keys of the table.
+/// The keys that `[workload.operations]` may contain.
 const KEYS: [&str; 8] = ["apply", "generate", "learn", "files", "avoid", "not-atomic", "node", "timeout"];
 
-/// Stands between the parts of an operation that `shrink` may remove one by one.
-const PARTS: &str = " ; ";
+/// Separates the parts of a compound operation, which `shrink` may remove individually.
+const PART_SEPARATOR: &str = " ; ";
 
-/// `shrink` tries to remove single operations only from a list that is not longer than this.
-const SINGLES_MAX: usize = 64;
+/// `shrink` removes items one at a time only from a list of at most this many operations, or from an operation with at
+/// most this many parts.
+const SHRINK_ITEMS_MAX: usize = 64;
 
-/// The table.
+// RENAME Table -> OperationsTable
+/// The `[workload.operations]` table, which says where operations come from and how to execute them.
 #[derive(Clone, Debug)]
 pub struct Table {
-    /// The command that reads operations from its standard input, and carries them out.
+    /// The command that reads operations from its standard input, one per line, and executes them.
     pub apply: String,
     pub source: Source,
-    /// The patterns of the operations that random plans leave out.
+    /// Patterns for the operations that random plans must not use.
     pub avoid: Vec<String>,
-    /// The patterns of the operations of which a crash may leave a part.
+    /// Patterns for the operations that a crash may leave partly applied.
     pub not_atomic: Vec<String>,
-    /// The machine, the kind of machine or the role that gets the operations.
+    /// The machine, node table or role to send the operations to. By default, it is the first machine that stores data.
     pub node: Option<String>,
     /// The time after which `apply` is killed.
     pub timeout: Nanos,
 }
 
-/// The origin of the operations of random plans.
+// RENAME Source -> OperationSource
+/// Where random plans get the operations for `[workload.operations]` from.
 #[derive(Clone, Debug)]
 pub enum Source {
-    /// A command prints them. It reads the output of the command `learn`.
+    /// The `generate` command prints them. It can read the output of `learn`, which runs once against the live system.
     Generator { generate: String, learn: Option<String> },
-    /// The patterns of the files that have them.
+    /// They come from the files that match these patterns, one operation per line.
     Files(Vec<String>),
 }
 
 impl Table {
-    /// Reads the table, if the file has it. `names` are the machines, their kinds and the roles.
-    pub fn read(file: &Fields<'_, '_>, names: &[String], has_state: bool) -> Result<Option<Self>, PlanError> {
+    /// Parses `[workload.operations]`, if the file has it.
+    ///
+    /// `targets` lists the machines, node tables and roles that its `node` key may name. `has_state` says whether the
+    /// file has an invariant with `survives`, without which nothing would check the operations.
+    pub fn read(file: &Fields<'_, '_>, targets: &[String], has_state: bool) -> Result<Option<Self>, PlanError> {
         let Some(spot) = workloads::spot(file, NAME)? else { return Ok(None) };
         let fields = spot.fields("the workload `operations`")?;
         fields.only(&KEYS)?;
+
         let conflict = |problem: &str| Err(fields.error(Problem::Conflict(problem.to_owned())));
         let apply = fields.required("apply", Some("apply = \"redis-cli -h $NODE\""))?;
         let learn = fields.optional("learn")?;
-        let files = texts(fields.spot("files"))?;
+        let files = read_patterns(fields.spot("files"))?;
         let source = match (fields.optional("generate")?, files.is_empty()) {
             (Some(generate), true) => Source::Generator { generate, learn },
             (Some(_), false) => return conflict("operations come from `generate` or from `files`, so remove one"),
@@ -69,57 +79,64 @@ impl Table {
         if !has_state {
             return conflict("nothing would check these operations; add an invariant with `property = \"survives\"`");
         }
+
         Ok(Some(Self {
             apply,
             source,
-            avoid: texts(fields.spot("avoid"))?,
-            not_atomic: texts(fields.spot("not-atomic"))?,
-            node: fields.spot("node").map(|spot| spot.word("node", names).map(str::to_owned)).transpose()?,
-            timeout: super::operator::period(&fields, "timeout", Nanos::secs(120))?,
+            avoid: read_patterns(fields.spot("avoid"))?,
+            not_atomic: read_patterns(fields.spot("not-atomic"))?,
+            node: fields.spot("node").map(|spot| spot.word("node", targets).map(str::to_owned)).transpose()?,
+            timeout: read_duration(&fields, "timeout", Nanos::secs(120))?,
         }))
     }
 
-    /// Returns the files of operations, relative to the directory of the system file. The error is a pattern that
-    /// matches none.
-    pub fn files(&self, folder: &Path) -> Result<Vec<PathBuf>, &str> {
+    /// Expands the `files` patterns in `directory`, the system file's directory, and returns the sorted paths relative
+    /// to it. The list is empty if a generator supplies the operations. The error is the first pattern that matches no
+    /// file.
+    pub fn files(&self, directory: &Path) -> Result<Vec<PathBuf>, &str> {
         let Source::Files(patterns) = &self.source else { return Ok(Vec::new()) };
-        let mut all = Vec::new();
+        let mut files = Vec::new();
         for pattern in patterns {
-            let mut found = vec![folder.to_owned()];
-            for part in Path::new(pattern).iter() {
-                found = found.iter().flat_map(|parent| children(parent, &part.to_string_lossy())).collect();
+            let mut matches = vec![directory.to_owned()];
+            for component in Path::new(pattern).iter() {
+                let component = component.to_string_lossy();
+                matches = matches.iter().flat_map(|parent| matching_children(parent, &component)).collect();
             }
-            found.retain(|path| path.is_file());
-            if found.is_empty() {
+            matches.retain(|path| path.is_file());
+            if matches.is_empty() {
                 return Err(pattern);
             }
-            all.extend(found);
+            files.extend(matches);
         }
-        all.sort();
-        all.dedup();
-        Ok(all.iter().map(|path| path.strip_prefix(folder).unwrap_or(path).to_owned()).collect())
+        files.sort();
+        files.dedup();
+        Ok(files.iter().map(|path| path.strip_prefix(directory).unwrap_or(path).to_owned()).collect())
     }
 
+    /// Whether a crash must leave this operation either fully applied or not at all. That is so unless `not-atomic`
+    /// matches it.
     pub fn is_atomic(&self, operation: &str) -> bool {
         !self.not_atomic.iter().any(|pattern| path_matches(pattern, operation))
     }
 
+    /// Whether `avoid` matches this operation, so that random plans must not use it.
     pub fn is_avoided(&self, operation: &str) -> bool {
         self.avoid.iter().any(|pattern| path_matches(pattern, operation))
     }
 }
 
-/// The entries of a directory whose names match. As in a shell, `*` matches no hidden file.
-fn children(parent: &Path, pattern: &str) -> Vec<PathBuf> {
+/// Expands one component of a glob in the directory `parent`. As in a shell, a hidden file matches only if the pattern
+/// starts with a dot. A component without `*` is returned whether or not it exists.
+fn matching_children(parent: &Path, pattern: &str) -> Vec<PathBuf> {
     if !pattern.contains('*') {
         return vec![parent.join(pattern)];
     }
-    let is_meant = |name: &str| path_matches(pattern, name) && (!name.starts_with('.') || pattern.starts_with('.'));
+    let is_match = |name: &str| path_matches(pattern, name) && (!name.starts_with('.') || pattern.starts_with('.'));
     let entries = fs::read_dir(parent).into_iter().flatten().flatten();
-    entries.filter(|entry| is_meant(&entry.file_name().to_string_lossy())).map(|entry| entry.path()).collect()
+    entries.filter(|entry| is_match(&entry.file_name().to_string_lossy())).map(|entry| entry.path()).collect()
 }
 
-/// One operation, which is one line.
+/// One operation in a plan step: a line of text for the `apply` command, such as `SET a 1`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Line(pub String);
 
@@ -144,7 +161,7 @@ impl Field for Line {
     }
 }
 
-/// The operations of a step `apply`.
+/// The operations of an `apply` step, in order. The parser rejects an empty list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lines(pub Vec<Line>);
 
@@ -156,7 +173,7 @@ impl Field for Lines {
         if lines.is_empty() { Err(spot.wrong_value("the list is empty")) } else { Ok(Self(lines)) }
     }
 
-    /// Each operation of a longer list has its own line, so that people can read and edit it.
+    /// If there are several operations, writes each on its own line, so that people can read and edit them.
     fn write(&self, out: &mut String) {
         let (before, after, end) = if self.0.len() > 1 { ("\n    ", ",", "\n  ]") } else { ("", "", "]") };
         out.push('[');
@@ -168,19 +185,35 @@ impl Field for Lines {
         out.push_str(end);
     }
 
+    /// Returns the candidates for shrinking: first the lists without one operation, and then those in which one
+    /// operation lacks one of its parts.
     fn simpler(&self) -> Vec<(String, Self)> {
-        let mut shorter = Vec::new();
-        let mut plainer = Vec::new();
-        for (at, Line(line)) in self.0.iter().enumerate().filter(|_| self.0.len() <= SINGLES_MAX) {
-            let replaced = |by: Option<Line>| Self([&self.0[..at], by.as_slice(), &self.0[at + 1..]].concat());
-            shorter.extend((self.0.len() > 1).then(|| (format!("without operation {}", at + 1), replaced(None))));
-            let parts: Vec<&str> = line.split(PARTS).collect();
-            for part in (0..parts.len()).filter(|_| (2..=SINGLES_MAX).contains(&parts.len())) {
-                let rest = Line([&parts[..part], &parts[part + 1..]].concat().join(PARTS));
-                plainer.push((format!("without part {} of operation {}", part + 1, at + 1), replaced(Some(rest))));
+        let operations = &self.0;
+        if operations.len() > SHRINK_ITEMS_MAX {
+            return Vec::new();
+        }
+
+        let mut candidates = Vec::new();
+        if operations.len() > 1 {
+            for index in 0..operations.len() {
+                let mut remaining = operations.clone();
+                remaining.remove(index);
+                candidates.push((format!("without operation {}", index + 1), Self(remaining)));
             }
         }
-        [shorter, plainer].concat()
+
+        for (index, Line(operation)) in operations.iter().enumerate() {
+            let parts: Vec<&str> = operation.split(PART_SEPARATOR).collect();
+            if !(2..=SHRINK_ITEMS_MAX).contains(&parts.len()) {
+                continue;
+            }
+            for part in 0..parts.len() {
+                let mut edited = operations.clone();
+                edited[index] = Line([&parts[..part], &parts[part + 1..]].concat().join(PART_SEPARATOR));
+                candidates.push((format!("without part {} of operation {}", part + 1, index + 1), Self(edited)));
+            }
+        }
+        candidates
     }
 
     fn draw(draw: &mut Draw<'_>) -> Self {

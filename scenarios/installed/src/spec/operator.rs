@@ -1,148 +1,193 @@
-//! The tables `role`, `admin` and `invariant`: what an operator does to a system, and what it asks of it.
+//! The `[role]`, `[admin.NAME]` and `[invariant.NAME]` tables, which describe the work of a system's operator.
+//!
+//! A *role* is a name, such as `leader`, for whichever machine a command prints. An *admin table* is a maintenance
+//! task: a single command, or a *procedure* of several steps. An *invariant* is a command whose output must satisfy a
+//! property. By default, these commands run on a separate machine that faults don't affect.
 
 use harness::plan::{Field as _, Fields, Nanos, PlanError, Problem, Spot};
 use serde::{Deserialize, Serialize};
 
 use super::{
     Node, aliases, choices, keys, operations,
-    settings::{Variables, environment, texts},
+    settings::{Variables, read_env, read_patterns},
 };
 
-/// The default time between two questions of an invariant. Users raise it for slow commands.
+// RENAME USUAL_PERIOD -> DEFAULT_QUERY_INTERVAL
+/// The default for an invariant's `every` key, the time between two queries. An invariant with a longer interval is
+/// assumed to be slow, and some extra queries skip it.
 pub const USUAL_PERIOD: Nanos = Nanos::secs(5);
 
-/// The name of the machine on which the commands of the tables `role`, `admin` and `invariant` run. No fault reaches
-/// it.
+/// The default for an admin table's `timeout` key, the time after which each of its commands is killed.
+const DEFAULT_ADMIN_TIMEOUT: Nanos = Nanos::secs(30);
+
+/// The hostname of the operator's machine, which runs the commands of roles, admin tables and invariants. Faults never
+/// affect it.
 pub const MACHINE: &str = "operator";
 
-/// The machine that a procedure works on, or that of the fact or the step before a step.
+/// A value for a step's `node` that takes the machine from the context. In a procedure, it is the procedure's target.
+/// In a plan, it is the machine of the awaited event or of the earlier step.
 pub const SAME: &str = "same";
 
-/// The node that has sent the most bytes to other nodes of late, and the next one, unless the system file uses these
-/// names.
+/// The keywords that a procedure step's `node` accepts in addition to the names of machines, node tables and roles.
+const RELATIVE_TARGETS: [&str; 3] = [SAME, "others", "all"];
+
+// RENAME BY_TRAFFIC -> BUSIEST_TARGETS
+/// Values for a step's `node` that select the node that recently sent the most bytes to other nodes, and the runner-up.
+/// A node or role with the same name takes precedence.
 pub const BY_TRAFFIC: [&str; 2] = ["busiest", "second-busiest"];
 
-/// The scenario of upgrades.
+// RENAME UPGRADE -> UPGRADE_SCENARIO
+/// The name of the scenario that generates upgrades and rollbacks.
 pub const UPGRADE: &str = "upgrade-rollback";
 
-/// The tables `role`, `admin` and `invariant` of a system file.
+/// The parts of a system file that the operator's machine runs: roles, admin tables, invariants and
+/// `[workload.operations]`.
 #[derive(Clone, Debug, Default)]
 pub struct Operator {
-    /// The name of each role, with the command that prints its machine.
+    /// The name of each role, such as `leader`, and the command that prints which machine currently has it.
     pub roles: Vec<(String, String)>,
-    /// The commands and procedures.
+    /// The admin tables. A procedure can refer only to those before it.
     pub admins: Vec<Admin>,
-    /// The invariants.
+    /// The invariants that are queried periodically during a run. Those with `survives` are in `states`, and appear
+    /// here too only if they have further properties.
     pub invariants: Vec<Invariant>,
-    /// The invariants whose answers survive.
+    /// The invariants with the `survives` property, whose output is compared across faults.
     pub states: Vec<State>,
-    /// The operations without a model, which the operator applies.
+    /// The `[workload.operations]` table. Its commands also run on the operator's machine.
     pub operations: Option<operations::Table>,
 }
 
-/// A command or a procedure.
+/// An `[admin.NAME]` table: an operator task, given as a single command or as a procedure of several steps.
 #[derive(Clone, Debug)]
 pub struct Admin {
-    /// The name of the table, which is also that of its scenario.
+    /// The table's name, which also names the scenario that focuses on it.
     pub name: String,
-    /// The machine, the kind of machine or the role that the table works on. By default any machine with data.
+    /// The machine, node table or role that the task acts on. By default, it is any machine that stores data.
     pub node: Option<String>,
-    /// The steps. A command has one.
+    // RENAME moves -> steps
+    /// The steps of the procedure. A single command is represented as one `run` step.
     pub moves: Vec<Move>,
-    /// Whether the table is a single command, which runs beside other ones.
+    /// Whether the table is a single command. Commands can run concurrently, whereas a procedure runs alone.
     pub is_command: bool,
-    /// The fewest machines that the system must have.
+    // RENAME machines -> machines_min
+    /// The minimum number of machines that a system needs for random plans to use this table.
     pub machines: u64,
-    /// Whether random plans have this table. Otherwise it is a part of other procedures.
+    // RENAME is_drawn -> is_in_random_plans
+    /// Whether random plans run this table. Otherwise, only procedures and hand-written plans use it.
     pub is_drawn: bool,
-    /// The time after which a command is killed.
+    /// The time after which each of its commands is killed.
     pub timeout: Nanos,
-    /// Whether the table is meant to change the states that otherwise survive.
+    /// Whether the task is allowed to change the output of invariants with `survives`.
     pub changes_state: bool,
 }
 
-/// A step of a procedure.
+// RENAME Move -> ProcedureStep
+/// One step of an admin procedure, such as `{ do = "stop", node = "others" }`.
 #[derive(Clone, Debug)]
 pub struct Move {
-    /// The machines: a machine, a kind of machine, a role, `same`, `others` or `all`.
+    /// The machines to act on: a machine, a node table, a role, `same`, `others` or `all`.
     pub node: String,
-    /// The action.
     pub action: Do,
 }
 
-/// The action of a step of a procedure. `keys` describes them.
+// RENAME Do -> ProcedureAction
+/// The action that a step of an admin procedure takes on its machines, as given by its `do` key.
 #[derive(Clone, Debug)]
 pub enum Do {
+    /// Repeats a command for each machine until it succeeds.
     Run(Command),
+    /// Repeats a command for each machine until it succeeds. Unlike with `Run`, a command that never succeeds always
+    /// counts as a bug in the system.
     Check(Command),
+    /// Stops the programs cleanly. They stay down until a `start` step or the end of the procedure.
     Stop,
+    /// Kills the programs. They stay down until a `start` step or the end of the procedure.
     Kill,
+    /// Starts the programs with these extra environment variables, and waits until they are ready.
     Start(Variables),
+    /// Stops the programs and starts them with these extra environment variables, one machine at a time.
     Restart(Variables),
+    /// Removes the machines and their disks, until a `start` step replaces them with new ones.
     Lose {
+        /// Whether acknowledged writes may be lost. If it is `None`, the run decides from the machines that remain.
         may_lose: Option<bool>,
     },
+    /// Kills the programs, empties their disks, and runs `setup` again.
     Wipe {
+        /// Whether acknowledged writes may be lost. If it is `None`, the run decides from the machines that remain.
         may_lose: Option<bool>,
     },
+    /// Records the current data, so that a later `lose` or `wipe` step may lose only newer writes.
     Remember,
+    /// Waits for this long.
     Wait(Nanos),
-    /// An earlier table, by its position.
+    /// Runs an earlier admin table, given by its index in [`Operator::admins`], for each machine.
     Admin(usize),
 }
 
-/// A command about one machine.
+/// A shell command from an admin table or an invariant. It acts on one machine, whose name it gets in `$NODE`.
 #[derive(Clone, Debug)]
 pub struct Command {
-    /// The text for the shell.
+    /// The command line.
     pub text: String,
-    /// Whether the command runs on the machine that it is about, and not on that of the operator.
+    /// Whether the command runs on `$NODE` itself, instead of on the operator's machine.
     pub is_local: bool,
 }
 
-/// A question to each machine.
+/// An `[invariant.NAME]` table: a command that Reenact runs for each machine, and the properties that its output must
+/// satisfy.
 #[derive(Clone, Debug)]
 pub struct Invariant {
-    /// The name of the invariant.
     pub name: String,
-    /// The question.
+    /// The command that queries one machine.
     pub command: Command,
-    /// The properties of the answers.
+    // RENAME holds -> properties
+    /// The properties that the command's output must satisfy.
     pub holds: Vec<Property>,
-    /// The machine or the kind of machine to ask. By default all with data.
+    /// The machine or node table to query. By default, all machines that store data are queried.
     pub node: Option<String>,
-    /// The time between two questions.
+    /// The time between two periodic queries.
     pub every: Nanos,
 }
 
-/// An invariant whose answer survives. Its lines are compared one by one.
+// RENAME State -> StateInvariant
+/// An invariant with the `survives` property. Its command prints the system's state, which Reenact compares line by
+/// line before and after faults.
 #[derive(Clone, Debug)]
 pub struct State {
-    /// The invariant, with `survives` and perhaps `equal-at-rest`.
+    /// The invariant, with only the properties that compare lines: `survives`, and possibly `equal-at-rest`.
     pub invariant: Invariant,
-    /// The patterns of the lines that do not count.
+    /// Patterns for the lines to leave out of the comparison.
     pub ignore: Vec<String>,
 }
 
 impl State {
-    /// Whether all machines must print the same lines.
+    // RENAME has_equal_copies -> requires_equal_replicas
+    /// Whether the invariant also has `equal-at-rest`, so that all machines must print the same lines.
     pub fn has_equal_copies(&self) -> bool {
         self.invariant.holds.contains(&Property::EqualAtRest)
     }
 }
 
-/// A property of the answers to an invariant.
+/// A property that the output of an invariant's command must satisfy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Property {
+    /// The command exits successfully.
     Succeeds,
+    /// The output is a number that never decreases on any one machine.
     NeverFalls,
+    /// All machines print the same output once the faults are over.
     EqualAtRest,
+    /// At most one machine at a time makes a given claim, such as being the leader for a term.
     AtMostOne,
+    /// The printed lines are the same before and after a fault.
     Survives,
 }
 
-const PROPERTIES: [(&str, Property); 5] = [
+/// The name of each invariant property in the system file. The rows must be in the order of the variants, because
+/// [`Property::as_str`] indexes them.
+const PROPERTY_NAMES: [(&str, Property); 5] = [
     ("succeeds", Property::Succeeds),
     ("never-falls", Property::NeverFalls),
     ("equal-at-rest", Property::EqualAtRest),
@@ -152,29 +197,38 @@ const PROPERTIES: [(&str, Property); 5] = [
 
 impl Property {
     pub const fn as_str(self) -> &'static str {
-        PROPERTIES[self as usize].0
+        PROPERTY_NAMES[self as usize].0
     }
 }
 
 impl Operator {
-    /// Reads the tables of a file with these machines.
+    /// Parses the invariants, roles, `[workload.operations]` and admin tables of a system file. Their `node` keys are
+    /// checked against `nodes`.
     pub fn read(file: &Fields<'_, '_>, nodes: &[Node]) -> Result<Self, PlanError> {
         let mut operator = Self::default();
-        let mut names: Vec<String> = nodes.iter().map(|node| node.kind.clone()).collect();
-        names.dedup();
-        names.extend(nodes.iter().filter(|node| node.name != node.kind).map(|node| node.name.clone()));
-        for spot in named(file, "invariant", &[])? {
-            operator.add_invariant(&spot, &names)?;
+
+        // A `node` key can name a node table, or a single one of its machines.
+        let mut targets: Vec<String> = nodes.iter().map(|node| node.kind.clone()).collect();
+        targets.dedup();
+        targets.extend(nodes.iter().filter(|node| node.name != node.kind).map(|node| node.name.clone()));
+
+        for spot in named_entries(file, "invariant", &[])? {
+            operator.add_invariant(&spot, &targets)?;
         }
-        let taken: Vec<&str> = names.iter().map(String::as_str).chain([SAME, "others", "all"]).collect();
-        for spot in named(file, "role", &taken)? {
+
+        let reserved: Vec<&str> = targets.iter().map(String::as_str).chain(RELATIVE_TARGETS).collect();
+        for spot in named_entries(file, "role", &reserved)? {
             operator.roles.push((spot.key.to_owned(), String::read(&spot)?));
         }
-        names.extend(operator.roles.iter().map(|(name, _)| name.clone()));
-        operator.operations = operations::Table::read(file, &names, !operator.states.is_empty())?;
-        for spot in named(file, "admin", &["faults", UPGRADE, harness::plan::vocabulary::HAND_WRITTEN])? {
-            operator.admins.push(read_admin(&spot, &names, &operator.admins)?);
+        // Unlike invariants, the remaining tables can also name a role.
+        targets.extend(operator.roles.iter().map(|(name, _)| name.clone()));
+
+        operator.operations = operations::Table::read(file, &targets, !operator.states.is_empty())?;
+        // An admin table gives its name to a scenario, so it cannot take that of a built-in one.
+        for spot in named_entries(file, "admin", &["faults", UPGRADE, harness::plan::vocabulary::HAND_WRITTEN])? {
+            operator.admins.push(read_admin(&spot, &targets, &operator.admins)?);
         }
+
         if operator.is_needed() && nodes.iter().any(|node| node.name == MACHINE) {
             let problem = format!("admin commands run on a machine called `{MACHINE}`; give the node another name");
             return Err(file.error(Problem::Conflict(problem)));
@@ -182,146 +236,195 @@ impl Operator {
         Ok(operator)
     }
 
-    /// Whether the file has a role, an admin table or an invariant, and so needs the machine of the operator.
+    /// Whether the file has a role, an admin table or an invariant, and so needs the operator's machine.
     pub fn is_needed(&self) -> bool {
         !(self.roles.is_empty() && self.admins.is_empty() && self.invariants.is_empty() && self.states.is_empty())
     }
 
-    /// Adds an invariant. If its answer survives, the properties that compare lines go to its state, and only the
-    /// others are asked for during the faults.
-    fn add_invariant(&mut self, spot: &Spot<'_, '_>, names: &[String]) -> Result<(), PlanError> {
-        let invariant = read_invariant(spot, names)?;
+    /// Parses an `[invariant.NAME]` table, and adds it to `invariants`, to `states`, or to both.
+    ///
+    /// An invariant with `survives` is split. The properties that compare lines go to `states`. Only the others go to
+    /// `invariants`, and are queried while faults are active.
+    fn add_invariant(&mut self, spot: &Spot<'_, '_>, targets: &[String]) -> Result<(), PlanError> {
+        let invariant = read_invariant(spot, targets)?;
         let ignore = spot.fields("")?.spot("ignore");
         if !invariant.holds.contains(&Property::Survives) {
+            if let Some(spot) = ignore {
+                return Err(spot.wrong_value("only `survives` compares lines; add it"));
+            }
             self.invariants.push(invariant);
-            return ignore.map_or(Ok(()), |spot| Err(spot.wrong_value("only `survives` compares lines; add it")));
+            return Ok(());
         }
-        let (of_lines, others): (Vec<_>, Vec<_>) =
-            invariant.holds.iter().partition(|it| matches!(it, Property::Survives | Property::EqualAtRest));
-        self.invariants.extend((!others.is_empty()).then(|| Invariant { holds: others, ..invariant.clone() }));
-        self.states.push(State { invariant: Invariant { holds: of_lines, ..invariant }, ignore: texts(ignore)? });
+
+        let (line_properties, other_properties): (Vec<_>, Vec<_>) =
+            invariant.holds.iter().partition(|property| matches!(property, Property::Survives | Property::EqualAtRest));
+        if !other_properties.is_empty() {
+            self.invariants.push(Invariant { holds: other_properties, ..invariant.clone() });
+        }
+        let invariant = Invariant { holds: line_properties, ..invariant };
+        self.states.push(State { invariant, ignore: read_patterns(ignore)? });
         Ok(())
     }
 
-    /// All invariants, with those whose answers survive.
+    /// Returns all invariants, including those with `survives`. An invariant that also has periodically checked
+    /// properties appears twice, each time with some of its properties.
     pub fn all_invariants(&self) -> impl Iterator<Item = &Invariant> {
         self.invariants.iter().chain(self.states.iter().map(|state| &state.invariant))
     }
 }
 
-/// The entries of a table. Their keys become parts of plans and of the names of files.
-fn named<'a, 'i>(file: &Fields<'a, 'i>, table: &str, taken: &[&str]) -> Result<Vec<Spot<'a, 'i>>, PlanError> {
+/// Returns the entries of the top-level table `table`, such as each `[admin.NAME]`, after validating their names.
+///
+/// The names appear in plans and in file names, so they are limited to letters, digits, `-` and `_`. They must not be
+/// in `reserved`.
+fn named_entries<'a, 'i>(
+    file: &Fields<'a, 'i>,
+    table: &str,
+    reserved: &[&str],
+) -> Result<Vec<Spot<'a, 'i>>, PlanError> {
     let Some(spot) = file.spot(table) else { return Ok(Vec::new()) };
     let fields = spot.fields(format!("the table `{table}`"))?;
-    let check = |(key, spot): (_, Spot<'a, 'i>)| {
-        let is_plain = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
-        if !spot.key.starts_with(|c: char| c.is_ascii_alphanumeric()) || !spot.key.chars().all(is_plain) {
+    let is_name_char = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
+
+    let mut entries = Vec::new();
+    for (key, spot) in fields.spots() {
+        if !spot.key.starts_with(|c: char| c.is_ascii_alphanumeric()) || !spot.key.chars().all(is_name_char) {
             return Err(fields.conflict(key, "needs names of letters, digits, `-` and `_`"));
         }
-        if taken.contains(&spot.key) {
+        if reserved.contains(&spot.key) {
             return Err(fields.conflict(key, &format!("cannot have `{}`, which has a meaning already", spot.key)));
         }
-        Ok(spot)
-    };
-    fields.spots().map(check).collect()
+        entries.push(spot);
+    }
+    Ok(entries)
 }
 
-/// The keys of an entry of a table.
-fn entry<'a, 'i>(spot: &Spot<'a, 'i>, table: &str, example: &str) -> Result<Fields<'a, 'i>, PlanError> {
-    let fields = spot.fields(format!("the {table} `{}`", spot.key));
-    let fields = fields.map_err(|_| spot.wrong_type(format!("a table, as in `[{table}.{example}]`")))?;
-    fields.only(&keys::of(table)).map(|()| fields)
+/// Opens one `[admin.NAME]` or `[invariant.NAME]` entry as a table, and rejects unknown keys. `table` is `admin` or
+/// `invariant`, and `example` is a sample name for the error if the entry is not a table.
+fn entry_fields<'a, 'i>(spot: &Spot<'a, 'i>, table: &str, example: &str) -> Result<Fields<'a, 'i>, PlanError> {
+    let fields = spot
+        .fields(format!("the {table} `{}`", spot.key))
+        .map_err(|_| spot.wrong_type(format!("a table, as in `[{table}.{example}]`")))?;
+    fields.only(&keys::in_table(table))?;
+    Ok(fields)
 }
 
-fn machines(fields: &Fields<'_, '_>, names: &[String]) -> Result<Option<String>, PlanError> {
-    fields.spot("node").map(|spot| spot.word("node", names).map(str::to_owned)).transpose()
+/// Parses the optional `node` key, which selects the machines to act on. It must be one of `targets`.
+fn read_target(fields: &Fields<'_, '_>, targets: &[String]) -> Result<Option<String>, PlanError> {
+    fields.spot("node").map(|spot| spot.word("node", targets).map(str::to_owned)).transpose()
 }
 
-fn command(fields: &Fields<'_, '_>) -> Result<Command, PlanError> {
+/// Parses the `command` and `local` keys of an admin table, a procedure step or an invariant.
+fn read_command(fields: &Fields<'_, '_>) -> Result<Command, PlanError> {
     let text = fields.required("command", Some("command = \"sh ask.sh $NODE\""))?;
     Ok(Command { text, is_local: fields.optional("local")?.unwrap_or(false) })
 }
 
-/// Reads a key with a time that must be at least 10 ms, because the run would otherwise stand still.
-pub fn period(fields: &Fields<'_, '_>, key: &str, default: Nanos) -> Result<Nanos, PlanError> {
-    match (fields.optional(key)?.unwrap_or(default), fields.spot(key)) {
-        (time, Some(spot)) if time < Nanos::millis(10) => Err(spot.wrong_value("the least is 10ms")),
-        (time, _) => Ok(time),
-    }
+/// Parses an optional interval or timeout. Rejects values below 10 ms, with which a run would hardly advance.
+pub fn read_duration(fields: &Fields<'_, '_>, key: &str, default: Nanos) -> Result<Nanos, PlanError> {
+    let Some(spot) = fields.spot(key) else { return Ok(default) };
+    let duration = Nanos::read(&spot)?;
+    if duration < Nanos::millis(10) { Err(spot.wrong_value("the least is 10ms")) } else { Ok(duration) }
 }
 
-fn read_invariant(spot: &Spot<'_, '_>, names: &[String]) -> Result<Invariant, PlanError> {
-    let fields = entry(spot, "invariant", "revision")?;
-    let property = |spot: Spot<'_, '_>| {
-        let word = spot.word("property", &PROPERTIES.map(|(word, _)| word))?;
-        Ok(PROPERTIES.iter().find(|(known, _)| *known == word).expect("it was just found").1)
+/// Parses an `[invariant.NAME]` table, except for its `ignore` key. Its `node` key must be one of `targets`.
+fn read_invariant(spot: &Spot<'_, '_>, targets: &[String]) -> Result<Invariant, PlanError> {
+    let fields = entry_fields(spot, "invariant", "revision")?;
+    let property_key = aliases::lookup(&fields, aliases::PROPERTY)?;
+    let command = read_command(&fields)?;
+    let properties = match property_key {
+        Some(spot) => choices::one_or_many(spot)?.iter().map(read_property).collect::<Result<_, _>>()?,
+        None => vec![Property::Succeeds],
     };
-    let holds = aliases::spot(&fields, aliases::PROPERTY)?
-        .map(|spot| choices::values(spot)?.into_iter().map(property).collect());
     Ok(Invariant {
         name: spot.key.to_owned(),
-        command: command(&fields)?,
-        holds: holds.unwrap_or(Ok(vec![Property::Succeeds]))?,
-        node: machines(&fields, names)?,
-        every: period(&fields, "every", USUAL_PERIOD)?,
+        command,
+        holds: properties,
+        node: read_target(&fields, targets)?,
+        every: read_duration(&fields, "every", USUAL_PERIOD)?,
     })
 }
 
-fn read_admin(spot: &Spot<'_, '_>, names: &[String], earlier: &[Admin]) -> Result<Admin, PlanError> {
-    let fields = entry(spot, "admin", "compact")?;
-    let moves = match (fields.spot("steps"), fields.spot("command").or(fields.spot("local"))) {
-        (None, _) => vec![Move { node: SAME.to_owned(), action: Do::Run(command(&fields)?) }],
-        (Some(_), Some(other)) => return Err(other.wrong_value("a procedure has its commands in `steps`")),
-        (Some(steps), None) => {
-            let names = [names, &[SAME, "others", "all"].map(str::to_owned)].concat();
-            let moves = steps.items("a list of steps")?.map(|step| read_move(&step, &names, earlier));
-            let moves = moves.collect::<Result<Vec<_>, _>>()?;
-            if moves.is_empty() { Err(steps.wrong_value("a procedure needs a step")) } else { Ok(moves) }?
-        }
+/// Parses one value of an invariant's `property` key, such as `never-falls`.
+fn read_property(spot: &Spot<'_, '_>) -> Result<Property, PlanError> {
+    let name = spot.word("property", &PROPERTY_NAMES.map(|(name, _)| name))?;
+    let (_, property) = PROPERTY_NAMES.iter().find(|(known, _)| *known == name).expect("it was just found");
+    Ok(*property)
+}
+
+/// Parses an `[admin.NAME]` table. `targets` lists the machines, node tables and roles that it may name, and `earlier`
+/// holds the admin tables that its steps may run.
+fn read_admin(spot: &Spot<'_, '_>, targets: &[String], earlier: &[Admin]) -> Result<Admin, PlanError> {
+    let fields = entry_fields(spot, "admin", "compact")?;
+    let steps = match (fields.spot("steps"), fields.spot("command").or(fields.spot("local"))) {
+        (None, _) => vec![Move { node: SAME.to_owned(), action: Do::Run(read_command(&fields)?) }],
+        (Some(_), Some(command_key)) => return Err(command_key.wrong_value("a procedure has its commands in `steps`")),
+        (Some(steps), None) => read_procedure(&steps, targets, earlier)?,
     };
     Ok(Admin {
         name: spot.key.to_owned(),
-        node: machines(&fields, names)?,
-        moves,
+        node: read_target(&fields, targets)?,
+        moves: steps,
         is_command: fields.spot("steps").is_none(),
         machines: fields.optional("machines")?.unwrap_or(1),
         is_drawn: fields.optional("drawn")?.unwrap_or(true),
-        timeout: period(&fields, "timeout", Nanos::secs(30))?,
+        timeout: read_duration(&fields, "timeout", DEFAULT_ADMIN_TIMEOUT)?,
         changes_state: fields.optional("changes-state")?.unwrap_or(false),
     })
 }
 
-fn read_move(spot: &Spot<'_, '_>, names: &[String], earlier: &[Admin]) -> Result<Move, PlanError> {
+/// Parses the `steps` key of an admin table, which must not be empty. Besides `targets`, the `node` of a step may be
+/// `same`, `others` or `all`.
+fn read_procedure(list: &Spot<'_, '_>, targets: &[String], earlier: &[Admin]) -> Result<Vec<Move>, PlanError> {
+    let targets = [targets, &RELATIVE_TARGETS.map(str::to_owned)].concat();
+    let steps: Vec<Move> = list
+        .items("a list of steps")?
+        .map(|step| read_procedure_step(&step, &targets, earlier))
+        .collect::<Result<_, _>>()?;
+    if steps.is_empty() { Err(list.wrong_value("a procedure needs a step")) } else { Ok(steps) }
+}
+
+/// Parses one step of an admin procedure. Its `node` must be one of `targets`, and an `admin` step can run only one of
+/// the `earlier` tables, which rules out recursion.
+fn read_procedure_step(spot: &Spot<'_, '_>, targets: &[String], earlier: &[Admin]) -> Result<Move, PlanError> {
+    type ReadAction = fn(&Fields<'_, '_>, &[Admin]) -> Result<Do, PlanError>;
+
     let mut fields = spot.fields("a step of a procedure")?;
     fields.required::<String>("do", Some(r#"{ do = "run", command = "sh repair.sh" }"#))?;
-    let kind = fields.spot("do").expect("it was just read").word("step of a procedure", &keys::of("do"))?;
+    let kind = fields.spot("do").expect("it was just read").word("step of a procedure", &keys::in_table("do"))?;
     fields.inside = format!("a `{kind}` step");
-    type Read = fn(&Fields<'_, '_>, &[Admin]) -> Result<Do, PlanError>;
-    let (own, action): (&[&str], Read) = match kind {
-        "run" => (&["node", "command", "local"], |fields, _| command(fields).map(Do::Run)),
-        "check" => (&["node", "command", "local"], |fields, _| command(fields).map(Do::Check)),
+
+    let (allowed_keys, read_action): (&[&str], ReadAction) = match kind {
+        "run" => (&["node", "command", "local"], |fields, _| read_command(fields).map(Do::Run)),
+        "check" => (&["node", "command", "local"], |fields, _| read_command(fields).map(Do::Check)),
         "stop" => (&["node"], |_, _| Ok(Do::Stop)),
         "kill" => (&["node"], |_, _| Ok(Do::Kill)),
-        "start" => (&["node", "env"], |fields, _| environment(fields).map(Do::Start)),
-        "restart" => (&["node", "env"], |fields, _| environment(fields).map(Do::Restart)),
+        "start" => (&["node", "env"], |fields, _| read_env(fields).map(Do::Start)),
+        "restart" => (&["node", "env"], |fields, _| read_env(fields).map(Do::Restart)),
         "lose" => (&["node", "may-lose"], |fields, _| Ok(Do::Lose { may_lose: fields.optional("may-lose")? })),
         "wipe" => (&["node", "may-lose"], |fields, _| Ok(Do::Wipe { may_lose: fields.optional("may-lose")? })),
         "remember" => (&["node"], |_, _| Ok(Do::Remember)),
         "wait" => (&["for"], |fields, _| fields.required("for", Some("for = \"2s\"")).map(Do::Wait)),
-        "admin" => (&["node", "name"], |fields, earlier| {
-            fields.required::<String>("name", Some("name = \"join\""))?;
-            let names: Vec<&str> = earlier.iter().map(|admin| &admin.name[..]).collect();
-            let name = fields.spot("name").expect("it was just read").word("earlier admin table", &names)?;
-            Ok(Do::Admin(names.iter().position(|known| *known == name).expect("it was just found")))
-        }),
+        "admin" => (&["node", "name"], read_admin_action),
         other => unreachable!("the table has no step {other}"),
     };
-    fields.only(&[&["do"], own].concat())?;
-    Ok(Move { node: machines(&fields, names)?.unwrap_or_else(|| SAME.to_owned()), action: action(&fields, earlier)? })
+    fields.only(&[&["do"], allowed_keys].concat())?;
+
+    let node = read_target(&fields, targets)?.unwrap_or_else(|| SAME.to_owned());
+    Ok(Move { node, action: read_action(&fields, earlier)? })
+}
+
+/// Parses the `name` of a `do = "admin"` step, which must be that of one of the `earlier` admin tables.
+fn read_admin_action(fields: &Fields<'_, '_>, earlier: &[Admin]) -> Result<Do, PlanError> {
+    fields.required::<String>("name", Some("name = \"join\""))?;
+    let names: Vec<&str> = earlier.iter().map(|admin| admin.name.as_str()).collect();
+    let name = fields.spot("name").expect("it was just read").word("earlier admin table", &names)?;
+    Ok(Do::Admin(names.iter().position(|known| *known == name).expect("it was just found")))
 }
 
 impl Do {
-    /// The value of `do`.
+    // RENAME word -> name
+    /// Returns the action's name, as written in the `do` key.
     pub const fn word(&self) -> &'static str {
         match self {
             Self::Run(_) => "run",

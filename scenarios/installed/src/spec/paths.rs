@@ -1,88 +1,121 @@
-//! The directories of the releases to test. `--path` and `--upgrade-path` add the table `path` to the system file, so
-//! plans have them, too.
+//! The `[path]` table, which names the host directories that contain the releases under test.
+//!
+//! `--path` and `--upgrade-path` append this table to the text of the system file, so that plans record it.
 
 use std::{
+    collections::BTreeSet,
     fs,
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
 };
 
-use harness::plan::{Fields, PlanError, field::quote};
+use harness::plan::{Field as _, Fields, PlanError, field::quote};
 
 use super::{SystemError, SystemFile, error::ReleaseError, keys};
 
-/// The most bytes of a file that counts as a script.
-const SCRIPT_MAX: u64 = 1 << 20;
+/// The maximum size of a project file that is searched for program names, on the assumption that it is a script.
+const SCRIPT_BYTES_MAX: u64 = 1 << 20;
 
-/// The table `path`.
+/// The `[path]` table: the host directories with the programs of the release under test, and of the release to upgrade
+/// to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Paths {
     /// The first directory in the `PATH` of all machines.
     pub first: Option<String>,
-    /// The directory that comes before `first` in the `PATH` of a machine that runs the other release.
+    /// The directory that precedes `first` in the `PATH` of an upgraded machine.
     pub upgrade: Option<String>,
 }
 
 impl Paths {
-    /// Reads the table, if the file has it.
+    /// Parses the `[path]` table. Both directories are `None` if the file lacks it.
     pub fn read(file: &Fields<'_, '_>) -> Result<Self, PlanError> {
         let Some(table) = file.spot("path") else { return Ok(Self::default()) };
         let table = table.fields("the table `path`")?;
-        table.only(&keys::of("path"))?;
-        let folder = |key| match (table.optional::<String>(key)?, table.spot(key)) {
-            (Some(folder), Some(spot)) if !folder.starts_with('/') || folder.contains([':', '\0']) => {
-                Err(spot.wrong_value("name one directory, with a path that begins with `/` and has no `:`"))
-            }
-            (folder, _) => Ok(folder),
-        };
-        Ok(Self { first: folder("first")?, upgrade: folder("upgrade")? })
+        table.only(&keys::in_table("path"))?;
+        Ok(Self { first: read_directory(&table, "first")?, upgrade: read_directory(&table, "upgrade")? })
     }
 
-    /// The directories that the table names.
+    // RENAME all -> directories
+    /// Returns the directories that are set, starting with `first`.
     pub fn all(&self) -> impl Iterator<Item = &String> {
         self.first.iter().chain(&self.upgrade)
     }
 }
 
-/// The system with the directories of the command line.
-pub fn add(system: &SystemFile, path: Option<&Path>, upgrade: Option<&Path>) -> Result<SystemFile, SystemError> {
+/// Parses an optional key of `[path]`. Its value goes into `PATH`, so it must be one absolute directory.
+fn read_directory(table: &Fields<'_, '_>, key: &str) -> Result<Option<String>, PlanError> {
+    let Some(spot) = table.spot(key) else { return Ok(None) };
+    let directory = String::read(&spot)?;
+    if !directory.starts_with('/') || directory.contains([':', '\0']) {
+        return Err(spot.wrong_value("name one directory, with a path that begins with `/` and has no `:`"));
+    }
+    Ok(Some(directory))
+}
+
+/// Returns a copy of the system file with a `[path]` table for the directories given to `--path` and `--upgrade-path`.
+/// Fails if the file already sets one of them.
+pub fn append_table(
+    system: &SystemFile,
+    path: Option<&Path>,
+    upgrade: Option<&Path>,
+) -> Result<SystemFile, SystemError> {
     if system.paths != Paths::default() {
-        return Err(SystemError::PathsTwice);
+        return Err(SystemError::PathsAlreadySet);
     }
     let mut text = format!("{}\n\n[path]\n", system.text.trim_end());
-    for (flag, key, folder) in [("--path", "first", path), ("--upgrade-path", "upgrade", upgrade)] {
-        let Some(folder) = folder else { continue };
-        let found = programs_of(system, flag, folder)?;
+    for (flag, key, directory) in [("--path", "first", path), ("--upgrade-path", "upgrade", upgrade)] {
+        let Some(directory) = directory else { continue };
+        let resolved = resolve_release_directory(system, flag, directory)?;
         text.push_str(&format!("{key} = "));
-        quote(&found.to_string_lossy(), &mut text);
+        quote(&resolved.to_string_lossy(), &mut text);
         text.push('\n');
     }
-    SystemFile::parse(&text, &system.folder).map_err(SystemError::changed)
+    SystemFile::parse(&text, &system.folder).map_err(SystemError::after_edit)
 }
 
-/// The directory, or its `bin`, if it has a program that the system uses. Otherwise, runs would pass for another
-/// release.
-pub(super) fn programs_of(system: &SystemFile, flag: &'static str, folder: &Path) -> Result<PathBuf, SystemError> {
-    find_programs(system, folder).map_err(|error| SystemError::Release { flag, folder: folder.to_owned(), error })
+/// Resolves the directory given to `flag` (`--path` or `--upgrade-path`) to the one that goes into `PATH`: either the
+/// directory itself or its `bin`.
+///
+/// Fails if neither contains a program that the system uses. Runs would otherwise pass without testing that release.
+pub(super) fn resolve_release_directory(
+    system: &SystemFile,
+    flag: &'static str,
+    directory: &Path,
+) -> Result<PathBuf, SystemError> {
+    find_program_directory(system, directory).map_err(|error| SystemError::Release {
+        flag,
+        directory: directory.to_owned(),
+        error,
+    })
 }
 
-fn find_programs(system: &SystemFile, folder: &Path) -> Result<PathBuf, ReleaseError> {
-    let folder = fs::canonicalize(folder).map_err(ReleaseError::NotFound)?;
-    if !folder.is_dir() {
+/// Returns the canonical path of `directory` or of its `bin`, whichever first contains an executable whose name appears
+/// as a word in the system file or in a script next to it.
+fn find_program_directory(system: &SystemFile, directory: &Path) -> Result<PathBuf, ReleaseError> {
+    let directory = fs::canonicalize(directory).map_err(ReleaseError::NotFound)?;
+    if !directory.is_dir() {
         return Err(ReleaseError::NotDirectory);
     }
-    let is_script = |file: &PathBuf| file.metadata().is_ok_and(|file| file.is_file() && file.len() <= SCRIPT_MAX);
-    let scripts = system.here().into_iter().filter(is_script).filter_map(|file| fs::read_to_string(file).ok());
-    let texts: Vec<String> = scripts.chain([system.text.clone()]).collect();
-    let is_in_word = |c: char| c.is_alphanumeric() || "-_./".contains(c);
-    let words: std::collections::BTreeSet<&str> =
-        texts.iter().flat_map(|text| text.split(|c| !is_in_word(c))).collect();
-    let is_used = |entry: fs::DirEntry| {
-        let is_program =
+
+    // `/` is part of a word, so a program that is named with a path, and so bypasses `PATH`, does not count.
+    let is_word_char = |c: char| c.is_alphanumeric() || "-_./".contains(c);
+    let texts = system_and_script_texts(system);
+    let words: BTreeSet<&str> = texts.iter().flat_map(|text| text.split(|c| !is_word_char(c))).collect();
+
+    let is_used_program = |entry: fs::DirEntry| {
+        let is_executable =
             entry.path().metadata().is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0);
-        is_program && words.contains(&*entry.file_name().to_string_lossy())
+        is_executable && words.contains(&*entry.file_name().to_string_lossy())
     };
-    let has_program = |folder: &PathBuf| fs::read_dir(folder).into_iter().flatten().flatten().any(is_used);
-    let found = [folder.clone(), folder.join("bin")].into_iter().find(has_program);
-    found.ok_or(ReleaseError::Unused)
+    let has_used_program =
+        |candidate: &PathBuf| fs::read_dir(candidate).into_iter().flatten().flatten().any(is_used_program);
+    [directory.clone(), directory.join("bin")].into_iter().find(has_used_program).ok_or(ReleaseError::Unused)
+}
+
+/// Returns the text of the system file, and of each small UTF-8 file next to it, which might be a script.
+fn system_and_script_texts(system: &SystemFile) -> Vec<String> {
+    let is_small_file =
+        |path: &PathBuf| path.metadata().is_ok_and(|file| file.is_file() && file.len() <= SCRIPT_BYTES_MAX);
+    let scripts = system.here().into_iter().filter(is_small_file).filter_map(|path| fs::read_to_string(path).ok());
+    scripts.chain([system.text.clone()]).collect()
 }

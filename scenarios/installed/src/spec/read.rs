@@ -1,4 +1,7 @@
-//! Parses the text of a system file, and refuses tables that contradict each other.
+//! Parses the text of a system file into a [`SystemFile`].
+//!
+//! The sibling modules parse the individual tables. This one puts them together, parses `[run]`, and rejects tables
+//! that contradict each other.
 
 use std::sync::Arc;
 
@@ -11,14 +14,14 @@ use super::{
     faults, keys, node, operations,
     operator::Operator,
     paths::Paths,
-    settings::{list, texts},
+    settings::{read_list, read_patterns},
     steps,
     test::{self, Test},
     workloads,
 };
 
-/// The tables of a system file.
-const TABLES: [&str; 13] = [
+/// The top-level tables that a system file may contain. Reenact itself adds `shell` and `baseline` for a test.
+const TOP_LEVEL_TABLES: [&str; 13] = [
     "node",
     "images",
     "client",
@@ -35,170 +38,239 @@ const TABLES: [&str; 13] = [
 ];
 
 impl SystemFile {
-    /// Reads a system file. `folder` is the one that contains it.
-    pub fn parse(text: &str, folder: &str) -> Result<Self, PlanError> {
-        let system = Self::read_text(text, folder, true)?;
-        // A procedure may name a machine that some runs lack, and some runs may have too many.
-        for is_most in [false, true] {
-            let text = choices::made(&system.text, |choice| choice.extreme(is_most));
-            if text != system.text {
-                let place = |problem| PlanError { problem, ..PlanError::at(&system.text, 0..0, Problem::Empty) };
-                let explained = |error: PlanError| format!("with another value of `count`, {}", error.problem);
-                Self::read_text(&text, folder, false).map_err(|error| place(Problem::Conflict(explained(error))))?;
+    /// Parses the text of a system file that the user wrote, and checks that it can produce random plans with both the
+    /// smallest and the largest value of each `count` list. `directory` is the one that contains the file.
+    pub fn parse(text: &str, directory: &str) -> Result<Self, PlanError> {
+        let system = Self::read_text(text, directory, true)?;
+
+        // With the fewest machines, a procedure may name one that doesn't exist. With the most, there may be too many.
+        for largest in [false, true] {
+            let variant = choices::pick_values(&system.text, |choice| choice.extreme(largest));
+            if variant != system.text
+                && let Err(error) = Self::read_text(&variant, directory, false)
+            {
+                // The error's position is in the rewritten text, so point to the start of the file instead.
+                let problem = Problem::Conflict(format!("with another value of `count`, {}", error.problem));
+                return Err(PlanError::at(&system.text, 0..0, problem));
             }
         }
         Ok(system)
     }
 
-    /// Reads the text of a system file. With `draws_plans`, the file must also allow random plans. A plan has its steps
-    /// already, so its file need not.
-    pub fn read_text(text: &str, folder: &str, draws_plans: bool) -> Result<Self, PlanError> {
-        // The shell would take a carriage return for a part of a word.
+    /// Parses the text of a system file, using the first value of each list of choices.
+    ///
+    /// If `generates_plans` is true, the `[run]` table must also allow random plans to do something. Pass false for the
+    /// file that a plan embeds, because that plan already has its steps.
+    ///
+    /// The result's `text` may differ from the argument: aliases become released names, and a test with
+    /// `surroundings = "shell"` gains a `[shell]` table that records the current environment.
+    pub fn read_text(text: &str, directory: &str, generates_plans: bool) -> Result<Self, PlanError> {
+        // The shell would treat a carriage return as part of a word.
         let text = &text.replace("\r\n", "\n");
-        let system = read_file(text, "the system file", &Vocabulary::default(), |file| {
-            let system = Self(Arc::new(read_tables(text, folder, file)?));
-            if let Some(run) = file.spot("run").filter(|_| draws_plans) {
-                system.refuse_idle_plans(&run.fields("the table `run`")?)?;
+        let system = parse_toml(text, |file| {
+            let system = Self(Arc::new(read_tables(text, directory, file)?));
+            if generates_plans && let Some(run) = file.spot("run") {
+                system.validate_for_random_plans(&run.fields("the table `run`")?)?;
             }
             Ok(system)
         })?;
-        let recorded = || system.test.as_ref().and_then(|test| test.recorded(text, folder));
-        match aliases::released_text(text).or_else(recorded) {
-            Some(text) => Self::read_text(&text, folder, draws_plans),
+
+        let with_shell_table = || system.test.as_ref().and_then(|test| test.append_shell_table(text, directory));
+        match aliases::with_released_names(text).or_else(with_shell_table) {
+            Some(rewritten) => Self::read_text(&rewritten, directory, generates_plans),
             None => Ok(system),
         }
     }
 
-    /// Whether a text is a system file, and not a plan. It may have errors.
+    // RENAME is_one -> looks_like_system_file
+    /// Guesses whether a text is meant as a system file, and not as a plan, without parsing it. It is if some line
+    /// starts with `[node` or `[test]`, and none starts with `reenact`.
     pub fn is_one(text: &str) -> bool {
-        let begins =
-            |word: &str| text.lines().any(|line| line.trim_start_matches('\u{feff}').trim_start().starts_with(word));
-        (begins("[node") || begins("[test]")) && !begins("reenact")
+        let has_line_starting_with = |prefix: &str| {
+            text.lines().any(|line| line.trim_start_matches('\u{feff}').trim_start().starts_with(prefix))
+        };
+        (has_line_starting_with("[node") || has_line_starting_with("[test]")) && !has_line_starting_with("reenact")
     }
 
-    /// Refuses a table `run` with which random plans would have none of the steps that it asks for.
-    fn refuse_idle_plans(&self, run: &Fields<'_, '_>) -> Result<(), PlanError> {
-        if let Some(spot) = run.spot("time").filter(|_| self.limits.time < Nanos::millis(1)) {
+    /// Rejects a `[run]` table with which random plans would do nothing: its `time` is below 1 ms, or none of the
+    /// `faults` that it lists applies to this system.
+    fn validate_for_random_plans(&self, run: &Fields<'_, '_>) -> Result<(), PlanError> {
+        if let Some(spot) = run.spot("time")
+            && self.limits.time < Nanos::millis(1)
+        {
             return Err(spot.wrong_value("faults and operations need at least 1ms"));
         }
-        let asked = &self.limits.faults;
-        let Some(spot) = run.spot("faults").filter(|_| !asked.is_empty() && faults::suitable(self).is_empty()) else {
+
+        let Some(spot) = run.spot("faults") else { return Ok(()) };
+        if self.limits.faults.is_empty() || !faults::suitable(self).is_empty() {
             return Ok(());
+        }
+        let reason = if faults::is_asked(self, steps::Kind::Upgrade) {
+            "no node has `upgrade`; add the command of the other release to one"
+        } else if faults::is_asked(self, steps::Kind::Damage) {
+            "`damage` needs three machines with data, and a node whose key `damage` names its files"
+        } else {
+            "these faults need a second machine; add a client, or other faults"
         };
-        Err(spot.wrong_value(match faults::is_asked(self, steps::Kind::Upgrade) {
-            true => "no node has `upgrade`; add the command of the other release to one",
-            false if faults::is_asked(self, steps::Kind::Damage) => {
-                "`damage` needs three machines with data, and a node whose key `damage` names its files"
-            }
-            false => "these faults need a second machine; add a client, or other faults",
-        }))
+        Err(spot.wrong_value(reason))
     }
 }
 
-fn read_tables(text: &str, folder: &str, file: &Fields<'_, '_>) -> Result<Parsed, PlanError> {
-    file.only(&TABLES)?;
+/// Parses the text of a system file as TOML, and calls `read` with its top-level table.
+pub(super) fn parse_toml<T>(
+    text: &str,
+    read: impl FnOnce(&Fields<'_, '_>) -> Result<T, PlanError>,
+) -> Result<T, PlanError> {
+    read_file(text, "the system file", &Vocabulary::default(), read)
+}
+
+/// Returns the entries of the table called `name` in `file`, without validating anything. There are none if the key is
+/// absent or is not a table.
+pub(super) fn table_entries<'a, 'i>(
+    file: &Fields<'a, 'i>,
+    name: &str,
+) -> impl Iterator<Item = Spot<'a, 'i>> + use<'a, 'i> {
+    let table = file.spot(name).and_then(|spot| spot.fields("").ok());
+    table.into_iter().flat_map(|table| table.spots()).map(|(_, spot)| spot)
+}
+
+/// Parses every table of a system file, and checks that they are consistent. `file` is the top-level table of `text`.
+fn read_tables(text: &str, directory: &str, file: &Fields<'_, '_>) -> Result<Parsed, PlanError> {
+    file.only(&TOP_LEVEL_TABLES)?;
+
     let test = Test::read(file)?;
-    let is_lone_test = test.as_ref().is_some_and(|test| test.is_alone);
-    let table = file.spot("node").or(file.spot("test")).ok_or_else(|| node::missing(file))?;
-    let (nodes, wanted) = match test.as_ref().filter(|_| is_lone_test) {
-        Some(test) => (vec![node::of_test(test, &table)?], 1),
-        None => node::read_all(file, &table)?,
+    let is_standalone_test = test.as_ref().is_some_and(|test| test.is_alone);
+    let machines_spot = file.spot("node").or(file.spot("test")).ok_or_else(|| node::no_nodes_error(file))?;
+    let (nodes, requested_nodes) = match &test {
+        Some(test) if is_standalone_test => (vec![node::for_standalone_test(test, &machines_spot)?], 1),
+        _ => node::read_all(file, &machines_spot)?,
     };
-    let of_client = file.spot("client").map(|spot| spot.fields("the client")).transpose()?;
-    let run = file.spot("run").map(|spot| spot.fields("the table `run`")).transpose()?;
-    let of_run = |key| run.as_ref().and_then(|run| run.spot(key));
+
+    let client_table = file.spot("client").map(|spot| spot.fields("the client")).transpose()?;
+    let run_table = file.spot("run").map(|spot| spot.fields("the table `run`")).transpose()?;
+    let run_key = |key| run_table.as_ref().and_then(|run| run.spot(key));
+
     let workload_tables = workloads::read(file)?;
-    // The operator applies the operations, so they need no machine of a client.
-    let has_workloads =
-        workloads::names(file)?.iter().any(|name| name != operations::NAME) || test.is_some() && !is_lone_test;
-    let client = match &of_client {
-        Some(fields) => client::read(fields, &nodes, has_workloads || file.spot("workload").is_some())?,
-        None if has_workloads => Client::implied(),
+    // `[workload.operations]` runs on the operator's machine, so it needs no client machine.
+    let needs_client_machine = workloads::table_names(file)?.iter().any(|name| name != operations::NAME)
+        || (test.is_some() && !is_standalone_test);
+    let client = match &client_table {
+        Some(fields) => client::read(fields, &nodes, needs_client_machine || file.spot("workload").is_some())?,
+        None if needs_client_machine => Client::implied(),
         None => Client::default(),
     };
+
+    let node_kinds: Vec<&str> = nodes.iter().map(|node| node.kind.as_str()).collect();
     let mut system = Parsed {
         text: text.to_owned(),
-        folder: folder.to_owned(),
-        limits: read_limits(run.as_ref())?,
-        alarms: texts(of_run("alarms"))?,
-        has_rollback: or_default(of_run("rollback"), true)?,
-        is_rolling: or_default(of_run("rolling"), true)?,
-        choices: choices::variables(file)?,
+        folder: directory.to_owned(),
+        limits: read_limits(run_table.as_ref())?,
+        alarms: read_patterns(run_key("alarms"))?,
+        has_rollback: read_or(run_key("rollback"), true)?,
+        is_rolling: read_or(run_key("rolling"), true)?,
+        choices: choices::read_variables(file)?,
         paths: Paths::read(file)?,
-        digests: container::digests(file)?,
-        after: container::after(file, &nodes.iter().map(|node| &node.kind[..]).collect::<Vec<_>>())?,
-        template: of_run("template").map(|spot| String::read(&spot)).transpose()?,
+        digests: container::read_digests(file)?,
+        after: container::read_start_dependencies(file, &node_kinds)?,
+        template: run_key("template").map(|spot| String::read(&spot)).transpose()?,
         operator: Operator::read(file, &nodes)?,
-        has_faults: !is_lone_test && (of_run("faults").is_none() || !texts(of_run("faults"))?.is_empty()),
-        without: list(of_run("without"), aliases::search_part)?,
-        known: test::known(test.as_ref(), &texts(of_run("known"))?),
-        date_ns: date::read(of_run("date"))?,
+        has_faults: !is_standalone_test
+            && (run_key("faults").is_none() || !read_patterns(run_key("faults"))?.is_empty()),
+        without: read_list(run_key("without"), aliases::read_search_part)?,
+        known: test::parse_known_entries(test.as_ref(), &read_patterns(run_key("known"))?),
+        date_ns: date::read(run_key("date"))?,
         nodes,
         client,
         workloads: Vec::new(),
         workload_tables,
         test,
     };
-    for node in system.nodes.iter_mut().filter(|_| system.paths.upgrade.is_some()) {
-        node.upgrade.get_or_insert_with(|| node.command.clone());
+
+    // With an upgrade directory, a node can upgrade by running the same command with a different `PATH`.
+    if system.paths.upgrade.is_some() {
+        for node in &mut system.nodes {
+            node.upgrade.get_or_insert_with(|| node.command.clone());
+        }
     }
-    if let Some(spot) = file.spot("test").filter(|_| system.client.login.container.is_some()) {
+
+    if let Some(spot) = file.spot("test")
+        && system.client.login.container.is_some()
+    {
         return Err(spot.wrong_value("a test uses the programs of this host, so the client can have no `image`"));
     }
-    check_machines(&system, &table, wanted)?;
+    validate_machines(&system, &machines_spot, requested_nodes)?;
     if system.client.count > 0 && system.holders().is_empty() {
         let problem = "the client has no machine to ask: all have `stores = \"nothing\"`";
-        return Err(of_client.as_ref().unwrap_or(file).error(Problem::Conflict(problem.to_owned())));
+        return Err(client_table.as_ref().unwrap_or(file).error(Problem::Conflict(problem.to_owned())));
     }
+
     system.workloads = <Installed as Registry>::read(&system, file)?;
     Ok(system)
 }
 
-/// Refuses machines with which no run could work. `table` defines them, and asks for `wanted` ones.
-fn check_machines(system: &Parsed, table: &Spot<'_, '_>, wanted: u64) -> Result<(), PlanError> {
+/// Rejects a set of machines with which no run could work: all are spare, all set `keep-up`, a node has a client's
+/// name, or there are too many.
+///
+/// `table` is the `node` or `test` table that defines them, and `requested_nodes` is the number that it asks for.
+fn validate_machines(system: &Parsed, table: &Spot<'_, '_>, requested_nodes: u64) -> Result<(), PlanError> {
     let clients = system.client.count;
     if system.members().next().is_none() {
         return Err(table.wrong_value("every machine sets `spare`, so none would start"));
     }
-    let is_taken = |name: &str| {
-        clients > 0 && name.starts_with("client") && name[6..].trim_start_matches('-').chars().all(char::is_numeric)
-    };
-    if let Some((_, spot)) = table.fields("the table of nodes")?.spots().find(|(_, spot)| is_taken(spot.key)) {
-        return Err(spot.wrong_value("a client machine already uses this name; choose another one"));
+    for (_, spot) in table.fields("the table of nodes")?.spots() {
+        if clients > 0 && looks_like_client_name(spot.key) {
+            return Err(spot.wrong_value("a client machine already uses this name; choose another one"));
+        }
     }
     if system.members().all(|node| system.nodes[node].is_kept_up) {
         return Err(table.wrong_value("every machine sets `keep-up`, so faults have no target"));
     }
     if system.nodes.len() as u64 + clients > MACHINES_MAX {
-        let why = format!("{wanted} nodes and {clients} clients are more than {MACHINES_MAX} machines");
+        let why = format!("{requested_nodes} nodes and {clients} clients are more than {MACHINES_MAX} machines");
         return Err(table.wrong_value(why));
     }
     Ok(())
 }
 
+/// Whether a node's name could collide with that of a client machine: it is `client`, optionally followed by a number.
+fn looks_like_client_name(name: &str) -> bool {
+    name.strip_prefix("client").is_some_and(|rest| rest.trim_start_matches('-').chars().all(char::is_numeric))
+}
+
+/// Parses the time limits, size limits, disk model and fault kinds in `[run]`, with defaults for whatever is absent.
+/// Also rejects unknown keys in that table.
 fn read_limits(run: Option<&Fields<'_, '_>>) -> Result<Limits, PlanError> {
-    run.map(|run| run.only(&keys::of("run"))).transpose()?;
-    let of_run = |key| run.and_then(|run| run.spot(key));
+    if let Some(run) = run {
+        run.only(&keys::in_table("run"))?;
+    }
+    let run_key = |key| run.and_then(|run| run.spot(key));
+
     let mut limits = Limits {
-        time: or_default(of_run("time"), Nanos::secs(30))?,
-        recovery: or_default(of_run("recovery"), Nanos::secs(60))?,
+        time: read_or(run_key("time"), Nanos::secs(30))?,
+        recovery: read_or(run_key("recovery"), Nanos::secs(60))?,
         faults: Vec::new(),
         disk: DiskModel::Ext4,
-        disk_space: or_default(of_run("disk-space"), Size(1 << 30))?,
-        log_space: or_default(of_run("log-space"), Size(32 << 20))?,
+        disk_space: read_or(run_key("disk-space"), Size(1 << 30))?,
+        log_space: read_or(run_key("log-space"), Size(32 << 20))?,
     };
-    if let Some(spot) = of_run("disk") {
-        limits.disk = choices::values(spot)?.iter().map(DiskModel::read).collect::<Result<Vec<_>, _>>()?[0];
+    if let Some(spot) = run_key("disk") {
+        // A list stands for its first value, but all of them must be valid.
+        let models = choices::one_or_many(spot)?.iter().map(DiskModel::read).collect::<Result<Vec<_>, _>>()?;
+        limits.disk = models[0];
     }
-    if let Some(spot) = of_run("faults") {
+    if let Some(spot) = run_key("faults") {
         for item in spot.items("a list of steps")? {
-            let released = aliases::released_word(&item, aliases::STEPS);
-            limits.faults.push(released.map_or_else(|| item.word("kind of step", &steps::kinds()), Ok)?.to_owned());
+            let kind = match aliases::released_name(&item, aliases::STEP_KINDS) {
+                Some(released) => released,
+                None => item.word("kind of step", &steps::kind_names())?,
+            };
+            limits.faults.push(kind.to_owned());
         }
     }
     Ok(limits)
 }
 
-fn or_default<T: Field>(spot: Option<Spot<'_, '_>>, default: T) -> Result<T, PlanError> {
+/// Parses the value of an optional key, or returns `default` if the key is absent.
+fn read_or<T: Field>(spot: Option<Spot<'_, '_>>, default: T) -> Result<T, PlanError> {
     spot.map_or(Ok(default), |spot| T::read(&spot))
 }

@@ -1,94 +1,143 @@
-//! Keeps the values of a compose file's variables out of plans, and reads them again for each run.
+//! Keeps the values of compose variables, which may be secrets, out of plans.
 //!
-//! The text of a system has a reference for each. Only the process of a run and `open` see the values.
+//! A system file that was translated from a compose file contains a *reference* in place of each value. The reference
+//! holds the variable's name, a short hash of its value, and the file that can set it. This module expands references
+//! with the host's current values. Only the process that executes a run, and the `open` command, see the result.
+//!
+//! Programs may print these values, so `mask` also removes them from the output of a run.
 
 mod mask;
 mod parts;
 
-use std::{env, path::Path};
+use std::{collections::BTreeSet, env, path::Path};
 
 use compose::{Reference, Variables};
-use harness::{Plan, plan::field::quote};
+use harness::{Plan, plan::field::quoted};
 
 use super::{Installed, SystemError, SystemFile, operations::Lines, steps::Action};
 
 pub use self::{mask::Mask, parts::Secret};
 
-/// The variables of this process.
+// RENAME environment -> process_environment
+/// Returns the environment variables of this process, skipping any whose name or value is not UTF-8.
 pub fn environment() -> Variables {
     env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?))).collect()
 }
 
-fn references(text: &str, folder: &Path) -> Vec<Reference> {
-    if text.contains("${env") { compose::references(text, folder, &environment()) } else { Vec::new() }
+/// Finds the references to compose variables in `text`, and looks up their current values in the environment and in env
+/// files. The paths of those files are relative to `directory`.
+fn find_references(text: &str, directory: &Path) -> Vec<Reference> {
+    // Most texts have none, so avoid reading the environment and `.env` for them.
+    if text.contains("${env") { compose::references(text, directory, &environment()) } else { Vec::new() }
 }
 
-/// A text in TOML with the present values in place of its references.
-pub fn with_values(text: &str, folder: &Path) -> Result<String, SystemError> {
-    references(text, folder).iter().try_fold(text.to_owned(), |text, reference| {
-        let mut value = String::new();
-        quote(reference.value.as_ref().ok_or_else(|| missing(reference))?, &mut value);
-        Ok(text.replace(&reference.text, &value[1..value.len() - 1]))
-    })
+/// Replaces each reference to a compose variable in TOML text with the variable's current value, escaped for a quoted
+/// string. Fails if a variable is not set.
+pub fn expand_in_toml(text: &str, directory: &Path) -> Result<String, SystemError> {
+    let mut expanded = text.to_owned();
+    for reference in find_references(text, directory) {
+        let Some(value) = &reference.value else {
+            return Err(SystemError::MissingVariable {
+                name: reference.name,
+                file: reference.file,
+                may_be_in_environment: reference.is_of_environment,
+            });
+        };
+        // The reference is already inside a string, so drop the surrounding quotes.
+        let escaped = quoted(value);
+        expanded = expanded.replace(&reference.text, &escaped[1..escaped.len() - 1]);
+    }
+    Ok(expanded)
 }
 
-fn missing(Reference { name, file, is_of_environment, .. }: &Reference) -> SystemError {
-    SystemError::MissingVariable { name: name.clone(), file: file.clone(), is_of_environment: *is_of_environment }
-}
-
-/// The system as a run needs it.
+/// Returns a copy of the system file with the current values of compose variables in place of their references, as a
+/// run needs it. The result may contain secrets, so it must not be saved.
 pub fn revealed(system: &SystemFile) -> Result<SystemFile, SystemError> {
-    let text = with_values(&system.text, Path::new(&system.folder))?;
+    let text = expand_in_toml(&system.text, Path::new(&system.folder))?;
     if text == system.text {
         return Ok(system.clone());
     }
-    let read = SystemFile::read_text(&text, &system.folder, false);
-    read.map_err(|error| SystemError::WrongVariable(Box::new(error.problem)))
+    SystemFile::read_text(&text, &system.folder, false)
+        .map_err(|error| SystemError::InvalidWithVariables(Box::new(error.problem)))
 }
 
-/// Returns a text that is not TOML with the present values in place of its references.
+// RENAME in_plain_text -> expand_in_plain_text
+/// Replaces each reference to a compose variable in `text` with the variable's current value, without any escaping. A
+/// reference to a variable that is not set stays as it is.
 pub fn in_plain_text(text: &str, system: &SystemFile) -> String {
-    replaced(text, &references(text, Path::new(&system.folder)))
+    substitute(text, &find_references(text, Path::new(&system.folder)))
 }
 
-fn replaced(text: &str, references: &[Reference]) -> String {
-    let known = references.iter().filter_map(|reference| Some((&reference.text, reference.value.as_ref()?)));
-    known.fold(text.to_owned(), |text, (reference, value)| text.replace(reference, value))
+/// Replaces these references to compose variables in `text` with their values. Those without a value are skipped.
+fn substitute(text: &str, references: &[Reference]) -> String {
+    let mut text = text.to_owned();
+    for reference in references {
+        if let Some(value) = &reference.value {
+            text = text.replace(&reference.text, value);
+        }
+    }
+    text
 }
 
-/// Puts the present values in place of the references in the operations of a plan.
+/// Replaces references to compose variables with their current values, in the operations of a plan's `apply` and
+/// `begin` steps.
 pub fn reveal_operations(plan: &mut Plan<Installed>) {
-    let lines = plan.steps.iter().flat_map(|step| step.action.operations());
-    let text: String = lines.flat_map(|line| [&line.0, "\n"]).collect();
-    let all = references(&text, Path::new(&plan.setup.folder));
-    for step in plan.steps.iter_mut().filter(|_| !all.is_empty()) {
+    let operations = plan.steps.iter().flat_map(|step| step.action.operations());
+    let text: String = operations.flat_map(|line| [&line.0, "\n"]).collect();
+    let references = find_references(&text, Path::new(&plan.setup.folder));
+    if references.is_empty() {
+        return;
+    }
+
+    for step in &mut plan.steps {
         let lines = match &mut step.action {
             Action::Apply { operations: Lines(lines) } => &mut lines[..],
             Action::Begin { operation } => std::slice::from_mut(operation),
             _ => continue,
         };
-        lines.iter_mut().for_each(|line| line.0 = replaced(&line.0, &all));
+        for line in lines {
+            line.0 = substitute(&line.0, &references);
+        }
     }
 }
 
-/// Returns a text with `*` in the place of each reference, as a fingerprint has it for a secret.
-pub fn as_pattern(text: &str, folder: &Path) -> String {
-    references(text, folder).iter().fold(text.to_owned(), |text, reference| text.replace(&reference.text, "*"))
+// RENAME as_pattern -> references_to_wildcards
+/// Replaces each reference to a compose variable in `text` with `*`, which is also what a fingerprint shows in place of
+/// a secret.
+pub fn as_pattern(text: &str, directory: &Path) -> String {
+    let mut pattern = text.to_owned();
+    for reference in find_references(text, directory) {
+        pattern = pattern.replace(&reference.text, "*");
+    }
+    pattern
 }
 
-/// Returns the name of each setting that has the value which its reference stands for, with the hash in that reference.
-/// A secret is no setting: each member of a team may have another one.
-pub fn hashes(text: &str, folder: &Path) -> Vec<(String, String)> {
-    let is_setting = |it: &Reference| it.value.as_ref().is_some_and(|value| !compose::is_secret(&it.name, value));
-    let unchanged = references(text, folder).into_iter().filter(|it| is_setting(it) && !it.has_changed);
-    unchanged.filter_map(|it| Some((it.name, it.text.split(':').nth(2)?.to_owned()))).collect()
+// RENAME hashes -> unchanged_setting_hashes
+/// Returns the name and the recorded hash of each compose variable that `text` refers to, provided that the variable is
+/// set and its value still matches that hash.
+///
+/// Secrets are skipped, because they are not settings: each member of a team may have a different one.
+pub fn hashes(text: &str, directory: &Path) -> Vec<(String, String)> {
+    let mut hashes = Vec::new();
+    for reference in find_references(text, directory) {
+        let Some(value) = &reference.value else { continue };
+        if compose::is_secret(&reference.name, value) || reference.has_changed {
+            continue;
+        }
+        // A reference has the form `${KIND:NAME:HASH:FILE}`.
+        if let Some(hash) = reference.text.split(':').nth(2) {
+            hashes.push((reference.name, hash.to_owned()));
+        }
+    }
+    hashes
 }
 
-/// A sentence for each variable that has another value than when the plan was made.
-pub fn changes(system: &SystemFile) -> Vec<String> {
-    let changed = references(&system.text, Path::new(&system.folder)).into_iter().filter(|it| it.has_changed);
-    let mut names: Vec<String> = changed.map(|reference| reference.name).collect();
-    names.sort();
-    names.dedup();
-    names.iter().map(|name| format!("the variable `{name}` has changed since the plan was kept")).collect()
+/// Returns a message for each compose variable whose value differs from the one that it had when the plan was created.
+pub fn changed_variable_messages(system: &SystemFile) -> Vec<String> {
+    let changed: BTreeSet<String> = find_references(&system.text, Path::new(&system.folder))
+        .into_iter()
+        .filter(|reference| reference.has_changed)
+        .map(|reference| reference.name)
+        .collect();
+    changed.iter().map(|name| format!("the variable `{name}` has changed since the plan was kept")).collect()
 }

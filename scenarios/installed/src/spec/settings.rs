@@ -1,4 +1,5 @@
-//! The values that several tables of the system file share: closed lists of words, users, variables and lists of texts.
+//! Value types and parsers that several tables of the system file share: enumerations, users, environment variables and
+//! lists of patterns.
 
 use std::sync::Arc;
 
@@ -6,120 +7,133 @@ use harness::plan::{Field as _, Fields, PlanError, Spot};
 
 use super::container::Container;
 
-/// Variables of commands, with their values.
+/// Environment variables, as `(name, value)` pairs.
 pub type Variables = Vec<(String, String)>;
 
 harness::closed_list! {
-    /// The data of clients that a machine has.
+    // RENAME Holds -> StoredData
+    /// How much of the clients' data a node stores. This is the value of its `stores` key.
     Holds, "share of the data", "all|part|nothing" {
-        /// The machine has a whole copy of the data.
+        /// The node is a full replica.
         All = "all",
-        /// The machine has some keys. All machines with a part together have every key.
+        /// The node is a shard. All shards together store every key.
         Part = "part",
-        /// The machine has no key. Clients do not ask it.
+        /// The node stores no keys, so clients do not query it.
         Nothing = "nothing",
     }
-    /// The exits after which a program starts again, and which are no failures. A crash by a signal always is a
-    /// failure.
+    /// A node's restart policy: which exits of its program lead to a restart instead of failing the run. A crash by a
+    /// signal fails the run under every policy.
     Restart, "restart policy", "never|on-failure|always" {
         /// No exit is allowed.
         Never = "never",
-        /// The program starts again after an exit with a status other than 0.
+        /// The program is restarted if it exits with a non-zero status.
         OnFailure = "on-failure",
-        /// The program starts again after every exit.
+        /// The program is restarted after every exit.
         Always = "always",
     }
-    /// The parts of the search that random plans can do without.
+    /// A feature of the search (the generator of random plans) that the `without` key in `[run]` can turn off.
     SearchPart, "part of the search", "slow-syncs|composed-faults|aimed-faults|flapping|early-ends|crash-points|pairs|rotations|checks|hot-loads|idling|forks|holds|split-writes|duplicates|rounds|sweeps|delays|failed-calls|long-holds" {
-        /// Syncs take time.
+        /// Syncs take simulated time, instead of being instant.
         SlowSyncs = "slow-syncs",
-        /// Faults during a condition, and second faults.
+        /// Faults are combined: one is injected while another is still active, or right after it.
         ComposedFaults = "composed-faults",
-        /// Faults at the events that a recording run has found.
+        /// Recording runs collect file operations, log lines and functions, so that faults can target them.
         AimedFaults = "aimed-faults",
-        /// No plan has this part. Released system files may name it.
+        /// Has no effect. It is accepted because system files for earlier releases may name it.
         Flapping = "flapping",
-        /// A run ends when nothing more can happen.
+        /// A run may end before `time`, once its steps and faults are over.
         EarlyEnds = "early-ends",
-        /// Plans that go through the crash points.
+        /// Short plans work through the crash points: they crash a machine right after each kind of file operation.
         CrashPoints = "crash-points",
-        /// Activities that begin while a thread is held at a file operation.
+        /// An activity, such as an admin command, starts while a thread that does other work is suspended at a file
+        /// operation.
         Pairs = "pairs",
-        /// Plans that take one leader away after the other.
+        /// Plans take down one leader after another.
         Rotations = "rotations",
-        /// Checks of the data during a run, and questions before crashes.
+        /// Plans have `check` steps, which verify the data in mid-run, and `ask` steps, which query the invariants
+        /// before a crash.
         Checks = "checks",
-        /// Hot keys, high rates and further clients.
+        /// Plans may use hot keys, higher request rates and extra clients.
         HotLoads = "hot-loads",
-        /// Minutes without clients after a fault.
+        /// Plans may leave the system without client requests for minutes after a fault.
         Idling = "idling",
-        /// Scripts in Python start by `fork`.
+        /// Python scripts are forked from a process that already imported their libraries.
         Forks = "forks",
-        /// Plans that hold threads at functions.
+        /// Plans suspend a single thread when it reaches a function.
         Holds = "holds",
-        /// Long writes to TCP arrive in pieces, and connections break between them.
+        /// Long TCP writes arrive in pieces, and a connection can break between two pieces.
         SplitWrites = "split-writes",
-        /// Datagrams arrive twice.
+        /// Some UDP datagrams arrive twice.
         Duplicates = "duplicates",
-        /// Plans of the grammar, unless the system has no other family.
+        /// Long plans are built from rounds, each of which combines a cluster condition, an activity and a fault. They
+        /// are used despite `without` if no other family of plans suits the system.
         Rounds = "rounds",
-        /// Plans that check many power losses after one run.
+        /// Plans test the effect of a power loss at many earlier points of one run.
         Sweeps = "sweeps",
-        /// Delays of threads, and switches at wake-ups and unlocks.
+        /// Threads are delayed and stalled, as on a busy host.
         Delays = "delays",
-        /// Calls that fail.
+        /// Single system calls fail with an error.
         FailedCalls = "failed-calls",
-        /// Holds of more than a quarter of a second, and all that happens during them.
+        /// A thread may be suspended for more than 250 ms, and further steps may run in the meantime.
         LongHolds = "long-holds",
     }
 }
 
-/// The user and the variables of commands.
+/// The context in which the commands of a node or of the client run: the user, the environment variables and,
+/// optionally, a container image.
 #[derive(Clone, Debug, Default)]
 pub struct Login {
-    /// The number of the user.
+    /// The user ID. It is 0 for root, and also with an image, where [`Container::user`] applies instead.
     pub user: u32,
-    /// The variables. Their values may name other variables.
+    /// The `env` key. Values may refer to other variables, as in `/opt/db/bin:$PATH`.
     pub env: Variables,
-    /// The image in which the commands run. It has users of its own.
+    /// The image in which the commands run, with its settings. An image defines its own users.
     pub container: Option<Arc<Container>>,
 }
 
 impl Login {
+    /// Parses the `user` and `env` keys and the container keys of a node's or the client's table.
     pub fn read(table: &Fields<'_, '_>) -> Result<Self, PlanError> {
         let container = Container::read(table)?.map(Arc::new);
-        let user = table.spot("user").filter(|_| container.is_none()).map_or(Ok(0), |spot| user(&spot))?;
-        Ok(Self { user, env: environment(table)?, container })
+        let user = match table.spot("user") {
+            Some(spot) if container.is_none() => read_user_id(&spot)?,
+            _ => 0,
+        };
+        Ok(Self { user, env: read_env(table)?, container })
     }
 }
 
-/// The key `env` of a table.
-pub fn environment(table: &Fields<'_, '_>) -> Result<Variables, PlanError> {
+/// Parses the environment variables in a table's `env` key. Returns an empty list if the key is absent.
+pub fn read_env(table: &Fields<'_, '_>) -> Result<Variables, PlanError> {
     let Some(spot) = table.spot("env") else { return Ok(Vec::new()) };
-    spot.fields("the table of variables")?.spots().map(|(_, spot)| variable(&spot)).collect()
+    spot.fields("the table of variables")?.spots().map(|(_, spot)| read_variable(&spot)).collect()
 }
 
-/// A variable with its value.
-pub fn variable(spot: &Spot<'_, '_>) -> Result<(String, String), PlanError> {
-    let value = word(spot)?;
+/// Parses a TOML key and its value as an environment variable. Rejects those that a process environment cannot hold.
+pub fn read_variable(spot: &Spot<'_, '_>) -> Result<(String, String), PlanError> {
+    let value = read_scalar(spot)?;
     if spot.key.is_empty() || spot.key.contains(['=', '\0']) || value.contains('\0') {
         return Err(spot.wrong_value("a variable needs a name without `=`, and has no zero byte"));
     }
     Ok((spot.key.to_owned(), value))
 }
 
-/// The number of a user.
-fn user(spot: &Spot<'_, '_>) -> Result<u32, PlanError> {
-    let name = word(spot)?;
-    let known = machine::users().find(|(known, _)| *known == name).map(|(_, number)| number);
-    known.or(name.parse::<u16>().ok().map(u32::from)).ok_or_else(|| {
-        let names = machine::users().map(|(name, _)| name.to_owned());
-        spot.unknown("user", &name, names.chain(["a number".to_owned()]).collect())
-    })
+/// Parses a `user` key into a user ID. The value is either a number, or the name of an account that exists on the
+/// simulated machines.
+fn read_user_id(spot: &Spot<'_, '_>) -> Result<u32, PlanError> {
+    let name = read_scalar(spot)?;
+    if let Some((_, id)) = machine::users().find(|(account, _)| *account == name) {
+        return Ok(id);
+    }
+    if let Ok(id) = name.parse::<u16>() {
+        return Ok(u32::from(id));
+    }
+    let accounts = machine::users().map(|(account, _)| account.to_owned());
+    Err(spot.unknown("user", &name, accounts.chain(["a number".to_owned()]).collect()))
 }
 
-/// A string, or a number or boolean as it stands in the file.
-pub fn word(spot: &Spot<'_, '_>) -> Result<String, PlanError> {
+/// Reads a TOML string, number or boolean as text. Numbers and booleans keep the spelling that they have in the file.
+pub fn read_scalar(spot: &Spot<'_, '_>) -> Result<String, PlanError> {
     let value = spot.value.get_ref();
     if value.is_integer() || value.is_float() || value.is_bool() {
         return Ok(spot.context.text[spot.value.span()].to_owned());
@@ -127,20 +141,22 @@ pub fn word(spot: &Spot<'_, '_>) -> Result<String, PlanError> {
     String::read(spot)
 }
 
-/// A list of texts that are not empty.
-pub fn texts(spot: Option<Spot<'_, '_>>) -> Result<Vec<String>, PlanError> {
-    list(spot, |item| match item.text("a text")? {
+/// Parses an optional key that holds one string or a list of strings, usually patterns such as `alarms`. Rejects blank
+/// strings, which would match everything.
+pub fn read_patterns(spot: Option<Spot<'_, '_>>) -> Result<Vec<String>, PlanError> {
+    read_list(spot, |item| match item.text("a text")? {
         text if text.trim().is_empty() => Err(item.wrong_value("an empty text matches everything")),
         text => Ok(text.to_owned()),
     })
 }
 
-/// The values of a list of texts. A single text counts as a list.
-pub fn list<T>(
+/// Parses each item of an optional list with `read_item`. A single string counts as a list of one item, and an absent
+/// key as an empty list.
+pub fn read_list<T>(
     spot: Option<Spot<'_, '_>>,
-    read: impl Fn(&Spot<'_, '_>) -> Result<T, PlanError>,
+    read_item: impl Fn(&Spot<'_, '_>) -> Result<T, PlanError>,
 ) -> Result<Vec<T>, PlanError> {
     let Some(spot) = spot else { return Ok(Vec::new()) };
     let items: Vec<_> = if spot.text("").is_ok() { vec![spot] } else { spot.items("a list of texts")?.collect() };
-    items.iter().map(read).collect()
+    items.iter().map(read_item).collect()
 }

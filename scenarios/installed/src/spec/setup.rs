@@ -1,4 +1,7 @@
-//! A system file as a part of a plan: how the plan reads and prints it, and which steps it allows.
+//! Implements the harness's `Setup` trait for [`SystemFile`].
+//!
+//! A plan embeds the text of its system file under the key `system`, and the file's directory under `folder`. This
+//! module reads and writes those keys, and checks that the plan's steps refer only to things that the file defines.
 
 use std::{fmt::Write as _, path::Path};
 
@@ -7,81 +10,89 @@ use harness::{
     system::{KnownEntry, Setup},
 };
 
-use super::{SystemFile, aliases, calls, choices, entries, files, kernel, operator, paths, present, secrets, test};
+use super::{SystemFile, aliases, calls, choices, entries, files, kernel, operator, paths, repin, secrets, test};
 
 impl Setup for SystemFile {
     const KEYS: &'static [&'static str] = &["folder", "system"];
     const KERNELS: Option<Kernels> = Some(kernel::KERNELS);
-    const STEP_ALIASES: &'static [(&'static str, &'static str)] = aliases::STEPS;
+    const STEP_ALIASES: &'static [(&'static str, &'static str)] = aliases::STEP_KINDS;
 
     fn read(plan: &Fields<'_, '_>) -> Result<Self, PlanError> {
-        let folder: String = plan.optional("folder")?.unwrap_or_else(|| ".".to_owned());
+        let directory: String = plan.optional("folder")?.unwrap_or_else(|| ".".to_owned());
         let text: String = plan.required("system", None)?;
         let spot = plan.spot("system").expect("it was just read");
-        Self::read_text(&text, &folder, false).map_err(|error| {
+        Self::read_text(&text, &directory, false).map_err(|error| {
             let place = error.place;
             let problem = error.problem;
             spot.error(Problem::Conflict(format!("the system file in this plan, {place}: {problem}")))
         })
     }
 
+    /// Returns one scenario for each admin table that random plans run, and `upgrade-rollback` if a node can upgrade.
     fn scenarios(&self) -> Vec<String> {
-        let operator = &self.operator;
-        let admins = operator.admins.iter().filter(|admin| admin.is_drawn).map(|admin| admin.name.clone());
-        admins
-            .chain(self.nodes.iter().any(|node| node.upgrade.is_some()).then(|| operator::UPGRADE.to_owned()))
-            .collect()
+        let admins = self.operator.admins.iter().filter(|admin| admin.is_drawn);
+        let mut scenarios: Vec<String> = admins.map(|admin| admin.name.clone()).collect();
+        if self.nodes.iter().any(|node| node.upgrade.is_some()) {
+            scenarios.push(operator::UPGRADE.to_owned());
+        }
+        scenarios
     }
 
     fn check_steps(&self, steps: &[Fields<'_, '_>]) -> Result<(), PlanError> {
-        let operator = &self.operator;
-        if let Some(step) = steps.first().filter(|_| self.lone_test().is_some()) {
+        if let Some(step) = steps.first()
+            && self.lone_test().is_some()
+        {
             return Err(step.error(Problem::Conflict("steps need a system; a test alone has only knobs".to_owned())));
         }
-        let roles = operator.roles.iter().map(|(name, _)| name.clone());
-        let targets: Vec<String> = self
-            .nodes()
-            .into_iter()
-            .chain(roles)
-            .chain([operator::SAME.to_owned()])
-            .chain(operator::BY_TRAFFIC.map(str::to_owned))
-            .collect();
-        let admins: Vec<&str> = operator.admins.iter().map(|admin| &admin.name[..]).collect();
+
+        let operator = &self.operator;
+        let mut targets = self.nodes();
+        targets.extend(operator.roles.iter().map(|(name, _)| name.clone()));
+        targets.push(operator::SAME.to_owned());
+        targets.extend(operator::BY_TRAFFIC.map(str::to_owned));
+        let admin_names: Vec<&str> = operator.admins.iter().map(|admin| admin.name.as_str()).collect();
+
         for step in steps {
-            step.spot("node").map(|spot| spot.word("node", &targets)).transpose()?;
-            let is_admin = step.spot("do").is_some_and(|spot| spot.text("") == Ok("admin"));
-            step.spot("do").map(|spot| demand_table(&spot, operator)).transpose()?;
-            step.spot("name").filter(|_| is_admin).map(|spot| spot.word("admin table", &admins)).transpose()?;
+            if let Some(node) = step.spot("node") {
+                node.word("node", &targets)?;
+            }
+            let Some(kind) = step.spot("do") else { continue };
+            require_table_for_step(&kind, operator)?;
+            if kind.text("") == Ok("admin")
+                && let Some(name) = step.spot("name")
+            {
+                name.word("admin table", &admin_names)?;
+            }
         }
-        calls::check(steps)?;
-        entries::check(steps)
+        calls::validate_steps(steps)?;
+        entries::validate_steps(steps)
     }
 
     fn with_paths(&self, path: Option<&Path>, upgrade: Option<&Path>) -> Result<Self, String> {
-        paths::add(self, path, upgrade).map_err(|error| error.to_string())
+        paths::append_table(self, path, upgrade).map_err(|error| error.to_string())
     }
 
     fn renewed(&self, path: Option<&Path>, upgrade: Option<&Path>) -> Result<Self, String> {
-        present::renewed(self, path, upgrade).map_err(|error| error.to_string())
+        repin::to_current(self, path, upgrade).map_err(|error| error.to_string())
     }
 
     fn outdated(&self) -> Vec<String> {
-        let of_shell = self.shell().map(test::Shell::changes).unwrap_or_default();
-        [present::moved_images(self), secrets::changes(self), of_shell].concat()
+        let shell_changes = self.shell().map(test::Shell::changed_variable_messages).unwrap_or_default();
+        [repin::outdated_image_messages(self), secrets::changed_variable_messages(self), shell_changes].concat()
     }
 
-    fn in_folder(&self, folder: &Path) -> Option<Self> {
+    fn in_folder(&self, directory: &Path) -> Option<Self> {
         let mut moved = self.clone();
-        moved.folder = folder.to_string_lossy().into_owned();
+        moved.folder = directory.to_string_lossy().into_owned();
         Some(moved)
     }
 
     fn surroundings(&self) -> Option<(&'static str, String)> {
-        files::listing(&self.text, Path::new(&self.folder))
+        files::listing_for_workers(&self.text, Path::new(&self.folder))
     }
 
-    fn other_choices(&self, drawn: &Self) -> Vec<(String, Vec<Self>)> {
-        choices::others(self, drawn)
+    fn other_choices(&self, picked: &Self) -> Vec<(String, Vec<Self>)> {
+        choices::alternatives(self, picked)
     }
 
     fn with_choices_of(&self, other: &Self) -> Self {
@@ -89,12 +100,9 @@ impl Setup for SystemFile {
     }
 
     fn write(&self, key: &str, out: &mut String) {
-        let is_literal = |c: char| c == '\n' || c == '\t' || !c.is_control();
         match key {
             "folder" if self.folder != "." => quote(&self.folder, out),
-            "system"
-                if !self.text.contains("'''") && !self.text.ends_with('\'') && self.text.chars().all(is_literal) =>
-            {
+            "system" if fits_literal_string(&self.text) => {
                 write!(out, "'''\n{}'''", self.text).expect("a String takes every write");
             }
             "system" => quote(&self.text, out),
@@ -110,8 +118,8 @@ impl Setup for SystemFile {
         self.nodes().into_iter().chain(self.clients()).collect()
     }
 
-    /// The text has the digests of the images, and hashes of the variables of a compose file. The shards of a campaign
-    /// run in different shells.
+    /// Returns the system file's text, which already covers the digests of the images and the hashes of compose
+    /// variables. The `[shell]` table is left out, because the shards of a campaign run in different shells.
     fn identity(&self) -> String {
         test::without_table(&self.text)
     }
@@ -125,12 +133,19 @@ impl Setup for SystemFile {
     }
 
     fn field_values(&self, fact: &str, field: &str) -> Option<Vec<String>> {
-        super::field_values::of(self, fact, field)
+        super::field_values::possible_values(self, fact, field)
     }
 }
 
-/// Refuses a kind of step for which the system file lacks a table.
-fn demand_table(kind: &Spot<'_, '_>, operator: &operator::Operator) -> Result<(), PlanError> {
+/// Whether `text` can be written unescaped as a TOML multi-line literal string, which keeps a plan readable.
+fn fits_literal_string(text: &str) -> bool {
+    let needs_no_escape = |c: char| c == '\n' || c == '\t' || !c.is_control();
+    !text.contains("'''") && !text.ends_with('\'') && text.chars().all(needs_no_escape)
+}
+
+/// Rejects a plan step that needs `[workload.operations]` or an invariant with `survives`, if the system file lacks it.
+/// `kind` is the step's `do` key.
+fn require_table_for_step(kind: &Spot<'_, '_>, operator: &operator::Operator) -> Result<(), PlanError> {
     match kind.text("") {
         Ok("apply" | "begin") if operator.operations.is_none() => {
             Err(kind.wrong_value("the system file has no `[workload.operations]`"))

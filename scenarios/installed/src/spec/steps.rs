@@ -1,4 +1,6 @@
-//! The steps of plans. They suit every system.
+//! The steps that a plan for installed programs can contain: faults, admin commands, waits and checks.
+//!
+//! They work with any system file. The doc comments inside `actions!` are shown to users, in the list of steps.
 
 pub use harness::isolated::DiskFault;
 use harness::plan::{Action as _, Endpoint, Nanos, Ratio, Sides, SignedNanos, Size};
@@ -7,29 +9,31 @@ use machine::disk::DiskModel;
 use super::operations::{Line, Lines};
 
 harness::closed_list! {
-    /// A kind of damage to a file.
+    /// The way in which a `damage` step corrupts a file.
     Damage, "kind of damage", "bit|zeros|garbage" {
         /// One bit flips.
         Bit = "bit",
-        /// A block of 4 KiB becomes zeros.
+        /// A block of 4 KiB is overwritten with zeros.
         Zeros = "zeros",
-        /// A block gets other bytes.
+        /// A block is overwritten with other bytes.
         Garbage = "garbage",
     }
-    /// The links that the step `isolate` cuts.
+    /// Selects the network links that an `isolate` step cuts around its target machine.
     Isolation, "kind of isolation", "alone|with-clients|deaf|mute|one-link" {
-        /// Those between the machine and the other nodes.
+        /// Cuts the links between the target and the other nodes, in both directions.
         Alone = "alone",
-        /// Also those between the clients and the other nodes.
+        /// Cuts the target off from the other nodes, and cuts the clients off from those nodes too.
         WithClients = "with-clients",
-        /// Only those from the other nodes to the machine.
+        /// Cuts only the links from the other nodes to the target, which can still send.
         Deaf = "deaf",
-        /// Only those from the machine to the other nodes.
+        /// Cuts only the links from the target to the other nodes, so it can still receive.
         Mute = "mute",
-        /// Only those between the machine and the busiest other node.
+        /// Cuts only the links between the target and the busiest other node.
         OneLink = "one-link",
     }
-    /// A kind of [`Action`].
+    // RENAME Kind -> StepKind
+    /// The kind of a plan step, which is the value of its `do` key. It mirrors the variants of [`Action`], without
+    /// their fields and in the same order.
     Kind, "kind of step", "the value of `do`" {
         Kill = "kill",
         Restart = "restart",
@@ -69,27 +73,32 @@ harness::closed_list! {
 }
 
 impl Kind {
-    /// Whether a step of this kind only orders, checks or counts the others.
+    /// Whether this kind of step is neither a fault nor an admin command. Such steps wait, pace the clients, end
+    /// faults, run checks, or apply operations.
     pub const fn is_passive(self) -> bool {
         use Kind::*;
         matches!(self, Mark | Check | Ask | Work | Idle | Heal | Count | Await | Finish) || self.is_of_state()
     }
 
-    /// Whether a step of this kind reads the states that survive, or applies operations without a model.
+    // RENAME is_of_state -> is_state_step
+    /// Whether this kind of step belongs to the check that state survives faults: it applies operations from
+    /// `[workload.operations]`, or reads or compares the output of the invariants with `survives`.
     pub const fn is_of_state(self) -> bool {
         matches!(self, Self::Apply | Self::Begin | Self::ReadState | Self::CompareState)
     }
 
-    /// Whether a step of this kind has a time for which its effect lasts.
+    // RENAME lasts -> has_duration
+    /// Whether this kind of step has a duration, which is its `for` or `down` field.
     pub fn lasts(self) -> bool {
-        let fields = Action::KINDS.iter().filter(|kind| kind.name == self.as_str()).flat_map(|kind| kind.fields);
-        fields.into_iter().any(|field| ["for", "down"].contains(&field.name))
+        let mut fields = Action::KINDS.iter().filter(|kind| kind.name == self.as_str()).flat_map(|kind| kind.fields);
+        fields.any(|field| ["for", "down"].contains(&field.name))
     }
 }
 
-// The system file knows these names, so `check_steps` of the description refuses wrong ones.
+// Only the system file knows which names are valid, so `SystemFile::check_steps` rejects unknown ones.
 harness::checked_names! {
-    /// A machine, a role, `busiest`, `second-busiest`, or `same`: that of the awaited fact or of the earlier step.
+    /// The `node` field of a step, which selects a machine. It is the name of a machine or a role, `busiest`,
+    /// `second-busiest`, or `same` for the machine of the awaited event or of the earlier step.
     Target, "node, role or same", |spot| spot.text("the name of a node")?,
         |draw| draw.stream.pick(draw.nodes).cloned().unwrap_or_default();
 }
@@ -328,7 +337,7 @@ harness::actions! {
 }
 
 impl Action {
-    /// The operations without a model that the step applies.
+    /// Returns the operations that an `apply` or `begin` step passes to the `apply` command. Other steps have none.
     pub fn operations(&self) -> &[Line] {
         match self {
             Self::Apply { operations } => &operations.0,
@@ -337,12 +346,14 @@ impl Action {
         }
     }
 
-    /// The kind of this action.
+    // RENAME sort -> step_kind
+    /// Returns the kind of this step as an enum. `kind` returns the same as a string.
     pub fn sort(&self) -> Kind {
         *Kind::ALL.iter().find(|kind| kind.as_str() == self.kind()).expect("each action has its kind")
     }
 
-    /// Returns the step with this machine in place of the role or the other name by which it has chosen one.
+    /// Returns a copy of this fault or admin step that targets `machine` by name, instead of through a role or a
+    /// keyword such as `busiest`. Other steps, and an `admin` step without a `node`, are returned unchanged.
     pub fn aimed_at(&self, machine: &str) -> Self {
         use Action::*;
         let mut action = self.clone();
@@ -365,7 +376,9 @@ impl Action {
         action
     }
 
-    /// The time for which the effect of the step lasts, if it has one.
+    // RENAME lasting_mut -> fault_duration_mut
+    /// Returns a fault's duration, which is its `for` or `down` field. Returns `None` for a fault without one, and for
+    /// steps that are not faults.
     pub fn lasting_mut(&mut self) -> Option<&mut Nanos> {
         use Action::*;
         match self {
@@ -382,14 +395,14 @@ impl Action {
         }
     }
 
-    /// The kind of the step and its fields, as timelines show them.
+    /// Formats the kind of the step and its fields for a timeline.
     pub fn in_words(&self) -> String {
         let mut text = self.kind().to_owned();
         self.write(&mut text);
         text
     }
 
-    /// The machine that the step names, if it is about one.
+    /// Returns the step's `node` field, or `None` if it has none or leaves it unset.
     pub fn target(&self) -> Option<&Target> {
         use Action::*;
         match self {
@@ -414,13 +427,13 @@ impl Action {
     }
 }
 
-/// Whether a plan has a step `check`.
+/// Whether a plan contains a `check` step, which pauses the clients to verify the data in mid-run.
 pub fn has_check(plan: &harness::Plan<super::Installed>) -> bool {
     plan.steps.iter().any(|step| matches!(step.action, Action::Check { .. }))
 }
 
-/// The names of all kinds of steps.
-pub fn kinds() -> Vec<&'static str> {
+/// Returns the name of each kind of step, as written in the `do` key.
+pub fn kind_names() -> Vec<&'static str> {
     Action::KINDS.iter().map(|kind| kind.name).collect()
 }
 
@@ -429,7 +442,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_action_has_its_kind() {
-        assert_eq!(Kind::ALL.iter().map(|kind| kind.as_str()).collect::<Vec<_>>(), kinds());
+    fn step_kinds_match_the_actions() {
+        assert_eq!(Kind::ALL.iter().map(|kind| kind.as_str()).collect::<Vec<_>>(), kind_names());
     }
 }

@@ -1,27 +1,32 @@
-//! The names of everything that the evidence of a run is about, with their words.
+//! The *terms* in which runs record their evidence, and the English text for each of them.
 //!
-//! Plans and corpora keep the kind of a term and its names, so a kind never changes. Its words may, if the earlier
-//! ones move to `released`. In the words, `{0}` stands for the first name, and so on.
+//! Evidence says what a run exercised, what it could not check, and why. It is stored as data: a term is a kind, such
+//! as `admin`, plus the names that it refers to, such as `compact`. Summaries turn it into text with the row's
+//! template, in which `{0}` stands for the first name, and so on.
+//!
+//! Plans and corpora store terms, so a kind must never change. A template may be reworded, but its released text must
+//! then move to `released`, because `--json` keeps using it.
 
 mod released;
 
 use harness::evidence::Term;
 
-/// Makes an enum for each table. A row has the variant, its kind, and its words.
+/// Defines one enum for each table of terms, and collects all rows in `TEMPLATES`. A row has the variant, the kind
+/// under which its terms are stored, and the template for their text.
 macro_rules! terms {
-    ($($(#[$doc:meta])* $table:ident { $($(#[$row_doc:meta])* $variant:ident $kind:literal $words:literal,)* })*) => {
+    ($($(#[$doc:meta])* $table:ident { $($(#[$row_doc:meta])* $variant:ident $kind:literal $template:literal,)* })*) => {
         $(
             $(#[$doc])*
             #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
             pub enum $table { $($(#[$row_doc])* $variant,)* }
 
             impl $table {
-                /// The term with these names.
+                /// Builds a term of this kind. `names` fill the placeholders in its template.
                 pub fn with(self, names: &[&str]) -> Term {
                     Term::new(match self { $(Self::$variant => $kind,)* }, names)
                 }
 
-                /// The row of a term, if it is in this table.
+                /// Returns the variant for the kind of `term`, or `None` if that kind belongs to another table.
                 #[allow(dead_code, reason = "some tables are only written")]
                 pub fn of_term(term: &Term) -> Option<Self> {
                     match term.kind() { $($kind => Some(Self::$variant),)* _ => None }
@@ -35,71 +40,84 @@ macro_rules! terms {
             }
         )*
 
-        /// The kind and the words of each row.
-        const ROWS: &[(&str, &str)] = &[$($(($kind, $words),)*)*];
+        /// The kind of every term, and the template for its text, in which `{0}` stands for the first name.
+        const TEMPLATES: &[(&str, &str)] = &[$($(($kind, $template),)*)*];
     };
 }
 
 terms! {
-    /// A sort of obligation, by the evidence that meets it.
+    // RENAME Sort -> ObligationKind
+    /// The kinds of obligations, which are the things that at least one run must exercise before a pass counts. Each
+    /// variant says what meets it.
     Sort {
-        /// The checker of the workload has checked a result.
+        /// The workload's checker checked at least one result.
         Workload "workload" "the workload `{0}`",
-        /// A function of a workload, or an operation on keys, has gone on working after the trial.
+        /// A workload's function, or a key operation, kept working after the trial (the fault-free first phase of a
+        /// run).
         Function "function" "the function `{0}` of `{1}`",
-        /// An `acquire` has found the lease held.
+        /// In the lease workload, an `acquire` found the lease already taken.
         Exclusion "exclusion" "the exclusion in the workload `{0}`",
-        /// The workload was checked in a run with this admin table, or with an upgrade.
+        /// The workload was checked in a run that also included this admin table, or an upgrade.
         Pair "pair" "`{1}` with the workload `{0}`",
-        /// A plan has had the operations in this file.
+        /// A plan used the operations from this file of `[workload.operations]`.
         Input "input" "the file of operations `{0}`",
-        /// A `cas` with a wrong value was refused, in a history whose order was checked.
+        /// A `cas` with a wrong expected value was rejected, in a history that was checked for linearizability.
         Comparison "comparison" "the comparison of `cas`",
-        /// The output of `dump` was compared with the operations.
+        /// The output of the client's `dump` command was compared with the key operations.
         Dump "dump" "`dump`",
-        /// The machines that have each key were counted. The name is the value of `copies`.
+        // RENAME Copies -> ReplicaCount
+        /// The replicas of each key were counted. The term's name is the value of the `copies` key.
         Copies "copy-count" "`copies = {0}`",
-        /// `verify` has given its verdict.
+        /// The client's `verify` command ran and gave a verdict.
         Verify "verify" "`verify`",
-        /// A client with its own checks, `verify` or a singleton driver has worked after the first fault.
+        // RENAME Test -> CheckUnderFaults
+        /// A client with its own checks, `verify`, or a test template's singleton driver was active after the first
+        /// fault.
         Test "test" "the test under faults",
-        /// The command of the table `test` has ended.
+        /// The user's test command in `[test]` exited.
         OwnTest "own-test" "the test",
-        /// The last step of an admin table has succeeded.
+        /// The last step of this admin table succeeded.
         Admin "admin" "the admin table `{0}`",
-        /// The answers that a property of an invariant needs were compared.
+        /// The invariant returned enough output to check this property, such as two numbers for `never-falls`.
         Invariant "invariant" "the invariant `{0}`, as `{1}`",
-        /// A step has asked for the role, and got a machine.
+        /// A step resolved this role to a machine.
         Role "role" "the role `{0}`",
-        /// A pattern of `logs` has matched a file.
+        /// This pattern in a node's `logs` key matched a file.
         Logs "logs" "the log files `{0}` of `{1}`",
-        /// A pattern of `damage` has matched a file with data.
+        // RENAME Pattern -> DamagePattern
+        /// This pattern in a node's `damage` key matched a file that contains data.
         Pattern "pattern" "the pattern `{0}` in `damage` of `{1}`",
-        /// A file that matches a pattern of `damage` was damaged.
+        /// A file that matches this pattern in a node's `damage` key was corrupted.
         Damage "damage" "damage to `{0}` of `{1}`",
-        /// A spare machine has started.
+        /// A spare machine from this node table started.
         Spare "spare" "the spare machine `{0}`",
-        /// A machine was ready in the other release.
+        /// A machine from this node table became ready after an upgrade.
         Upgrade "upgrade" "the other release of `{0}`",
-        /// A machine was ready in the first release again.
+        /// A machine from this node table became ready after a rollback to the first release.
         Rollback "rollback" "the rollback of `{0}`",
-        /// The server of a node has come from the directory of a release, and differs from that of the other one.
+        // RENAME Folder -> ReleaseDirectory
+        /// A node's server was loaded from this `--path` or `--upgrade-path` directory, and differs from the other
+        /// release's.
         Folder "release-in" "the release in {0}",
-        /// A command of a test template has ended by itself, after the first one.
+        /// Some command of an Antithesis test template exited on its own, after the first one.
         Template "templates" "the test templates",
-        /// This command of a template has ended by itself.
+        /// This command of an Antithesis test template exited on its own.
         Command "test-command" "the test command `{0}`",
-        /// No recording run has had a violation that is not known. Only the lack of this is reported.
+        /// No recording run (a run that collects targets for faults) hit a violation, other than a known one. It is
+        /// reported only if unmet.
         Recording "recording" "the recording run",
-        /// A recording run has seen this situation to its end. Only the lack of this is reported.
+        /// A recording run observed this situation, such as startup or an admin command, to its end. It is reported
+        /// only if unmet.
         Situation "situation" "all crash points of `{0}`",
-        /// A word of `--focus` names something that the search can aim at. Only the lack of this is reported.
+        /// This `--focus` word matches something that the search can target. It is reported only if unmet.
         Focus "focus" "the focus `{0}`",
-        /// A fault of this kind has taken effect. A fault of the disk must also have let a call fail.
+        /// A fault of this kind took effect. A disk fault must also have made a call fail.
         Fault "fault" "the fault `{0}`",
     }
 
-    /// The reason why a run has not met an obligation.
+    // RENAME Why -> UnmetReason
+    /// The reasons why an obligation (something that a run must exercise) was not met. The summary prints the reason
+    /// after the obligation.
     Why {
         NotDrawn "not-drawn" "no plan included it",
         NoResult "no-result" "none of its results was checked",
@@ -164,7 +182,8 @@ terms! {
         NoKey "no-key" "no node sets `{0}`; add it, or remove this fault",
     }
 
-    /// Something that a run could not check.
+    // RENAME Gap -> CoverageGap
+    /// The things that a run may be unable to check, such as stale reads. The summary lists them as not checked.
     Gap {
         Root "as-root"
             "the programs as root (they fail to start, so they ran as `user`; set `user` to skip that attempt)",
@@ -244,8 +263,12 @@ terms! {
         KeptNoWrite "kept-no-write" "the workload's writes before `{0}`, in runs where no read of the {1} returned one",
     }
 
-    /// An excuse. The name of its term is that of the admin table, or the kind of the machine. The term of `restart`
-    /// also has the value of that key.
+    // RENAME Relaxed -> ExcuseTerm
+    /// The excuses, which are events that relax one rule of a checker. For example, a server may exit after a disk
+    /// error.
+    ///
+    /// The term's first name is usually that of an admin table or a node table. The term for `RestartPolicy` also holds
+    /// the value of the node's `restart` key.
     Relaxed {
         Loss "loss" "lost writes: `{0}` may lose them",
         EmptyDisk "empty-disk" "earlier answers of `{0}` to invariants: it lost its disk",
@@ -263,7 +286,8 @@ terms! {
         EarlyEnd "early-end" "late failures, in runs that ended early: `without = [\"early-ends\"]` checks them",
     }
 
-    /// Something that a failure may need, and that is no obligation.
+    /// The conditions that a failure may depend on, other than obligations. A saved plan records them, and a later pass
+    /// counts as a fix only if its run met them too.
     Need {
         Choice "choice" "the choice `{0} = {1}`",
         Count "count" "the choice `{0} count = {1}`",
@@ -290,24 +314,30 @@ terms! {
     }
 }
 
-/// Returns the words for a term of any table.
+// RENAME words -> describe
+/// Formats a term from the evidence as English text for the user. Returns `None` if its kind is unknown.
 pub fn words(term: &Term) -> Option<String> {
-    words_in(ROWS, term)
+    fill_template(TEMPLATES, term)
 }
 
-/// Returns the words that `--json` has for a term in its released keys.
+// RENAME released_words -> describe_as_released
+/// Formats a term from the evidence in its released wording, which must stay stable because `--json` uses it as a key.
+/// Returns `None` if its kind is unknown.
 pub fn released_words(term: &Term) -> Option<String> {
-    words_in(released::ROWS, term).or_else(|| words(term))
+    fill_template(released::TEMPLATES, term).or_else(|| words(term))
 }
 
-fn words_in(rows: &[(&str, &str)], term: &Term) -> Option<String> {
-    let (_, words) = rows.iter().find(|(kind, _)| *kind == term.kind())?;
-    // A name may look like the place of another one, so each part of the words is read once.
-    let mut parts = words.split('{');
-    let mut text = parts.next()?.to_owned();
-    for part in parts {
-        let (position, rest) = part.split_once('}')?;
-        text.extend([term.name(position.parse().ok()?), rest]);
+/// Looks up the template for the kind of `term` in `templates`, and replaces `{0}`, `{1}` and so on with the term's
+/// names. Returns `None` if there is no such template, or if it is malformed.
+fn fill_template(templates: &[(&str, &str)], term: &Term) -> Option<String> {
+    let (_, template) = templates.iter().find(|(kind, _)| *kind == term.kind())?;
+    // Substitute in a single pass, because a name may itself look like a placeholder.
+    let mut segments = template.split('{');
+    let mut text = segments.next()?.to_owned();
+    for segment in segments {
+        let (index, literal) = segment.split_once('}')?;
+        text += term.name(index.parse().ok()?);
+        text += literal;
     }
     Some(text)
 }
@@ -317,12 +347,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_kind_has_one_row_with_words() {
-        for (position, (kind, _)) in ROWS.iter().enumerate() {
-            assert!(ROWS[..position].iter().all(|(other, _)| other != kind), "two rows have the kind `{kind}`");
+    fn each_kind_has_exactly_one_valid_template() {
+        for (position, (kind, _)) in TEMPLATES.iter().enumerate() {
+            assert!(TEMPLATES[..position].iter().all(|(other, _)| other != kind), "two rows have the kind `{kind}`");
             assert!(words(&Term::new(kind, &[])).is_some(), "the words of `{kind}` have a wrong place");
         }
-        assert!(released::ROWS.iter().all(|(kind, _)| ROWS.iter().any(|(own, _)| own == kind)));
+        assert!(released::TEMPLATES.iter().all(|(kind, _)| TEMPLATES.iter().any(|(current, _)| current == kind)));
         let no_client = released_words(&Gap::NoClient.into());
         assert_eq!(no_client.as_deref(), Some("the data: the system file has no client"));
         assert_eq!(words(&Sort::Pair.with(&["{1}", "a"])).as_deref(), Some("`a` with the workload `{1}`"));

@@ -1,7 +1,7 @@
-//! The table `[test]`: a test that a team already has, such as `pytest`.
+//! The `[test]` table, which runs a test suite that the user already has, such as `pytest`.
 //!
-//! Without any `[node]`, the test is the only program of its machine, and starts its own servers. Otherwise it runs on
-//! the machine of the first client, after the faults.
+//! In a file without any `[node]`, the test is *standalone*: it is the only program on its machine, and starts any
+//! servers itself. Otherwise, it runs on the first client's machine after the faults end.
 
 mod harmless;
 mod shell;
@@ -11,7 +11,7 @@ use std::path::Path;
 use harness::{
     Plan,
     cli::called::word,
-    plan::{Field as _, Fields, Knob, Nanos, PlanError, Problem},
+    plan::{Field as _, Fields, Knob, Nanos, PlanError, Problem, Spot},
     system::KnownEntry,
 };
 use machine::kernel::delays::GROUPINGS;
@@ -22,170 +22,239 @@ pub use self::{
 };
 use super::{
     Installed, keys, knobs,
-    settings::{Variables, environment, texts},
+    settings::{Variables, read_env, read_patterns},
 };
 
-/// The name of the machine of a test without a system.
+/// The hostname of the machine that runs a standalone test, which is one without any `[node]`.
 pub const MACHINE: &str = "test";
 
-/// The variable with the directory in which the test sees its project.
+/// The environment variable that tells a test the path of its project directory.
 pub const PROJECT: &str = "PROJECT";
 
-/// The key with which `reenact test` marks a table that it adds to a system file with `known` entries. That table
-/// always has `surroundings`, so nothing else shows that the entries may have been written for release 0.5.0.
+/// The `[test]` key that makes `known` entries follow the matching rules of release 0.5.0.
+///
+/// `reenact test` sets it when it adds a `[test]` table to a system file that has `known` entries. That table always
+/// has `surroundings`, so nothing else would show that the entries may have been written for that release.
 pub const OLD_KNOWN_RULES: &str = "old-known-rules";
 
-/// The default of `timeout`. It is longer than the ten minutes after which Go ends a test and prints its stacks.
-const TIMEOUT: Nanos = Nanos::secs(900);
+/// The default for a test's `timeout`. It exceeds the ten minutes after which Go aborts a test and prints its stacks.
+const DEFAULT_TIMEOUT: Nanos = Nanos::secs(900);
 
-/// The default of the longest delay.
-const DELAY: Nanos = Nanos::millis(300);
+/// The default for a test's `delay`, the longest time for which plans delay a thread or a sync.
+const DEFAULT_DELAY: Nanos = Nanos::millis(300);
 
-/// The tables that need a system. `OF_RUN` has the only keys of `[run]` that a test without a system may have.
-const OF_SYSTEM: [&str; 7] = ["images", "client", "workload", "role", "admin", "invariant", "path"];
-const OF_RUN: [&str; 5] = ["date", "alarms", "known", "disk-space", "log-space"];
+/// The top-level tables that are allowed only in a file with a `[node]`, and so not next to a standalone test.
+const TABLES_REQUIRING_NODES: [&str; 7] = ["images", "client", "workload", "role", "admin", "invariant", "path"];
 
-/// A test.
+/// The only keys that `[run]` may contain in a file with a standalone test, which is one without any `[node]`.
+const STANDALONE_RUN_KEYS: [&str; 5] = ["date", "alarms", "known", "disk-space", "log-space"];
+
+// RENAME LEFT_OUT -> LEFT_OUT_KNOBS
+/// The knobs in which `shrink` records which groups of thread delays it removed. Delays are grouped in several
+/// independent ways, and each knob is the bit mask for one of them.
+pub const LEFT_OUT: [Knob<u64>; GROUPINGS] = [knobs::LEFT_OUT_1, knobs::LEFT_OUT_2, knobs::LEFT_OUT_3];
+
+/// The `[test]` table: the user's own test command, and the settings for running it.
 #[derive(Clone, Debug)]
 pub struct Test {
-    /// The command of the test, for the shell.
+    // RENAME line -> command_line
+    /// The test's command as a shell command line. If the file gives a list, this is its words, quoted and joined.
     pub line: String,
-    /// The words of the test's command, if the file has it as a list.
+    // RENAME words -> command_words
+    /// The program and its arguments, if the file gives `command` as a list. Otherwise, this is empty.
     pub words: Vec<String>,
-    /// The path at which the test sees the project, beside the real one.
+    /// The path at which the test sees its copy of the project. It defaults to the directory that `[shell]` recorded,
+    /// and otherwise to the project's real path.
     pub directory: Option<String>,
+    /// The `env` key: additional environment variables for the test.
     pub env: Variables,
-    /// The simulated time after which the test has failed.
+    /// The simulated time after which the test counts as failed.
     pub timeout: Nanos,
-    /// The longest delay that plans draw.
+    /// The longest time for which random plans delay a thread or a sync.
     pub delay: Nanos,
-    /// Whether the file has no system.
+    // RENAME is_alone -> is_standalone
+    /// Whether the file has no `[node]`, so that the test is the only program.
     pub is_alone: bool,
+    // RENAME surroundings -> environment_mode
+    /// The `surroundings` key, which says whether the test runs in the user's environment or isolated from it.
     pub surroundings: Surroundings,
-    /// The surroundings of the shell, once they are recorded.
+    /// The user's environment, from the `[shell]` table. It is present only with `surroundings = "shell"`.
     pub shell: Option<Shell>,
-    /// The pattern of its reports in JUnit's XML or in TAP, or `-` for TAP in its output.
+    /// A pattern for the test's JUnit XML or TAP reports, or `-` if it prints TAP to its output.
     pub results: Option<String>,
-    /// The fingerprints of the failures that the baseline has shown to be no fault of the test.
+    // RENAME differences -> baseline_differences
+    /// Fingerprints of failures to ignore. The baseline, a comparison with an unsimulated run, showed that they are not
+    /// the test's fault.
     pub differences: Vec<String>,
-    /// Whether `known` entries also match a prefix of a case's name, and its short name.
+    /// Whether `known` entries follow the rules of release 0.5.0, and so also match the short name of a test case, or a
+    /// prefix of its name.
     pub has_old_known_rules: bool,
 }
 
-/// The things that a test sees.
+// RENAME Surroundings -> EnvironmentMode
+/// The environment in which a user's test runs, as selected by the `surroundings` key in `[test]`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Surroundings {
-    /// The user, the variables and the files of the shell.
+    /// The test runs with the user ID, environment variables and files of the user's shell.
     Shell,
-    /// Root, the variables of `env`, and an empty home directory.
+    /// The test runs as root, with an empty home directory and the variables in `env`.
     Isolated,
-    /// The same, for a table without the key. As up to release 0.5.0, its runner is not asked for results.
+    /// The table sets neither `surroundings` nor `results`, so it behaves as it did up to release 0.5.0: the test is
+    /// isolated, and Reenact does not ask its runner for the results of individual cases.
     Released,
 }
 
 impl Test {
-    /// Reads the table, if the file has it.
+    /// Parses the `[test]` table, if the file has one, together with the `[shell]` and `[baseline]` tables that Reenact
+    /// adds for it.
     pub fn read(file: &Fields<'_, '_>) -> Result<Option<Self>, PlanError> {
         let Some(spot) = file.spot("test") else { return Ok(None) };
-        let (table, is_alone) = (spot.fields("the test")?, file.spot("node").is_none());
-        table.only(&keys::of("test"))?;
-        let words = match table.spot("command").filter(|spot| spot.text("").is_err()) {
-            Some(spot) => spot.items("a command")?.map(|word| String::read(&word)).collect::<Result<_, _>>()?,
-            None => Vec::new(),
+        let table = spot.fields("the test")?;
+        table.only(&keys::in_table("test"))?;
+
+        let command_words = read_command_words(&table)?;
+        let command_line = if command_words.is_empty() {
+            table.required("command", Some("command = \"pytest\""))?
+        } else {
+            line(&command_words)
         };
-        let line = match words.is_empty() {
-            true => table.required("command", Some("command = \"pytest\""))?,
-            false => line(&words),
-        };
-        if line.trim().is_empty() || line.contains('\0') {
+        if command_line.trim().is_empty() || command_line.contains('\0') {
             return Err(spot.wrong_value("`command` must be a command, or the test would check nothing"));
         }
+
         let directory: Option<String> = table.optional("directory")?;
         if directory.as_ref().is_some_and(|path| !path.starts_with('/') || path.contains('\0')) {
             return Err(spot.wrong_value("`directory` must begin with `/`"));
         }
-        if is_alone {
-            refuse_parts_of_system(file)?;
+
+        let is_standalone = file.spot("node").is_none();
+        if is_standalone {
+            reject_keys_requiring_nodes(file)?;
         }
-        let (timeout, delay) =
-            (table.optional("timeout")?.unwrap_or(TIMEOUT), table.optional("delay")?.unwrap_or(DELAY));
+
+        let timeout = table.optional("timeout")?.unwrap_or(DEFAULT_TIMEOUT);
+        let delay = table.optional("delay")?.unwrap_or(DEFAULT_DELAY);
         if delay > Nanos::secs(60) {
             return Err(spot.wrong_value("`delay` can be at most 60s"));
         }
-        let word = table.spot("surroundings").map(|spot| spot.word("value of `surroundings`", &["shell", "isolated"]));
+
         let results: Option<String> = table.optional("results")?;
-        let surroundings = match word.transpose()? {
-            Some("shell") => Surroundings::Shell,
-            None if results.is_none() => Surroundings::Released,
-            _ => Surroundings::Isolated,
-        };
+        let mode = read_environment_mode(table.spot("surroundings"), results.is_some())?;
         if results.as_ref().is_some_and(|pattern| pattern.trim().is_empty() || pattern.contains('\0')) {
             return Err(spot.wrong_value("`results` must name a report, or be `-` for TAP in the output"));
         }
-        let shell = file.spot(shell::TABLE).map(|spot| Shell::read(&spot)).transpose()?;
-        let shell = shell.filter(|_| surroundings == Surroundings::Shell);
+
+        let shell = file.spot(shell::TABLE_NAME).map(|spot| Shell::read(&spot)).transpose()?;
+        let shell = shell.filter(|_| mode == Surroundings::Shell);
         let directory = directory.or_else(|| shell.as_ref().map(|shell| shell.directory.clone()));
-        let baseline = file.spot("baseline").map(|spot| spot.fields("the table `baseline`")).transpose()?;
-        baseline.iter().try_for_each(|table| table.only(&["differences"]))?;
-        let differences = texts(baseline.and_then(|table| table.spot("differences")))?;
-        let env = environment(&table)?;
-        let has_old_known_rules = table.optional(OLD_KNOWN_RULES)?.unwrap_or(surroundings == Surroundings::Released);
+        let baseline_differences = read_baseline_differences(file)?;
+        let env = read_env(&table)?;
+        let has_old_known_rules = table.optional(OLD_KNOWN_RULES)?.unwrap_or(mode == Surroundings::Released);
+
         Ok(Some(Self {
-            line,
-            words,
+            line: command_line,
+            words: command_words,
             directory,
             env,
             timeout,
             delay,
-            is_alone,
-            surroundings,
+            is_alone: is_standalone,
+            surroundings: mode,
             shell,
             results,
-            differences,
+            differences: baseline_differences,
             has_old_known_rules,
         }))
     }
 
-    /// Returns the text of a system file with the present surroundings, if its test wants them and has none yet.
-    pub fn recorded(&self, text: &str, folder: &str) -> Option<String> {
-        let is_wanted = self.surroundings == Surroundings::Shell && self.shell.is_none();
-        is_wanted.then(|| format!("{}\n\n{}", text.trim_end(), shell::table(folder, self.is_alone)))
+    /// Returns the system file's `text` with a `[shell]` table appended, which records the environment of this process.
+    /// Returns `None` if the test does not use `surroundings = "shell"`, or if the file already has that table.
+    pub fn append_shell_table(&self, text: &str, directory: &str) -> Option<String> {
+        if self.surroundings != Surroundings::Shell || self.shell.is_some() {
+            return None;
+        }
+        Some(format!("{}\n\n{}", text.trim_end(), shell::record_environment(directory, self.is_alone)))
     }
 }
 
-/// Parses the entries of `known`. They follow the rules of release 0.5.0 if they may have been written for it.
-pub fn known(test: Option<&Test>, entries: &[String]) -> Vec<KnownEntry> {
-    let entries = entries.iter().map(|text| KnownEntry::parse(text));
-    match test.filter(|test| test.has_old_known_rules).map(|test| test.surroundings) {
-        None => entries.collect(),
-        Some(Surroundings::Released) => entries.map(KnownEntry::with_old_rules).collect(),
-        Some(_) => entries.map(KnownEntry::with_old_rules_for_short_names).collect(),
+/// Returns the words of the `command` key in `[test]` if it is a list. Returns none if it is a string, or is absent.
+fn read_command_words(table: &Fields<'_, '_>) -> Result<Vec<String>, PlanError> {
+    match table.spot("command") {
+        Some(spot) if spot.text("").is_err() => spot.items("a command")?.map(|word| String::read(&word)).collect(),
+        _ => Ok(Vec::new()),
     }
 }
 
-/// Returns the line for the shell that has these words.
-pub fn line(words: &[String]) -> String {
-    words.iter().map(|own| word(Path::new(own))).collect::<Vec<_>>().join(" ")
+/// Parses the optional `surroundings` key in `[test]`. Without it, the test is isolated. It also keeps the behaviour of
+/// release 0.5.0, unless the table has a `results` key.
+fn read_environment_mode(spot: Option<Spot<'_, '_>>, has_results: bool) -> Result<Surroundings, PlanError> {
+    let Some(spot) = spot else {
+        return Ok(if has_results { Surroundings::Isolated } else { Surroundings::Released });
+    };
+    match spot.word("value of `surroundings`", &["shell", "isolated"])? {
+        "shell" => Ok(Surroundings::Shell),
+        _ => Ok(Surroundings::Isolated),
+    }
 }
 
-fn refuse_parts_of_system(file: &Fields<'_, '_>) -> Result<(), PlanError> {
+/// Parses the `[baseline]` table, which `reenact test` adds after comparing the test with an unsimulated run. Returns
+/// the fingerprints of the failures that are not the test's fault.
+fn read_baseline_differences(file: &Fields<'_, '_>) -> Result<Vec<String>, PlanError> {
+    let Some(spot) = file.spot("baseline") else { return Ok(Vec::new()) };
+    let baseline = spot.fields("the table `baseline`")?;
+    baseline.only(&["differences"])?;
+    read_patterns(baseline.spot("differences"))
+}
+
+/// Rejects any table or `[run]` key that makes sense only with a `[node]`. It is called for a file that has just a
+/// test.
+fn reject_keys_requiring_nodes(file: &Fields<'_, '_>) -> Result<(), PlanError> {
     let run = file.spot("run").map(|spot| spot.fields("the table `run`")).transpose()?;
-    let of_run = run.iter().flat_map(|run| run.spots()).map(|(_, spot)| spot).find(|spot| !OF_RUN.contains(&spot.key));
-    match OF_SYSTEM.into_iter().find_map(|table| file.spot(table)).or(of_run) {
+    let mut run_keys = run.iter().flat_map(Fields::spots).map(|(_, spot)| spot);
+    let stray_run_key = run_keys.find(|spot| !STANDALONE_RUN_KEYS.contains(&spot.key));
+    let stray_table = TABLES_REQUIRING_NODES.into_iter().find_map(|table| file.spot(table));
+    match stray_table.or(stray_run_key) {
         Some(spot) => Err(spot.error(Problem::Conflict(format!("`{}` needs a system; add a `[node]`", spot.key)))),
         None => Ok(()),
     }
 }
 
-/// The knobs with the groups of delays that are left out.
-pub const LEFT_OUT: [Knob<u64>; GROUPINGS] = [knobs::LEFT_OUT_1, knobs::LEFT_OUT_2, knobs::LEFT_OUT_3];
-
-/// Returns the groups of delays that a plan leaves out. Another seed draws other delays, and so gets all of them.
-pub fn left_out(plan: &Plan<Installed>) -> [u64; GROUPINGS] {
-    LEFT_OUT.map(|knob| if plan.knobs.get(knobs::DELAY_SEED) == plan.seed { plan.knobs.get(knob) } else { 0 })
+/// Parses the entries of the `known` key, which match failures that the user accepts. If `test` shows that they may
+/// have been written for release 0.5.0, they also match what they matched in that release.
+pub fn parse_known_entries(test: Option<&Test>, entries: &[String]) -> Vec<KnownEntry> {
+    let entries = entries.iter().map(|text| KnownEntry::parse(text));
+    let Some(test) = test.filter(|test| test.has_old_known_rules) else { return entries.collect() };
+    if test.surroundings == Surroundings::Released {
+        entries.map(KnownEntry::with_old_rules).collect()
+    } else {
+        entries.map(KnownEntry::with_old_rules_for_short_names).collect()
+    }
 }
 
-/// Returns the part of the delays that a plan has. Another seed draws other delays, and so gets all of them.
+// RENAME line -> shell_join
+/// Joins a program and its arguments into a shell command line, quoting each word as needed.
+pub fn line(words: &[String]) -> String {
+    words.iter().map(|argument| word(Path::new(argument))).collect::<Vec<_>>().join(" ")
+}
+
+// RENAME left_out -> removed_delay_groups
+/// Returns the bit masks of the groups of thread delays that `shrink` removed from a plan, one for each grouping.
+///
+/// They apply only to the seed that was shrunk. Any other seed generates different delays, so nothing is removed.
+pub fn left_out(plan: &Plan<Installed>) -> [u64; GROUPINGS] {
+    if has_shrunk_delay_seed(plan) { LEFT_OUT.map(|knob| plan.knobs.get(knob)) } else { [0; GROUPINGS] }
+}
+
+// RENAME part_of_delays -> kept_delay_part
+/// Returns which part of its thread delays a plan keeps, according to the superseded `delay-part` knob. Part 1 is all
+/// of them, and parts 2n and 2n + 1 are the halves of part n.
+///
+/// The knob applies only to the seed that was shrunk. Any other seed generates different delays, and keeps them all.
 pub fn part_of_delays(plan: &Plan<Installed>) -> u64 {
-    if plan.knobs.get(knobs::DELAY_SEED) == plan.seed { plan.knobs.get(knobs::DELAY_PART) } else { 1 }
+    if has_shrunk_delay_seed(plan) { plan.knobs.get(knobs::DELAY_PART) } else { 1 }
+}
+
+/// Whether a plan still has the seed for which `shrink` removed thread delays, as recorded in the `delay-seed` knob.
+fn has_shrunk_delay_seed(plan: &Plan<Installed>) -> bool {
+    plan.knobs.get(knobs::DELAY_SEED) == plan.seed
 }

@@ -1,4 +1,8 @@
-//! The tables `[workload.KIND]` of the system file.
+//! The `[workload.KIND]` tables, each of which tests one kind of guarantee, such as that of a queue or a lease.
+//!
+//! The user implements the workload's functions, such as `put` and `take`, and states what the system guarantees. A
+//! file may have several such tables, but each run uses at most one. `[workload.operations]` works differently, and is
+//! parsed in `operations`.
 
 use harness::{
     Plan, Seed, Stream,
@@ -9,26 +13,35 @@ use serde::{Deserialize, Serialize};
 
 use super::{Installed, declared::Registry as _, knobs};
 
-/// The most workers of a workload.
+/// The maximum for a workload's `clients` key, the number of processes that run its operations concurrently.
 const CLIENTS_MAX: u64 = 32;
 
-/// A key of the queue, and its alias.
+/// The key with which a queue guarantees not to deliver a message again after its acknowledgement.
 const NO_REDELIVERY: &str = "no-redelivery";
+
+/// An alias of the queue's `no-redelivery` key.
 const ONCE: &str = "once";
 
-/// The table of a workload.
+// RENAME Table -> WorkloadTable
+/// One `[workload.KIND]` table: how to call the workload's functions, how often, and what the system guarantees.
 #[derive(Clone, Debug)]
 pub struct Table {
     pub kind: Kind,
-    /// The program that has all functions, if they are no commands.
+    /// The command for a Python program that implements all functions. If it is `None`, `commands` applies.
     pub command: Option<String>,
+    /// A separate shell command for each function. It is empty if `command` is set.
     pub commands: Vec<(Function, String)>,
+    /// The number of client processes that run operations concurrently.
     pub clients: u64,
+    /// The mean time between two operations of each client process.
     pub every: Nanos,
+    // RENAME promise -> guarantees
+    /// The guarantees that the checker verifies.
     pub promise: Promise,
 }
 
-/// A function that the user writes.
+/// An operation of a workload that the user implements, as a command or as a Python function. For example, a queue has
+/// `put`, `take` and `acknowledge`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Function {
@@ -49,7 +62,8 @@ pub enum Function {
 }
 
 impl Function {
-    /// The functions of a workload. The first one writes.
+    // RENAME of -> for_workload
+    /// Returns the functions that make up a kind of workload. The first one is the one that writes.
     pub fn of(kind: Kind) -> &'static [Self] {
         match kind {
             Kind::Transactions => &[Self::Transact],
@@ -62,7 +76,7 @@ impl Function {
         }
     }
 
-    /// The name of the function in the system file, in Python and in histories.
+    /// Returns the function's name, as it appears in the system file, in Python clients and in histories.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Transact => "transact",
@@ -83,74 +97,88 @@ impl Function {
     }
 }
 
-/// The guarantees that the table of a workload states. A fact takes them to the checker.
+// RENAME Promise -> Guarantees
+/// The guarantees that a `[workload.KIND]` table states for the system. Each field applies only to some kinds of
+/// workloads.
+///
+/// The `workload-began` event carries them to the checker, so the field names appear in event files.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Promise {
     /// The isolation level of transactions.
     #[serde(with = "level")]
     pub isolation: Level,
-    /// Whether reads of a set or counter are fresh.
+    /// Whether each read of a set or counter must see everything that was acknowledged before it.
     pub is_linearizable: bool,
-    /// Whether a queue delivers no message again.
+    /// Whether a queue must not deliver a message again after its acknowledgement.
     pub is_once: bool,
-    /// Whether the workers of a queue have the function `acknowledge`.
+    /// Whether a queue's clients implement `acknowledge`. The run sets this, not the parser.
     pub has_acknowledgements: bool,
-    /// Whether a balance may be negative.
+    /// Whether a bank's balances may be negative.
     pub allows_negative: bool,
-    /// Whether several machines have the accounts of a bank, so that one may lag.
+    /// Whether a bank's accounts are replicated on several machines, so that one may lag. The run sets this, not the
+    /// parser.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub allows_lag: bool,
-    /// The time that a lease lasts.
+    /// How long a lease lasts after a request to acquire or renew it.
     pub ttl_ns: u64,
-    /// Whether `acquire` returns fencing tokens.
+    /// Whether a lease's `acquire` returns fencing tokens, which must increase.
     pub has_tokens: bool,
 }
 
-/// The level in events. Earlier event files have an empty text for the workloads without one.
+/// Serializes an isolation level by its name. An empty name deserializes to the default level, because older event
+/// files have that for workloads without transactions.
 mod level {
     use serde::{Deserialize as _, Deserializer, Serializer, de::Error as _};
 
     use super::Level;
 
-    pub fn serialize<S: Serializer>(level: &Level, to: S) -> Result<S::Ok, S::Error> {
-        to.serialize_str(level.as_str())
+    pub fn serialize<S: Serializer>(level: &Level, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(level.as_str())
     }
 
-    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Level, D::Error> {
-        let name = String::deserialize(from)?;
+    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Level, D::Error> {
+        let name = String::deserialize(deserializer)?;
         if name.is_empty() { Ok(Level::default()) } else { name.parse().map_err(D::Error::custom) }
     }
 }
 
-/// Reads all tables.
+/// Parses the `[workload.KIND]` tables, in the fixed order of their kinds. It accepts but skips the tables that a
+/// workload parses itself, such as `[workload.operations]`.
 pub fn read(file: &Fields<'_, '_>) -> Result<Vec<Table>, PlanError> {
-    let Some(table) = file.spot("workload") else { return Ok(Vec::new()) };
-    let tables = table.fields("the table of workloads")?;
-    tables.only(&Kind::ALL.iter().map(|kind| kind.as_str()).chain(Installed::tables()).collect::<Vec<_>>())?;
-    let all = Kind::ALL.iter().filter_map(|kind| Some(read_one(*kind, &tables.spot(kind.as_str())?)));
-    let all: Vec<Table> = all.collect::<Result<_, _>>()?;
+    let Some(spot) = file.spot("workload") else { return Ok(Vec::new()) };
+    let tables = spot.fields("the table of workloads")?;
+    let allowed: Vec<&str> = Kind::ALL.iter().map(|kind| kind.as_str()).chain(Installed::tables()).collect();
+    tables.only(&allowed)?;
     if tables.spots().next().is_none() {
-        Err(table.wrong_value("name a kind, as in [workload.queue]"))
-    } else {
-        Ok(all)
+        return Err(spot.wrong_value("name a kind, as in [workload.queue]"));
     }
+
+    let mut workloads = Vec::new();
+    for kind in Kind::ALL {
+        if let Some(spot) = tables.spot(kind.as_str()) {
+            workloads.push(read_table(*kind, &spot)?);
+        }
+    }
+    Ok(workloads)
 }
 
-/// The names of all tables below `workload`.
-pub fn names(file: &Fields<'_, '_>) -> Result<Vec<String>, PlanError> {
-    Ok(all_tables(file)?.iter().flat_map(Fields::spots).map(|(_, spot)| spot.key.to_owned()).collect())
+/// Returns the `NAME` of each `[workload.NAME]` table in a system file, including `operations`.
+pub fn table_names(file: &Fields<'_, '_>) -> Result<Vec<String>, PlanError> {
+    Ok(parent_table(file)?.iter().flat_map(Fields::spots).map(|(_, spot)| spot.key.to_owned()).collect())
 }
 
-/// The place of the table `[workload.NAME]`, if the file has it.
+/// Returns the unparsed `[workload.NAME]` table, if the file has it, for a workload that parses its table itself.
 pub fn spot<'a, 'i>(file: &Fields<'a, 'i>, name: &str) -> Result<Option<Spot<'a, 'i>>, PlanError> {
-    Ok(all_tables(file)?.and_then(|tables| tables.spot(name)))
+    Ok(parent_table(file)?.and_then(|tables| tables.spot(name)))
 }
 
-fn all_tables<'a, 'i>(file: &Fields<'a, 'i>) -> Result<Option<Fields<'a, 'i>>, PlanError> {
+/// Returns the top-level `workload` table, whose entries are the `[workload.NAME]` tables, if the file has it.
+fn parent_table<'a, 'i>(file: &Fields<'a, 'i>) -> Result<Option<Fields<'a, 'i>>, PlanError> {
     file.spot("workload").map(|spot| spot.fields("the table of workloads")).transpose()
 }
 
-/// Returns the keys with which the table of a workload says what the system guarantees.
+// RENAME guarantees -> guarantee_keys
+/// Returns the keys with which a `[workload.KIND]` table states what the system guarantees, such as `isolation`.
 pub fn guarantees(kind: Kind) -> &'static [&'static str] {
     match kind {
         Kind::Transactions => &["isolation"],
@@ -162,72 +190,105 @@ pub fn guarantees(kind: Kind) -> &'static [&'static str] {
     }
 }
 
-/// Returns the workload of a run, if it has one beside the operations on keys.
+// RENAME drawn -> selected_table
+/// Returns the `[workload.KIND]` table that a plan's run uses, or `None` if it uses none.
 pub fn drawn(plan: &Plan<Installed>) -> Option<&Table> {
     draw(plan, &mut stream(plan))
 }
 
-/// Returns the random numbers of the workload of a run. The first one chooses it.
+/// Returns the random stream for a plan's `[workload.KIND]` workload. Its first value selects which table the run uses.
 pub fn stream(plan: &Plan<Installed>) -> Stream {
     Seed::new(plan.seed).split("workload").stream()
 }
 
-/// Chooses the workload of a run with the random numbers of `stream`, unless a knob names it.
+// RENAME draw -> select_table
+/// Selects the `[workload.KIND]` table for a plan's run: the one that the `workload` knob names, or else a random one
+/// from `stream`. Returns `None` if the file has none, or if the `only-keys` knob restricts the run to `[client]`.
+///
+/// The random pick happens in every case, so the knobs don't affect the later values of `stream`.
 pub fn draw<'a>(plan: &'a Plan<Installed>, stream: &mut Stream) -> Option<&'a Table> {
-    let by_seed = stream.pick(&plan.setup.workload_tables);
-    let by_knob =
-        plan.knobs.get(knobs::WORKLOAD).checked_sub(1).and_then(|at| plan.setup.workload_tables.get(at as usize));
-    let is_left_out = plan.knobs.get(knobs::ONLY_KEYS) && plan.setup.client.has_program();
-    by_knob.or(by_seed).filter(|_| !is_left_out)
+    let tables = &plan.setup.workload_tables;
+    let by_seed = stream.pick(tables);
+    if plan.knobs.get(knobs::ONLY_KEYS) && plan.setup.client.has_program() {
+        return None;
+    }
+    // The knob counts from 1, and 0 leaves the choice to the seed.
+    let by_knob = plan.knobs.get(knobs::WORKLOAD).checked_sub(1).and_then(|index| tables.get(index as usize));
+    by_knob.or(by_seed)
 }
 
-fn read_one(kind: Kind, spot: &Spot<'_, '_>) -> Result<Table, PlanError> {
+/// Parses one `[workload.KIND]` table, and fills in the defaults for its kind.
+fn read_table(kind: Kind, spot: &Spot<'_, '_>) -> Result<Table, PlanError> {
     let fields = spot.fields(format!("the workload `{}`", kind.as_str()))?;
-    let functions = Function::of(kind).iter().map(|function| function.as_str());
-    let mut keys: Vec<&str> = vec!["command", "clients", "every"];
-    keys.extend(guarantees(kind));
-    keys.extend(functions);
-    // Errors list the allowed keys, so the alias joins them only if the table uses it.
+    validate_keys(kind, &fields)?;
+
+    let command: Option<String> = fields.optional("command")?;
+    let commands = read_function_commands(kind, &fields, command.is_some())?;
+    let guarantees = read_guarantees(kind, &fields)?;
+
+    let every = fields.optional("every")?.unwrap_or(match kind {
+        Kind::Lease => Nanos(guarantees.ttl_ns / 5),
+        _ => Nanos::millis(200),
+    });
+    if every < Nanos::millis(1)
+        && let Some(spot) = fields.spot("every").or(fields.spot("ttl"))
+    {
+        return Err(spot.wrong_value("it leaves less than 1ms between two operations"));
+    }
+
+    let clients = fields.optional("clients")?.unwrap_or(if kind == Kind::Transactions { 4 } else { 2 });
+    if !(1..=CLIENTS_MAX).contains(&clients)
+        && let Some(spot) = fields.spot("clients")
+    {
+        return Err(spot.wrong_value(format!("a workload has 1 to {CLIENTS_MAX} clients")));
+    }
+    Ok(Table { kind, command, commands, clients, every, promise: guarantees })
+}
+
+/// Rejects the keys in a `[workload.KIND]` table that don't apply to its kind, and a queue that sets both
+/// `no-redelivery` and its alias.
+fn validate_keys(kind: Kind, fields: &Fields<'_, '_>) -> Result<(), PlanError> {
+    let mut allowed = vec!["command", "clients", "every"];
+    allowed.extend(guarantees(kind));
+    allowed.extend(Function::of(kind).iter().map(|function| function.as_str()));
+
+    // Error messages list the allowed keys, so include the alias only if the table uses it.
     if kind == Kind::Queue && fields.spot(ONCE).is_some() {
         if fields.spot(NO_REDELIVERY).is_some() {
             let problem = format!("`{ONCE}` is an alias of `{NO_REDELIVERY}`, so remove one of them");
             return Err(fields.error(Problem::Conflict(problem)));
         }
-        keys.push(ONCE);
+        allowed.push(ONCE);
     }
-    fields.only(&keys)?;
-    let command: Option<String> = fields.optional("command")?;
+    fields.only(&allowed)
+}
+
+/// Parses the shell command for each of a workload's functions. If `has_program` is true, one program implements them
+/// all, and no such command is allowed. Otherwise, all are required except `acknowledge`.
+fn read_function_commands(
+    kind: Kind,
+    fields: &Fields<'_, '_>,
+    has_program: bool,
+) -> Result<Vec<(Function, String)>, PlanError> {
+    let conflict = |problem| Err(fields.error(Problem::Conflict(problem)));
     let mut commands = Vec::new();
     for function in Function::of(kind) {
         let name = function.as_str();
-        let conflict = |problem| Err(fields.error(Problem::Conflict(problem)));
-        match (fields.optional::<String>(name)?, &command) {
-            (Some(_), Some(_)) => return conflict(format!("`command` has all functions, so remove `{name}`")),
-            (Some(text), None) => commands.push((*function, text)),
-            (None, None) if *function != Function::Acknowledge => {
-                return conflict(format!("the workload needs the command `{name}`, or a program as `command`"));
-            }
-            (None, _) => {}
+        match fields.optional::<String>(name)? {
+            Some(_) if has_program => return conflict(format!("`command` has all functions, so remove `{name}`")),
+            Some(command) => commands.push((*function, command)),
+            None if has_program || *function == Function::Acknowledge => {}
+            None => return conflict(format!("the workload needs the command `{name}`, or a program as `command`")),
         }
     }
-    let promise = read_promise(kind, &fields)?;
-    let every = fields.optional("every")?.unwrap_or(match kind {
-        Kind::Lease => Nanos(promise.ttl_ns / 5),
-        _ => Nanos::millis(200),
-    });
-    if let Some(spot) = fields.spot("every").or(fields.spot("ttl")).filter(|_| every < Nanos::millis(1)) {
-        return Err(spot.wrong_value("it leaves less than 1ms between two operations"));
-    }
-    let clients = fields.optional("clients")?.unwrap_or(if kind == Kind::Transactions { 4 } else { 2 });
-    if let Some(spot) = fields.spot("clients").filter(|_| !(1..=CLIENTS_MAX).contains(&clients)) {
-        return Err(spot.wrong_value(format!("a workload has 1 to {CLIENTS_MAX} clients")));
-    }
-    Ok(Table { kind, command, commands, clients, every, promise })
+    Ok(commands)
 }
 
-fn read_promise(kind: Kind, fields: &Fields<'_, '_>) -> Result<Promise, PlanError> {
+/// Parses the keys with which a `[workload.KIND]` table states what the system guarantees. Transactions require
+/// `isolation`, and a lease requires `ttl`.
+fn read_guarantees(kind: Kind, fields: &Fields<'_, '_>) -> Result<Promise, PlanError> {
     let flag = |key| fields.optional::<bool>(key).map(Option::unwrap_or_default);
-    let mut promise = Promise {
+    let mut guarantees = Promise {
         is_linearizable: flag("linearizable")?,
         is_once: flag(NO_REDELIVERY)? || flag(ONCE)?,
         allows_negative: flag("negative-balances")?,
@@ -237,12 +298,12 @@ fn read_promise(kind: Kind, fields: &Fields<'_, '_>) -> Result<Promise, PlanErro
     if kind == Kind::Transactions {
         let level: String = fields.required("isolation", Some("isolation = \"serializable\""))?;
         let spot = fields.spot("isolation").expect("it was just read");
-        promise.isolation = level.parse::<Level>().map_err(|why| spot.wrong_value(why))?;
+        guarantees.isolation = level.parse::<Level>().map_err(|why| spot.wrong_value(why))?;
     }
     if kind == Kind::Lease {
-        promise.ttl_ns = fields.required::<Nanos>("ttl", Some("ttl = \"5s\""))?.0;
+        guarantees.ttl_ns = fields.required::<Nanos>("ttl", Some("ttl = \"5s\""))?.0;
     }
-    Ok(promise)
+    Ok(guarantees)
 }
 
 #[cfg(test)]

@@ -1,86 +1,102 @@
-//! Takes secrets out of the text that comes from a run, such as a log line, before it gets into a plan or a report for
-//! CI.
+//! Removes secrets from text that a run produces, such as a log line, before it reaches a plan or a CI report.
+//!
+//! Programs rarely print a secret verbatim. They escape it, cut it off or print a slice of it, and fingerprints replace
+//! its digits. The mask recognises these forms too.
 
-use std::{collections::BTreeSet, fs, path::Path};
+use std::{cmp::Reverse, collections::BTreeSet, fs, path::Path};
 
+use compose::Reference;
 use harness::verdict::normal;
 use serde::{Deserialize, Serialize};
 
 use super::Secret;
 use crate::spec::{SystemFile, container::Source, test::Shell};
 
-/// Stands for a secret. In the pattern of a step and in an entry of `known`, it matches any text.
-const HIDDEN: &str = "*";
+/// The text that replaces a secret. It is also the wildcard in a step's pattern and in a `known` entry, so masked text
+/// still matches the original.
+const PLACEHOLDER: &str = "*";
 
-/// Compose mounts its secrets here.
-const SECRETS: &str = "/run/secrets/";
+/// The directory in a container where Compose mounts secret files.
+const SECRETS_DIRECTORY: &str = "/run/secrets/";
 
-/// The most bytes of a secret file that is read. A larger file is no password and no key.
-const FILE_MAX: u64 = 16 * 1024;
+/// The maximum size of a secret file whose contents are masked. A larger file is unlikely to be a password or a key.
+const SECRET_FILE_BYTES_MAX: u64 = 16 * 1024;
 
-/// The fewest characters of a value whose name or place says that it is a secret.
-const DECLARED_MIN: usize = 3;
+/// The minimum length of any text that is masked, even if its variable's name or its file marks it as a secret.
+const MASKED_LENGTH_MIN: usize = 3;
 
-/// The fewest characters of a value that is hidden although nothing says that it is a secret. Shorter values are mostly
-/// settings, such as `debug`.
-const OTHER_MIN: usize = 6;
+/// The minimum length at which a value is masked although nothing marks it as a secret. Shorter values are mostly
+/// settings, such as `debug`. The same limit applies to the pieces between a secret's digits.
+const UNDECLARED_BYTES_MIN: usize = 6;
 
-/// The fewest characters at which a secret is recognised at the end of a text that was cut.
-const CUT_MIN: usize = 5;
+/// The minimum length at which the beginning of a secret is masked if it ends a line or a truncated text.
+const TRUNCATED_BYTES_MIN: usize = 5;
 
-/// The secrets of a system.
+/// Replaces a system's secrets with `*` in the output of its runs. It contains the secrets themselves.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Mask {
-    /// The texts to hide, the longest first.
+    /// The exact strings to mask, in all their spellings. The longest come first, because one may contain another.
     texts: Vec<String>,
-    /// The hidden values of variables, the longest first, each with the reference that stands for it.
+    /// The masked values of compose variables, each with the reference that stands for it in plans, longest first.
     references: Vec<(String, String)>,
-    /// The values whose long parts are hidden too.
+    /// The secrets of which long substrings are masked too.
     secrets: Vec<Secret>,
 }
 
 impl Mask {
-    /// The mask for the present values of the variables and the secret files of a system.
+    // RENAME of -> for_system
+    /// Builds the mask from the current values of a system's compose variables, its files in `/run/secrets`, and the
+    /// secret variables in its test's shell environment.
     pub fn of(system: &SystemFile) -> Self {
-        let folder = Path::new(&system.folder);
-        let of_variable = |reference: compose::Reference| {
-            let value = reference.value.unwrap_or_default();
-            match compose::is_secret(&reference.name, &value) {
-                true => with_pieces(value),
-                false if value.len() < OTHER_MIN || value.chars().all(|c| c.is_ascii_digit()) => Vec::new(),
-                false => vec![value],
-            }
-        };
-        let references = super::references(&system.text, folder);
-        let variables = references.clone().into_iter().flat_map(of_variable);
-        // The plan shows such a value anyway, as with the password `postgres` for the image of that name.
+        let references = super::find_references(&system.text, Path::new(&system.folder));
+        let shell_secrets = system.shell().map(Shell::secrets).unwrap_or_default();
+        let file_secrets = read_secret_files(system);
+        // The plan shows such a value anyway, like the password `postgres` for the image of that name.
         let is_public = |text: &str| system.text.contains(text);
-        let of_shell = system.shell().map(Shell::secrets).unwrap_or_default();
-        let files = secret_files(system);
-        let whole = variables.chain(files.iter().cloned().flat_map(with_pieces));
-        let mut mask = Self::new(whole.chain(of_shell.iter().map(|secret| secret.value.clone())), &is_public);
-        let of_compose = references
+
+        let whole_values = references
+            .iter()
+            .flat_map(texts_to_mask)
+            .chain(file_secrets.iter().cloned().flat_map(with_digit_free_pieces))
+            .chain(shell_secrets.iter().map(|secret| secret.value.clone()));
+        let mut mask = Self::new(whole_values, &is_public);
+
+        let secret_variables = references
             .iter()
             .filter_map(|reference| reference.value.clone().filter(|value| compose::is_secret(&reference.name, value)));
-        let declared = of_compose.chain(files).map(|value| Secret { value, is_declared: true });
-        declared.chain(of_shell).filter(|secret| !is_public(&secret.value)).for_each(|secret| mask.add_parts(secret));
-        let values = references.into_iter().filter_map(|reference| Some((reference.value?, reference.text)));
-        mask.references = values.filter(|(value, _)| mask.has_secret(value)).collect();
-        mask.references.sort_by_key(|(value, _)| std::cmp::Reverse(value.len()));
+        let declared = secret_variables.chain(file_secrets).map(|value| Secret { value, is_declared: true });
+        for secret in declared.chain(shell_secrets) {
+            if !is_public(&secret.value) {
+                mask.add_parts(secret);
+            }
+        }
+
+        for reference in references {
+            if let Some(value) = reference.value
+                && mask.has_secret(&value)
+            {
+                mask.references.push((value, reference.text));
+            }
+        }
+        mask.references.sort_by_key(|(value, _)| Reverse(value.len()));
         mask
     }
 
+    /// Builds a mask for exact occurrences of each line of `secrets`, and of the password in a URL, in all their
+    /// spellings. Skips very short strings, and those for which `is_public` is true.
     fn new(secrets: impl Iterator<Item = String>, is_public: &dyn Fn(&str) -> bool) -> Self {
-        let mut texts = BTreeSet::new();
+        let mut candidates = BTreeSet::new();
         for secret in secrets {
-            texts.extend(secret.lines().map(str::trim).chain(password_in_url(&secret)).flat_map(spellings));
+            candidates.extend(secret.lines().map(str::trim).chain(password_in_url(&secret)).flat_map(spellings));
         }
-        let mut texts = Vec::from_iter(texts.into_iter().filter(|it| it.len() >= DECLARED_MIN && !is_public(it)));
-        texts.sort_by_key(|text| std::cmp::Reverse(text.len()));
+        let mut texts: Vec<String> =
+            candidates.into_iter().filter(|text| text.len() >= MASKED_LENGTH_MIN && !is_public(text)).collect();
+        texts.sort_by_key(|text| Reverse(text.len()));
         Self { texts, ..Self::default() }
     }
 
-    /// Hides the long parts of a secret. Most of a URL is ordinary text, so only its password counts as declared.
+    /// Registers a secret so that its long substrings are masked too. Most of a URL is ordinary text, so only its
+    /// password gets the stricter rules for declared secrets.
     fn add_parts(&mut self, Secret { value, is_declared }: Secret) {
         if let Some(password) = password_in_url(&value) {
             self.secrets.push(Secret { value: password.to_owned(), is_declared: true });
@@ -88,84 +104,124 @@ impl Mask {
         self.secrets.push(Secret { is_declared: is_declared && !value.contains("://"), value });
     }
 
+    /// Whether the system has no secrets to mask.
     pub fn is_empty(&self) -> bool {
         self.texts.is_empty()
     }
 
+    /// Whether `text` contains one of the exact strings that are masked. Unlike [`Self::hide`], this does not look for
+    /// truncated secrets or other substrings.
     pub fn has_secret(&self, text: &str) -> bool {
         self.texts.iter().any(|secret| text.contains(secret))
     }
 
-    /// Returns a text with a reference in place of each hidden value of a variable, so that a run can put it back.
+    /// Replaces each masked value of a compose variable in `text` with a reference to that variable. Unlike `*`, a
+    /// reference can be expanded again in a run.
     pub fn with_references(&self, text: &str) -> String {
         self.references.iter().fold(text.to_owned(), |text, (value, reference)| text.replace(value, reference))
     }
 
-    /// Returns a text without the secrets.
+    /// Returns `text` with `*` in place of each secret, including secrets that were cut off and long substrings.
     pub fn hide(&self, text: &str) -> String {
-        let whole = self.texts.iter().fold(text.to_owned(), |text, secret| text.replace(secret, HIDDEN));
-        let rest: String = whole.split_inclusive(['…', '\n']).map(|part| self.hide_at_end(part)).collect();
-        self.hide_parts(&rest)
+        let text = self.texts.iter().fold(text.to_owned(), |text, secret| text.replace(secret, PLACEHOLDER));
+        let text: String = text.split_inclusive(['…', '\n']).map(|segment| self.hide_truncated(segment)).collect();
+        self.hide_parts(&text)
     }
 
+    /// Replaces the long substrings of secrets in `text` with `*`. Overlapping ones become a single `*`.
     fn hide_parts(&self, text: &str) -> String {
-        let mut parts = Vec::from_iter(self.secrets.iter().flat_map(|secret| secret.parts_in(text)));
+        let mut parts: Vec<_> = self.secrets.iter().flat_map(|secret| secret.parts_in(text)).collect();
         parts.sort_by_key(|part| part.start);
-        let mut hidden = String::new();
-        let mut done = 0;
+
+        let mut masked = String::new();
+        let mut handled_until = 0;
         for part in parts {
-            if part.start >= done {
-                hidden += &text[done..part.start];
-                hidden += HIDDEN;
+            if part.start >= handled_until {
+                masked += &text[handled_until..part.start];
+                masked += PLACEHOLDER;
             }
-            done = done.max(part.end);
+            handled_until = handled_until.max(part.end);
         }
-        hidden + &text[done..]
+        masked + &text[handled_until..]
     }
 
-    /// Hides the beginning of a secret with which a text ends.
-    fn hide_at_end(&self, text: &str) -> String {
-        let kept = text.trim_end_matches(['…', '\n']);
-        let beginnings = self.texts.iter().flat_map(|secret| secret.char_indices().rev().map(|(at, _)| &secret[..at]));
-        match beginnings.filter(|it| it.len() >= CUT_MIN).find_map(|beginning| kept.strip_suffix(beginning)) {
-            Some(before) => format!("{before}{HIDDEN}{}", &text[kept.len()..]),
-            None => text.to_owned(),
+    /// If `segment` ends with the beginning of a secret, apart from a final `…` or newline, replaces that beginning
+    /// with `*`. This catches a secret that was cut off or wrapped.
+    fn hide_truncated(&self, segment: &str) -> String {
+        let content = segment.trim_end_matches(['…', '\n']);
+        let terminator = &segment[content.len()..];
+        let prefixes = self.texts.iter().flat_map(|secret| secret.char_indices().rev().map(|(end, _)| &secret[..end]));
+        match prefixes
+            .filter(|prefix| prefix.len() >= TRUNCATED_BYTES_MIN)
+            .find_map(|prefix| content.strip_suffix(prefix))
+        {
+            Some(before) => format!("{before}{PLACEHOLDER}{terminator}"),
+            None => segment.to_owned(),
         }
     }
 }
 
-fn secret_files(system: &SystemFile) -> Vec<String> {
-    if !system.text.contains(SECRETS) {
+/// Returns the strings to mask for one compose variable. If its name marks it as a secret, these are the value and its
+/// pieces. Any other value is masked as a whole, unless it is short or a number.
+fn texts_to_mask(reference: &Reference) -> Vec<String> {
+    let value = reference.value.clone().unwrap_or_default();
+    if compose::is_secret(&reference.name, &value) {
+        return with_digit_free_pieces(value);
+    }
+    let is_harmless = value.len() < UNDECLARED_BYTES_MIN || value.chars().all(|c| c.is_ascii_digit());
+    if is_harmless { Vec::new() } else { vec![value] }
+}
+
+/// Returns the contents of the host files that the nodes mount under `/run/secrets`. Skips files that are large,
+/// unreadable or not UTF-8.
+fn read_secret_files(system: &SystemFile) -> Vec<String> {
+    if !system.text.contains(SECRETS_DIRECTORY) {
         return Vec::new();
     }
     let containers = system.nodes.iter().filter_map(|node| node.login.container.as_ref());
-    let mounts = containers.flat_map(|container| &container.mounts).filter(|mount| mount.target.starts_with(SECRETS));
-    let read = |source: &Source| {
-        let Source::Path(path) = source else { return None };
+    let mounts = containers.flat_map(|container| &container.mounts);
+
+    let mut secrets = Vec::new();
+    for mount in mounts.filter(|mount| mount.target.starts_with(SECRETS_DIRECTORY)) {
+        let Source::Path(path) = &mount.source else { continue };
         let path = Path::new(&system.folder).join(path);
-        let is_small = path.metadata().is_ok_and(|file| file.is_file() && file.len() <= FILE_MAX);
-        is_small.then(|| fs::read_to_string(path).ok())?
-    };
-    mounts.filter_map(|mount| read(&mount.source)).collect()
+        let is_small = path.metadata().is_ok_and(|file| file.is_file() && file.len() <= SECRET_FILE_BYTES_MAX);
+        if is_small && let Ok(contents) = fs::read_to_string(path) {
+            secrets.push(contents);
+        }
+    }
+    secrets
 }
 
-/// Returns a secret with the long pieces between its digits. Fingerprints drop numbers, and would keep these.
-fn with_pieces(secret: String) -> Vec<String> {
-    let pieces = secret.split(|c: char| c.is_ascii_digit()).filter(|piece| piece.len() >= OTHER_MIN);
-    pieces.map(str::to_owned).chain([secret.clone()]).collect()
+/// Returns the long pieces between the digits of a secret, followed by the secret itself. A fingerprint replaces
+/// numbers with `#`, so it would reveal those pieces without containing the whole secret.
+fn with_digit_free_pieces(secret: String) -> Vec<String> {
+    let pieces = secret.split(|c: char| c.is_ascii_digit()).filter(|piece| piece.len() >= UNDECLARED_BYTES_MIN);
+    let mut texts: Vec<String> = pieces.map(str::to_owned).collect();
+    texts.push(secret);
+    texts
 }
 
 /// Returns the password in a value such as `postgres://user:password@host/db`.
 fn password_in_url(value: &str) -> Option<&str> {
-    Some(value.split_once("://")?.1.rsplit_once('@')?.0.split_once(':')?.1)
+    let (_scheme, rest) = value.split_once("://")?;
+    let (credentials, _host) = rest.rsplit_once('@')?;
+    let (_user, password) = credentials.split_once(':')?;
+    Some(password)
 }
 
-/// Returns a secret as it is, as it stands between quotes, and as much of it as a fingerprint keeps.
+/// Returns the forms in which a secret may appear in output: verbatim, with two styles of escapes, and normalized as in
+/// a fingerprint. The last is omitted if too few letters remain to recognise it.
 fn spellings(secret: &str) -> Vec<String> {
-    let has_letters = |text: &String| text.chars().filter(|c| c.is_alphabetic()).count() >= DECLARED_MIN;
     let quoted = format!("{secret:?}");
-    let escaped = [quoted[1..quoted.len() - 1].to_owned(), secret.escape_default().to_string()];
-    [secret.to_owned()].into_iter().chain(escaped).chain(Some(normal(secret)).filter(has_letters)).collect()
+    let mut spellings =
+        vec![secret.to_owned(), quoted[1..quoted.len() - 1].to_owned(), secret.escape_default().to_string()];
+
+    let normalized = normal(secret);
+    if normalized.chars().filter(|c| c.is_alphabetic()).count() >= MASKED_LENGTH_MIN {
+        spellings.push(normalized);
+    }
+    spellings
 }
 
 #[cfg(test)]
@@ -173,11 +229,11 @@ mod tests {
     use super::*;
 
     fn hidden(secrets: &[&str], text: &str) -> String {
-        Mask::new(secrets.iter().map(|it| (*it).to_owned()), &|text| text == "postgres").hide(text)
+        Mask::new(secrets.iter().map(|secret| (*secret).to_owned()), &|text| text == "postgres").hide(text)
     }
 
     #[test]
-    fn a_secret_is_hidden_in_each_spelling_and_if_it_is_cut() {
+    fn escaped_normalized_and_truncated_secrets_are_hidden() {
         let secrets = ["hun\"ter", "horse-9-staple", "db://ann:sesame@host/x", "first line\nsecond line\n"];
         for (text, expected) in [
             ("<hun\"ter> and \"hun\\\"ter\"", "<*> and \"*\""),
@@ -217,8 +273,8 @@ mod tests {
     }
 
     #[test]
-    fn no_long_piece_of_a_secret_stays_in_a_name_without_numbers() {
-        let mask = Mask::new(with_pieces("sk-live-plugh12345".to_owned()).into_iter(), &|_| false);
+    fn a_secret_is_hidden_after_a_fingerprint_replaced_its_digits() {
+        let mask = Mask::new(with_digit_free_pieces("sk-live-plugh12345".to_owned()).into_iter(), &|_| false);
         assert_eq!(mask.hide("file /keys/sk-live-plugh#.pem"), "file /keys/*#.pem");
     }
 

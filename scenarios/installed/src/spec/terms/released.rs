@@ -1,7 +1,9 @@
-//! The earlier words of the terms that were reworded. They are keys of `points_reached` in `--json`, so they stay.
+//! The released text of the terms whose templates were reworded since.
+//!
+//! `--json` uses this text for the keys of `points_reached`, so it must not change.
 
-/// The kind of each term, and its earlier words.
-pub const ROWS: &[(&str, &str)] = &[
+/// The kind of each evidence term that was reworded, and its released template, which `--json` still uses.
+pub const TEMPLATES: &[(&str, &str)] = &[
     ("not-drawn", "no run drew it"),
     ("no-result", "no run checked a result of it"),
     ("no-success", "it never succeeded after the trial"),

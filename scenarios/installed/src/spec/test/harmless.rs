@@ -1,18 +1,19 @@
-//! The environment variables whose values Reenact may write to disk.
+//! The allowlist of environment variables whose values Reenact may write to disk, for example into a plan.
 //!
-//! Neither a prefix of the name nor the look of the value shows that a variable holds no secret: `LANGFUSE_SK` starts
-//! like `LANG`, and a PIN is as short as a switch. So only the exact names in these lists qualify. Variables
-//! for arbitrary options, such as `PYTEST_ADDOPTS`, `RUSTFLAGS` and `CC`, do not, because an option can be a secret.
+//! Neither a name's prefix nor a value's shape proves that a variable holds no secret: `LANGFUSE_SK` starts like
+//! `LANG`, and a PIN is as short as a flag. So only the exact names in these lists qualify. Variables for arbitrary
+//! options, such as `PYTEST_ADDOPTS`, `RUSTFLAGS` and `CC`, do not, because an option can be a secret.
 
-/// Variables that name directories or programs.
-const PATHS: &str = "\
+/// The environment variables that name directories or programs, separated by spaces. Plans may record their values.
+const PATH_VARIABLES: &str = "\
     CARGO CARGO_HOME CARGO_TARGET_DIR CLASSPATH CONDA_PREFIX DOTNET_ROOT GEM_HOME GEM_PATH GOBIN GOCACHE GOMODCACHE \
     GOPATH GOROOT HOME JAVA_HOME LD_LIBRARY_PATH LIBRARY_PATH NODE_PATH PATH PERL5LIB PKG_CONFIG_PATH PYENV_ROOT \
     PYTHONHOME PYTHONPATH PYTHONPYCACHEPREFIX PYTHONUSERBASE RUSTUP_HOME SHELL SSL_CERT_DIR SSL_CERT_FILE TEMP TMP \
     TMPDIR VIRTUAL_ENV XDG_CACHE_HOME XDG_CONFIG_HOME XDG_DATA_HOME XDG_RUNTIME_DIR XDG_STATE_HOME";
 
-/// Settings of the shell, the locale, compilers, runtimes and test runners.
-const SETTINGS: &str = "\
+/// The environment variables that configure the shell, the locale, compilers, runtimes and test runners, separated by
+/// spaces. Plans may record their values, unless a value appears to quote a secret.
+const SETTING_VARIABLES: &str = "\
     CI COLORTERM COLUMNS FORCE_COLOR GITHUB_ACTIONS LINES LOGNAME NO_COLOR TERM TZ USER \
     LANG LANGUAGE LC_ADDRESS LC_ALL LC_COLLATE LC_CTYPE LC_IDENTIFICATION LC_MEASUREMENT LC_MESSAGES LC_MONETARY \
     LC_NAME LC_NUMERIC LC_PAPER LC_TELEPHONE LC_TIME \
@@ -27,26 +28,31 @@ const SETTINGS: &str = "\
     PYTHONDEVMODE PYTHONDONTWRITEBYTECODE PYTHONFAULTHANDLER PYTHONHASHSEED PYTHONIOENCODING PYTHONNOUSERSITE \
     PYTHONOPTIMIZE PYTHONUNBUFFERED PYTHONUTF8 PYTHONWARNINGS";
 
-/// The description of a package that cargo passes to its programs.
-const CARGO_PACKAGE: &str = "\
+/// The environment variables that cargo sets from a package's manifest, separated by spaces.
+const CARGO_PACKAGE_VARIABLES: &str = "\
     CARGO_PKG_AUTHORS CARGO_PKG_DESCRIPTION CARGO_PKG_HOMEPAGE CARGO_PKG_LICENSE CARGO_PKG_LICENSE_FILE CARGO_PKG_NAME \
     CARGO_PKG_README CARGO_PKG_REPOSITORY CARGO_PKG_RUST_VERSION CARGO_PKG_VERSION CARGO_PKG_VERSION_MAJOR \
     CARGO_PKG_VERSION_MINOR CARGO_PKG_VERSION_PATCH CARGO_PKG_VERSION_PRE";
 
-/// Whether a plan may contain the value of an inherited variable.
+/// Whether a plan may contain the value of a variable that a test inherits from the user's shell. Only allowlisted
+/// names qualify, because any other variable might hold a secret.
 pub fn may_record(name: &str, value: &str) -> bool {
+    // A build would expand `$PROJECT` in a recorded value.
+    if value.contains('$') {
+        return false;
+    }
     // Some settings, such as the filters of `RUST_LOG`, can quote a secret.
     let may_hold_secret = || value.contains('@') || value.contains("://") || super::is_secret(value);
-    // A build would expand `$PROJECT` in a recorded value.
-    !value.contains('$') && (lists(PATHS, name) || lists(SETTINGS, name) && !may_hold_secret())
+    is_listed(PATH_VARIABLES, name) || (is_listed(SETTING_VARIABLES, name) && !may_hold_secret())
 }
 
-/// Whether cargo sets this variable from the manifest of a package.
+/// Whether cargo sets this environment variable from a package's manifest, like `CARGO_PKG_NAME`.
 pub fn describes_cargo_package(name: &str) -> bool {
-    lists(CARGO_PACKAGE, name)
+    is_listed(CARGO_PACKAGE_VARIABLES, name)
 }
 
-fn lists(names: &str, name: &str) -> bool {
+/// Whether the space-separated list `names` contains exactly `name`.
+fn is_listed(names: &str, name: &str) -> bool {
     names.split(' ').any(|listed| listed == name)
 }
 

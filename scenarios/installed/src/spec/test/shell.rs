@@ -1,29 +1,32 @@
-//! The table `[shell]`: the user and the variables that a test has found in its shell.
+//! The `[shell]` table, which records the user and the environment variables of the shell that started a test.
 //!
-//! Reenact adds it to the system file in a plan, so that the plan repeats its run on another host. Any variable may be
-//! a secret. So the table has only the values that `harmless` allows, and a run takes the others from its environment.
+//! Reenact appends this table to the system file that a plan embeds, so that the plan replays on another host. Any
+//! variable may hold a secret, so the table includes only the values that `harmless` allows. The others are *withheld*:
+//! the table lists their names and lengths, and each run takes their values from its own environment.
 
 use std::{env, fmt::Write as _, fs, path::Path};
 
-use harness::plan::{Field, PlanError, Spot, field::quoted};
+use harness::plan::{Field, Fields, PlanError, Spot, field::quoted};
 use rustix::process;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::harmless::may_record;
 use crate::spec::{
     secrets::{self, Secret},
-    settings::{Variables, list, variable},
+    settings::{Variables, read_list, read_variable},
 };
 
-pub const TABLE: &str = "shell";
+/// The name of the system file's table that records a test's shell environment.
+pub const TABLE_NAME: &str = "shell";
 
-const HEADER: &str = "[shell] # the surroundings in which Reenact found the test\n";
+/// The first line of a generated `[shell]` table. [`without_shell_table`] finds the table by this exact text.
+const TABLE_HEADER: &str = "[shell] # the surroundings in which Reenact found the test\n";
 
-/// Each shell sets these anew.
-const OF_SHELL: [&str; 4] = ["_", "OLDPWD", "PWD", "SHLVL"];
+/// The environment variables that every shell sets for itself. They are not recorded.
+const SHELL_MANAGED_VARIABLES: [&str; 4] = ["_", "OLDPWD", "PWD", "SHLVL"];
 
-/// A word of a name that says that the value is a secret.
-const OF_SECRETS: [&str; 19] = [
+/// The words that mark an environment variable as a secret if its name contains one, as in `DB_PASSWORD`.
+const SECRET_WORDS: [&str; 19] = [
     "APIKEY",
     "AUTH",
     "COOKIE",
@@ -45,174 +48,245 @@ const OF_SECRETS: [&str; 19] = [
     "TOKEN",
 ];
 
-/// From this length on, a word of letters and digits is hidden in the output, whatever its name is.
+/// The minimum length at which a value that mixes letters and digits counts as a token. Tokens are masked in a test's
+/// output, whatever their variable is called.
 const TOKEN_BYTES_MIN: usize = 12;
 
-/// Linux limits a variable to this number of bytes.
-const BYTES_MAX: u64 = 128 << 10;
+/// The maximum size of an environment variable on Linux. It caps the length that a plan can claim for a withheld value.
+const VARIABLE_BYTES_MAX: u64 = 128 << 10;
 
-/// The surroundings of a test.
+/// The `[shell]` table: the directory, user and environment variables with which a test was started. Runs recreate them
+/// for a test with `surroundings = "shell"`.
 #[derive(Clone, Debug)]
 pub struct Shell {
-    /// The path of the project.
+    /// The absolute path of the project on the host that recorded the table.
     pub directory: String,
+    /// The user's login name. It is empty if it could not be determined.
     pub user: String,
-    /// The number of the user, that of the group, and those of further groups.
+    /// The user ID, then the primary group ID, then the supplementary group IDs.
     pub ids: Vec<u32>,
-    /// The variables with their values.
+    /// The environment variables whose values are safe to store in a plan.
     pub recorded: Variables,
-    withheld: Vec<Withheld>,
+    /// The other environment variables, whose values each run takes from its own environment.
+    withheld: Vec<WithheldVariable>,
 }
 
-/// A variable whose value the plan does not have.
+/// An environment variable of a test whose value the plan does not store, because it might be a secret.
 #[derive(Clone, Debug)]
-struct Withheld {
+struct WithheldVariable {
     name: String,
+    /// The length of the original value.
     bytes: usize,
-    /// Sixteen bits of a hash. A secret has none, and may differ between the members of a team.
+    /// A 16-bit hash of the original value, for detecting changes. It is absent if the name marks the variable as a
+    /// secret, which may differ between the members of a team.
     hash: Option<String>,
 }
 
 impl Shell {
+    /// Parses the `[shell]` table.
     pub fn read(spot: &Spot<'_, '_>) -> Result<Self, PlanError> {
         let table = spot.fields("the table `shell`")?;
         table.only(&["directory", "user", "ids", "env", "withheld"])?;
-        let (directory, user): (String, String) = (table.required("directory", None)?, table.required("user", None)?);
+
+        let directory: String = table.required("directory", None)?;
+        let user: String = table.required("user", None)?;
         if !directory.starts_with('/') || directory.contains('\0') || user.contains([':', '\n']) {
             return Err(spot.wrong_value("`directory` must begin with `/`, and `user` must be a name"));
         }
-        let id = |spot: &Spot<'_, '_>| u32::try_from(u64::read(spot)?).map_err(|_| spot.wrong_value("it is too large"));
-        let of = |key| table.spot(key).map(|spot| spot.fields("a table of variables")).transpose();
-        let withheld = |spot: Spot<'_, '_>| {
-            let fields = spot.fields("a withheld variable")?;
-            let bytes = fields.required::<u64>("bytes", None)?.min(BYTES_MAX) as usize;
-            Ok(Withheld { name: spot.key.to_owned(), bytes, hash: fields.optional("hash")? })
-        };
+
+        let read_id =
+            |spot: &Spot<'_, '_>| u32::try_from(u64::read(spot)?).map_err(|_| spot.wrong_value("it is too large"));
         Ok(Self {
             directory,
             user,
-            ids: list(table.spot("ids"), id)?,
-            recorded: of("env")?
-                .iter()
-                .flat_map(|it| it.spots())
-                .map(|(_, it)| variable(&it))
-                .collect::<Result<_, _>>()?,
-            withheld: of("withheld")?
-                .iter()
-                .flat_map(|it| it.spots())
-                .map(|(_, it)| withheld(it))
-                .collect::<Result<_, _>>()?,
+            ids: read_list(table.spot("ids"), read_id)?,
+            recorded: read_variable_table(&table, "env", read_variable)?,
+            withheld: read_variable_table(&table, "withheld", WithheldVariable::read)?,
         })
     }
 
-    /// The variables of a run. If this host lacks one, another name of the same size takes its place. Programs then
-    /// allocate the same memory, and most likely make the same calls.
+    /// Returns the environment for a run of the test: the recorded variables, followed by the withheld ones with their
+    /// values on this host.
+    ///
+    /// If a withheld variable is not set here, a dummy with a name and a value of the same lengths takes its place.
+    /// Programs then allocate the same amount of memory, and most likely make the same system calls.
     pub fn variables(&self) -> Variables {
-        let present = |(position, Withheld { name, bytes, .. }): (usize, &Withheld)| match env::var(name) {
-            Ok(value) => (name.clone(), value),
-            Err(_) => (format!("_{position:_>0$}", name.len().saturating_sub(1)), "_".repeat(*bytes)),
-        };
-        self.recorded.iter().cloned().chain(self.withheld.iter().enumerate().map(present)).collect()
+        let mut variables = self.recorded.clone();
+        for (position, WithheldVariable { name, bytes, .. }) in self.withheld.iter().enumerate() {
+            variables.push(match env::var(name) {
+                Ok(value) => (name.clone(), value),
+                Err(_) => (format!("_{position:_>0$}", name.len().saturating_sub(1)), "_".repeat(*bytes)),
+            });
+        }
+        variables
     }
 
-    /// The values that the output of a test must not show.
+    /// Returns the values on this host that must be masked in the test's output. These are the withheld variables that
+    /// are named like a secret, or that hold a token or a URL with credentials.
     pub fn secrets(&self) -> Vec<Secret> {
-        let of_variable = |Withheld { name, .. }: &Withheld| {
-            let value = env::var(name).ok()?;
-            let is_token = value.len() >= TOKEN_BYTES_MIN
-                && value.contains(|c: char| c.is_ascii_digit())
-                && value.contains(char::is_alphabetic)
-                && !value.contains(' ')
-                && !value.split('/').any(|part| part.len() < TOKEN_BYTES_MIN && !value.contains("://"));
-            let is_switch =
+        let mut secrets = Vec::new();
+        for WithheldVariable { name, .. } in &self.withheld {
+            let Ok(value) = env::var(name) else { continue };
+            let is_flag =
                 value.len() < 4 || ["true", "false", "none", "null", "test"].contains(&&*value.to_lowercase());
             // A variable such as `KEY_FILE` only says where a secret is.
             let is_path = value.starts_with('/') && Path::new(&value).exists();
-            let is_declared = is_secret(name) && !is_switch && !is_path;
-            (is_declared || is_token || has_login(&value)).then_some(Secret { value, is_declared })
-        };
-        self.withheld.iter().filter_map(of_variable).collect()
+            let is_declared = is_secret(name) && !is_flag && !is_path;
+            if is_declared || looks_like_token(&value) || has_login(&value) {
+                secrets.push(Secret { value, is_declared });
+            }
+        }
+        secrets
     }
 
-    /// Sentences about the variables that a run on this host gets with other values, or not at all.
-    pub fn changes(&self) -> Vec<String> {
-        let (missing, present): (Vec<_>, Vec<_>) = self.withheld.iter().partition(|it| env::var(&it.name).is_err());
-        let differs = |it: &&Withheld| {
-            let value = env::var(&it.name).unwrap_or_default();
-            value.len() != it.bytes || it.hash.as_ref().is_some_and(|recorded| *recorded != hash(&value))
-        };
-        let sentence = |all: Vec<&Withheld>, how: &str| {
-            let names = Vec::from_iter(all.iter().map(|it| it.name.as_str())).join(", ");
-            (!all.is_empty()).then(|| format!("the plan lacks the values of these variables, and they {how}: {names}"))
-        };
-        let other = present.into_iter().filter(differs).collect();
-        [sentence(missing, "are not set here"), sentence(other, "differ here")].into_iter().flatten().collect()
+    /// Returns up to two messages: one lists the withheld variables that are not set on this host, and the other those
+    /// whose length or hash differs from the recorded one.
+    pub fn changed_variable_messages(&self) -> Vec<String> {
+        let mut missing = Vec::new();
+        let mut different = Vec::new();
+        for variable in &self.withheld {
+            match env::var(&variable.name) {
+                Err(_) => missing.push(variable.name.as_str()),
+                Ok(value) if !variable.matches(&value) => different.push(variable.name.as_str()),
+                Ok(_) => {}
+            }
+        }
+
+        let mut messages = Vec::new();
+        for (names, how) in [(missing, "are not set here"), (different, "differ here")] {
+            if !names.is_empty() {
+                let names = names.join(", ");
+                messages.push(format!("the plan lacks the values of these variables, and they {how}: {names}"));
+            }
+        }
+        messages
     }
 }
 
-/// Returns the table for the present process. A test with a system gets no proxy, which would hide the machines.
-pub fn table(folder: &str, is_alone: bool) -> String {
-    let directory = Path::new(folder).canonicalize().or_else(|_| std::path::absolute(folder)).unwrap_or("/".into());
-    let (user, group) = (process::getuid().as_raw(), process::getgid().as_raw());
-    let further = process::getgroups().unwrap_or_default().into_iter().map(process::Gid::as_raw);
-    let ids = Vec::from_iter([user, group].into_iter().chain(further.filter(|id| *id != group)));
-    let name = user_name(user).unwrap_or_default();
+impl WithheldVariable {
+    /// Parses one entry under `withheld` in `[shell]`, such as `EDITOR = { bytes = 3, hash = "1a2b" }`.
+    fn read(spot: &Spot<'_, '_>) -> Result<Self, PlanError> {
+        let fields = spot.fields("a withheld variable")?;
+        let bytes = fields.required::<u64>("bytes", None)?.min(VARIABLE_BYTES_MAX) as usize;
+        Ok(Self { name: spot.key.to_owned(), bytes, hash: fields.optional("hash")? })
+    }
+
+    /// Whether `value` could be the original value: it has the recorded length, and the recorded hash if there is one.
+    fn matches(&self, value: &str) -> bool {
+        value.len() == self.bytes && self.hash.as_ref().is_none_or(|recorded| *recorded == short_hash(value))
+    }
+}
+
+/// Parses each entry of the optional table `key` in `[shell]` with `read_entry`.
+fn read_variable_table<T>(
+    shell: &Fields<'_, '_>,
+    key: &str,
+    read_entry: impl Fn(&Spot<'_, '_>) -> Result<T, PlanError>,
+) -> Result<Vec<T>, PlanError> {
+    let Some(spot) = shell.spot(key) else { return Ok(Vec::new()) };
+    spot.fields("a table of variables")?.spots().map(|(_, entry)| read_entry(&entry)).collect()
+}
+
+/// Returns the TOML text of a `[shell]` table that records the user and the environment variables of this process, for
+/// a test whose project is in `directory`.
+pub fn record_environment(directory: &str, is_standalone_test: bool) -> String {
+    let directory =
+        Path::new(directory).canonicalize().or_else(|_| std::path::absolute(directory)).unwrap_or("/".into());
+
+    let user_id = process::getuid().as_raw();
+    let group_id = process::getgid().as_raw();
+    let supplementary_groups = process::getgroups().unwrap_or_default().into_iter().map(process::Gid::as_raw);
+    let mut ids = vec![user_id, group_id];
+    ids.extend(supplementary_groups.filter(|id| *id != group_id));
+    let user = user_name(user_id).unwrap_or_default();
+
     let mut text = format!(
-        "{HEADER}directory = {}\nuser = {}\nids = {ids:?}\n",
+        "{TABLE_HEADER}directory = {}\nuser = {}\nids = {ids:?}\n",
         quoted(&directory.to_string_lossy()),
-        quoted(&name)
+        quoted(&user)
     );
-    let is_wanted = |(name, _): &(String, String)| {
-        let is_proxy = name.to_lowercase().ends_with("_proxy");
-        !(OF_SHELL.contains(&&**name)
-            || name.starts_with("REENACT_")
-            || name.is_empty()
-            || name.contains('=')
-            || is_proxy && !is_alone)
-    };
-    let mut all = Vec::from_iter(secrets::environment().into_iter().filter(is_wanted));
-    all.sort_by_key(|(own, value)| (!may_record(own, value), own.clone()));
-    for (own, value) in all {
-        let is_bare = own.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
-        let key = if is_bare { own.clone() } else { quoted(&own) };
-        let hash = if is_secret(&own) { String::new() } else { format!(", hash = \"{}\"", hash(&value)) };
-        match may_record(&own, &value) {
-            true => writeln!(text, "env.{key} = {}", quoted(&value)),
-            false => writeln!(text, "withheld.{key} = {{ bytes = {}{hash} }}", value.len()),
-        }
-        .expect("a String takes every write");
+
+    let mut variables: Variables =
+        secrets::environment().into_iter().filter(|(name, _)| is_inherited(name, is_standalone_test)).collect();
+    // List the recorded variables before the withheld ones.
+    variables.sort_by_key(|(name, value)| (!may_record(name, value), name.clone()));
+    for (name, value) in variables {
+        write_variable(&mut text, &name, &value).expect("a String takes every write");
     }
     text
 }
 
-/// Returns the text of a system file without the table, which differs from one command to the next.
-pub fn without_table(text: &str) -> String {
-    let Some((before, rest)) = text.split_once(HEADER) else { return text.to_owned() };
-    format!("{before}{}", rest.find("\n[").map_or("", |end| &rest[end..]))
+/// Whether a test inherits this environment variable from the user's shell.
+///
+/// It does not inherit Reenact's own variables, nor those that each shell sets for itself. A test that runs against
+/// nodes also loses the proxy settings, because a proxy would keep it from reaching those machines.
+fn is_inherited(name: &str, is_standalone_test: bool) -> bool {
+    let is_valid = !name.is_empty() && !name.contains('=');
+    let is_internal = SHELL_MANAGED_VARIABLES.contains(&name) || name.starts_with("REENACT_");
+    let is_proxy = name.to_lowercase().ends_with("_proxy");
+    is_valid && !is_internal && (is_standalone_test || !is_proxy)
 }
 
-/// Whether the name of a variable says that its value is a secret.
+/// Appends one environment variable to the text of a `[shell]` table. It writes the value if that is safe to store.
+/// Otherwise it writes the length, and also a short hash unless the name marks the variable as a secret.
+fn write_variable(text: &mut String, name: &str, value: &str) -> std::fmt::Result {
+    let is_bare_key = name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+    let key = if is_bare_key { name.to_owned() } else { quoted(name) };
+    if may_record(name, value) {
+        return writeln!(text, "env.{key} = {}", quoted(value));
+    }
+    let hash = if is_secret(name) { String::new() } else { format!(", hash = \"{}\"", short_hash(value)) };
+    writeln!(text, "withheld.{key} = {{ bytes = {}{hash} }}", value.len())
+}
+
+// RENAME without_table -> without_shell_table
+/// Returns the text of a system file without its generated `[shell]` table, which can differ from one command to the
+/// next.
+pub fn without_table(text: &str) -> String {
+    let Some((before, rest)) = text.split_once(TABLE_HEADER) else { return text.to_owned() };
+    let after = rest.find("\n[").map_or("", |next_table| &rest[next_table..]);
+    format!("{before}{after}")
+}
+
+// RENAME is_secret -> has_secret_word
+/// Whether the name of an environment variable marks it as a secret, because it contains a word such as `PASSWORD` or
+/// `TOKEN`. Case is ignored.
 pub fn is_secret(name: &str) -> bool {
     let name = name.to_ascii_uppercase();
-    name.split(|c: char| !c.is_ascii_alphabetic()).any(|word| OF_SECRETS.contains(&word))
+    name.split(|c: char| !c.is_ascii_alphabetic()).any(|word| SECRET_WORDS.contains(&word))
         || compose::is_secret(&name, "")
 }
 
-/// Whether a value looks like a URL with a user or a password.
+// RENAME has_login -> has_url_credentials
+/// Whether a value looks like a URL with a user name or a password, which means that it contains `://` and `@`.
 pub fn has_login(value: &str) -> bool {
     value.contains("://") && value.contains('@')
 }
 
-fn hash(value: &str) -> String {
+/// Whether a value looks like an access token: it is long, mixes letters and digits, and has no spaces. Unless it is a
+/// URL, each part between slashes must be long too, which rules out most paths.
+fn looks_like_token(value: &str) -> bool {
+    let has_only_long_parts = || value.split('/').all(|part| part.len() >= TOKEN_BYTES_MIN);
+    value.len() >= TOKEN_BYTES_MIN
+        && value.contains(|c: char| c.is_ascii_digit())
+        && value.contains(char::is_alphabetic)
+        && !value.contains(' ')
+        && (value.contains("://") || has_only_long_parts())
+}
+
+/// Returns a 16-bit hash of a withheld variable's value, as four hex digits. Replays use it to notice a changed value.
+fn short_hash(value: &str) -> String {
     format!("{:04x}", xxh3_64(value.as_bytes()) as u16)
 }
 
-/// A user from a directory service has no line in the file.
+/// Looks up the login name for a user ID in the host's `/etc/passwd`. Falls back to `$USER`, because users from a
+/// directory service are not in that file. Returns `None` for a name that could not appear in such a file.
 fn user_name(id: u32) -> Option<String> {
     let accounts = fs::read_to_string("/etc/passwd").unwrap_or_default();
-    let line = accounts.lines().find(|line| line.split(':').nth(2) == Some(&id.to_string()));
-    line.and_then(|line| line.split(':').next())
-        .map(str::to_owned)
-        .or_else(|| env::var("USER").ok())
-        .filter(|it| !it.contains([':', '\n']))
+    let account = accounts.lines().find(|line| line.split(':').nth(2) == Some(&id.to_string()));
+    let name = match account.and_then(|line| line.split(':').next()) {
+        Some(name) => name.to_owned(),
+        None => env::var("USER").ok()?,
+    };
+    (!name.contains([':', '\n'])).then_some(name)
 }
