@@ -1,7 +1,14 @@
-//! The client that runs the user's commands: a program on a simulated machine that carries out
-//! [orders](crate::client::orders).
+//! The built-in client, which runs the shell commands from the system file, such as `write` and `read`.
 //!
-//! `results` brings the results of the user's functions into one form, and `worker` has the workloads other than keys.
+//! This is the Reenact binary itself, started on a simulated client machine. It receives [orders] from the run,
+//! executes one command for each operation, and prints the results to standard output. Clients written in Python speak
+//! the same protocol through `reenact.py`.
+//!
+//! This file contains the main loop and the operations on keys. `worker` handles the other workloads, and `results`
+//! normalizes what their commands print.
+//!
+//! The client's system calls are part of the simulation. Adding, removing or reordering one can change how saved plans
+//! replay.
 
 pub mod orders;
 pub mod results;
@@ -28,44 +35,51 @@ use self::{
 };
 use crate::{facts::frozen, last_words, spec::workloads::Function};
 
-/// The exit status with which a command says that its operation had no effect, and never will.
-const REFUSED: i32 = 98;
+/// The exit status with which a user's command reports that its operation had no effect, and never will. After any
+/// other failure, the outcome of a write is unknown.
+const REFUSED_STATUS: i32 = 98;
 
-/// The commands of a client.
+/// How long the client sleeps at the end of its orders file, before it checks whether the run has appended a new order.
+const ORDER_POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+// RENAME Job -> ClientConfig
+/// The configuration of the built-in client, which it reads as JSON from standard input.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Job {
     pub commands: Commands,
-    /// The time after which an operation has no answer.
+    /// How long a command may run before the client kills it, and reports that it got no response.
     pub timeout: Duration,
-    /// The orders, if no file has them.
+    /// A fixed list of orders, which the client executes if it is not given an orders file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub orders: Option<Vec<Order>>,
 }
 
-/// The command of each operation.
+// RENAME Commands -> ClientCommands
+/// The user's shell command for each operation that the built-in client can perform.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum Commands {
+    /// The key-value commands from the `[client]` table.
     Keys(Vec<(Kind, String)>),
+    /// The commands from a `[workload.KIND]` table, such as a queue's `put` and `take`.
     Workload(Vec<(Function, String)>),
 }
 
-/// The next thing that a client does after a request.
+/// Tells the client's main loop how to proceed after a request.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Then {
-    GoesOn,
-    /// The operation has failed.
-    MayStop,
-    /// The program ends, as the request says.
-    Crashes,
+enum Flow {
+    /// Proceed with the next request.
+    Continue,
+    /// The command for an operation on a key failed. Skip the rest of the order, unless the order has a deadline.
+    Failed,
+    /// Exit at once, because the request asked the client to simulate a crash.
+    Crash,
 }
 
-/// The time between two looks for a new order.
-const AGAIN: Duration = Duration::from_millis(20);
-
-/// The `main` function of the client. It carries out the job that it reads from standard input.
+/// The entry point of the built-in client. Reads its configuration from standard input, and executes orders until the
+/// run tells it to stop. An I/O or protocol error is printed to standard error.
 pub fn main() -> ExitCode {
-    match serve() {
+    match serve_orders() {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             let _ = writeln!(io::stderr(), "{error}");
@@ -74,114 +88,147 @@ pub fn main() -> ExitCode {
     }
 }
 
-fn serve() -> io::Result<()> {
-    let job = io::read_to_string(io::stdin())?;
+/// Announces which operations this client supports, then executes each order that the run appends to the orders file.
+/// Without such a file, it executes the fixed orders in its configuration instead.
+fn serve_orders() -> io::Result<()> {
+    let config_json = io::read_to_string(io::stdin())?;
     std::env::set_current_dir(HERE)?;
-    let file = std::env::var_os(orders::VARIABLE).map(File::open).transpose()?;
-    let job: Job = serde_json::from_str(&job)?;
-    let mut worker = Worker::new(&job);
-    let Some(mut orders) = file.map(BufReader::new) else {
-        return job.orders.iter().flatten().try_for_each(|order| carry_out(&job, &mut worker, order).map(drop));
+    let orders_file = std::env::var_os(orders::VARIABLE).map(File::open).transpose()?;
+    let config: Job = serde_json::from_str(&config_json)?;
+    let mut worker = Worker::new(&config);
+
+    let Some(mut orders) = orders_file.map(BufReader::new) else {
+        for order in config.orders.iter().flatten() {
+            execute_order(&config, &mut worker, order)?;
+        }
+        return Ok(());
     };
-    say(json!(match &job.commands {
-        Commands::Keys(all) => Notice::Can { kinds: all.iter().map(|(kind, _)| *kind).collect() },
-        Commands::Workload(all) => Notice::Serves { functions: all.iter().map(|(function, _)| *function).collect() },
+
+    print_line(json!(match &config.commands {
+        Commands::Keys(commands) => Notice::Can { kinds: commands.iter().map(|(kind, _)| *kind).collect() },
+        Commands::Workload(commands) =>
+            Notice::Serves { functions: commands.iter().map(|(function, _)| *function).collect() },
     }))?;
     while let Some(order) = next_order(&mut orders)? {
-        if carry_out(&job, &mut worker, &order)? == Then::Crashes {
-            return say(json!(Notice::Crashes));
+        if execute_order(&config, &mut worker, &order)? == Flow::Crash {
+            return print_line(json!(Notice::Crashes));
         }
-        say(json!(Notice::Done))?;
+        print_line(json!(Notice::Done))?;
     }
     Ok(())
 }
 
-/// Waits for the next order. `None` ends the client.
+/// Polls the orders file until it has another line, and parses that. Returns `None` if the run tells the client to
+/// exit.
 fn next_order(orders: &mut impl BufRead) -> io::Result<Option<Order>> {
     let mut line = String::new();
     while orders.read_line(&mut line)? == 0 {
-        thread::sleep(AGAIN);
+        thread::sleep(ORDER_POLL_INTERVAL);
     }
     Ok(serde_json::from_str(&line)?)
 }
 
-/// The wall-clock time, in seconds.
-fn now() -> f64 {
+/// Returns this machine's wall-clock time, in seconds since the Unix epoch.
+fn unix_time() -> f64 {
     SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs_f64()
 }
 
-fn carry_out(job: &Job, worker: &mut Worker<'_>, order: &Order) -> io::Result<Then> {
-    let left = || order.until.map_or(f64::INFINITY, |until| until - now());
-    let wait = match order.start {
-        Start::Pause(pause) => pause.min(left()),
-        Start::At(at) => at - now(),
+/// Sleeps until the order is due, then executes its requests one by one. Stops early at the order's deadline or, if it
+/// has none, at the first failed operation on a key.
+fn execute_order(config: &Job, worker: &mut Worker<'_>, order: &Order) -> io::Result<Flow> {
+    let seconds_left = || order.until.map_or(f64::INFINITY, |deadline| deadline - unix_time());
+    let delay = match order.start {
+        Start::Pause(pause) => pause.min(seconds_left()),
+        Start::At(start) => start - unix_time(),
     };
-    thread::sleep(Duration::from_secs_f64(wait.max(0.0)));
-    for Request { what, node } in order.requests.iter().take_while(|_| left() > 0.0) {
-        let then = match what {
-            What::Key { kind, key, value, old } => operate(job, (kind, key), (value, old), node)?,
-            what => worker.carry_out(what, node)?,
+    thread::sleep(Duration::from_secs_f64(delay.max(0.0)));
+
+    for Request { what: action, node } in order.requests.iter().take_while(|_| seconds_left() > 0.0) {
+        let flow = match action {
+            What::Key { kind, key, value, old } => {
+                execute_key_operation(config, *kind, key, value.as_deref(), old.as_deref(), node)?
+            }
+            action => worker.execute(action, node)?,
         };
-        if then == Then::Crashes || then == Then::MayStop && order.until.is_none() {
-            return Ok(then);
+        if flow == Flow::Crash || (flow == Flow::Failed && order.until.is_none()) {
+            return Ok(flow);
         }
     }
-    Ok(Then::GoesOn)
+    Ok(Flow::Continue)
 }
 
-/// Makes an operation on a key.
-fn operate(
-    job: &Job,
-    (kind, key): (&Kind, &str),
-    (value, old): (&Option<String>, &Option<String>),
+/// Runs the user's command for one operation on `key` against `node`, and prints its invocation and its completion as
+/// lines of a history. `expected` is set only for a `cas`.
+fn execute_key_operation(
+    config: &Job,
+    kind: Kind,
+    key: &str,
+    value: Option<&str>,
+    expected: Option<&str>,
     node: &str,
-) -> io::Result<Then> {
-    let Commands::Keys(commands) = &job.commands else { return Err(io::Error::other("a worker has no keys")) };
-    let command = commands.iter().find(|(known, _)| known == kind).map_or("", |(_, command)| command);
-    let is_read = *kind == Kind::Read;
-    let function = if *kind == Kind::Remove { Kind::Write } else { *kind };
-    let event = |phase: &str, value: Value, error: Option<&str>| {
-        say(json!({"type": phase, "f": function, "key": key, "value": value, "error": error}))
+) -> io::Result<Flow> {
+    let Commands::Keys(commands) = &config.commands else { return Err(io::Error::other("a worker has no keys")) };
+    let command = commands.iter().find(|(other, _)| *other == kind).map_or("", |(_, command)| command);
+    let mut environment = vec![("KEY", key), ("VALUE", value.unwrap_or_default()), ("NODE", node)];
+    if let Some(expected) = expected {
+        environment.push(("OLD", expected));
+    }
+
+    // In a history, a removal is a write of `null`.
+    let function = if kind == Kind::Remove { Kind::Write } else { kind };
+    let print_event = |phase: &str, value: Value, error: Option<&str>| {
+        print_line(json!({"type": phase, "f": function, "key": key, "value": value, "error": error}))
     };
-    let mut environment = vec![("KEY", key), ("VALUE", value.as_deref().unwrap_or_default()), ("NODE", node)];
-    environment.extend(old.as_deref().map(|old| ("OLD", old)));
-    let value = old.as_ref().map_or_else(|| json!(value), |old| json!([old, value]));
-    event("invoke", value.clone(), None)?;
-    let result = run(command, &environment, job.timeout)?;
-    let no = if result.as_ref().is_ok_and(|printed| printed.has_errors) {
-        frozen::DOUBTFUL_MISMATCH
-    } else {
-        frozen::MISMATCH
+    let argument = match expected {
+        Some(expected) => json!([expected, value]),
+        None => json!(value),
     };
-    match result.as_ref().map(|printed| printed.output.trim_end_matches(['\r', '\n'])) {
-        Ok(found) if is_read => event("ok", json!(Some(found).filter(|found| !found.is_empty())), None),
-        Ok(answer) if old.is_some() && !is_yes(answer) => event("fail", value, Some(no)),
-        Ok(_) => event("ok", value, None),
-        // A read without an answer changes nothing.
-        Err(CommandFailure { status, message }) => {
-            event(if is_read || *status == Some(REFUSED) { "fail" } else { "info" }, value, Some(message))
+
+    print_event("invoke", argument.clone(), None)?;
+    let result = run_command(command, &environment, config.timeout)?;
+    match &result {
+        Ok(output) => {
+            let response = output.stdout.trim_end_matches(['\r', '\n']);
+            if kind == Kind::Read {
+                let found = if response.is_empty() { None } else { Some(response) };
+                print_event("ok", json!(found), None)?;
+            } else if expected.is_some() && !is_affirmative(response) {
+                let error = if output.has_stderr { frozen::DOUBTFUL_MISMATCH } else { frozen::MISMATCH };
+                print_event("fail", argument, Some(error))?;
+            } else {
+                print_event("ok", argument, None)?;
+            }
+            Ok(Flow::Continue)
         }
-    }?;
-    Ok(if result.is_ok() { Then::GoesOn } else { Then::MayStop })
+        Err(CommandFailure { status, message }) => {
+            // A read changes nothing, so its outcome is never in doubt.
+            let had_no_effect = kind == Kind::Read || *status == Some(REFUSED_STATUS);
+            print_event(if had_no_effect { "fail" } else { "info" }, argument, Some(message))?;
+            Ok(Flow::Failed)
+        }
+    }
 }
 
-/// Whether a command has printed anything but a word for no.
-fn is_yes(output: &str) -> bool {
-    !["", "0", "f", "false", "no"].contains(&&output.trim().to_lowercase()[..])
+/// Whether the output of a command such as `cas` or `acquire` means yes. Anything does, except empty output, `0`, `f`,
+/// `false` and `no`, ignoring case and surrounding whitespace.
+fn is_affirmative(output: &str) -> bool {
+    !["", "0", "f", "false", "no"].contains(&output.trim().to_lowercase().as_str())
 }
 
-fn say(line: impl Display) -> io::Result<()> {
+/// Prints a line to standard output, where the run reads it. The line is formatted first, and then written in one
+/// piece.
+fn print_line(line: impl Display) -> io::Result<()> {
     io::stdout().write_all(format!("{line}\n").as_bytes())
 }
 
-/// The output of a command that has succeeded.
-struct Printed {
-    output: String,
-    /// Whether the command has also written to standard error.
-    has_errors: bool,
+/// The output of a user's command that exited with status 0.
+struct CommandOutput {
+    stdout: String,
+    /// Whether the command also wrote anything but whitespace to standard error.
+    has_stderr: bool,
 }
 
-/// A command of the client that failed or timed out.
+/// A user's command that failed or timed out.
 struct CommandFailure {
     /// The exit status. `None` after a timeout or a signal.
     status: Option<i32>,
@@ -190,52 +237,68 @@ struct CommandFailure {
     message: String,
 }
 
-/// Runs a command, and kills it after `timeout`.
-fn run(command: &str, environment: &[(&str, &str)], timeout: Duration) -> io::Result<Result<Printed, CommandFailure>> {
-    let child = start(command, environment)?;
+/// Runs one of the user's commands with extra environment variables, and kills it after `timeout`. The inner error
+/// means that the command failed. The outer one means that the client could not start it or wait for it.
+fn run_command(
+    command: &str,
+    environment: &[(&str, &str)],
+    timeout: Duration,
+) -> io::Result<Result<CommandOutput, CommandFailure>> {
+    let child = spawn_command(command, environment)?;
     let group = rustix::process::Pid::from_child(&child);
-    let (has_ended, end) = channel::<()>();
-    let watcher = thread::spawn(move || {
-        let is_late = end.recv_timeout(timeout) == Err(RecvTimeoutError::Timeout);
-        if is_late {
-            // The command and all that it has started.
+
+    // No message is ever sent. Dropping the sender tells the watchdog that the command has exited.
+    let (exit_sender, exit_receiver) = channel::<()>();
+    let watchdog = thread::spawn(move || {
+        let timed_out = exit_receiver.recv_timeout(timeout) == Err(RecvTimeoutError::Timeout);
+        if timed_out {
+            // Kill the whole process group, to include any processes that the command started.
             let _ = rustix::process::kill_process_group(group, rustix::process::Signal::KILL);
         }
-        is_late
+        timed_out
     });
     let output = child.wait_with_output()?;
-    drop(has_ended);
-    let is_late = watcher.join().unwrap_or(true);
-    let [printed, errors] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
-    let words =
-        || last_words::of_output(&format!("{printed}\n{errors}")).unwrap_or_else(|| frozen::NO_OUTPUT.to_owned());
-    Ok(match (is_late, output.status.success()) {
-        (true, _) => {
-            Err(CommandFailure { status: None, message: frozen::timed_out(format_args!("{timeout:?}"), &words()) })
-        }
-        (false, false) => Err(CommandFailure { status: output.status.code(), message: words() }),
-        (false, true) => Ok(Printed { output: printed.into_owned(), has_errors: !errors.trim().is_empty() }),
+    drop(exit_sender);
+    let timed_out = watchdog.join().unwrap_or(true);
+
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    let summary =
+        || last_words::of_output(&format!("{stdout}\n{stderr}")).unwrap_or_else(|| frozen::NO_OUTPUT.to_owned());
+    Ok(if timed_out {
+        Err(CommandFailure { status: None, message: frozen::timed_out(format_args!("{timeout:?}"), &summary()) })
+    } else if output.status.success() {
+        Ok(CommandOutput { stdout: stdout.into_owned(), has_stderr: !stderr.trim().is_empty() })
+    } else {
+        Err(CommandFailure { status: output.status.code(), message: summary() })
     })
 }
 
-/// Starts a command, without the shell if it needs none. That saves a third of the time.
-fn start(command: &str, environment: &[(&str, &str)]) -> io::Result<Child> {
+/// Starts a command in its own process group, with its output piped. A simple command is executed without a shell,
+/// which saves a third of the time.
+fn spawn_command(command: &str, environment: &[(&str, &str)]) -> io::Result<Child> {
     let spawn = |program: &mut Command| {
         program.envs(environment.iter().copied()).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         program.process_group(0).spawn()
     };
-    let direct = words(command, environment).and_then(|words| spawn(Command::new(&words[0]).args(&words[1..])).ok());
-    // The shell has commands of its own, runs scripts without `#!`, and says what is missing.
-    direct.map_or_else(|| spawn(Command::new("/bin/sh").args(["-c", command])), Ok)
+    if let Some(words) = split_simple_command(command, environment)
+        && let Ok(child) = spawn(Command::new(&words[0]).args(&words[1..]))
+    {
+        return Ok(child);
+    }
+
+    // Also fall back to the shell if the program could not be started. The shell has built-in commands, runs scripts
+    // that lack `#!`, and explains what is missing.
+    spawn(Command::new("/bin/sh").args(["-c", command]))
 }
 
-/// The words of a command that needs no shell.
-fn words(command: &str, environment: &[(&str, &str)]) -> Option<Vec<String>> {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || " _-+./:,@$=".contains(c);
+/// Splits a command into its program and arguments, and expands words such as `$KEY` from `environment`. Returns `None`
+/// if the command needs a shell, for example because it contains quotes, a pipe or any other variable.
+fn split_simple_command(command: &str, environment: &[(&str, &str)]) -> Option<Vec<String>> {
     let mut words = Vec::new();
     for word in command.split_whitespace() {
-        let value = environment.iter().find(|(name, _)| word.strip_prefix('$') == Some(name));
-        match value {
+        let variable = environment.iter().find(|(name, _)| word.strip_prefix('$') == Some(name));
+        match variable {
             // Keys and values stay one word. The other variables are lists, or may be empty.
             Some(("KEY" | "VALUE" | "OLD", value)) => words.push((*value).to_owned()),
             Some((_, value)) => words.extend(value.split_whitespace().map(str::to_owned)),
@@ -243,8 +306,11 @@ fn words(command: &str, environment: &[(&str, &str)]) -> Option<Vec<String>> {
             None => words.push(word.to_owned()),
         }
     }
-    let is_command = words.first().is_some_and(|first| !first.contains('='));
-    (command.chars().all(is_plain) && is_command).then_some(words)
+
+    let is_simple = |c: char| c.is_ascii_alphanumeric() || " _-+./:,@$=".contains(c);
+    // A first word such as `A=1` is a variable assignment.
+    let starts_with_program = words.first().is_some_and(|first| !first.contains('='));
+    (command.chars().all(is_simple) && starts_with_program).then_some(words)
 }
 
 #[cfg(test)]
@@ -252,12 +318,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_plain_commands_need_no_shell() {
+    fn only_simple_commands_run_without_a_shell() {
         let environment = &[("KEY", "a b"), ("VALUE", "1"), ("NODE", "n")];
-        let plain = words("cli -h $NODE set $KEY", environment).expect("it is plain");
-        assert_eq!(plain, ["cli", "-h", "n", "set", "a b"]);
+        let words = split_simple_command("cli -h $NODE set $KEY", environment).expect("it is plain");
+        assert_eq!(words, ["cli", "-h", "n", "set", "a b"]);
         for other in ["cli $HOME", "cli http://$NODE:1", "A=1 cli", "cli 'x'", "a | b", "a; b", "a > b", "", "cli *"] {
-            assert_eq!(words(other, environment), None, "{other}");
+            assert_eq!(split_simple_command(other, environment), None, "{other}");
         }
     }
 }

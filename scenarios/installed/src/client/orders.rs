@@ -1,66 +1,74 @@
-//! The protocol between a run and the clients that Reenact brings: the loop in `client`, and the module for Python.
+//! The protocol between a run and the clients that Reenact provides: the built-in client, and the `reenact.py` module.
 //!
-//! The run draws all operations, and appends them to a file, one [`Order`] a line. `null` ends the client. The client
-//! prints a [`Notice`] for each thing that it does. Operations on keys are the exception: they are lines of a history,
-//! because programs of users print these, too.
+//! The run generates all operations, and appends them to a file as one JSON [`Order`] per line. The line `null` tells
+//! the client to exit. The client reports its progress by printing one [`Notice`] per line. Operations on keys are the
+//! exception. They are printed as lines of a history, because users' own client programs print that format, too.
 //!
-//! The bytes of an order decide how many calls a client makes, so kept plans depend on them.
+//! `reenact.py` must agree with these types. The encoding must also stay the same byte for byte, because it affects how
+//! many system calls a client makes, and so how saved plans replay.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::{facts::Answer, spec::workloads::Function};
 
-/// The variable with the path of the file of orders.
+// RENAME VARIABLE -> ORDERS_VARIABLE
+/// The environment variable that gives a client the path of the file from which it reads its orders.
 pub const VARIABLE: &str = "REENACT_ORDERS";
 
-/// The variable with the name of the workload that a program serves. Keys have none.
+// RENAME WORKLOAD -> WORKLOAD_VARIABLE
+/// The environment variable that tells a client which workload to serve, such as `queue`. It is not set for the
+/// key-value workload.
 pub const WORKLOAD: &str = "REENACT_WORKLOAD";
 
-/// Requests that a client carries out one after the other.
+/// A batch of requests that the run sends to a client, which executes them in sequence.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Order {
     #[serde(flatten)]
     pub start: Start,
-    /// The wall-clock time after which the client drops the remaining requests. With `None`, it drops them at the first
-    /// failure.
+    /// The deadline in Unix seconds, after which the client skips the remaining requests. Without one, it skips them
+    /// after the first failed operation on a key.
     pub until: Option<f64>,
     pub requests: Vec<Request>,
 }
 
-/// The beginning of an order, in seconds.
+// RENAME Start -> OrderStart
+/// When a client begins to execute an [`Order`].
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Start {
-    /// The order begins after this pause.
+    /// After sleeping for this many seconds.
     Pause(f64),
-    /// The order begins at this wall-clock time.
+    /// At this time on the client's wall clock, in Unix seconds.
     At(f64),
 }
 
-/// Something to do, and the machine to ask.
+/// One action for a client to perform, and the server to send it to.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Request {
     #[serde(flatten)]
     pub what: What,
+    /// The name of the server's machine, which commands receive as `$NODE`.
     pub node: String,
 }
 
-/// The action of a request. The run draws its orders ahead, so the worker decides whatever depends on a result.
+// RENAME What -> RequestAction
+/// The action that a [`Request`] asks a client to perform. The run generates orders in advance, so the client fills in
+/// whatever depends on earlier results, such as its position in a log.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "do", rename_all = "lowercase")]
 pub enum What {
-    /// Calls a function with an argument.
+    /// Calls the workload function `f` with the argument `value`.
     Call { f: Function, value: Value },
-    /// Gets the entries after the last one that this machine has given, or those from the beginning.
+    /// Reads the log entries that follow the last one received from this server. With `anew`, reads from the beginning.
     Follow { anew: bool },
-    /// Takes a message, and acknowledges it. With `crashes`, the worker ends between the two.
+    /// Takes a message from the queue, and acknowledges it. With `crashes`, the client exits between these two calls.
     Take { crashes: bool },
-    /// Renews the lease if the worker has it. Otherwise tries to acquire it as this holder.
+    /// Renews the lease if the client holds it. Otherwise, tries to acquire it under the identity `holder`.
     Hold { holder: u64 },
-    /// Releases the lease if the worker has it. With `crashes`, the worker ends in place of that.
+    /// Releases the lease if the client holds it. With `crashes`, the client exits instead of releasing it.
     Release { crashes: bool },
-    /// Makes an operation on a key. `value` is that of a write, and `old` the one that a compare-and-set expects.
+    /// Performs an operation on a key. `value` is the value to write, and `old` is the value that a `cas` expects.
     #[serde(untagged)]
     Key {
         kind: Kind,
@@ -71,7 +79,8 @@ pub enum What {
     },
 }
 
-/// A kind of operation on a key.
+// RENAME Kind -> KeyOperation
+/// An operation on a key that the run can order a client to perform. Each has its own command in the `[client]` table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
@@ -81,12 +90,12 @@ pub enum Kind {
     Read,
     /// Removes a key.
     Remove,
-    /// Stores a value if the key has the expected one.
+    /// Compare-and-set: stores a new value only if the key has the expected one.
     Cas,
 }
 
 impl Kind {
-    /// The name of the command or function that makes this kind of operation.
+    /// Returns the name of the `[client]` key, or of the Python function, that implements this operation.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Write => "write",
@@ -97,21 +106,21 @@ impl Kind {
     }
 }
 
-/// A line with which a client tells the run what it does.
+/// A JSON line that a client prints to tell the run about its progress.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(tag = "reenact", rename_all = "lowercase")]
 pub enum Notice {
-    /// The client has imported the module for Python, so it will probably take orders.
+    /// The client imported `reenact.py`, so it will probably accept orders.
     Imported,
-    /// The client takes orders for keys from now on.
+    /// The client is ready for orders, and supports these operations on keys.
     Can { kinds: Vec<Kind> },
-    /// The client takes orders for a workload other than keys from now on.
+    /// The client is ready for orders, and supports these functions of a `[workload.KIND]` table.
     Serves { functions: Vec<Function> },
-    /// The client calls a function of its workload.
+    /// The client is about to call the workload function `f` with the argument `value`.
     Calls { f: Function, value: Value },
-    /// The function that the client has called returns. `value` is the result, or the error.
+    /// The call completed. `value` is its result, or its error message.
     Returns { answer: Answer, value: Value },
-    /// The client has carried out an order.
+    /// The client finished an order.
     Done,
     /// The client exits, because its order tells it to simulate a crash.
     Crashes,
@@ -122,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn orders_keep_the_bytes_that_kept_plans_depend_on() {
+    fn orders_keep_the_bytes_that_saved_plans_depend_on() {
         for line in [
             r#"{"pause":0.5,"until":null,"requests":[{"kind":"read","key":"k1","value":null,"node":"db"}]}"#,
             r#"{"pause":0.0,"until":9.0,"requests":[{"kind":"cas","key":"k1","value":"b","old":"a","node":"db"}]}"#,

@@ -1,51 +1,70 @@
-//! Brings the results of the user's functions into the form that the checkers expect.
+//! Normalizes the results of a workload's commands and Python functions to the JSON that the checkers expect.
 //!
-//! All values are whole numbers. Systems return them as texts, and commands print lists in many ways: `1 2`, `{1,2}`,
-//! `[1, 2]`. So a text stands for the numbers in it.
+//! The workloads store only integers. Systems often return them as strings, though, and commands print lists in many
+//! ways, such as `1 2`, `{1,2}` or `[1, 2]`. A string is therefore read as the list of integers that it contains.
 
 use histories::workload::Kind;
 use serde_json::{Value, json};
 
 use crate::{last_words::shown, spec::workloads::Function};
 
-/// A result that does not have the form that its function must return.
+/// The error for a workload function that returned something that cannot be interpreted, such as text in place of a
+/// number.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error("`{}` gives {}, but must give {wanted}", .function.as_str(), shown(&.result.to_string()))]
-pub struct WrongResult {
+#[error("`{}` gives {}, but must give {expected}", .function.as_str(), display_result(.result))]
+pub struct MalformedResult {
     function: Function,
     result: Value,
-    wanted: &'static str,
+    /// Describes what the function should have returned.
+    expected: &'static str,
 }
 
-/// The result of a function that was called with this argument, for a workload of this kind.
-pub fn shape(workload: Kind, function: Function, argument: &Value, result: &Value) -> Result<Value, WrongResult> {
-    let (shaped, wanted) = match (function, workload) {
-        (Function::Transact, _) => (transaction(argument, result), "one list of numbers for each read"),
+/// Formats a function's result for an error message, on one line and cut off if it is long.
+fn display_result(result: &Value) -> String {
+    shown(&result.to_string())
+}
+
+// RENAME shape -> normalize
+/// Converts the `result` of calling `function` with `argument` to the form that the workload's checker expects. For
+/// functions whose result is not used, such as `put`, that is `null`.
+pub fn shape(workload: Kind, function: Function, argument: &Value, result: &Value) -> Result<Value, MalformedResult> {
+    let (normalized, expected) = match (function, workload) {
+        (Function::Transact, _) => (fill_in_reads(argument, result), "one list of numbers for each read"),
         (Function::Append, _) => (Some(position(result)), ""),
-        (Function::Follow, _) => (pairs(result).map(entries), "pairs of a position and a number"),
-        (Function::Take, _) => (one(result), "the number of a message, or nothing"),
-        (Function::Read, Kind::Set) => (numbers(result).map(Value::from), "the numbers in the set"),
-        (Function::Completed, _) => (numbers(result).map(Value::from), "the numbers of the jobs that were done"),
-        (Function::Read, Kind::Counter) => (one(result), "one number"),
-        (Function::Read, _) => (balances(result), "each account with its balance"),
-        (Function::Acquire | Function::Renew, _) => (Some(grant(result)), ""),
+        (Function::Follow, _) => (parse_pairs(result).map(log_entries), "pairs of a position and a number"),
+        (Function::Take, _) => (parse_optional_integer(result), "the number of a message, or nothing"),
+        (Function::Read, Kind::Set) => (parse_integers(result).map(Value::from), "the numbers in the set"),
+        (Function::Completed, _) => (parse_integers(result).map(Value::from), "the numbers of the jobs that were done"),
+        (Function::Read, Kind::Counter) => (parse_optional_integer(result), "one number"),
+        (Function::Read, _) => (parse_balances(result), "each account with its balance"),
+        (Function::Acquire | Function::Renew, _) => (Some(normalize_lease_result(result)), ""),
         _ => (Some(Value::Null), ""),
     };
-    shaped.ok_or_else(|| WrongResult { function, result: result.clone(), wanted })
+    normalized.ok_or_else(|| MalformedResult { function, result: result.clone(), expected })
 }
 
-/// Whether a result shows something: an entry, a message, a lease.
+/// Whether a result contains anything, such as a log entry, a message or a granted lease. Only `null`, `false` and the
+/// empty list do not.
 pub fn has_content(result: &Value) -> bool {
-    !matches!(result, Value::Null | Value::Bool(false)) && result.as_array().is_none_or(|all| !all.is_empty())
+    match result {
+        Value::Null | Value::Bool(false) => false,
+        Value::Array(items) => !items.is_empty(),
+        _ => true,
+    }
 }
 
-/// Whether a result is one of the ways in which systems say no, such as 0, `"false"` or an empty list.
+// RENAME looks_like_no -> looks_like_refusal
+/// Whether a result is one of the values with which systems commonly refuse a request, such as 0, `"false"` or an empty
+/// list.
 pub fn looks_like_no(result: &Value) -> bool {
-    !has_content(result) || result.as_f64() == Some(0.0) || result.as_str().is_some_and(|text| !super::is_yes(text))
+    !has_content(result)
+        || result.as_f64() == Some(0.0)
+        || result.as_str().is_some_and(|text| !super::is_affirmative(text))
 }
 
-/// Returns a position in a log, such as an offset, in one form: a text of digits becomes a number, and an empty text
-/// becomes `null`.
+// RENAME position -> normalize_position
+/// Normalizes a position in a log, such as an offset. A string is trimmed, and becomes a number if it is an integer, or
+/// `null` if it is empty. Other values stay as they are.
 pub fn position(value: &Value) -> Value {
     match value.as_str().map(str::trim) {
         Some("") => Value::Null,
@@ -54,67 +73,92 @@ pub fn position(value: &Value) -> Value {
     }
 }
 
-fn numbers(value: &Value) -> Option<Vec<i64>> {
+/// Returns all integers in a number, a string such as `{1,2}`, or a nested list. `null` contains none. Returns `None`
+/// if the value contains anything other than integers and separators.
+fn parse_integers(value: &Value) -> Option<Vec<i64>> {
     match value {
         Value::Null => Some(Vec::new()),
         Value::Number(number) => Some(vec![number.as_i64()?]),
         Value::String(text) => {
-            let words = text.split(|next: char| next.is_whitespace() || ",;|[]{}()\"'".contains(next));
+            let words = text.split(|c: char| c.is_whitespace() || ",;|[]{}()\"'".contains(c));
             words.filter(|word| !word.is_empty()).map(|word| word.parse().ok()).collect()
         }
-        Value::Array(all) => Some(all.iter().map(numbers).collect::<Option<Vec<_>>>()?.concat()),
+        Value::Array(items) => Some(items.iter().map(parse_integers).collect::<Option<Vec<_>>>()?.concat()),
         _ => None,
     }
 }
 
-fn one(value: &Value) -> Option<Value> {
-    numbers(value).filter(|all| all.len() <= 1).map(|all| all.first().copied().into())
+/// Returns the single integer in a result, or JSON `null` if the result is empty. Returns `None` if it contains several
+/// integers, or anything else.
+fn parse_optional_integer(value: &Value) -> Option<Value> {
+    match parse_integers(value)?[..] {
+        [] => Some(Value::Null),
+        [integer] => Some(integer.into()),
+        _ => None,
+    }
 }
 
-/// Returns the steps of a transaction with the result of each read filled in. A command prints one line for each read.
-fn transaction(steps: &Value, result: &Value) -> Option<Value> {
-    let mut lists = match result {
+/// Returns a transaction's `steps`, with the list that each read returned filled in from `result`. A command prints one
+/// line per read, and a Python function returns one list per read. Returns `None` if the results do not fit the reads.
+fn fill_in_reads(steps: &Value, result: &Value) -> Option<Value> {
+    let read_results: Vec<Value> = match result {
         Value::String(text) => text.lines().map(Value::from).collect(),
         Value::Null => Vec::new(),
         other => other.as_array()?.clone(),
-    }
-    .into_iter();
-    let complete = |step: &Value| match step[0] == "r" {
-        true => Some(json!(["r", step[1], numbers(&lists.next()?)?])),
-        false => Some(step.clone()),
     };
-    let steps: Value = steps.as_array()?.iter().map(complete).collect::<Option<_>>()?;
-    lists.all(|rest| rest == "").then_some(steps)
+    let mut read_results = read_results.into_iter();
+
+    let mut completed_steps = Vec::new();
+    for step in steps.as_array()? {
+        if step[0] == "r" {
+            let list = parse_integers(&read_results.next()?)?;
+            completed_steps.push(json!(["r", step[1], list]));
+        } else {
+            completed_steps.push(step.clone());
+        }
+    }
+
+    // Only empty lines may be left over.
+    read_results.all(|extra| extra == "").then_some(Value::Array(completed_steps))
 }
 
-/// Reads a result as pairs of a name or a position, and a number. A command prints one line for each pair.
-fn pairs(result: &Value) -> Option<Vec<(Value, i64)>> {
-    let pair = |first: &Value, second: &Value| Some((position(first), one(second)?.as_i64()?));
+/// Parses a result as pairs of a label, which is a log position or an account name, and an integer. A command prints
+/// one pair per line. A Python function returns a dictionary or a list of pairs.
+fn parse_pairs(result: &Value) -> Option<Vec<(Value, i64)>> {
+    let pair = |label: &Value, number: &Value| Some((position(label), parse_optional_integer(number)?.as_i64()?));
     match result {
         Value::String(text) => {
-            let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
-            let parts = lines.map(|line| line.split_once(|next: char| next.is_whitespace() || "|,".contains(next)));
-            parts.map(|parts| parts.and_then(|(first, second)| pair(&first.into(), &second.into()))).collect()
+            let parse_line = |line: &str| {
+                let (label, number) = line.split_once(|c: char| c.is_whitespace() || "|,".contains(c))?;
+                pair(&label.into(), &number.into())
+            };
+            text.lines().map(str::trim).filter(|line| !line.is_empty()).map(parse_line).collect()
         }
-        Value::Object(all) => all.iter().map(|(first, second)| pair(&first.as_str().into(), second)).collect(),
+        Value::Object(fields) => fields.iter().map(|(label, number)| pair(&label.as_str().into(), number)).collect(),
         other => {
-            let all = other.as_array()?.iter().map(|both| both.as_array().filter(|both| both.len() == 2));
-            all.map(|both| both.and_then(|both| pair(&both[0], &both[1]))).collect()
+            let parse_item = |item: &Value| match item.as_array()?.as_slice() {
+                [label, number] => pair(label, number),
+                _ => None,
+            };
+            other.as_array()?.iter().map(parse_item).collect()
         }
     }
 }
 
-fn entries(pairs: Vec<(Value, i64)>) -> Value {
+/// Converts the log entries that `follow` returned to a JSON list of `[position, value]` pairs.
+fn log_entries(pairs: Vec<(Value, i64)>) -> Value {
     pairs.into_iter().map(|(position, entry)| json!([position, entry])).collect()
 }
 
-fn balances(result: &Value) -> Option<Value> {
-    let name = |account: Value| account.as_str().map_or_else(|| account.to_string(), str::to_owned);
-    Some(Value::Object(pairs(result)?.into_iter().map(|(account, sum)| (name(account), sum.into())).collect()))
+/// Converts the result of the bank workload's `read` to a JSON object that maps each account to its balance.
+fn parse_balances(result: &Value) -> Option<Value> {
+    let account_name = |account: Value| account.as_str().map_or_else(|| account.to_string(), str::to_owned);
+    let balances = parse_pairs(result)?.into_iter().map(|(account, balance)| (account_name(account), balance.into()));
+    Some(Value::Object(balances.collect()))
 }
 
 /// Converts the result of `acquire` or `renew`: `false` for a refusal, and a fencing token or `true` for a grant.
-fn grant(result: &Value) -> Value {
+fn normalize_lease_result(result: &Value) -> Value {
     match position(result) {
         Value::Null | Value::Bool(false) => Value::Bool(false),
         token if token.is_i64() => token,
@@ -127,15 +171,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lists_of_python_and_lines_of_commands_give_the_same_result() {
+    fn python_lists_and_command_output_give_the_same_result() {
         let steps = json!([["r", 1, null], ["append", 1, 7], ["r", 2, null]]);
         for result in [json!([["3", 4], null]), json!("{3,4}\r\n\r\n"), json!(["[3, 4]", []])] {
-            let shaped = shape(Kind::Transactions, Function::Transact, &steps, &result);
-            assert_eq!(shaped, Ok(json!([["r", 1, [3, 4]], ["append", 1, 7], ["r", 2, []]])), "{result}");
+            let normalized = shape(Kind::Transactions, Function::Transact, &steps, &result);
+            assert_eq!(normalized, Ok(json!([["r", 1, [3, 4]], ["append", 1, 7], ["r", 2, []]])), "{result}");
         }
         for result in [json!([[3]]), json!("3\n4\n5\n"), json!("ERROR\n\n")] {
             let error = shape(Kind::Transactions, Function::Transact, &steps, &result).expect_err("it does not fit");
-            assert_eq!(error.wanted, "one list of numbers for each read");
+            assert_eq!(error.expected, "one list of numbers for each read");
         }
         for result in [json!([["5-1", "7"], ["6", 8]]), json!("5-1 7\n6|8\n")] {
             assert_eq!(shape(Kind::Log, Function::Follow, &Value::Null, &result), Ok(json!([["5-1", 7], [6, 8]])));

@@ -1,4 +1,6 @@
-//! The requests of the workloads other than keys, for the user's commands. `reenact.py` does the same for functions.
+//! Executes the requests of `[workload.KIND]` tables, such as queues and leases, by running the user's shell commands.
+//!
+//! `reenact.py` contains the same logic for clients that define Python functions instead of commands.
 
 use std::{collections::BTreeMap, io};
 
@@ -6,109 +8,152 @@ use histories::workload::Kind;
 use serde_json::{Value, json};
 
 use super::{
-    Commands, Job, REFUSED, Then, is_yes,
+    Commands, Flow, Job, REFUSED_STATUS, is_affirmative,
     orders::{Notice, What},
-    results, run, say,
+    print_line, results, run_command,
 };
 use crate::{
     facts::{Answer, text},
     spec::workloads::Function,
 };
 
-/// The state that a client keeps from one request to the next.
+/// Executes the built-in client's requests for workloads other than key-value, and keeps the state that they need.
 pub struct Worker<'a> {
-    job: &'a Job,
-    /// The last position that each machine has given.
-    positions: BTreeMap<String, Value>,
-    /// The holder's number under which this worker has the lease, if it has it.
-    holder: Option<u64>,
+    config: &'a Job,
+    /// For the log workload, the position of the last entry that each server returned, by machine name.
+    log_positions: BTreeMap<String, Value>,
+    /// The identity under which this client believes that it holds the lease, or `None` if it does not.
+    lease_holder: Option<u64>,
 }
 
 impl<'a> Worker<'a> {
-    pub fn new(job: &'a Job) -> Self {
-        Self { job, positions: BTreeMap::new(), holder: None }
+    pub fn new(config: &'a Job) -> Self {
+        Self { config, log_positions: BTreeMap::new(), lease_holder: None }
     }
 
-    pub fn carry_out(&mut self, what: &What, node: &str) -> io::Result<Then> {
-        match (what, self.holder) {
-            (What::Key { .. }, _) => unreachable!("the client makes these itself"),
-            (What::Call { f, value }, _) => drop(self.call(*f, value, node, "")?),
-            (What::Follow { anew }, _) => {
-                let after = self.positions.remove(node).filter(|_| !anew).unwrap_or_default();
-                let lines = self.call(Function::Follow, &after, node, "")?.unwrap_or_default();
-                let entries = results::shape(Kind::Log, Function::Follow, &after, &lines.into()).unwrap_or_default();
-                let last = entries.as_array().and_then(|entries| entries.last());
-                self.positions.insert(node.to_owned(), last.map_or(after, |entry| entry[0].clone()));
+    /// Performs one action against the server `node`. A failed command is reported to the run, and does not stop the
+    /// order.
+    pub fn execute(&mut self, action: &What, node: &str) -> io::Result<Flow> {
+        match action {
+            What::Key { .. } => unreachable!("the client makes these itself"),
+            What::Call { f, value } => {
+                self.call(*f, value, node, "")?;
             }
-            (What::Take { crashes }, _) => {
-                let taken = self.call(Function::Take, &Value::Null, node, "")?.unwrap_or_default();
-                let (message, receipt) = split(&taken);
-                if !message.is_empty() && self.command(Function::Acknowledge).is_some() {
-                    if *crashes {
-                        return Ok(Then::Crashes);
-                    }
-                    self.call(Function::Acknowledge, &message.into(), node, receipt)?;
-                }
+            What::Follow { anew } => self.follow_log(*anew, node)?,
+            What::Take { crashes } => return self.take_message(*crashes, node),
+            What::Hold { holder } => self.acquire_or_renew_lease(*holder, node)?,
+            What::Release { crashes } => return self.release_lease(*crashes, node),
+        }
+        Ok(Flow::Continue)
+    }
+
+    /// Reads the log entries that follow the last one received from `node`, and remembers the new position.
+    fn follow_log(&mut self, from_beginning: bool, node: &str) -> io::Result<()> {
+        let position = self.log_positions.remove(node).filter(|_| !from_beginning).unwrap_or_default();
+        let output = self.call(Function::Follow, &position, node, "")?.unwrap_or_default();
+
+        let entries = results::shape(Kind::Log, Function::Follow, &position, &output.into()).unwrap_or_default();
+        let last_entry = entries.as_array().and_then(|entries| entries.last());
+        self.log_positions.insert(node.to_owned(), last_entry.map_or(position, |entry| entry[0].clone()));
+        Ok(())
+    }
+
+    /// Takes a message from the queue, and acknowledges it if the workload has a command for that. With `crashes`, asks
+    /// the client to exit instead of acknowledging.
+    fn take_message(&self, crashes: bool, node: &str) -> io::Result<Flow> {
+        let output = self.call(Function::Take, &Value::Null, node, "")?.unwrap_or_default();
+        let (message, receipt) = split_message_and_receipt(&output);
+        if !message.is_empty() && self.command(Function::Acknowledge).is_some() {
+            if crashes {
+                return Ok(Flow::Crash);
             }
-            (What::Hold { holder }, None) => {
-                let answer = self.call(Function::Acquire, &json!(holder), node, "")?;
-                self.holder = answer.filter(|answer| is_yes(answer)).map(|_| *holder);
+            self.call(Function::Acknowledge, &message.into(), node, receipt)?;
+        }
+        Ok(Flow::Continue)
+    }
+
+    /// Renews the lease if this client holds it. Otherwise, tries to acquire it as `new_holder`.
+    fn acquire_or_renew_lease(&mut self, new_holder: u64, node: &str) -> io::Result<()> {
+        if let Some(holder) = self.lease_holder {
+            // Only an explicit refusal ends the lease. If the command fails, the client keeps trying to renew it.
+            let output = self.call(Function::Renew, &json!(holder), node, "")?;
+            if output.is_some_and(|output| !is_affirmative(&output)) {
+                self.lease_holder = None;
             }
-            (What::Hold { .. }, Some(holder)) => {
-                let answer = self.call(Function::Renew, &json!(holder), node, "")?;
-                self.holder = answer.is_none_or(|answer| is_yes(&answer)).then_some(holder);
-            }
-            (What::Release { .. }, None) => {}
-            (What::Release { crashes: true }, Some(_)) => return Ok(Then::Crashes),
-            (What::Release { crashes: false }, Some(holder)) => {
-                self.holder = None;
-                self.call(Function::Release, &json!(holder), node, "")?;
+        } else {
+            let output = self.call(Function::Acquire, &json!(new_holder), node, "")?;
+            if output.is_some_and(|output| is_affirmative(&output)) {
+                self.lease_holder = Some(new_holder);
             }
         }
-        Ok(Then::GoesOn)
+        Ok(())
     }
 
+    /// Releases the lease if this client holds it. With `crashes`, asks the client to exit instead of releasing it.
+    fn release_lease(&mut self, crashes: bool, node: &str) -> io::Result<Flow> {
+        let Some(holder) = self.lease_holder else { return Ok(Flow::Continue) };
+        if crashes {
+            return Ok(Flow::Crash);
+        }
+        self.lease_holder = None;
+        self.call(Function::Release, &json!(holder), node, "")?;
+        Ok(Flow::Continue)
+    }
+
+    /// Returns the user's shell command for `function`, if the workload's table defines one.
     fn command(&self, function: Function) -> Option<&str> {
-        let Commands::Workload(commands) = &self.job.commands else { return None };
-        commands.iter().find(|(known, _)| *known == function).map(|(_, command)| &command[..])
+        let Commands::Workload(commands) = &self.config.commands else { return None };
+        commands.iter().find(|(other, _)| *other == function).map(|(_, command)| command.as_str())
     }
 
-    /// Runs a command. Returns its output if it has succeeded.
-    fn call(&self, f: Function, value: &Value, node: &str, receipt: &str) -> io::Result<Option<String>> {
-        let variables = match f {
-            Function::Transact => vec![("STEPS", steps(value))],
-            Function::Follow => vec![("POSITION", text(value))],
-            Function::Transfer => ["FROM", "TO", "AMOUNT"].map(|name| (name, text(&value[name.to_lowercase()]))).into(),
-            Function::Acquire | Function::Renew | Function::Release => vec![("HOLDER", text(value))],
-            _ => vec![("VALUE", text(value)), ("RECEIPT", receipt.to_owned())],
+    /// Runs the user's command for `function` against `node`, and reports the call and its result to the run. Returns
+    /// the command's output, or `None` if it failed.
+    ///
+    /// The command receives `argument` in environment variables. `receipt` is empty except for `acknowledge`, where it
+    /// is whatever `take` printed after the message.
+    fn call(&self, function: Function, argument: &Value, node: &str, receipt: &str) -> io::Result<Option<String>> {
+        let variables = match function {
+            Function::Transact => vec![("STEPS", format_steps(argument))],
+            Function::Follow => vec![("POSITION", text(argument))],
+            Function::Transfer => {
+                ["FROM", "TO", "AMOUNT"].map(|name| (name, text(&argument[name.to_lowercase()]))).into()
+            }
+            Function::Acquire | Function::Renew | Function::Release => vec![("HOLDER", text(argument))],
+            _ => vec![("VALUE", text(argument)), ("RECEIPT", receipt.to_owned())],
         };
-        let variables: Vec<_> =
-            variables.iter().map(|(name, value)| (*name, &value[..])).chain([("NODE", node)]).collect();
-        say(json!(Notice::Calls { f, value: value.clone() }))?;
-        let ended =
-            run(self.command(f).unwrap_or_default(), &variables, self.job.timeout)?.map(|printed| printed.output);
-        let (answer, value) = match (&ended, f) {
-            (Ok(output), Function::Take) => (Answer::Ok, split(output).0.into()),
-            (Ok(output), Function::Acquire | Function::Renew) if !is_yes(output) => (Answer::Ok, false.into()),
-            (Ok(output), _) => (Answer::Ok, output[..].into()),
-            (Err(failure), _) if failure.status == Some(REFUSED) => (Answer::Fail, failure.message[..].into()),
-            (Err(failure), _) => (Answer::Info, failure.message[..].into()),
+        let environment: Vec<_> =
+            variables.iter().map(|(name, value)| (*name, value.as_str())).chain([("NODE", node)]).collect();
+
+        print_line(json!(Notice::Calls { f: function, value: argument.clone() }))?;
+        let command = self.command(function).unwrap_or_default();
+        let result = run_command(command, &environment, self.config.timeout)?.map(|output| output.stdout);
+
+        let (answer, value) = match (&result, function) {
+            (Ok(output), Function::Take) => (Answer::Ok, split_message_and_receipt(output).0.into()),
+            (Ok(output), Function::Acquire | Function::Renew) if !is_affirmative(output) => (Answer::Ok, false.into()),
+            (Ok(output), _) => (Answer::Ok, output.as_str().into()),
+            (Err(failure), _) => {
+                let answer = if failure.status == Some(REFUSED_STATUS) { Answer::Fail } else { Answer::Info };
+                (answer, failure.message.as_str().into())
+            }
         };
-        say(json!(Notice::Returns { answer, value }))?;
-        Ok(ended.ok())
+        print_line(json!(Notice::Returns { answer, value }))?;
+        Ok(result.ok())
     }
 }
 
 /// Formats the steps of a transaction for `$STEPS`, as in `read:3 append:4:17`.
-fn steps(steps: &Value) -> String {
-    let word = |step: &Value| {
+fn format_steps(steps: &Value) -> String {
+    let format_step = |step: &Value| {
         if step[0] == "r" { format!("read:{}", step[1]) } else { format!("append:{}:{}", step[1], step[2]) }
     };
-    steps.as_array().into_iter().flatten().map(word).collect::<Vec<_>>().join(" ")
+    steps.as_array().into_iter().flatten().map(format_step).collect::<Vec<_>>().join(" ")
 }
 
-/// The message that `take` prints, and the receipt behind it.
-fn split(output: &str) -> (&str, &str) {
-    let (message, receipt) = output.trim().split_once(char::is_whitespace).unwrap_or((output.trim(), ""));
+/// Splits the output of a queue's `take` command into the message, which is the first word, and the receipt that the
+/// `acknowledge` command needs, which is the rest. Either may be empty.
+fn split_message_and_receipt(output: &str) -> (&str, &str) {
+    let output = output.trim();
+    let (message, receipt) = output.split_once(char::is_whitespace).unwrap_or((output, ""));
     (message, receipt.trim())
 }
