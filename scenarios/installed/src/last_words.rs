@@ -1,15 +1,20 @@
-//! Finds the line of a log that says why a program has exited or crashed, and the part of it that stays the same in
+//! Finds the line in a program's log that explains its exit or crash, and reduces it to the words that are the same in
 //! every run.
 //!
-//! Fingerprints need this part: it keeps different bugs apart, and the runs with one bug together.
+//! Those words go into the failure's fingerprint, which must keep different bugs apart and group the runs that hit the
+//! same one. Users' `known` entries and saved plans contain fingerprints, so choosing another line would break them.
 //!
-//! | module | contents |
+//! | module | purpose |
 //! |---|---|
-//! | `crash_report` | the reports of runtimes about panics and uncaught exceptions |
-//! | `cases` | the cases in the output of a test runner |
-//! | `files` | the names of files in a line |
+//! | `classify` | recognises fatal errors and setup mistakes by their keywords |
+//! | `crash_report` | parses what language runtimes print for a panic or an uncaught exception |
+//! | `cases` | guesses the failed test cases from a test runner's output |
+//! | `files` | extracts file names from a line |
+
+// RENAME-FILE log_tail
 
 mod cases;
+mod classify;
 mod crash_report;
 mod files;
 
@@ -17,300 +22,346 @@ use std::collections::VecDeque;
 
 use serde_json::Value;
 
+use self::classify::{contains_any, is_source_location, reports_fatal_error};
 pub use self::{
     cases::{cases_run, failed_cases},
+    classify::{is_error, may_be_of_setup, names_a_mistake, names_root},
     crash_report::{CrashReport, CrashReports},
     files::files,
 };
 
-/// The lines that are kept. A crash report can have thousands.
+/// The maximum number of lines in a [`LogTail`]. It is large because a crash report can have thousands of lines.
 const LINES_MAX: usize = 4000;
 
-/// A line that is older than the last one by more than this time does not count among the last lines of a log.
-const BURST_NS: u64 = 1_000_000_000;
+/// How far back a [`LogTail`] reaches. A line is dropped once a new one arrives more than this long after it.
+const TAIL_WINDOW_NS: u64 = 1_000_000_000;
 
-/// The most characters of a line in a message (`SHOWN_MAX`), and in a fingerprint (`CAUSE_MAX`).
-const SHOWN_MAX: usize = 400;
-const CAUSE_MAX: usize = 100;
+/// A log line or a crash report can only explain an exit that follows it within this time.
+const EXIT_DELAY_MAX_NS: u64 = 5 * TAIL_WINDOW_NS;
 
-/// Words that begin the report of a crash. The first line with one of them has the cause, and later ones its effects.
-const CRASHES: [&str; 5] = ["panic", "assert", "unrecoverable", "fatal error", "crashed"];
+/// How long a program may take to exit after logging a line with one of the [`FATAL_LEVELS`].
+const FATAL_EXIT_DELAY_MAX_NS: u64 = 30 * TAIL_WINDOW_NS;
 
-/// Words of errors, the most telling ones first. The last line with one of them has the cause.
-const ERRORS: [&[&str]; 4] = [
+/// The number of characters of a log line that Reenact's messages show.
+const DISPLAYED_CHARS_MAX: usize = 400;
+
+/// The number of characters of each log line that a [`LogTail`] stores.
+const STORED_CHARS_MAX: usize = 10 * DISPLAYED_CHARS_MAX;
+
+/// The number of characters that one log line contributes to a fingerprint, not counting file names.
+const CAUSE_CHARS_MAX: usize = 100;
+
+/// The number of final lines that summarize a command's output if none of its lines looks like an error.
+const SUMMARY_LINES: usize = 3;
+
+/// Lower-case keywords that begin a crash report. The first line with one of them gives the cause, because later ones
+/// describe its effects.
+const CRASH_KEYWORDS: [&str; 5] = ["panic", "assert", "unrecoverable", "fatal error", "crashed"];
+
+/// Lower-case keywords of error messages, grouped by how informative they are. If a log has no crash report, the cause
+/// is the last line that matches the first group with any match.
+const ERROR_KEYWORDS: [&[&str]; 4] = [
     &["caused by"],
     &["fatal", "emerg"],
     &["error", "exception", "fail", "cannot", "can't", "could not", "not found", "bad ", "corrupt", "invalid"],
     &["unsupported"],
 ];
 
-/// Words with which a program reports a fatal error, if they stand as a label: in capitals, as a level, or before a
-/// colon.
-const LABELS: [&str; 7] = ["panic", "assert", "fatal", "fatal error", "unrecoverable error", "emerg", "caused by"];
+/// Lower-case keywords of lines that do not explain an exit, even if they contain one of the [`ERROR_KEYWORDS`].
+const NOISE_KEYWORDS: [&str; 2] = ["warn", "exiting"];
 
-/// The words of dates.
-const TIMES: &str = "Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec Mon Tue Wed Thu Fri Sat Sun UTC GMT";
+/// The month, weekday and time zone names in log timestamps, separated by spaces. They are skipped at the start of a
+/// line.
+const DATE_WORDS: &str = "Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec Mon Tue Wed Thu Fri Sat Sun UTC GMT";
 
-/// The levels of lines with which programs give up.
-const SEVERE: [&str; 6] = ["[ERROR]", "[FATAL]", "[CRITICAL]", " FATAL", " PANIC", " C | "];
+/// The log level markers, in several log formats, of lines in which a program says why it is giving up.
+const SEVERE_LEVELS: [&str; 6] = ["[ERROR]", "[FATAL]", "[CRITICAL]", " FATAL", " PANIC", " C | "];
 
-/// The levels of lines after which a program ends, and the time that it may take for that.
-const FATAL: [&str; 3] = ["FATAL", "PANIC", "CRITICAL"];
-const GIVING_UP_NS: u64 = 30 * BURST_NS;
+/// The log levels after which a program usually exits, although it may keep logging for some seconds.
+const FATAL_LEVELS: [&str; 3] = ["FATAL", "PANIC", "CRITICAL"];
 
-/// Words of lines that name no cause, although they have one of the words in `ERRORS`.
-const NOISE: [&str; 2] = ["warn", "exiting"];
-
-/// Messages of shells and interpreters about a program that is missing or cannot work, and of servers about a login.
-const MISTAKES: [&str; 14] = [
-    "no module named",
-    "can't open file",
-    "cannot find module",
-    "could not find or load main class",
-    "unable to access jarfile",
-    "error while loading shared libraries",
-    "sh: 0: cannot open",
-    "command not found",
-    "syntax error:",
-    "syntaxerror:",
-    "nameerror:",
-    "importerror:",
-    "authentication required",
-    "authentication failed",
-];
-
-/// The last lines of a program's log, with their times.
+// RENAME LastWords -> LogTail
+/// The lines that a program logged in the last second of its output, which are searched for the cause of an exit or a
+/// crash.
 #[derive(Default)]
 pub struct LastWords {
-    lines: VecDeque<(u64, String)>,
-    /// The last line with one of the words of `FATAL`, however old it is.
-    fatal: Option<(u64, String)>,
+    /// The non-blank lines, oldest first.
+    lines: VecDeque<TimedLine>,
+    /// The most recent line with one of the [`FATAL_LEVELS`], even if it is too old to be in `lines`.
+    last_fatal: Option<TimedLine>,
+}
+
+/// A log line, and the simulated time at which it was printed.
+struct TimedLine {
+    at_ns: u64,
+    text: String,
+}
+
+/// A log line that may name the cause of an exit, with a lower-case copy for matching keywords.
+struct Candidate<'a> {
+    text: &'a str,
+    lowercase: String,
+}
+
+impl Candidate<'_> {
+    /// Whether the line contains one of the [`CRASH_KEYWORDS`], even if only in passing.
+    fn mentions_crash(&self) -> bool {
+        contains_any(&self.lowercase, &CRASH_KEYWORDS)
+    }
 }
 
 impl LastWords {
-    /// The program has printed a line.
+    /// Builds a tail from output without timestamps, in which no line is dropped for its age.
+    pub fn from_lines<'a>(lines: impl IntoIterator<Item = &'a str>) -> Self {
+        let mut tail = Self::default();
+        for line in lines {
+            tail.note(0, line);
+        }
+        tail
+    }
+
+    // RENAME note -> push_line
+    /// Appends a line that the program printed at `at_ns`, and drops lines that have become too old or too many.
     pub fn note(&mut self, at_ns: u64, line: &str) {
         if !line.trim().is_empty() {
-            self.lines.push_back((at_ns, line.chars().take(10 * SHOWN_MAX).collect()));
+            self.lines.push_back(TimedLine { at_ns, text: line.chars().take(STORED_CHARS_MAX).collect() });
         }
-        if FATAL.iter().any(|level| line.contains(level)) {
-            self.fatal = Some((at_ns, shown(line.trim())));
+        if contains_any(line, &FATAL_LEVELS) {
+            self.last_fatal = Some(TimedLine { at_ns, text: shown(line.trim()) });
         }
-        while self.lines.front().is_some_and(|(first_ns, _)| first_ns + BURST_NS < at_ns && self.lines.len() > 1)
-            || self.lines.len() > LINES_MAX
-        {
+
+        // The last non-blank line always stays, even if a blank one arrives much later.
+        while self.lines.len() > 1 && (self.lines[0].at_ns + TAIL_WINDOW_NS < at_ns || self.lines.len() > LINES_MAX) {
             self.lines.pop_front();
         }
     }
 
-    /// Returns a fatal error that has come some seconds before the last lines. A program can take that long to give up.
+    /// Returns a fatal line that is too old to be in the tail, but recent enough to explain an exit at `now_ns`,
+    /// because a program can take many seconds to give up. Returns `None` if the tail itself reports a fatal error.
     pub fn earlier_fatal(&self, now_ns: u64) -> Option<&str> {
-        let (at_ns, line) = self.fatal.as_ref()?;
-        let is_among_last = self.lines.front().is_some_and(|(first_ns, _)| first_ns <= at_ns);
-        let has_own_cause = self.reason().is_some_and(|reason| is_report(&reason));
-        (!is_among_last && !has_own_cause && now_ns < at_ns + GIVING_UP_NS).then_some(line)
+        let fatal = self.last_fatal.as_ref()?;
+        let is_in_tail = self.lines.front().is_some_and(|oldest| oldest.at_ns <= fatal.at_ns);
+        let tail_has_cause = self.reason().is_some_and(|reason| reports_fatal_error(&reason));
+        let is_recent = now_ns < fatal.at_ns + FATAL_EXIT_DELAY_MAX_NS;
+        (!is_in_tail && !tail_has_cause && is_recent).then_some(&fatal.text)
     }
 
-    /// Forgets the lines unless the last one has come shortly before this time.
+    // RENAME keep_if_recent -> clear_if_stale
+    /// Discards the lines if even the last one is too old to explain an exit at `now_ns`.
     pub fn keep_if_recent(&mut self, now_ns: u64) {
-        if self.lines.back().is_some_and(|(at_ns, _)| at_ns + 5 * BURST_NS < now_ns) {
+        if self.lines.back().is_some_and(|last| last.at_ns + EXIT_DELAY_MAX_NS < now_ns) {
             self.lines.clear();
         }
     }
 
-    /// The time of the last line.
+    // RENAME last_ns -> last_line_ns
+    /// Returns the time at which the last non-blank line was printed, or `None` if the tail is empty.
     pub fn last_ns(&self) -> Option<u64> {
-        self.lines.back().map(|(at_ns, _)| *at_ns)
+        self.lines.back().map(|last| last.at_ns)
     }
 
-    /// The line that names an error.
+    // RENAME error -> error_line
+    /// Returns the line that most likely names the error: the first one about a crash, or else the last error message.
+    /// If a crash line is only a heading, the next line is appended to it. Returns `None` if no line qualifies.
     pub fn error(&self) -> Option<String> {
-        let lines = self.unindented();
-        let at = position_of_error(&lines)?;
-        let (line, lower) = &lines[at];
-        // A headline has its details on the next line.
-        let is_headline = has(lower, &CRASHES) && (cause(line).split(' ').count() < 3 || line.ends_with(':'));
-        Some(match lines.get(at + 1).filter(|_| is_headline) {
-            Some((next, _)) => format!("{line} {next}").trim_end().to_owned(),
-            None if has(lower, &CRASHES) => line.trim_end().to_owned(),
-            None => (*line).to_owned(),
-        })
+        let candidates = self.candidates();
+        let index = find_error(&candidates)?;
+        let line = candidates[index].text;
+        if !candidates[index].mentions_crash() {
+            return Some(line.to_owned());
+        }
+
+        let is_heading = cause(line).split(' ').count() < 3 || line.ends_with(':');
+        match candidates.get(index + 1) {
+            Some(next) if is_heading => Some(format!("{line} {}", next.text).trim_end().to_owned()),
+            _ => Some(line.trim_end().to_owned()),
+        }
     }
 
-    /// The lines without those of stack traces, each also in lower case.
-    fn unindented(&self) -> Vec<(&str, String)> {
-        // Stack traces are indented, but for the names of functions in those of Go.
-        let is_place =
-            |at: usize| self.lines.get(at).is_some_and(|(_, line)| line.starts_with('\t') && line.contains(".go:"));
-        let lines = self.lines.iter().enumerate().filter(|(at, _)| !is_place(at + 1));
-        let lines = lines.map(|(_, (_, line))| (&line[..], line.to_lowercase()));
-        lines.filter(|(line, _)| !line.starts_with([' ', '\t'])).collect()
+    /// Returns the lines that may name the cause of an exit, which are all except those in stack traces.
+    fn candidates(&self) -> Vec<Candidate<'_>> {
+        // Stack traces are indented, except for Go's function names. Each of those is followed by a source location.
+        let is_go_location = |line: &TimedLine| line.text.starts_with('\t') && line.text.contains(".go:");
+        let is_go_function = |index: usize| self.lines.get(index + 1).is_some_and(is_go_location);
+
+        self.lines
+            .iter()
+            .enumerate()
+            .filter(|(index, _)| !is_go_function(*index))
+            .map(|(_, line)| Candidate { text: &line.text, lowercase: line.text.to_lowercase() })
+            .filter(|line| !line.text.starts_with([' ', '\t']))
+            .collect()
     }
 
-    /// Whether a line has this text.
+    /// Whether any line in the tail contains `text`.
     pub fn contains(&self, text: &str) -> bool {
-        self.lines.iter().any(|(_, line)| line.contains(text))
+        self.lines.iter().any(|line| line.text.contains(text))
     }
 
-    /// Returns the line that names an error. Further lines add the details of a banner such as `=== PANIC ===`, and a
-    /// later cause.
+    // RENAME crash -> crash_reason
+    /// Returns the log lines that explain a crash, or `None` if no line looks like an error. The error line comes
+    /// first. It may be followed by the details of a banner such as `=== PANIC ===`, and by a later cause.
     pub fn crash(&self) -> Option<String> {
-        self.error().map(|error| self.with_later_cause(self.with_details(error)))
+        self.error().map(|error| self.with_later_cause(self.with_banner_details(error)))
     }
 
-    /// Appends a later line to `reason` if the first error may be harmless, as in `the server has crashed before`. The
-    /// later line comes last, so that entries of `known` for the first line go on matching.
+    /// Appends a later log line to `reason` if the tail's error line may be harmless, as in `the server has crashed
+    /// before`. The later line goes last, so that `known` entries for the first line still match.
     pub fn with_later_cause(&self, reason: String) -> String {
-        let lines = self.unindented();
-        let Some(first) = position_of_error(&lines).filter(|at| !is_report(lines[*at].0)) else { return reason };
-        let later = &lines[first + 1..];
-        let report = later.iter().position(|(line, lower)| has(lower, &CRASHES) && is_report(line));
-        let last = || later.len().checked_sub(1).filter(|_| has(&lines[first].1, &CRASHES));
-        match report.or_else(|| position_of_last_error(later)).or_else(last).map(|at| later[at].0.trim()) {
+        let candidates = self.candidates();
+        let Some(error_index) = find_error(&candidates) else { return reason };
+        let error = &candidates[error_index];
+        if reports_fatal_error(error.text) {
+            return reason;
+        }
+
+        // Prefer a real crash report, then any error message. If the error mentioned a crash, settle for the last line.
+        let later = &candidates[error_index + 1..];
+        let later_cause = later
+            .iter()
+            .find(|line| line.mentions_crash() && reports_fatal_error(line.text))
+            .or_else(|| find_last_error_message(later).map(|index| &later[index]))
+            .or_else(|| if error.mentions_crash() { later.last() } else { None });
+        match later_cause.map(|line| line.text.trim()) {
             Some(line) if !reason.contains(line) => format!("{reason}\n{line}"),
             _ => reason,
         }
     }
 
     /// Appends details to `reason` if it is a banner such as `=== PANIC ===`, which is the same for all bugs. The
-    /// details are the next line with a place in the source, or the line after that if it ends with a colon.
-    fn with_details(&self, reason: String) -> String {
-        let rest = self.lines.iter().map(|(_, line)| line.trim()).skip_while(|line| *line != reason);
-        let mut rest = rest.skip(1).skip_while(|line| !line.split(' ').any(is_place_in_source));
-        let details = rest.next().and_then(|line| if line.ends_with(':') { rest.next() } else { Some(line) });
-        let is_banner = ["===", "***", "---", "!!!"].iter().any(|frame| reason.ends_with(frame));
-        details.filter(|_| is_banner).map_or(reason.clone(), |details| format!("{reason}\n{details}"))
+    /// details are the next line with a source location or, if that ends with a colon, the line after it.
+    fn with_banner_details(&self, reason: String) -> String {
+        let is_banner = ["===", "***", "---", "!!!"].iter().any(|border| reason.ends_with(border));
+        if !is_banner {
+            return reason;
+        }
+
+        let mut after_banner =
+            self.lines.iter().map(|line| line.text.trim()).skip_while(|line| *line != reason).skip(1);
+        let details = match after_banner.find(|line| line.split(' ').any(is_source_location)) {
+            Some(line) if line.ends_with(':') => after_banner.next(),
+            other => other,
+        };
+        match details {
+            Some(details) => format!("{reason}\n{details}"),
+            None => reason,
+        }
     }
 
-    /// The line that names an error, or else the last one.
+    // RENAME reason -> error_or_last_line
+    /// Returns the line that most likely names the error, or the last line if none looks like an error.
     pub fn reason(&self) -> Option<String> {
-        self.error().or_else(|| self.lines.back().map(|(_, line)| line.trim().to_owned()))
+        self.error().or_else(|| self.lines.back().map(|last| last.text.trim().to_owned()))
     }
 
-    /// Returns the line that names an error, or else the last one. If that line has no severe level, the last line that
-    /// has one follows it. A severe line may be indented, or lack the words of errors. It comes second, so that entries
-    /// of `known` for the first line go on matching.
+    // RENAME reasons -> exit_reason
+    /// Returns the log lines that explain why a program exited, or `None` if the tail is empty.
+    ///
+    /// The first is the error line, or else the last line. Unless that is about a crash or has a severe log level, the
+    /// last line with such a level follows, because the search for an error misses lines that are indented or lack its
+    /// keywords. Additional lines always come after the first, so that `known` entries for the first line still match.
     pub fn reasons(&self) -> Option<String> {
         let reason = self.reason()?;
-        let is_severe = |line: &str| SEVERE.iter().any(|level| line.contains(level));
-        let is_telling = is_severe(&reason) || CRASHES.iter().any(|word| reason.to_lowercase().contains(word));
-        let severe = self.lines.iter().rfind(|(_, line)| is_severe(line) && !is_telling);
-        let severe = severe.map(|(_, line)| format!("{reason}\n{}", line.trim()));
-        Some(self.with_later_cause(severe.unwrap_or_else(|| self.with_details(reason))))
+        let is_conclusive =
+            contains_any(&reason, &SEVERE_LEVELS) || contains_any(&reason.to_lowercase(), &CRASH_KEYWORDS);
+        let last_severe = self.lines.iter().rfind(|line| contains_any(&line.text, &SEVERE_LEVELS));
+        let reason = match last_severe {
+            Some(severe) if !is_conclusive => format!("{reason}\n{}", severe.text.trim()),
+            _ => self.with_banner_details(reason),
+        };
+        Some(self.with_later_cause(reason))
     }
 
-    /// Whether a line has the words of a panic of Go or Rust, even without the rest of a [`CrashReport`].
+    /// Whether the tail contains the first line of a Go or Rust panic, even without the rest of a [`CrashReport`].
     pub fn has_panic(&self) -> bool {
-        let is_one = |line: &str| {
+        let is_panic = |line: &str| {
             line.starts_with("panic: ") || line.starts_with("fatal error: ") || line.contains(" panicked at ")
         };
-        self.lines.iter().any(|(_, line)| is_one(line))
+        self.lines.iter().any(|line| is_panic(&line.text))
     }
 }
 
-fn has(line: &str, words: &[&str]) -> bool {
-    words.iter().any(|word| line.contains(word))
+/// Returns the index of the first line that mentions a crash or, if there is none, of the last error message.
+fn find_error(lines: &[Candidate<'_>]) -> Option<usize> {
+    lines.iter().position(Candidate::mentions_crash).or_else(|| find_last_error_message(lines))
 }
 
-/// The position of the first line about a crash, or else that of the last error.
-fn position_of_error(lines: &[(&str, String)]) -> Option<usize> {
-    lines.iter().position(|(_, lower)| has(lower, &CRASHES)).or_else(|| position_of_last_error(lines))
-}
-
-fn position_of_last_error(lines: &[(&str, String)]) -> Option<usize> {
-    ERRORS.iter().find_map(|words| lines.iter().rposition(|(_, lower)| has(lower, words) && !has(lower, &NOISE)))
-}
-
-/// Whether a line reports a fatal error, and does not just contain a word such as `panic`.
-fn is_report(line: &str) -> bool {
-    let lower = line.to_lowercase();
-    let is_harmless = has(&lower, &["warn", "[info]", "recovered from", "recovering from", "non-fatal"]);
-    let is_assertion = lower.contains("assert") && lower.contains("fail");
-    let is_phrase = is_assertion || has(&lower, &[" panicked", "crashed by signal"]);
-    !is_harmless && (is_phrase || LABELS.iter().any(|label| has_label(line, label)))
-}
-
-/// Whether a line has the level of an error.
-pub fn is_error(line: &str) -> bool {
-    is_report(line) || has_label(line, "error")
-}
-
-fn has_label(line: &str, label: &str) -> bool {
-    let lower = line.to_lowercase();
-    let forms = [format!("{label}:"), format!("\"{label}\""), format!("[{label}]"), format!("level={label}")];
-    line.contains(&label.to_uppercase()) || forms.iter().any(|form| lower.contains(form))
-}
-
-/// Whether a word has the form `file.c:12`.
-fn is_place_in_source(word: &str) -> bool {
-    let (file, line) = word.split_once(':').unwrap_or_default();
-    let has_ending = file.rsplit_once('.').is_some_and(|(_, ending)| ending.chars().all(char::is_alphabetic));
-    has_ending && line.starts_with(|c: char| c.is_ascii_digit())
-}
-
-/// The end of a command's output, on one line. `None` if the command printed nothing.
-pub fn of_output(output: &str) -> Option<String> {
-    let mut words = LastWords::default();
-    output.lines().for_each(|line| words.note(0, line));
-    let last: Vec<String> =
-        words.lines.iter().skip(words.lines.len().saturating_sub(3)).map(|(_, line)| shown(line.trim())).collect();
-    let last_line = last.last()?;
-    Some(match words.error().map(|error| shown(error.trim())) {
-        Some(error) if !error.contains(last_line) => format!("{error} / {last_line}"),
-        Some(error) => error,
-        None => last.join(" / "),
+/// Returns the index of the last line that matches the most informative group of [`ERROR_KEYWORDS`] with any match.
+/// Warnings, and lines that only announce the exit, are skipped.
+fn find_last_error_message(lines: &[Candidate<'_>]) -> Option<usize> {
+    ERROR_KEYWORDS.iter().find_map(|keywords| {
+        lines.iter().rposition(|line| {
+            contains_any(&line.lowercase, keywords) && !contains_any(&line.lowercase, &NOISE_KEYWORDS)
+        })
     })
 }
 
-/// A line as messages show it.
+// RENAME of_output -> summarize_output
+/// Summarizes a failed command's output on one line: its error line and its last line or, if it has no error line, its
+/// last few lines. Returns `None` if the command printed nothing.
+pub fn of_output(output: &str) -> Option<String> {
+    let tail = LastWords::from_lines(output.lines());
+    let skipped = tail.lines.len().saturating_sub(SUMMARY_LINES);
+    let last_lines: Vec<String> = tail.lines.iter().skip(skipped).map(|line| shown(line.text.trim())).collect();
+    let last_line = last_lines.last()?;
+
+    Some(match tail.error().map(|error| shown(error.trim())) {
+        Some(error) if !error.contains(last_line) => format!("{error} / {last_line}"),
+        Some(error) => error,
+        None => last_lines.join(" / "),
+    })
+}
+
+// RENAME shown -> display_line
+/// Prepares a program's output for quoting in a message. Joins its lines with ` / `, removes other control characters,
+/// and cuts it off after [`DISPLAYED_CHARS_MAX`] characters.
 pub fn shown(line: &str) -> String {
-    line.replace('\n', " / ").chars().filter(|c| !c.is_control()).take(SHOWN_MAX).collect()
+    line.replace('\n', " / ").chars().filter(|c| !c.is_control()).take(DISPLAYED_CHARS_MAX).collect()
 }
 
-/// Whether a message is about a mistake of the set-up, and not about the system.
-pub fn names_a_mistake(message: &str) -> bool {
-    let lower = message.to_lowercase();
-    let is_of_shell = lower.contains("sh: ") && (lower.contains(": not found") || lower.contains(".sh: no such file"));
-    is_of_shell || MISTAKES.iter().any(|words| lower.contains(words))
-}
-
-/// Whether a crash soon after the first start can come from the set-up, for example from a port that is taken.
-pub fn may_be_of_setup(message: &str) -> bool {
-    const ERRORS: [&str; 6] = ["already in use", "addrinuse", "no such file", "not found", "notfound", "config"];
-    names_a_mistake(message) || names_root(message) || has(&message.to_lowercase(), &ERRORS)
-}
-
-/// Whether a line may come from a program that refuses to run as root, or that gives up root for a part of its work.
-pub fn names_root(line: &str) -> bool {
-    let lower = line.to_lowercase();
-    ["as root", "\"root\" execution", "permission denied"].iter().any(|words| lower.contains(words))
-}
-
-/// The words of a line that do not change from run to run: it has no time, no number and no quoted value.
+// RENAME cause -> stable_cause
+/// Reduces a log line to the words that stay the same from run to run, for use in a fingerprint. This removes the
+/// timestamp, every word that contains a digit, and the contents of double quotes.
 pub fn cause(line: &str) -> String {
-    let message = message(line);
-    let parts: Vec<&str> = message.split('"').step_by(2).collect();
-    let unquoted = parts.join("\"…\"");
-    let is_word = |word: &&str| word.contains(char::is_alphabetic) || word.contains('…');
-    let words = unquoted.split_whitespace().filter(|word| !word.contains(char::is_numeric)).filter(is_word);
+    let message = log_message(line);
+    let outside_quotes: Vec<&str> = message.split('"').step_by(2).collect();
+    let masked = outside_quotes.join("\"…\"");
+
+    let is_stable =
+        |word: &&str| !word.contains(char::is_numeric) && (word.contains(char::is_alphabetic) || word.contains('…'));
     let words: Vec<&str> =
-        words.skip_while(|word| TIMES.split(' ').any(|time| word.trim_matches('[') == time)).collect();
-    let text: String = words.join(" ").chars().filter(|c| !c.is_control()).take(CAUSE_MAX).collect();
+        masked.split_whitespace().filter(is_stable).skip_while(|word| is_date_word(word.trim_matches('['))).collect();
+
+    let text: String = words.join(" ").chars().filter(|c| !c.is_control()).take(CAUSE_CHARS_MAX).collect();
+    // Rust's `(os error 2)` has lost its number and its closing parenthesis by this point.
     text.trim_end_matches("(os error").trim_end_matches([' ', '.', ':', ';', ',']).to_owned()
 }
 
-/// The clauses that some lines add to a fingerprint: the cause of each, and then their files.
-pub fn clauses(lines: &str) -> String {
-    lines.lines().fold(String::new(), |text, line| format!("{text}: {}", cause(line))) + &files(lines)
+/// Whether `word` is a month, a weekday or a time zone as they appear in log timestamps.
+fn is_date_word(word: &str) -> bool {
+    DATE_WORDS.split(' ').any(|date_word| date_word == word)
 }
 
-/// The cause of a line, and then its files.
+// RENAME clauses -> fingerprint_clauses
+/// Converts one or more log lines to the end of a fingerprint: `: CAUSE` with the stable words of each line, followed
+/// by the names of the files that they mention.
+pub fn clauses(lines: &str) -> String {
+    let mut clauses = String::new();
+    for line in lines.lines() {
+        clauses = format!("{clauses}: {}", cause(line));
+    }
+    clauses + &files(lines)
+}
+
+/// Converts a log line to text for a fingerprint: its stable words, followed by the names of the files that it
+/// mentions.
 pub fn cause_with_files(line: &str) -> String {
     cause(line) + &files(line)
 }
 
-/// The message of a structured log line, or else the whole line.
-fn message(line: &str) -> String {
+/// Returns the message and error fields of a JSON log line, or the `msg` field of a logfmt line. Any other line is
+/// returned whole.
+fn log_message(line: &str) -> String {
     if let Ok(Value::Object(fields)) = serde_json::from_str(line) {
         let texts = ["msg", "message", "error", "err"].into_iter().filter_map(|key| fields.get(key)?.as_str());
         return texts.collect::<Vec<_>>().join(": ");
@@ -323,15 +374,14 @@ fn message(line: &str) -> String {
 mod tests {
     use super::*;
 
-    fn cause_of(log: &str) -> String {
-        let mut words = LastWords::default();
-        log.lines().for_each(|line| words.note(0, line));
-        cause(&words.reason().expect("the log has a line"))
+    fn cause_in_log(log: &str) -> String {
+        let tail = LastWords::from_lines(log.lines());
+        cause(&tail.reason().expect("the log has a line"))
     }
 
     #[test]
-    fn a_cause_has_no_time_and_no_value() {
-        for (log, wanted) in [
+    fn the_cause_omits_timestamps_and_values() {
+        for (log, expected) in [
             ("16:M 14 Nov 2023 22:13:23.768 # Unrecoverable error: bad file.", "Unrecoverable error: bad file"),
             ("9:S 2 Dec 2023 # Unrecoverable error: bad file \"a b,c 1\".", "Unrecoverable error: bad file \"…\""),
             (r#"{"level":"fatal","ts":17.5,"msg":"no log","error":"gap at 17"}"#, "no log: gap at"),
@@ -343,13 +393,13 @@ mod tests {
             ("F11 Unsupported volume 2\nglog.Fatalf(...)\n\tglog.go:3", "Unsupported volume"),
             ("WARNING a save may fail\nlisten: address in use", "listen: address in use"),
         ] {
-            assert_eq!(cause_of(log), wanted, "{log}");
+            assert_eq!(cause_in_log(log), expected, "{log}");
         }
     }
 
     #[test]
     fn a_severe_line_follows_a_reason_that_has_no_such_level() {
-        for (log, wanted) in [
+        for (log, expected) in [
             (
                 "  [ERROR] agent: empty id\n  [INFO] agent: Exit code",
                 "[INFO] agent: Exit code\n[ERROR] agent: empty id",
@@ -357,34 +407,32 @@ mod tests {
             ("N | failed to detect a host\n1 C | it has joined", "N | failed to detect a host\n1 C | it has joined"),
             ("[ERROR] no peer\npanic: index 7 is gone", "panic: index 7 is gone"),
         ] {
-            let mut words = LastWords::default();
-            log.lines().for_each(|line| words.note(0, line));
-            assert_eq!(words.reasons().as_deref(), Some(wanted));
+            let tail = LastWords::from_lines(log.lines());
+            assert_eq!(tail.reasons().as_deref(), Some(expected));
         }
     }
 
     #[test]
     fn the_cause_follows_a_banner() {
         let banner = "=== PANIC in the server ===";
-        for (rest, wanted) in [
+        for (rest, expected) in [
             ("peer 10.0.0.1:80\n==> a.c:12 'ok' is not true\nb.c:3", "\n==> a.c:12 'ok' is not true"),
             ("panicked at src/a.rs:105:37:\nindex out of range\nplease report", "\nindex out of range"),
             ("please report", ""),
         ] {
-            let mut words = LastWords::default();
-            ["old.c:1 starts", banner].into_iter().chain(rest.lines()).for_each(|line| words.note(0, line));
-            assert_eq!(words.crash(), Some(format!("{banner}{wanted}")));
-            assert_eq!(words.reasons(), words.crash());
+            let tail = LastWords::from_lines(["old.c:1 starts", banner].into_iter().chain(rest.lines()));
+            assert_eq!(tail.crash(), Some(format!("{banner}{expected}")));
+            assert_eq!(tail.reasons(), tail.crash());
         }
     }
 
     #[test]
     fn an_old_error_is_not_the_cause() {
-        let mut words = LastWords::default();
-        words.note(0, "error: cannot reach a peer");
-        words.note(2 * BURST_NS, "giving up");
-        assert_eq!(words.reason().as_deref(), Some("giving up"));
-        words.keep_if_recent(10 * BURST_NS);
-        assert_eq!(words.reason(), None);
+        let mut tail = LastWords::default();
+        tail.note(0, "error: cannot reach a peer");
+        tail.note(2 * TAIL_WINDOW_NS, "giving up");
+        assert_eq!(tail.reason().as_deref(), Some("giving up"));
+        tail.keep_if_recent(10 * TAIL_WINDOW_NS);
+        assert_eq!(tail.reason(), None);
     }
 }

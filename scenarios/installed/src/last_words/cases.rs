@@ -1,75 +1,125 @@
-//! Guesses from the output of a test runner which cases have failed, and how many have run.
+//! Guesses from a test runner's ordinary output which test cases failed, and how many ran.
 //!
-//! Tables `[test]` without the key `surroundings` need it, because their entries of `known` have these names. For all
-//! others, `runners` asks the runner.
+//! A `[test]` table without the `surroundings` key relies on these guesses, because its `known` entries use the names
+//! found here. For all other tests, the `runners` module asks the runner for structured results.
 
-/// The forms in which test runners report a failed case: the text before its name, and the text at which the name ends.
-const FORMS: [(&str, &str); 8] = [
+/// One format of the lines in which test runners report a failed case. The case's name lies between the two markers.
+#[derive(Clone, Copy)]
+struct FailureFormat {
+    prefix: &'static str,
+    terminator: &'static str,
+    /// Decides whether a line with this prefix really reports a failed case.
+    rule: NameRule,
+}
+
+/// The extra condition that a line must meet for the text after its prefix to count as the name of a failed test case.
+#[derive(Clone, Copy)]
+enum NameRule {
+    /// The terminator must be present.
+    Terminated,
+    /// The terminator must be present, and the name must begin with `test`.
+    TestMethod,
+    /// The name must contain `.py`, as pytest's case names do.
+    PythonFile,
+    /// There is no condition, but the test number and the dash that TAP puts before the name are removed.
+    Tap,
+}
+
+/// The formats in which the known runners report a failed case, in order of priority. A runner's own summary comes
+/// before formats that the test's output might imitate.
+const FAILURE_FORMATS: [FailureFormat; 9] = [
+    // The summary of Rust's libtest
+    FailureFormat { prefix: "---- ", terminator: " stdout ----", rule: NameRule::Terminated },
     // pytest
-    ("FAILED ", " - "),
-    ("ERROR ", " - "),
+    FailureFormat { prefix: "FAILED ", terminator: " - ", rule: NameRule::PythonFile },
+    FailureFormat { prefix: "ERROR ", terminator: " - ", rule: NameRule::PythonFile },
     // Go
-    ("--- FAIL: ", " ("),
-    // Rust
-    ("test ", " ... FAILED"),
+    FailureFormat { prefix: "--- FAIL: ", terminator: " (", rule: NameRule::Terminated },
+    // The progress lines of Rust's libtest
+    FailureFormat { prefix: "test ", terminator: " ... FAILED", rule: NameRule::Terminated },
     // Python's unittest
-    ("FAIL: ", " ("),
-    ("ERROR: ", " ("),
+    FailureFormat { prefix: "FAIL: ", terminator: " (", rule: NameRule::Terminated },
+    FailureFormat { prefix: "ERROR: ", terminator: " (", rule: NameRule::TestMethod },
     // Node.js, and every other runner that prints TAP
-    ("not ok ", " # "),
-    ("✖ ", " ("),
+    FailureFormat { prefix: "not ok ", terminator: " # ", rule: NameRule::Tap },
+    FailureFormat { prefix: "✖ ", terminator: " (", rule: NameRule::Terminated },
 ];
 
-/// Returns the name of each failed case, with the position of its line.
+/// Guesses the failed test cases from a runner's output. Returns each name with the index of its line, starting with
+/// the most reliable format. A case that the runner reports in two formats appears twice.
 pub fn failed_cases(lines: &[&str]) -> Vec<(String, usize)> {
-    let of_rust = ("---- ", " stdout ----");
-    // A runner's own summary counts before a line of the test that looks alike.
-    let of_form = |form| lines.iter().enumerate().filter_map(move |(at, line)| Some((name(line, form)?, at)));
-    [of_rust].into_iter().chain(FORMS).flat_map(of_form).collect()
-}
-
-fn name(line: &str, (before, end): (&str, &str)) -> Option<String> {
-    let rest = line.trim_start().strip_prefix(before)?;
-    let (name, has_end) = rest.split_once(end).map_or((rest, false), |(name, _)| (name, true));
-    let name = match before {
-        "FAILED " | "ERROR " => Some(name).filter(|name| name.contains(".py")),
-        "not ok " => Some(name.trim_start_matches(|c: char| c.is_ascii_digit()).trim_start_matches([' ', '-'])),
-        "ERROR: " => Some(name).filter(|name| has_end && name.starts_with("test")),
-        _ => Some(name).filter(|_| has_end),
-    };
-    name.filter(|name| !name.is_empty() && !line.contains("# TODO")).map(super::shown)
-}
-
-/// Returns the number of cases that have passed or failed, if the output has the summary of a known runner.
-pub fn cases_run(lines: &[&str]) -> Option<u64> {
-    let counts: Vec<u64> = lines.iter().filter_map(|line| count(line)).collect();
-    // Go counts nothing, and says only if a program has had no case.
-    let of_go = |text: &str| lines.iter().filter(|line| line.ends_with(text)).count();
-    let programs_of_go = lines.iter().filter(|line| ["PASS", "FAIL"].contains(line)).count();
-    match of_go("testing: warning: no tests to run") {
-        _ if !counts.is_empty() => Some(counts.iter().sum()),
-        idle => (idle > 0 && idle >= programs_of_go).then_some(0),
+    let mut cases = Vec::new();
+    for format in FAILURE_FORMATS {
+        for (index, line) in lines.iter().enumerate() {
+            if let Some(name) = failed_case_name(line, format) {
+                cases.push((name, index));
+            }
+        }
     }
+    cases
 }
 
-/// The number of cases that have passed or failed according to one line of a runner's summary.
-fn count(line: &str) -> Option<u64> {
-    let words: Vec<&str> = line.split([' ', ',', ';', '=']).filter(|word| !word.is_empty()).collect();
-    let before =
-        |label: &str| words.windows(2).find(|pair| pair[1] == label).and_then(|pair| pair[0].parse::<u64>().ok());
-    let is_of_pytest = || {
-        let is_timed = words
-            .windows(2)
-            .any(|pair| pair[0] == "in" && pair[1].strip_suffix('s').is_some_and(|time| time.parse::<f64>().is_ok()));
-        is_timed && ["passed", "failed", "skipped", "deselected"].into_iter().any(|label| before(label).is_some())
+/// Returns the name of the test case if `line` reports a failure in the given format. A failure that is marked as
+/// expected with `# TODO` does not count.
+fn failed_case_name(line: &str, format: FailureFormat) -> Option<String> {
+    let rest = line.trim_start().strip_prefix(format.prefix)?;
+    let (name, is_terminated) = match rest.split_once(format.terminator) {
+        Some((name, _)) => (name, true),
+        None => (rest, false),
     };
+
+    let name = match format.rule {
+        NameRule::Terminated if is_terminated => name,
+        NameRule::TestMethod if is_terminated && name.starts_with("test") => name,
+        NameRule::PythonFile if name.contains(".py") => name,
+        NameRule::Tap => name.trim_start_matches(|c: char| c.is_ascii_digit()).trim_start_matches([' ', '-']),
+        _ => return None,
+    };
+    if name.is_empty() || line.contains("# TODO") {
+        return None;
+    }
+    Some(super::shown(name))
+}
+
+/// Returns the number of test cases that passed or failed, according to the summaries in a runner's output. Returns
+/// `None` if the output does not say.
+pub fn cases_run(lines: &[&str]) -> Option<u64> {
+    let counts: Vec<u64> = lines.iter().filter_map(|line| count_in_summary(line)).collect();
+    if !counts.is_empty() {
+        return Some(counts.iter().sum());
+    }
+
+    // Go prints no counts, and only warns if a test program had no cases. The count is known if all of them warned.
+    let go_programs = lines.iter().filter(|line| ["PASS", "FAIL"].contains(line)).count();
+    let empty_go_programs = lines.iter().filter(|line| line.ends_with("testing: warning: no tests to run")).count();
+    (empty_go_programs > 0 && empty_go_programs >= go_programs).then_some(0)
+}
+
+/// Returns the number of passed and failed cases in one summary line from Node.js, unittest, libtest or pytest. Returns
+/// `None` for any other line.
+fn count_in_summary(line: &str) -> Option<u64> {
+    let words: Vec<&str> = line.split([' ', ',', ';', '=']).filter(|word| !word.is_empty()).collect();
     match words[..] {
         ["#" | "ℹ", "pass" | "fail", number] | ["Ran", number, "test" | "tests", "in", _] => number.parse().ok(),
-        _ if line.starts_with("test result: ") || is_of_pytest() => {
-            Some(["passed", "failed"].into_iter().filter_map(before).sum())
+        _ if line.starts_with("test result: ") || is_pytest_summary(&words) => {
+            Some(["passed", "failed"].into_iter().filter_map(|label| number_before(&words, label)).sum())
         }
         _ => None,
     }
+}
+
+/// Whether the words of a line form a pytest summary, such as `1 failed, 2 passed in 0.12s`.
+fn is_pytest_summary(words: &[&str]) -> bool {
+    let is_duration = |word: &str| word.strip_suffix('s').is_some_and(|seconds| seconds.parse::<f64>().is_ok());
+    let has_duration = words.windows(2).any(|pair| pair[0] == "in" && is_duration(pair[1]));
+    let labels = ["passed", "failed", "skipped", "deselected"];
+    has_duration && labels.into_iter().any(|label| number_before(words, label).is_some())
+}
+
+/// Returns the number that precedes the first occurrence of `label`, such as 2 for `passed` in `2 passed`.
+fn number_before(words: &[&str], label: &str) -> Option<u64> {
+    let pair = words.windows(2).find(|pair| pair[1] == label)?;
+    pair[0].parse().ok()
 }
 
 #[cfg(test)]

@@ -1,331 +1,414 @@
-//! Recognises the report that the runtime of a language prints for a panic, a fatal error or an uncaught exception.
+//! Recognises the report that a language runtime prints for a panic, a fatal error or an uncaught exception.
 //!
-//! Such a program exits with a status, not by a signal, and a pipe or a wrapper can hide that status. The reader takes
-//! one line at a time and keeps little, so a report may have any length.
+//! After such a crash, the program exits with a status rather than dying of a signal, and a pipe or a wrapper can hide
+//! that status. The log is then the only evidence. The parser takes one line at a time and stores very little, so a
+//! report may have any length.
 
 use std::process::ExitStatus;
 
-use super::{BURST_NS, SHOWN_MAX, TIMES};
+use super::{DISPLAYED_CHARS_MAX, EXIT_DELAY_MAX_NS, TAIL_WINDOW_NS, is_date_word, is_source_location};
 
-/// The lines of one stack trace follow each other within this time.
-const TRACE_GAP_NS: u64 = 100_000_000;
+/// The longest pause between two lines of the same stack trace. After a longer one, the report is complete.
+const TRACE_GAP_MAX_NS: u64 = 100_000_000;
 
-/// A report explains the exit of a program if the exit comes within this time after it.
-const END_NS: u64 = 5 * BURST_NS;
+/// The exit status with which the Go runtime terminates a process after a panic or a fatal error.
+const GO_CRASH_STATUS: i32 = 2;
 
-/// The status with which the runtime of Go ends a process.
-const GO_STATUS: i32 = 2;
-
-/// The first lines of reports. A leading `^` stands for the beginning of the line. The first row that matches counts.
-const HEADLINES: &[(&str, Runtime, Reach)] = &[
-    ("^panic: ", Runtime::Go, Reach::MainThread),
-    // Programs use these words for their own messages, too.
-    ("^fatal error: ", Runtime::Go, Reach::Unknown),
-    ("^SIGSEGV: segmentation violation", Runtime::Go, Reach::MainThread),
-    ("^SIGABRT: abort", Runtime::Go, Reach::MainThread),
-    ("^SIGBUS: bus error", Runtime::Go, Reach::MainThread),
-    ("^SIGILL: illegal instruction", Runtime::Go, Reach::MainThread),
-    ("^SIGFPE: floating-point exception", Runtime::Go, Reach::MainThread),
-    (" panicked at ", Runtime::Rust, Reach::Thread),
-    ("^Exception in thread \"main\"", Runtime::Java, Reach::MainThread),
-    ("^Exception in thread \"", Runtime::Java, Reach::Thread),
-    ("^Unhandled exception. ", Runtime::Java, Reach::Process),
-    ("^Unhandled Exception:", Runtime::Java, Reach::Process),
-    ("A fatal error has been detected by the Java Runtime", Runtime::Other, Reach::Process),
-    ("^Terminating due to java.lang.OutOfMemoryError", Runtime::Other, Reach::Process),
-    ("Traceback (most recent call last):", Runtime::Python, Reach::MainThread),
-    ("^Fatal Python error: ", Runtime::Other, Reach::Process),
-    ("^error: Uncaught ", Runtime::Java, Reach::MainThread),
-    ("JavaScript heap out of memory", Runtime::Other, Reach::MainThread),
-    ("Kernel pid terminated", Runtime::Other, Reach::MainThread),
-    ("init terminating in do_boot", Runtime::Other, Reach::MainThread),
-    ("Runtime terminating during boot", Runtime::Other, Reach::MainThread),
-    ("^Crash dump is being written to", Runtime::Other, Reach::MainThread),
-    ("^escript: exception ", Runtime::Other, Reach::MainThread),
-    ("^PHP Fatal error: ", Runtime::Other, Reach::Thread),
-    ("^Fatal error: Uncaught ", Runtime::Other, Reach::Thread),
-    ("^Fatal error: exception ", Runtime::Other, Reach::MainThread),
-    ("ERROR: AddressSanitizer", Runtime::Sanitizer, Reach::Process),
-    ("ERROR: LeakSanitizer", Runtime::Sanitizer, Reach::Process),
-    ("ERROR: UndefinedBehaviorSanitizer", Runtime::Sanitizer, Reach::Process),
-    ("WARNING: MemorySanitizer", Runtime::Sanitizer, Reach::Process),
-    ("WARNING: ThreadSanitizer", Runtime::Sanitizer, Reach::MainThread),
-    ("^terminate called ", Runtime::Other, Reach::MainThread),
-    ("^Assertion failed: ", Runtime::Other, Reach::MainThread),
-    (": Assertion `", Runtime::Other, Reach::MainThread),
+/// Patterns for the first line of a crash report, each with the report's format and how much of the program it shows to
+/// have died. A leading `^` anchors the pattern at the start of the line. The first matching row applies.
+const HEADLINES: &[(&str, Format, Extent)] = &[
+    ("^panic: ", Format::Go, Extent::MainThread),
+    // Programs also begin their own messages with these words.
+    ("^fatal error: ", Format::Go, Extent::Unknown),
+    ("^SIGSEGV: segmentation violation", Format::Go, Extent::MainThread),
+    ("^SIGABRT: abort", Format::Go, Extent::MainThread),
+    ("^SIGBUS: bus error", Format::Go, Extent::MainThread),
+    ("^SIGILL: illegal instruction", Format::Go, Extent::MainThread),
+    ("^SIGFPE: floating-point exception", Format::Go, Extent::MainThread),
+    (" panicked at ", Format::Rust, Extent::Thread),
+    ("^Exception in thread \"main\"", Format::JavaStyle, Extent::MainThread),
+    ("^Exception in thread \"", Format::JavaStyle, Extent::Thread),
+    ("^Unhandled exception. ", Format::JavaStyle, Extent::Process),
+    ("^Unhandled Exception:", Format::JavaStyle, Extent::Process),
+    ("A fatal error has been detected by the Java Runtime", Format::Other, Extent::Process),
+    ("^Terminating due to java.lang.OutOfMemoryError", Format::Other, Extent::Process),
+    ("Traceback (most recent call last):", Format::Python, Extent::MainThread),
+    ("^Fatal Python error: ", Format::Other, Extent::Process),
+    ("^error: Uncaught ", Format::JavaStyle, Extent::MainThread),
+    ("JavaScript heap out of memory", Format::Other, Extent::MainThread),
+    ("Kernel pid terminated", Format::Other, Extent::MainThread),
+    ("init terminating in do_boot", Format::Other, Extent::MainThread),
+    ("Runtime terminating during boot", Format::Other, Extent::MainThread),
+    ("^Crash dump is being written to", Format::Other, Extent::MainThread),
+    ("^escript: exception ", Format::Other, Extent::MainThread),
+    ("^PHP Fatal error: ", Format::Other, Extent::Thread),
+    ("^Fatal error: Uncaught ", Format::Other, Extent::Thread),
+    ("^Fatal error: exception ", Format::Other, Extent::MainThread),
+    ("ERROR: AddressSanitizer", Format::Sanitizer, Extent::Process),
+    ("ERROR: LeakSanitizer", Format::Sanitizer, Extent::Process),
+    ("ERROR: UndefinedBehaviorSanitizer", Format::Sanitizer, Extent::Process),
+    ("WARNING: MemorySanitizer", Format::Sanitizer, Extent::Process),
+    ("WARNING: ThreadSanitizer", Format::Sanitizer, Extent::MainThread),
+    ("^terminate called ", Format::Other, Extent::MainThread),
+    ("^Assertion failed: ", Format::Other, Extent::MainThread),
+    (": Assertion `", Format::Other, Extent::MainThread),
 ];
 
-/// Errors that say that a peer cannot be reached, in lower case and without spaces.
-const OF_NETWORK: &str = "connectionrefused econnrefused connectionreset econnreset brokenpipe epipe timedout \
+/// A space-separated list of errors which mean that a peer is unreachable. Each is in lower case, with its own spaces
+/// removed. A crash report that contains one shows a program giving up, rather than a bug.
+const NETWORK_ERRORS: &str = "connectionrefused econnrefused connectionreset econnreset brokenpipe epipe timedout \
     i/otimeout timeouterror timeoutexception timeout_waiting deadlineexceeded isunreachable ehostunreach \
     noroutetohost nosuchhost nameresolution nameorservicenotknown unknownhost getaddrinfo couldnotconnect \
     cannotconnect can'tconnect failedtoconnect unabletoconnect connectionclosed closedtheconnection \
     connectionterminated connectionlost lostconnection connectionerror connectexception socketexception dialtcp \
     remotedisconnected fetchfailed sockethangup";
 
-/// Exceptions by which a runtime carries out a request to stop.
-const OF_STOPS: [&str; 4] = ["KeyboardInterrupt", "SystemExit", "CancelledError", "InterruptedException"];
+/// The exceptions with which a runtime carries out a request to stop. A stack trace for one of them is not a crash.
+const STOP_EXCEPTIONS: [&str; 4] = ["KeyboardInterrupt", "SystemExit", "CancelledError", "InterruptedException"];
 
-/// The beginnings of the functions of runtimes, standard libraries and loggers.
-const NOT_OWN: &str = "runtime. runtime/ panic sync. sync/ internal/ reflect. log. go.uber.org/zap \
+/// A space-separated list of name prefixes for functions in runtimes, standard libraries and loggers. Their stack
+/// frames are skipped to find the crash location in the program's own code.
+const LIBRARY_PREFIXES: &str = "runtime. runtime/ panic sync. sync/ internal/ reflect. log. go.uber.org/zap \
     github.com/sirupsen/logrus java. jdk. sun. kotlin. scala. System. __";
 
-/// The forms of reports.
+/// The layout of a crash report, which determines how the lines after its headline are parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Runtime {
+enum Format {
     Go,
     Rust,
-    /// The JVM, .NET and JavaScript: an exception, and its frames in lines that begin with `at`.
-    Java,
+    /// An exception, followed by stack frames that begin with `at`. The JVM, .NET and JavaScript all print this.
+    JavaStyle,
     Python,
+    /// The report of a sanitizer such as AddressSanitizer, whose stack frames begin with `#`.
     Sanitizer,
-    /// Only the first line counts.
+    /// Only the headline is used.
     Other,
 }
 
-/// The part of a program that a report shows to have ended.
+/// How much of a program is known to have died, judging by a crash report. Later variants are more severe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Reach {
-    /// The program may only have logged an error that it handles.
+enum Extent {
+    /// Possibly nothing. The program may just have logged an error that it handled.
     Unknown,
+    /// One thread died. The report explains an exit only if the exit status shows a failure.
     Thread,
+    /// The main thread died. The report explains an exit with any status.
     MainThread,
+    /// The whole process died. The report counts as a crash even if no exit is seen, as under a supervisor.
     Process,
 }
 
-/// The report of a crash.
+/// A summary of what a language runtime logged about a panic, a fatal error or an uncaught exception.
 #[derive(Clone, Debug)]
 pub struct CrashReport {
-    runtime: Runtime,
-    reach: Reach,
+    format: Format,
+    extent: Extent,
     /// The first line of the report.
     pub headline: String,
-    /// The later line that names the error, if there is one.
-    detail: Option<String>,
-    /// The innermost function of the program's own code.
+    /// A later line that names the error, such as Java's `Caused by:` or the last line of a Python traceback.
+    error_line: Option<String>,
+    /// The innermost function on the stack that belongs to the program's own code, if the report shows one.
     pub function: Option<String>,
-    frames: u32,
-    last_ns: u64,
+    /// For Go, the number of goroutines whose stack has begun so far.
+    goroutines: u32,
+    /// For Python, whether the traceback's first frame has been read.
+    has_python_frame: bool,
+    /// The time of the headline, or of the latest indented line that belongs to the report.
+    last_line_ns: u64,
 }
 
-/// Reads the log of one start of a program.
+// RENAME CrashReports -> CrashReportParser
+/// Finds crash reports in a program's log, one line at a time. Each start of the program needs a new parser.
 #[derive(Default)]
 pub struct CrashReports {
-    /// The report whose lines are arriving, and the most severe one shortly before it.
+    /// The most recent report, whose lines may still be arriving.
     latest: Option<CrashReport>,
+    /// The most severe of the reports that came shortly before `latest`.
     earlier: Option<CrashReport>,
-    /// The report that [`Self::fatal`] returns. `settled_ns` is the time of the last line of the report that was
-    /// settled before it.
+    /// A report which shows that a whole process died, and which the caller has not dismissed yet.
     fatal: Option<CrashReport>,
-    settled_ns: Option<u64>,
-    /// The last line that was not indented, and whether a line of carets came before it.
-    unindented: String,
-    follows_carets: bool,
-    has_carets: bool,
+    /// The `last_line_ns` of the fatal report that was dismissed last. Only newer reports can become `fatal`.
+    dismissed_ns: Option<u64>,
+    /// The last line that was not indented. If stack frames follow it, it was the headline of an exception.
+    last_unindented: String,
+    /// Whether a line of carets preceded `last_unindented`, as it does when Node.js reports an uncaught exception.
+    unindented_follows_carets: bool,
+    /// Whether a line of carets has appeared since `last_unindented`.
+    has_pending_carets: bool,
 }
 
 impl CrashReports {
-    /// The program has printed a line that is not empty.
+    // RENAME note -> push_line
+    /// Parses the next non-empty log line, which the program printed at `at_ns`.
     pub fn note(&mut self, at_ns: u64, line: &str) {
-        let line = without_prefix(&line[..line.floor_char_boundary(SHOWN_MAX)]);
+        let line = strip_log_prefix(&line[..line.floor_char_boundary(DISPLAYED_CHARS_MAX)]);
+
+        // If the program is still logging long after a report, that report will not explain its exit.
         for report in [&mut self.latest, &mut self.earlier] {
-            report.take_if(|report| report.last_ns + BURST_NS < at_ns);
+            if report.as_ref().is_some_and(|report| report.last_line_ns + TAIL_WINDOW_NS < at_ns) {
+                *report = None;
+            }
         }
-        if let Some((runtime, reach)) = headline(line) {
-            self.begin(CrashReport::new(runtime, reach, line, at_ns));
+
+        if let Some((format, extent)) = classify_headline(line) {
+            self.begin_report(CrashReport::new(format, extent, line, at_ns));
         } else {
-            self.note_javascript(at_ns, line);
-            self.latest.iter_mut().for_each(|report| report.follow(at_ns, line));
+            self.detect_report_without_headline(at_ns, line);
+            if let Some(report) = &mut self.latest {
+                report.parse_line(at_ns, line);
+            }
         }
+
+        // Until the fatal report is complete, later lines can still add to it or show that the process survived.
         if self.fatal.as_ref().is_none_or(|report| !report.is_complete(at_ns)) {
-            let is_new = |it: &&CrashReport| it.reach == Reach::Process && Some(it.last_ns) > self.settled_ns;
-            self.fatal = self.most_severe().filter(is_new).cloned();
+            let is_new_and_fatal = |report: &&CrashReport| {
+                report.extent == Extent::Process && self.dismissed_ns.is_none_or(|ns| report.last_line_ns > ns)
+            };
+            self.fatal = self.most_severe().filter(is_new_and_fatal).cloned();
         }
+
         if line.trim().chars().all(|c| c == '^') {
-            self.has_carets = true;
+            self.has_pending_carets = true;
         } else if !is_indented(line) {
-            line.clone_into(&mut self.unindented);
-            self.follows_carets = std::mem::take(&mut self.has_carets);
+            line.clone_into(&mut self.last_unindented);
+            self.unindented_follows_carets = self.has_pending_carets;
+            self.has_pending_carets = false;
         }
     }
 
-    /// Returns the report that explains an exit or a crash with this status at this time.
+    // RENAME of_end -> report_for_exit
+    /// Returns the crash report that explains why the program exited with `status` at `now_ns`, if a recent one does.
     pub fn of_end(&self, now_ns: u64, status: ExitStatus) -> Option<&CrashReport> {
-        self.most_severe().filter(|report| report.last_ns + END_NS >= now_ns).filter(|report| match report.reach {
-            Reach::Unknown => report.runtime == Runtime::Go && status.code() == Some(GO_STATUS),
-            Reach::Thread => !status.success(),
-            Reach::MainThread | Reach::Process => true,
-        })
+        let report = self.most_severe()?;
+        let is_recent = report.last_line_ns + EXIT_DELAY_MAX_NS >= now_ns;
+        let fits_status = match report.extent {
+            Extent::Unknown => report.format == Format::Go && status.code() == Some(GO_CRASH_STATUS),
+            Extent::Thread => !status.success(),
+            Extent::MainThread | Extent::Process => true,
+        };
+        (is_recent && fits_status).then_some(report)
     }
 
-    /// Returns a report that no process survives, unless the caller has dealt with it and called `settle`.
+    // RENAME fatal -> fatal_report
+    /// Returns a report which shows that one of the program's processes died, even if the others keep running. It is
+    /// returned until the caller dismisses it.
     pub fn fatal(&self) -> Option<&CrashReport> {
         self.fatal.as_ref()
     }
 
-    /// Notes that the caller has dealt with the fatal report, so that `fatal` does not return it again.
+    // RENAME settle -> dismiss_fatal_report
+    /// Marks the current fatal report as handled, so that [`Self::fatal_report`] does not return it again.
     pub fn settle(&mut self) {
-        self.settled_ns = self.fatal.take().map(|report| report.last_ns);
+        self.dismissed_ns = self.fatal.take().map(|report| report.last_line_ns);
     }
 
-    /// Returns the more severe of the latest report and the one before it. Of equally severe reports, the first one has
-    /// the cause, except that Python prints the handled exceptions first.
+    /// Returns the more severe of the latest report and the one before it.
+    ///
+    /// In a tie, the earlier report usually gives the cause. The later one wins if neither proves a crash, or if it
+    /// comes from Python, which prints handled exceptions first.
     fn most_severe(&self) -> Option<&CrashReport> {
         let (Some(earlier), Some(latest)) = (&self.earlier, &self.latest) else {
             return self.earlier.as_ref().or(self.latest.as_ref());
         };
-        let may_replace = latest.runtime == Runtime::Python || latest.reach == Reach::Unknown;
-        let is_later = latest.reach > earlier.reach || latest.reach == earlier.reach && may_replace;
-        Some(if is_later { latest } else { earlier })
+        let latest_wins_tie = latest.format == Format::Python || latest.extent == Extent::Unknown;
+        let latest_wins = latest.extent > earlier.extent || (latest.extent == earlier.extent && latest_wins_tie);
+        Some(if latest_wins { latest } else { earlier })
     }
 
-    fn begin(&mut self, report: CrashReport) {
+    /// Makes `report` the one that receives the next lines, and keeps the most severe report so far as `earlier`.
+    fn begin_report(&mut self, report: CrashReport) {
         self.earlier = self.most_severe().cloned();
         self.latest = Some(report);
     }
 
-    /// Recognises a report of Node.js, which has no headline. Node.js marks the place with carets before the exception,
-    /// and prints its version after it.
-    fn note_javascript(&mut self, at_ns: u64, line: &str) {
-        let latest = self.latest.as_ref().filter(|it| it.runtime == Runtime::Java);
-        let is_known = latest.is_some_and(|it| it.headline == self.unindented || it.reach > Reach::Unknown);
-        let is_last_line = line.starts_with("Node.js v");
-        if is_indented(line) && line.trim_start().starts_with("at ") && !is_known || is_last_line && latest.is_none() {
-            let reach = if self.follows_carets { Reach::MainThread } else { Reach::Unknown };
-            self.begin(CrashReport::new(Runtime::Java, reach, &self.unindented, at_ns));
+    /// Recognises a Node.js crash report, which has no fixed headline, by its `at` frames or its last line. Node.js
+    /// marks the source location with carets before the exception, and prints its version after it.
+    fn detect_report_without_headline(&mut self, at_ns: u64, line: &str) {
+        let current = self.latest.as_ref().filter(|report| report.format == Format::JavaStyle);
+        let is_frame = is_indented(line) && line.trim_start().starts_with("at ");
+        let continues_current =
+            current.is_some_and(|report| report.headline == self.last_unindented || report.extent > Extent::Unknown);
+        let is_version_line = line.starts_with("Node.js v");
+
+        if (is_frame && !continues_current) || (is_version_line && current.is_none()) {
+            let extent = if self.unindented_follows_carets { Extent::MainThread } else { Extent::Unknown };
+            self.begin_report(CrashReport::new(Format::JavaStyle, extent, &self.last_unindented, at_ns));
         }
-        if let Some(report) = self.latest.as_mut().filter(|_| is_last_line) {
-            report.reach = Reach::Process;
+        if is_version_line && let Some(report) = &mut self.latest {
+            report.extent = Extent::Process;
         }
     }
 }
 
 impl CrashReport {
-    fn new(runtime: Runtime, reach: Reach, line: &str, last_ns: u64) -> Self {
-        let is_stop = OF_STOPS.iter().any(|name| line.contains(name));
-        let reach = if is_stop { Reach::Unknown } else { reach };
-        Self { runtime, reach, headline: line.to_owned(), detail: None, function: None, frames: 0, last_ns }
+    /// Starts a report from its first line. If that line names an exception for a requested stop, `extent` is ignored.
+    fn new(format: Format, extent: Extent, headline: &str, at_ns: u64) -> Self {
+        Self {
+            format,
+            extent: if is_stop_request(headline) { Extent::Unknown } else { extent },
+            headline: headline.to_owned(),
+            error_line: None,
+            function: None,
+            goroutines: 0,
+            has_python_frame: false,
+            last_line_ns: at_ns,
+        }
     }
 
-    /// The line that names the error.
+    /// Returns the line of the report that names the error. That is the headline, unless a later line is more specific.
     pub fn error(&self) -> &str {
-        self.detail.as_ref().unwrap_or(&self.headline)
+        self.error_line.as_ref().unwrap_or(&self.headline)
     }
 
-    /// Whether the report is complete: no more of its lines can come.
+    /// Whether the report's last line is so old at `now_ns` that no further line can belong to it.
     pub fn is_complete(&self, now_ns: u64) -> bool {
-        now_ns > self.last_ns + TRACE_GAP_NS
+        now_ns > self.last_line_ns + TRACE_GAP_MAX_NS
     }
 
-    /// Whether the program only gives up: it cannot reach a peer, or an application of Erlang refuses to start.
+    /// Whether the report shows a program giving up rather than a bug: it cannot reach a peer, or an Erlang application
+    /// refuses to start.
     pub fn gives_up(&self) -> bool {
-        let text = format!("{} {}", self.headline, self.detail.as_deref().unwrap_or_default());
-        let is_refusal = text.contains("application_start_failure") && !text.contains("EXIT");
-        let text = text.to_lowercase().replace(' ', "");
-        is_refusal || OF_NETWORK.split_whitespace().any(|error| text.contains(error))
+        let text = format!("{} {}", self.headline, self.error_line.as_deref().unwrap_or_default());
+        let is_erlang_refusal = text.contains("application_start_failure") && !text.contains("EXIT");
+        let compact = text.to_lowercase().replace(' ', "");
+        is_erlang_refusal || NETWORK_ERRORS.split_whitespace().any(|error| compact.contains(error))
     }
 
-    /// Takes a line that comes after the headline, and may belong to the report.
-    fn follow(&mut self, at_ns: u64, line: &str) {
-        if at_ns > self.last_ns + TRACE_GAP_NS {
+    /// Parses a log line that follows the headline, to find the error message and the function that crashed. Does
+    /// nothing if the report is already complete.
+    fn parse_line(&mut self, at_ns: u64, line: &str) {
+        if self.is_complete(at_ns) {
             return;
         }
         if is_indented(line) {
-            self.last_ns = self.last_ns.max(at_ns);
+            self.last_line_ns = self.last_line_ns.max(at_ns);
         }
-        let (text, is_first_detail) = (line.trim(), self.detail.is_none() && !is_indented(line));
-        let function = match self.runtime {
-            Runtime::Go => self.follow_go(line),
-            Runtime::Python => return self.follow_python(line),
-            Runtime::Rust if is_first_detail && self.headline.ends_with(':') => {
-                self.detail = Some(text.to_owned());
+
+        let text = line.trim();
+        let frame_function = match self.format {
+            Format::Go => self.parse_go_line(line),
+            Format::Python => {
+                self.parse_python_line(line);
                 None
             }
-            Runtime::Java if text.starts_with("Caused by: ") || text.starts_with("---> ") => {
-                self.detail = Some(text.to_owned());
+            // Rust prints the panic message on its own line if the headline ends with a colon.
+            Format::Rust if self.error_line.is_none() && !is_indented(line) && self.headline.ends_with(':') => {
+                self.error_line = Some(text.to_owned());
                 None
             }
-            Runtime::Java => {
-                let frame = text.strip_prefix("at ").filter(|frame| !frame.contains("(node:"));
-                // The name of a module can come first, as in `java.base/`.
-                let name = frame.and_then(|frame| frame.split_once(['(', '['])).map(|(name, _)| name);
-                name.and_then(|name| name.trim_start_matches("async ").rsplit('/').next())
+            Format::JavaStyle if text.starts_with("Caused by: ") || text.starts_with("---> ") => {
+                self.error_line = Some(text.to_owned());
+                None
             }
-            Runtime::Sanitizer if text.starts_with('#') => {
+            Format::JavaStyle => java_frame_function(text),
+            Format::Sanitizer if text.starts_with('#') => {
                 text.split_once(" in ").and_then(|(_, frame)| frame.split([' ', '(']).next())
             }
-            Runtime::Rust | Runtime::Sanitizer | Runtime::Other => None,
+            Format::Rust | Format::Sanitizer | Format::Other => None,
         };
-        let is_own = |name: &&str| !NOT_OWN.split_whitespace().any(|start| name.starts_with(start));
-        if self.function.is_none() {
-            self.function = function.map(str::trim).filter(is_own).map(str::to_owned);
+
+        // These formats list the innermost frame first.
+        if self.function.is_none()
+            && let Some(name) = frame_function.map(str::trim)
+            && !LIBRARY_PREFIXES.split_whitespace().any(|prefix| name.starts_with(prefix))
+        {
+            self.function = Some(name.to_owned());
         }
     }
 
-    /// Returns the function of a frame of the first goroutine. `frames` counts the goroutines.
-    fn follow_go<'a>(&mut self, line: &'a str) -> Option<&'a str> {
+    /// Parses a line of a Go stack dump. Returns the function's name if the line is a frame of the first goroutine,
+    /// which is the one that crashed.
+    fn parse_go_line<'a>(&mut self, line: &'a str) -> Option<&'a str> {
         if line.starts_with("goroutine ") && line.ends_with("]:") {
-            (self.frames, self.reach) = (self.frames + 1, self.reach.max(Reach::Process));
+            self.goroutines += 1;
+            self.extent = Extent::Process;
         }
-        let (function, _) = line.rsplit_once('(').filter(|_| self.frames == 1 && line.ends_with(')'))?;
-        // A program that recovers from a panic may print the same lines, but asks for the stack itself.
+        if self.goroutines != 1 || !line.ends_with(')') {
+            return None;
+        }
+
+        let (function, _) = line.rsplit_once('(')?;
+        // A program that recovers from a panic may print the same lines, but has to request the stack itself.
         if function == "runtime/debug.Stack" {
-            (self.runtime, self.reach) = (Runtime::Other, Reach::Unknown);
+            self.format = Format::Other;
+            self.extent = Extent::Unknown;
         }
-        Some(function).filter(|name| !name.contains(char::is_whitespace))
+        if function.contains(char::is_whitespace) { None } else { Some(function) }
     }
 
-    /// Takes a line of a Python traceback. The frames come first, from the outermost one on. The outermost frame of a
-    /// handled exception is the function that handles it.
-    fn follow_python(&mut self, line: &str) {
-        if self.detail.is_some() {
+    /// Parses a line of a Python traceback, which lists the frames from the outermost one inwards, and ends with the
+    /// exception.
+    fn parse_python_line(&mut self, line: &str) {
+        if self.error_line.is_some() {
             return;
         }
+
         let frame = line.trim_start_matches([' ', '|']).strip_prefix("File ");
         if let Some((file, function)) = frame.and_then(|frame| frame.rsplit_once(", in ")) {
-            if self.frames == 0 && !["<module>", "_run_module_as_main"].contains(&function) {
-                self.reach = Reach::Unknown;
+            // The traceback of a handled exception starts at the function that handles it, not at the top level.
+            if !self.has_python_frame && !["<module>", "_run_module_as_main"].contains(&function) {
+                self.extent = Extent::Unknown;
             }
-            self.frames += 1;
+            self.has_python_frame = true;
             if !file.contains("/lib/python") || self.function.is_none() {
                 self.function = Some(function.to_owned());
             }
         } else if !is_indented(line) {
-            self.detail = Some(line.to_owned());
-            if OF_STOPS.iter().any(|name| line.contains(name)) {
-                self.reach = Reach::Unknown;
+            self.error_line = Some(line.to_owned());
+            if is_stop_request(line) {
+                self.extent = Extent::Unknown;
             }
         }
     }
 }
 
-/// The form of the report that a line begins.
-fn headline(line: &str) -> Option<(Runtime, Reach)> {
-    let matches = |text: &str| text.strip_prefix('^').map_or_else(|| line.contains(text), |it| line.starts_with(it));
-    // Ruby and UBSan begin with the place in the source.
-    let place = line.split(' ').next().unwrap_or_default();
-    let is_of_ruby = place.contains(".rb:") && place.ends_with(":in") && line.ends_with(')');
-    let is_of_ubsan = line[place.len()..].starts_with(" runtime error: ") && super::is_place_in_source(place);
-    match HEADLINES.iter().find(|(text, ..)| matches(text)) {
-        Some((_, Runtime::Rust, _)) if line.contains("thread 'main'") => Some((Runtime::Rust, Reach::MainThread)),
-        Some((_, runtime, reach)) => Some((*runtime, *reach)),
-        None if is_of_ruby => Some((Runtime::Other, Reach::MainThread)),
-        None if is_of_ubsan => Some((Runtime::Sanitizer, Reach::Thread)),
+/// If `line` is the first line of a crash report, returns the report's format and how much of the program died.
+fn classify_headline(line: &str) -> Option<(Format, Extent)> {
+    let matches = |pattern: &str| match pattern.strip_prefix('^') {
+        Some(prefix) => line.starts_with(prefix),
+        None => line.contains(pattern),
+    };
+
+    // Reports from Ruby and UBSan begin with a source location.
+    let first_word = line.split(' ').next().unwrap_or_default();
+    let is_ruby = first_word.contains(".rb:") && first_word.ends_with(":in") && line.ends_with(')');
+    let is_ubsan = line[first_word.len()..].starts_with(" runtime error: ") && is_source_location(first_word);
+
+    match HEADLINES.iter().find(|(pattern, ..)| matches(pattern)) {
+        Some((_, Format::Rust, _)) if line.contains("thread 'main'") => Some((Format::Rust, Extent::MainThread)),
+        Some((_, format, extent)) => Some((*format, *extent)),
+        None if is_ruby => Some((Format::Other, Extent::MainThread)),
+        None if is_ubsan => Some((Format::Sanitizer, Extent::Thread)),
         None => None,
     }
+}
+
+/// Returns the function's name from a JVM, .NET or JavaScript stack frame such as `at a.B.run(B.java:3)`. Returns
+/// `None` for other lines, and for frames inside Node.js itself.
+fn java_frame_function(line: &str) -> Option<&str> {
+    let frame = line.strip_prefix("at ").filter(|frame| !frame.contains("(node:"))?;
+    let (name, _) = frame.split_once(['(', '['])?;
+    // A module name may come first, as in `java.base/`.
+    name.trim_start_matches("async ").rsplit('/').next()
+}
+
+/// Whether a line names an exception that stands for a request to stop, such as `KeyboardInterrupt`.
+fn is_stop_request(line: &str) -> bool {
+    STOP_EXCEPTIONS.iter().any(|name| line.contains(name))
 }
 
 fn is_indented(line: &str) -> bool {
     line.starts_with([' ', '\t'])
 }
 
-/// A line without the time and the name that a wrapper puts before it, as in `12:00:01 [db] ` or `db | `.
-fn without_prefix(mut line: &str) -> &str {
+/// Removes the timestamp and the program name that a wrapper puts before each log line, as in `12:00:01 [db] ` or
+/// `db | `.
+fn strip_log_prefix(mut line: &str) -> &str {
     while let Some((word, rest)) = line.split_once(' ').filter(|(word, _)| !word.is_empty()) {
-        let is_time = word.starts_with(|c: char| c.is_ascii_digit()) || TIMES.split(' ').any(|time| time == word);
+        let is_timestamp = word.starts_with(|c: char| c.is_ascii_digit()) || is_date_word(word);
         match rest.trim_start().strip_prefix("| ") {
             Some(rest) => line = rest,
-            None if is_time || word.starts_with('[') || word.ends_with(']') => line = rest,
+            None if is_timestamp || word.starts_with('[') || word.ends_with(']') => line = rest,
             None => break,
         }
     }
