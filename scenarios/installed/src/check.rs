@@ -1,29 +1,38 @@
-//! The checkers. They know no program: they see its answers, its exits and crashes, and its log.
+//! The checkers for installed programs, and the table that lists them.
 //!
-//! | checker | property |
+//! The checkers know nothing about any particular program. They see only events: responses to clients, exits, crashes
+//! and log lines. These modules implement them:
+//!
+//! | module | checks that |
 //! |---|---|
-//! | `acknowledged` | the system returns all that it has acknowledged, and nothing else |
-//! | `agree` | all machines return the same |
-//! | `reports` | each program comes back, none exits by itself, and so on: one event breaks the property |
-//! | `invariants` | the answers to the invariants of the system file have their properties |
+//! | `acknowledged` | the system returns every acknowledged write, and no value that was never written |
+//! | `agree` | all machines return the same data |
+//! | `linearizable` | the operations on keys have an order that explains their results |
 //! | `workload` | transactions, logs, queues and the other workloads keep their guarantees |
-//! | `order` | all operations have one order that explains their results |
+//! | `invariants` | the output of each invariant command has the properties that the system file declares |
+//! | `single_event` | no event is a failure in itself, as a crash or a failed assertion is |
 //!
-//! `ledger` knows the values that each key may have, and `judge` gives the other workloads to the crate `histories`.
-//! `mismatches` helps `order` with each `cas` that finds another value. `evidence` follows the obligations of the
-//! system file. `parts` knows which machine has which key if they hold only parts. `state` compares the lines of the
-//! states that survive.
+//! The other modules support the checkers, and the run uses most of them, too:
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `ledger` | tracks the values that each key may have |
+//! | `shards` | tracks which machine stores which key in a sharded system |
+//! | `cas_mismatch` | finds a `cas` that wrongly reported a mismatch |
+//! | `history_checker` | feeds a workload's operations to the `histories` crate |
+//! | `state` | compares two outputs of a `survives` invariant |
+//! | `evidence` | tracks which parts of the system file a run exercised |
 
 mod acknowledged;
 mod agree;
+mod cas_mismatch;
 pub mod evidence;
 mod invariants;
 pub mod judge;
 pub mod ledger;
-mod mismatches;
-mod order;
+mod linearizable;
 pub mod parts;
-mod reports;
+mod single_event;
 pub mod state;
 mod workload;
 
@@ -33,61 +42,66 @@ use histories::workload::Kind;
 pub use self::invariants::number;
 use self::{
     Tag::{AdminTables, Data, IgnoresLoss, IgnoresRecoveryTime, InvariantTables, Keys, MayBeIdle, OneMachine, Servers},
-    workload::Workload,
+    single_event::SingleEventChecker,
+    workload::WorkloadChecker,
 };
 use crate::spec::Installed;
 
-/// The name of the checker of exits and crashes.
+/// The name of the checker that reports a server that exits or crashes on its own.
 pub const PROGRAMS_GO_ON: &str = "programs-go-on";
 
-/// The name of the checker of the lines of logs.
+/// The name of the checker that reports a log line that matches one of the system file's `alarms` patterns.
 pub const NO_ALARMS: &str = "no-alarms";
 
-/// The name of the checker of the recovery of programs.
+/// The name of the checker that reports a server that does not become usable again after the faults end.
 pub const COMES_BACK: &str = "comes-back";
 
-/// The name of the checker of the copies of keys.
+/// The name of the checker that reports replicas that return different values for a key.
 pub const MACHINES_AGREE: &str = "machines-agree";
 
-/// The name of the checker of the order of operations on keys.
+/// The name of the checker that reports operations on keys that are not linearizable.
 pub const LINEARIZABLE: &str = "linearizable";
 
-/// The name of the checker of the verdicts of clients.
+/// The name of the checker that reports a failure of a client's own checks, or of the `verify` command.
 pub const CLIENT_AGREES: &str = "client-agrees";
 
-/// The name of the checker of invariants.
+/// The name of the checker that reports a violated `[invariant.NAME]` table, or a failed check in an admin procedure.
 pub const INVARIANTS: &str = "invariants";
 
-/// The name of the checker of the assertions inside of programs.
+/// The name of the checker that reports a failed assertion inside a program, or a failed command in a test template.
 pub const ASSERTIONS: &str = "assertions";
 
-/// The name of the checker of keys.
+/// The name of the checker that reports a lost write or removal of a key, or a value that no client wrote.
 pub const ACKNOWLEDGED: &str = "acknowledged";
 
-/// The name of the checker of admin commands and procedures.
+/// The name of the checker that reports an admin command or procedure that still fails after the faults end.
 pub const PROCEDURES_END: &str = "procedures-end";
 
-/// The name of the checker of the states that survive.
+/// The name of the checker that reports that the output of a `survives` invariant changed without an operation to
+/// explain it.
 pub const SURVIVES: &str = "survives";
 
-/// The name of the checker of the table `test`.
+/// The name of the checker that reports a failure of the user's own test, which the `[test]` table defines.
 pub const TEST_PASSES: &str = harness::cases::CHECKER;
 
-/// The name that reports show instead of a checker if a test has run no case.
+// RENAME NO_CASE -> NO_CASE_RAN
+/// The name that reports show in place of a checker if the user's test ran no test cases, and so proves nothing.
 pub const NO_CASE: &str = "test-runs";
 
-/// The name under which the evidence counts the cases that the table `test` has run.
+/// The name under which a run's evidence counts the test cases that the user's test ran.
 pub const TEST_CASES: &str = "test-cases";
 
-/// All checkers. Of several failures at the same time, the first one counts.
-pub const TABLE: &[Row] = &[
+// RENAME TABLE -> CHECKERS
+/// All checkers for installed programs. If several fail at the same time, the first one in this table gives the
+/// verdict.
+pub const TABLE: &[CheckerRow] = &[
     row(
         PROGRAMS_GO_ON,
         "program state",
         Class::Crash,
         &[Servers, OneMachine, IgnoresLoss, IgnoresRecoveryTime],
         "all programs keep running",
-        || Box::new(reports::Reports::ENDS),
+        || Box::new(SingleEventChecker::NO_EXITS),
     ),
     row(
         NO_ALARMS,
@@ -95,7 +109,7 @@ pub const TABLE: &[Row] = &[
         Class::Crash,
         &[OneMachine, MayBeIdle, IgnoresLoss, IgnoresRecoveryTime],
         "no log has a line that the system file calls a failure",
-        || Box::new(reports::Reports::ALARMS),
+        || Box::new(SingleEventChecker::NO_ALARMS),
     ),
     row(
         COMES_BACK,
@@ -103,7 +117,7 @@ pub const TABLE: &[Row] = &[
         Class::Liveness,
         &[Servers, OneMachine, IgnoresLoss],
         "every program becomes usable again soon after the faults end",
-        || Box::new(reports::Reports::SILENCE),
+        || Box::new(SingleEventChecker::RECOVERY),
     ),
     row(
         ACKNOWLEDGED,
@@ -111,7 +125,7 @@ pub const TABLE: &[Row] = &[
         Class::Safety,
         &[Data, Keys],
         "every acknowledged write and removal is still in effect",
-        || Box::new(acknowledged::Acknowledged::default()),
+        || Box::new(acknowledged::AcknowledgedChecker::default()),
     ),
     row(
         MACHINES_AGREE,
@@ -119,7 +133,7 @@ pub const TABLE: &[Row] = &[
         Class::Safety,
         &[Data, Keys],
         "once all faults have ended, all machines return the same",
-        || Box::new(agree::Agree::default()),
+        || Box::new(agree::AgreementChecker::default()),
     ),
     row(
         LINEARIZABLE,
@@ -127,7 +141,7 @@ pub const TABLE: &[Row] = &[
         Class::Safety,
         &[Data, Keys],
         "all operations have one order that explains their results",
-        || Box::new(order::Order::default()),
+        || Box::new(linearizable::LinearizabilityChecker::default()),
     ),
     row(
         "transactions",
@@ -135,7 +149,7 @@ pub const TABLE: &[Row] = &[
         Class::Safety,
         &[Data],
         "transactions keep their isolation level, and those that committed stay",
-        || Workload::of(Kind::Transactions),
+        || WorkloadChecker::boxed(Kind::Transactions),
     ),
     row(
         "log",
@@ -143,7 +157,7 @@ pub const TABLE: &[Row] = &[
         Class::Safety,
         &[Data],
         "every follower gets each acknowledged entry once, in one order",
-        || Workload::of(Kind::Log),
+        || WorkloadChecker::boxed(Kind::Log),
     ),
     row(
         "queue",
@@ -151,7 +165,7 @@ pub const TABLE: &[Row] = &[
         Class::Safety,
         &[Data],
         "the queue delivers each acknowledged message, and no other",
-        || Workload::of(Kind::Queue),
+        || WorkloadChecker::boxed(Kind::Queue),
     ),
     row(
         "set",
@@ -159,22 +173,24 @@ pub const TABLE: &[Row] = &[
         Class::Safety,
         &[Data],
         "the set contains every acknowledged element, and nothing that no client added",
-        || Workload::of(Kind::Set),
+        || WorkloadChecker::boxed(Kind::Set),
     ),
     row("counter", "read", Class::Safety, &[Data], "the counter is a sum that the additions can give", || {
-        Workload::of(Kind::Counter)
+        WorkloadChecker::boxed(Kind::Counter)
     }),
-    row("bank", "read", Class::Safety, &[Data], "transfers keep the sum of all accounts", || Workload::of(Kind::Bank)),
+    row("bank", "read", Class::Safety, &[Data], "transfers keep the sum of all accounts", || {
+        WorkloadChecker::boxed(Kind::Bank)
+    }),
     row(
         "lease",
         "answer",
         Class::Safety,
         &[Data],
         "the lease has one holder at a time, for its whole time to live",
-        || Workload::of(Kind::Lease),
+        || WorkloadChecker::boxed(Kind::Lease),
     ),
     row(CLIENT_AGREES, "verdict", Class::Safety, &[], "the client's checks succeed", || {
-        Box::new(reports::Reports::VERDICTS)
+        Box::new(SingleEventChecker::CLIENT_CHECKS)
     }),
     row(
         INVARIANTS,
@@ -182,7 +198,7 @@ pub const TABLE: &[Row] = &[
         Class::Safety,
         &[AdminTables, InvariantTables],
         "the invariants of the system file and the checks of its procedures hold",
-        || Box::new(invariants::Invariants::default()),
+        || Box::new(invariants::InvariantChecker::default()),
     ),
     row(
         PROCEDURES_END,
@@ -190,7 +206,7 @@ pub const TABLE: &[Row] = &[
         Class::Liveness,
         &[AdminTables, IgnoresLoss],
         "once all faults have ended, each admin command soon succeeds",
-        || Box::new(reports::Reports::PROCEDURES),
+        || Box::new(SingleEventChecker::PROCEDURES),
     ),
     row(
         ASSERTIONS,
@@ -198,81 +214,95 @@ pub const TABLE: &[Row] = &[
         Class::Safety,
         &[MayBeIdle, IgnoresLoss, IgnoresRecoveryTime],
         "the assertions inside of programs hold, and test commands succeed",
-        || Box::new(reports::Reports::ASSERTIONS),
+        || Box::new(SingleEventChecker::ASSERTIONS),
     ),
     row(TEST_PASSES, "test run", Class::Safety, &[IgnoresRecoveryTime], "the test passes", || {
-        Box::new(reports::Reports::TESTS)
+        Box::new(SingleEventChecker::USER_TEST)
     }),
     row(SURVIVES, "state", Class::Safety, &[Data, InvariantTables], "only operations change the state", || {
-        Box::new(reports::Reports::STATES)
+        Box::new(SingleEventChecker::STATE_SURVIVES)
     }),
-    row("jobs", "list", Class::Safety, &[Data], "every accepted job is done exactly once", || Workload::of(Kind::Jobs)),
+    row("jobs", "list", Class::Safety, &[Data], "every accepted job is done exactly once", || {
+        WorkloadChecker::boxed(Kind::Jobs)
+    }),
 ];
 
-/// The checkers of `TABLE`, in the form that the harness needs.
+// RENAME ALL -> CHECK_SPECS
+/// The rows of `CHECKERS`, in the same order, converted to the type that the harness expects.
 pub const ALL: &[CheckSpec<Installed>] = &{
-    let mut all = [const { TABLE[0].spec() }; TABLE.len()];
-    let mut at = 1;
-    while at < all.len() {
-        all[at] = TABLE[at].spec();
-        at += 1;
+    // A constant cannot use iterators, so fill the array with the first row and then overwrite the rest.
+    let mut specs = [const { TABLE[0].spec() }; TABLE.len()];
+    let mut index = 1;
+    while index < specs.len() {
+        specs[index] = TABLE[index].spec();
+        index += 1;
     }
-    all
+    specs
 };
 
-type Make = fn() -> Box<dyn harness::check::Check<Installed>>;
+/// Creates a fresh instance of a checker for one run.
+type MakeChecker = fn() -> Box<dyn harness::check::Check<Installed>>;
 
-/// A checker.
-pub struct Row {
+/// Describes one checker in the `CHECKERS` table.
+pub struct CheckerRow {
+    /// The checker's name in reports and fingerprints.
     pub name: &'static str,
-    /// The noun for what the checker checks, such as `read`. The summary counts these.
+    // RENAME thing -> counted_noun
+    /// The singular noun with which the summary counts what was checked, such as `read` in "`set` checked 12 reads".
     pub thing: &'static str,
+    /// The verdict class of the checker's violations, such as safety or liveness.
     class: Class,
     tags: &'static [Tag],
+    /// The property that the checker tests. Reports print it after "Expected:".
     property: &'static str,
-    make: Make,
+    make: MakeChecker,
 }
 
+/// Builds a row of the `CHECKERS` table from positional arguments, which keeps the table short.
 const fn row(
     name: &'static str,
-    thing: &'static str,
+    counted_noun: &'static str,
     class: Class,
     tags: &'static [Tag],
     property: &'static str,
-    make: Make,
-) -> Row {
-    Row { name, thing, class, tags, property, make }
+    make: MakeChecker,
+) -> CheckerRow {
+    CheckerRow { name, thing: counted_noun, class, tags, property, make }
 }
 
-/// A characteristic of a checker. It decides which conditions a saved plan must still meet for a pass to show a fix.
+// RENAME Tag -> CheckerTag
+/// Classifies a checker. When a saved plan no longer fails, the tags of the checker that it failed decide what the
+/// passing run must have exercised to count as evidence of a fix.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Tag {
-    /// It checks that servers keep running, or come back.
+    /// The checker tests that servers keep running, or recover.
     Servers,
-    /// It checks the data that the system stores.
+    /// The checker tests the data that the system stores.
     Data,
-    /// It checks the operations on keys.
+    /// The checker tests the key-value workload.
     Keys,
-    /// Its failure belongs to the program of a single machine. Wrong data, in contrast, may come from any machine.
+    /// The checker's failures are caused by the program on the machine that they name. Wrong data, in contrast, may
+    /// originate on any machine.
     OneMachine,
-    /// Its failure can be about an admin table.
+    /// The checker's failures can concern an `[admin.NAME]` table.
     AdminTables,
-    /// Its failure can be about an invariant of the system file.
+    /// The checker's failures can concern an `[invariant.NAME]` table.
     InvariantTables,
-    /// A correct system may give it nothing to check.
+    /// A correct system may give the checker nothing to check, so a pass counts even then.
     MayBeIdle,
-    /// An excused loss of writes cannot hide its failure.
+    /// The checker's failures cannot be hidden by a procedure that is allowed to lose writes.
     IgnoresLoss,
-    /// A longer `recovery` time cannot hide its failure.
+    /// The checker's failures cannot be hidden by raising the `recovery` time in the system file.
     IgnoresRecoveryTime,
 }
 
-/// Whether the checker with this name has a tag. False if there is no such checker.
+/// Whether the checker with this name has `tag`. Returns false for an unknown name.
 pub fn has_tag(checker: &str, tag: Tag) -> bool {
     TABLE.iter().any(|row| row.name == checker && row.tags.contains(&tag))
 }
 
-impl Row {
+impl CheckerRow {
+    /// Converts this row to the description of a checker that the harness expects.
     const fn spec(&self) -> CheckSpec<Installed> {
         let Self { name, class, property, make, .. } = *self;
         let source = "what users expect of every system";

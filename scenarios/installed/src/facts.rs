@@ -1,4 +1,10 @@
-//! The events that programs and clients cause.
+//! Defines the events of a run of installed programs, which are all that the checkers see.
+//!
+//! A [`Fact`] is something that happened to a program, a machine or the run itself, such as a crash or a log line.
+//! Steps in a plan can wait for facts. An [`Operation`] is a client's request, or the response to it.
+//!
+//! Both are stored in event files, so the names of their variants and fields must not change. That includes the types
+//! that they contain.
 
 pub mod excuse;
 pub mod frozen;
@@ -23,23 +29,31 @@ use crate::{
     },
 };
 
-/// The kind of the assertion that a command of a test template succeeds.
+// RENAME COMMAND -> COMMAND_ASSERTION
+/// The `kind` of the assertion facts that report whether a command in an Antithesis test template succeeded.
 pub const COMMAND: &str = "command";
 
-/// The result of a failed `cas` that has found another value. A failed `cas` that may not have reached the system has a
-/// different result.
+// RENAME OTHER_VALUE -> CAS_MISMATCH
+/// The JSON result of a `cas` (compare-and-set) that failed because the key did not have the expected value. Unlike
+/// other failures, it proves that the request reached the system, so the checkers treat it as a read.
 pub const OTHER_VALUE: &str = r#"{"mismatch":true}"#;
 
-/// The facts that the machines report only while a step waits for them.
+/// The name of [`Fact::FileWritten`], which machines report only while a step is waiting for it.
 pub const FILE_WRITTEN: &str = "file-written";
+/// The name of [`Fact::MessageSent`], which machines report only while a step is waiting for a message.
 pub const MESSAGE_SENT: &str = "message-sent";
+/// The name of [`Fact::MessageReceived`], which machines report only while a step is waiting for a message.
 pub const MESSAGE_RECEIVED: &str = "message-received";
 
-/// Keys and values, as JSON.
+/// The key-value pairs of the system under test, as facts carry them. Both keys and values are encoded as JSON.
 pub type Entries = Vec<(Text, Text)>;
 
-// `site` tells failures of one checker apart: it has the kind of machine and the cause, without numbers.
-// `headline` precedes `site` in the fingerprint. Event files of earlier releases lack it, and the `site` of `Judged`.
+// Each row is a variant of `Fact`: its name in plans, the fields that steps can match, and the fields that only
+// checkers read. The doc comments are shown to users.
+//
+// `site` is the part of a fingerprint that distinguishes failures of the same checker. It names the kind of machine and
+// the cause, without numbers. `headline` precedes it in the fingerprint. Event files from earlier releases contain
+// neither `headline` nor the `site` of `Judged`.
 harness::facts! {
     /// A program can be used.
     Ready "ready" {} {}
@@ -83,7 +97,7 @@ harness::facts! {
     AdminEnded "admin-ended" { name: Text } {}
     /// A command or a step of a procedure still fails, although everything was healed.
     AdminFailed "admin-failed" { name: Text, why: Text } { site: String, is_check: bool }
-    // Only the event files of earlier releases have `kept`, and no excuse.
+    // Only event files from earlier releases set `kept`. In those, this fact stands in for an `excused` fact.
     /// A procedure takes away so many copies that writes may be lost.
     MayLose "may-lose" {} { kept: Option<Entries>, has_excuse: bool }
     /// A machine has answered the question of an invariant.
@@ -153,7 +167,7 @@ impl Fact {
             Self::StateDiffers { name, kind, .. } => format!("`{name}` differs in lines `{kind}`"),
             Self::Ready {} => "is ready".to_owned(),
             Self::Silent { why, .. } => format!("cannot be used: {why}"),
-            Self::Ended { how, .. } => ended(how),
+            Self::Ended { how, .. } => describe_exit(how),
             Self::Log { line } => format!("prints `{line}`"),
             Self::Alarm { text, line, .. } => format!("prints a line with the alarm `{text}`: {line}"),
             Self::PowerLost { changes, lost } => {
@@ -161,7 +175,7 @@ impl Fact {
                 format!("loses power; {lost} of {} {verb} lost", counted(*changes, "unsynced write"))
             }
             Self::Contents { entries, .. } => format!("returns {}", counted(entries.len() as u64, "key")),
-            Self::Differences { copies } if copies.iter().all(|(_, copy)| copy.is_empty()) => {
+            Self::Differences { copies } if copies.iter().all(|(_, entries)| entries.is_empty()) => {
                 "all machines return the same data".to_owned()
             }
             Self::Differences { .. } => "the machines return different data".to_owned(),
@@ -196,8 +210,8 @@ impl Fact {
             Self::Returns { function } => format!("returns from `{function}`"),
             Self::Held { function, lasting_ns, is_goroutine, is_at_return } => {
                 let held = if *is_goroutine { "goroutine" } else { "thread" };
-                let place = if *is_at_return { "after" } else { "in" };
-                format!("this {held} waits {} {place} `{function}`", Nanos(*lasting_ns))
+                let preposition = if *is_at_return { "after" } else { "in" };
+                format!("this {held} waits {} {preposition} `{function}`", Nanos(*lasting_ns))
             }
             Self::Calls { call, of } => format!("makes the call `{call}` of `{of}`"),
             Self::CallFailed { call, of } => format!("its call `{call}` of `{of}` fails"),
@@ -206,8 +220,9 @@ impl Fact {
         }
     }
 
-    /// Returns the line for this fact in the log of a run. The line mostly has the name of the fact, because people
-    /// look there for what a step can wait for.
+    // RENAME in_log -> log_line
+    /// Formats this fact for the run's log. Most lines include the fact's name, because users read the log to find out
+    /// which facts a step can wait for.
     pub fn in_log(&self) -> String {
         match self {
             Self::Enters { .. }
@@ -240,15 +255,17 @@ impl Fact {
     }
 }
 
-/// Returns the words for an exit or a crash. The words for an exit begin like those of the simulator's event, so that a
-/// report shows only one of the two.
-fn ended(how: &Text) -> String {
+/// Returns the report sentence for a program that exited or crashed. If `how` starts with an exit status or a signal,
+/// the sentence begins like the one for the simulator's own exit event, so that a report shows only one of the two.
+fn describe_exit(how: &Text) -> String {
     let exit = SimulatorEvent::ProcessExited { cause: Exit::Exited(how.clone()) };
     let has_status = how.starts_with("exit status: ") || how.starts_with("signal: ");
     exit.in_words().filter(|_| has_status).unwrap_or_else(|| how.to_string())
 }
 
-/// A key or a value as a command gets or prints it: the number 1 and the text `1` are the same.
+// RENAME text -> json_to_text
+/// Converts a JSON key or value to the text that a shell command would receive or print. Strings lose their quotes, so
+/// `1` and `"1"` give the same text, and `null` becomes the empty string.
 pub fn text(value: &Value) -> String {
     match value {
         Value::Null => String::new(),
@@ -257,7 +274,9 @@ pub fn text(value: &Value) -> String {
     }
 }
 
-/// The way in which a process ended. Both fields are `None` if it has not ended, or if only its log shows a crash.
+// RENAME Status -> ProcessStatus
+/// A process's exit code, or the signal that killed it. Both are `None` if the process has not exited, or if a crash is
+/// known only from its log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Status {
     pub code: Option<i32>,
@@ -270,20 +289,24 @@ impl From<ExitStatus> for Status {
     }
 }
 
-/// One failure of a team's own test.
+/// One failure of the user's own test, which the `[test]` table defines. It concerns either a single test case, or a
+/// test program as a whole.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TestFailure {
+    /// Whether the test failed, hung or crashed.
     pub way: Way,
-    /// The full name of its case, if it has one.
+    /// The full name of the test case, or `None` if the failure cannot be attributed to a case.
     pub case: Option<String>,
-    /// The end of its fingerprint.
+    /// The last part of the fingerprint, which is usually the case's name.
     pub site: String,
+    /// A one-line description for the user.
     pub message: String,
-    /// The output of its case.
+    /// The output that the runner captured for the case.
     pub text: String,
 }
 
-/// The way in which a test fails. It is the rule in the fingerprint.
+// RENAME Way -> TestFailureKind
+/// How a user's test went wrong. This becomes the rule name in the failure's fingerprint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Way {
@@ -293,6 +316,7 @@ pub enum Way {
 }
 
 impl Way {
+    /// Returns the rule name for fingerprints, which messages also use as a verb.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Fails => "fails",
@@ -303,40 +327,47 @@ impl Way {
 }
 
 impl TestFailure {
+    /// Returns the identifier by which this failure is grouped and matched against `known`: `CHECKER/RULE/SITE`.
     pub fn fingerprint(&self) -> String {
         format!("{}/{}/{}", harness::cases::CHECKER, self.way.as_str(), self.site)
     }
 
-    /// Whether the runner has reported it, and has gone on with the other cases.
-    pub fn is_of_failed_case(&self) -> bool {
+    /// Whether the runner reported this as a failed test case. Unlike a hang or a crash, that lets it continue with the
+    /// other cases.
+    pub fn is_ordinary_case_failure(&self) -> bool {
         self.way == Way::Fails && self.case.is_some()
     }
 }
 
-/// Lines of one kind that are wrong in the same way.
+/// A group of lines in the output of a `survives` invariant that have the same first word, and differ from the expected
+/// state in the same way.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WrongLines {
+    /// The first word of the lines, normalized for use in a fingerprint.
     pub kind: String,
     pub how: Change,
-    /// The first differences, as `diff` shows them.
+    /// The first few differences, formatted like the output of `diff`.
     pub listing: String,
 }
 
-/// The way in which a line of a state is wrong.
+// RENAME Change -> LineChange
+/// How a line in the output of a `survives` invariant differs from the expected state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Change {
+    /// An expected line is missing.
     #[default]
     Lost,
-    /// Another line with the same first two words is in its place.
+    /// An expected line was replaced by another with the same first two words.
     Changed,
+    /// The line was not expected.
     Added,
-    /// A crash has left a part of an operation.
+    /// A crash interrupted an operation, and only some of its effects survived.
     HalfDone,
 }
 
 impl Change {
-    /// The rule of the checker `survives`.
+    /// Returns the name of the rule under which the `survives` checker reports this change.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Lost => "lost",
@@ -347,24 +378,25 @@ impl Change {
     }
 }
 
-/// A function of the system that clients call.
+// RENAME Function -> KeyFunction
+/// The type of a client operation in the key-value workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Function {
     /// Returns the value of a key.
     #[serde(alias = "get")]
     Read,
-    /// Stores a value. `None` removes the key.
+    /// Stores a value. Writing `null` removes the key.
     #[serde(alias = "put")]
     Write,
-    /// Replaces a value if it is as expected.
+    /// Compare-and-set: stores a new value only if the key has the expected one.
     Cas,
-    /// Adds something to a value.
+    /// Appends to the key's current value.
     Append,
 }
 
 impl Function {
-    /// The name in histories.
+    /// Returns the function's name in histories.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Read => "read",
@@ -375,7 +407,8 @@ impl Function {
     }
 }
 
-/// The outcome of an operation.
+// RENAME Answer -> Completion
+/// How a client operation completed. The variants are Jepsen's `:ok`, `:fail` and `:info`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Answer {
@@ -383,60 +416,64 @@ pub enum Answer {
     Ok,
     /// The operation did not take effect, and never will.
     Fail,
-    /// The outcome is unknown.
+    /// The outcome is unknown, for example after a timeout. The operation may still take effect later.
     Info,
 }
 
-/// An operation of a client begins or ends. Values are JSON.
+/// An event in the clients' history: the start or the completion of an operation.
+///
+/// The key-value workload uses `Begins` and `Ends`. Workloads with a `[workload.KIND]` table, such as queues, use
+/// `Calls` and `Returns`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "event", rename_all = "kebab-case")]
 pub enum Operation {
-    /// The client sends a request.
+    /// A client sends a request for a key.
     Begins {
-        /// The number of the operation.
+        /// Identifies the operation. The matching `Ends` has the same number.
         number: u64,
-        /// The function.
+        /// The type of the operation.
         function: Function,
         /// The key, as JSON.
         key: String,
-        /// The new value, as JSON.
+        /// The value to write, as JSON. For a `cas`, this is the pair `[expected, new]`.
         value: String,
     },
-    /// The client has an answer, or gives up.
+    /// A client receives the response to a request for a key, or gives up.
     Ends {
-        /// The number of the operation.
+        /// The number from the matching `Begins`.
         number: u64,
-        /// The answer.
+        /// Whether the operation took effect.
         answer: Answer,
         /// The result, as JSON.
         value: String,
-        /// The function of the operation. Only logs and reports need it, so event files do not have it.
+        /// The type of the operation. Only logs and reports need it, so event files omit it.
         #[serde(skip)]
         function: Option<Function>,
     },
-    /// A worker calls a function of the workload.
+    /// A client process calls one of the workload's functions, such as a queue's `take`.
     Calls {
-        /// The number of the operation.
+        /// Identifies the operation. The matching `Returns` has the same number.
         number: u64,
-        /// The number of the worker.
+        /// Identifies the client process, which has at most one call in progress.
         worker: u64,
-        /// The function.
+        /// The function that is called.
         function: workloads::Function,
         /// The argument, as JSON.
         value: String,
-        /// The machine of which this is a final read.
+        /// Set if this is a final read, which must return all acknowledged writes. Names the machine that is read.
         copy: Option<String>,
-        /// If this read shows what a loss of writes must keep, the number of its group of reads.
+        /// Set if this read records data that must survive a procedure that may lose writes, such as a restore.
+        /// Identifies the group of reads that it belongs to.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         kept: Option<u64>,
     },
-    /// The function returns, or fails.
+    /// A call to one of the workload's functions returns or fails.
     Returns {
-        /// The number of the operation.
+        /// The number from the matching `Calls`.
         number: u64,
-        /// The number of the worker.
+        /// The client process that made the call.
         worker: u64,
-        /// The answer.
+        /// Whether the call took effect.
         answer: Answer,
         /// The result, as JSON.
         value: String,
@@ -444,13 +481,14 @@ pub enum Operation {
 }
 
 impl Operation {
-    /// Returns the line for this event in the log of a run. A result names its worker, because other lines stand
-    /// between a call and its result.
+    // RENAME in_log -> log_line
+    /// Formats this event for the run's log. The line for a result names its client process, because other lines may
+    /// separate it from the call.
     pub(crate) fn in_log(&self) -> String {
-        let words = self.in_words().unwrap_or_default();
+        let sentence = self.in_words().unwrap_or_default();
         match self {
-            Self::Returns { worker, .. } => format!("{words} in client process {worker}"),
-            _ => words,
+            Self::Returns { worker, .. } => format!("{sentence} in client process {worker}"),
+            _ => sentence,
         }
     }
 }
@@ -490,7 +528,7 @@ impl ClientEvent for Operation {
                 let argument = if value == "null" { String::new() } else { shown(value) };
                 format!("calls {}({argument}) in client process {worker}", function.as_str())
             }
-            // Reports put these words behind those of the call, which name the process.
+            // Reports print the result right after the call, which already names the process.
             Self::Returns { number, answer, value, .. } => {
                 Self::Ends { number: *number, answer: *answer, value: shown(value), function: None }.in_words()?
             }

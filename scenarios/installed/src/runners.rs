@@ -1,85 +1,104 @@
-//! The test runners that Reenact knows. A row says how to recognise one, and how to get a result for each of its cases.
+//! Recognises the test runner in a user's test command, and collects a result for each of its test cases.
 //!
-//! | module | contents |
+//! [`RUNNERS`] has one row per runner, which says how to recognise it and how to ask it for machine-readable results.
+//! These arrive either in the runner's output, or as files in a *results directory*. The command finds that directory
+//! through an environment variable, so the same shell command works inside and outside the simulation.
+//!
+//! | module | purpose |
 //! |---|---|
-//! | `cases` | the cases of one test program |
-//! | `lines` | the formats that arrive line by line |
-//! | `junit`, `tap` | the two formats of reports |
-//! | `summaries` | recognises the failure of a runner that Reenact could not ask for results |
-//! | `results` | decides from the cases and the exit statuses what has failed |
-//!
-//! The variable [`DIRECTORY`] names a directory with the [`HOOKS`], to which runners write their results. So the same
-//! line for the shell works with and without the simulation.
+//! | `lines` | parses the formats that arrive line by line |
+//! | `junit`, `tap` | parse report files |
+//! | `cases` | accumulates the parsed outcomes of one test program's cases |
+//! | `results` | decides from those outcomes and the exit statuses what failed |
+//! | `report` | holds that conclusion, and selects the output to show for a failure |
+//! | `summaries` | spots a failure in the output of a runner that could not be asked for results |
 
 mod cases;
 mod junit;
 mod lines;
+mod report;
 mod results;
 mod summaries;
 mod tap;
 
-use std::{fs, io, path::Path};
+use std::{fs, io, os::unix::fs::PermissionsExt as _, path::Path};
 
 use serde::{Deserialize, Serialize};
 
 pub use self::{
     lines::program_of_rust,
-    results::{Files, Report, Results, ResultsError, excerpt, plain, read_directory, whole_site, without_colours},
+    report::{Report, excerpt, plain, without_colours},
+    results::{Files, Results, ResultsError, read_directory, whole_site},
     summaries::lost_failure,
 };
 use crate::spec::test::{Surroundings, Test, line};
 
-/// The variable with the directory for results.
+// RENAME DIRECTORY -> RESULTS_VARIABLE
+/// The environment variable that gives a test command the path of the results directory, where its runner writes the
+/// outcome of each case.
 pub const DIRECTORY: &str = "REENACT_RESULTS";
 
-/// In that directory: the file to which the hooks write, the directory for reports, and the file for Python's stacks.
-const OF_HOOKS: &str = "cases";
-const REPORTS: &str = "reports";
+/// The file in the results directory to which the [`HOOKS`] append an event whenever a test case starts or ends.
+const HOOK_EVENTS_FILE: &str = "cases";
+
+/// The subdirectory of the results directory that collects JUnit and TAP reports.
+const REPORTS_DIRECTORY: &str = "reports";
+
+// RENAME STACKS -> STACKS_FILE
+/// The file in the results directory to which a hanging Python test dumps its stack traces on [`STACKS_SIGNAL`].
 pub const STACKS: &str = "stacks";
 
-/// The signal at which the hook of Python prints the stacks. No program is known to use it.
+/// The real-time signal on which `sitecustomize.py` dumps Python's stack traces. No program is known to use it.
 pub const STACKS_SIGNAL: i32 = 61;
 
-/// The code that runners load, so that they report each case when it begins and ends.
+/// The plugins that make pytest, unittest and `node --test` report each test case, as file names and contents. They are
+/// written to the results directory.
 ///
-/// These files run inside the test, so any change to them moves the stalls of saved plans. Tie it to a new
-/// kernel version.
+/// These files run inside the test, so any change to them shifts the points at which saved plans stall its threads. Tie
+/// such a change to a new version of the simulated kernel.
 const HOOKS: [(&str, &str); 2] =
     [("sitecustomize.py", include_str!("runners/sitecustomize.py")), ("node.cjs", include_str!("runners/node.cjs"))];
 
-/// The value of `results` for TAP in the output.
-const OUTPUT: &str = "-";
+/// The value of the `results` setting which means that the test prints TAP to its output, instead of writing a report
+/// file.
+const TAP_IN_OUTPUT: &str = "-";
 
-const PYTHON: &str = r#"PYTHONPATH="$REENACT_RESULTS${PYTHONPATH:+:$PYTHONPATH}""#;
+/// A shell assignment that puts the results directory first in `PYTHONPATH`, so that Python loads `sitecustomize.py`
+/// from there.
+const PYTHON_HOOK_VARIABLE: &str = r#"PYTHONPATH="$REENACT_RESULTS${PYTHONPATH:+:$PYTHONPATH}""#;
 
-/// A test runner.
+/// Describes one test runner, such as `go test`: how to recognise its command, ask it for results, and interpret them.
 pub struct Runner {
-    /// Returns the position of the word behind which its options can stand, if the command is one of this runner.
+    /// Looks for this runner in the words of a command. Returns the index of the word after which options can be added.
     find: fn(&[String]) -> Option<usize>,
-    /// The tool that compiles its tests on the host.
+    /// The tool that compiles the tests on the host, before the simulation. `None` if the command runs as it is.
     pub tool: Option<Tool>,
-    /// Assignments for the shell, and options, that ask it for results. The function gets the user's words.
+    /// Shell assignments of environment variables that ask the runner for results.
     variables: &'static str,
+    /// Returns the command-line options that ask the runner for results, given the words of the user's command.
     options: fn(&[String]) -> &'static str,
-    /// Reads a line of its output.
-    read: lines::Reader,
-    /// Patterns of the reports that it writes into the project.
-    reports: &'static [&'static str],
-    /// The exit statuses by which it says that cases have failed. Any other one is a crash. Empty if it is unknown.
-    failing: &'static [i32],
-    /// The exit statuses by which it says that it has found no case.
-    empty: &'static [i32],
-    /// The options with which it stops at the first failure, without saying so.
-    stopping: &'static [&'static str],
-    /// Whether it reports the end of each case that it has begun.
+    /// Parses one line of the runner's output.
+    parse_line: lines::LineParser,
+    /// Glob patterns for the report files that the runner writes into the user's project.
+    report_patterns: &'static [&'static str],
+    /// The exit statuses with which the runner says that test cases failed. Any other failure status means a crash.
+    /// Empty if they are unknown.
+    failure_statuses: &'static [i32],
+    /// The exit statuses with which the runner says that it found no test cases.
+    no_cases_statuses: &'static [i32],
+    /// The options that make the runner stop at the first failure, without reporting that it skipped the rest.
+    fail_fast_options: &'static [&'static str],
+    /// Whether the runner reports the end of every case that it starts, so that a missing end is a problem.
     reports_ends: bool,
-    /// Whether it reports cases whenever it runs some.
+    /// Whether the runner always reports the cases that it runs. Otherwise, they are known only if a hook was loaded.
     always_reports: bool,
-    /// Whether its reports alone decide, so that exit status 0 excuses neither a retried case nor an incomplete report.
+    /// Whether the reports alone decide the result. Exit status 0 then excuses neither a retried case nor an incomplete
+    /// report.
     ignores_status: bool,
 }
 
-/// A tool that compiles tests.
+// RENAME Tool -> BuildTool
+/// A build tool with which Reenact compiles a test's programs on the host, so that only those run in the simulation.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Tool {
     Go,
@@ -87,50 +106,55 @@ pub enum Tool {
     Nextest,
 }
 
-/// Any other command. It may start pytest or unittest, and their hook does no harm if it does not.
-const OTHER: Runner = Runner {
+/// The runner assumed for a command that is not recognised, such as a script. It may start pytest or unittest, so it
+/// gets the Python hook, which does no harm otherwise.
+const UNKNOWN_RUNNER: Runner = Runner {
     find: |_| Some(0),
     tool: None,
-    variables: PYTHON,
+    variables: PYTHON_HOOK_VARIABLE,
     options: |_| "",
-    read: lines::text,
-    reports: &[],
-    failing: &[],
-    empty: &[5],
-    stopping: &[],
+    parse_line: lines::pass_through,
+    report_patterns: &[],
+    failure_statuses: &[],
+    // This is the status of pytest and unittest.
+    no_cases_statuses: &[5],
+    fail_fast_options: &[],
     reports_ends: true,
     always_reports: false,
     ignores_status: false,
 };
 
-const KNOWN: Runner = Runner { variables: "", empty: &[], reports_ends: false, always_reports: true, ..OTHER };
+/// The default field values for test runners that report their cases without the Python hook.
+const RUNNER_DEFAULTS: Runner =
+    Runner { variables: "", no_cases_statuses: &[], reports_ends: false, always_reports: true, ..UNKNOWN_RUNNER };
 
-/// A command whose reports the key `results` names.
-const NAMED: Runner = Runner { ignores_status: true, ..KNOWN };
+/// The runner assumed if the user says where to find the test's JUnit or TAP reports, with the `results` setting.
+const USER_REPORTS_RUNNER: Runner = Runner { ignores_status: true, ..RUNNER_DEFAULTS };
 
-const TABLE: [Runner; 8] = [
+/// The test runners that Reenact recognises. The first row that matches a command applies.
+const RUNNERS: [Runner; 8] = [
     Runner {
-        find: |words| subcommand(words, "go", &["test"]),
+        find: |words| find_subcommand(words, "go", &["test"]),
         tool: Some(Tool::Go),
-        read: lines::go,
-        stopping: &["-test.failfast"],
+        parse_line: lines::parse_go,
+        fail_fast_options: &["-test.failfast"],
         reports_ends: true,
-        failing: &[1],
-        ..KNOWN
+        failure_statuses: &[1],
+        ..RUNNER_DEFAULTS
     },
     Runner {
-        find: |words| subcommand(words, "cargo", &["test", "t"]),
+        find: |words| find_subcommand(words, "cargo", &["test", "t"]),
         tool: Some(Tool::Cargo),
-        read: lines::libtest,
-        stopping: &["--fail-fast"],
+        parse_line: lines::parse_libtest,
+        fail_fast_options: &["--fail-fast"],
         reports_ends: true,
-        failing: &[101],
-        ..KNOWN
+        failure_statuses: &[101],
+        ..RUNNER_DEFAULTS
     },
     Runner {
         find: |words| {
-            let at = subcommand(words, "cargo", &["nextest"])?;
-            Some(at + words[at..].iter().position(|word| word == "run" || word == "r")?)
+            let nextest = find_subcommand(words, "cargo", &["nextest"])?;
+            Some(nextest + words[nextest..].iter().position(|word| word == "run" || word == "r")?)
         },
         tool: Some(Tool::Nextest),
         variables: "NEXTEST_EXPERIMENTAL_LIBTEST_JSON=1 NEXTEST_MESSAGE_FORMAT=libtest-json",
@@ -142,166 +166,206 @@ const TABLE: [Runner; 8] = [
                 "--no-fail-fast"
             }
         },
-        read: lines::nextest,
-        stopping: &["--fail-fast", "--ff", "--max-fail"],
-        failing: &[100],
-        empty: &[4],
-        ..KNOWN
-    },
-    Runner { find: |words| program(words, &["pytest", "pytest-3", "py.test", "unittest"]), failing: &[1], ..OTHER },
-    Runner {
-        find: |words| program(words, &["node", "nodejs"]).filter(|_| has_option(words, &["--test"])),
-        options: node_reporters,
-        failing: &[1],
-        ..KNOWN
+        parse_line: lines::parse_nextest,
+        fail_fast_options: &["--fail-fast", "--ff", "--max-fail"],
+        failure_statuses: &[100],
+        no_cases_statuses: &[4],
+        ..RUNNER_DEFAULTS
     },
     Runner {
-        find: |words| program(words, &["ctest"]),
+        find: |words| find_program(words, &["pytest", "pytest-3", "py.test", "unittest"]),
+        failure_statuses: &[1],
+        ..UNKNOWN_RUNNER
+    },
+    Runner {
+        find: |words| find_program(words, &["node", "nodejs"]).filter(|_| has_option(words, &["--test"])),
+        options: node_reporter_options,
+        failure_statuses: &[1],
+        ..RUNNER_DEFAULTS
+    },
+    Runner {
+        find: |words| find_program(words, &["ctest"]),
         options: |_| r#"--output-junit "$REENACT_RESULTS/reports/ctest.xml""#,
-        read: lines::ctest,
-        stopping: &["--stop-on-failure"],
-        failing: &[8],
-        ..KNOWN
+        parse_line: lines::parse_ctest,
+        fail_fast_options: &["--stop-on-failure"],
+        failure_statuses: &[8],
+        ..RUNNER_DEFAULTS
     },
     Runner {
-        find: |words| program(words, &["mvn", "mvnw"]),
-        read: lines::maven,
-        reports: &["target/*-reports/TEST-*.xml", "*/target/*-reports/TEST-*.xml", "*/*/target/*-reports/TEST-*.xml"],
-        failing: &[1],
-        ..KNOWN
+        find: |words| find_program(words, &["mvn", "mvnw"]),
+        parse_line: lines::parse_maven,
+        report_patterns: &[
+            "target/*-reports/TEST-*.xml",
+            "*/target/*-reports/TEST-*.xml",
+            "*/*/target/*-reports/TEST-*.xml",
+        ],
+        failure_statuses: &[1],
+        ..RUNNER_DEFAULTS
     },
     Runner {
-        find: |words| program(words, &["prove"]),
+        find: |words| find_program(words, &["prove"]),
         variables: r#"PERL_TEST_HARNESS_DUMP_TAP="$REENACT_RESULTS/reports""#,
-        read: lines::prove,
-        failing: &[1],
-        ..KNOWN
+        parse_line: lines::parse_prove,
+        failure_statuses: &[1],
+        ..RUNNER_DEFAULTS
     },
 ];
 
-/// The commands that run a test.
+// RENAME Commands -> TestCommands
+/// The shell commands that run a user's test in the simulation: one for each compiled test program, or else just the
+/// user's own command.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Commands {
     pub parts: Vec<Part>,
-    /// The most parts that run at the same time.
+    /// The maximum number of parts that may run at the same time.
     pub parallel_max: u64,
-    /// The line that runs Rust's doctests, which only the baseline does.
+    /// The shell command that runs Rust's doctests. They run only in the baseline, outside the simulation.
     pub doctests: Option<String>,
 }
 
-/// A compiled test program, or else the whole command.
+// RENAME Part -> TestPart
+/// One separately started piece of a user's test: a compiled test program, or else the user's whole command.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Part {
-    /// The beginning of the names of its cases. Empty for a whole command.
+    /// The name of the test program, which prefixes the names of its cases. Empty for a whole command.
     pub name: String,
-    /// Its line for the shell.
+    /// The shell command that starts it.
     pub line: String,
-    /// Whether it has cases. Otherwise it is one.
+    /// Whether it reports individual test cases. Otherwise, it counts as one case, which passes on exit status 0.
     pub has_cases: bool,
 }
 
 impl Commands {
+    // RENAME of_line -> single
+    /// Returns the commands for a test that runs as a single shell command, rather than as separate compiled programs.
     pub fn of_line(line: String) -> Self {
         Self { parts: vec![Part { name: String::new(), line, has_cases: true }], parallel_max: 1, doctests: None }
     }
 }
 
 impl Runner {
-    /// Returns the runner of a test, and the position of the word behind which its options can stand.
+    // RENAME of -> detect
+    /// Determines which runner a test's command uses. Also returns the index of the word after which the runner's
+    /// options can be added. The `results` setting overrides any runner except those whose tests Reenact compiles.
     pub fn of(test: &Test) -> (&'static Self, usize) {
-        let found = TABLE.iter().find_map(|runner| Some((runner, (runner.find)(&test.words)?)));
+        let found = RUNNERS.iter().find_map(|runner| Some((runner, (runner.find)(&test.words)?)));
         match found {
-            Some(found @ (Self { tool: Some(_), .. }, _)) => found,
-            _ if test.results.is_some() => (&NAMED, 0),
-            _ => found.unwrap_or((&OTHER, 0)),
+            Some((runner, index)) if runner.tool.is_some() => (runner, index),
+            _ if test.results.is_some() => (&USER_REPORTS_RUNNER, 0),
+            _ => found.unwrap_or((&UNKNOWN_RUNNER, 0)),
         }
     }
 
-    /// Whether the command is a shell line or an unknown program, which may call any number of runners.
+    /// Whether the command is a shell script or an unknown program, which may call any number of test runners.
     pub fn is_script(&self) -> bool {
-        self.failing.is_empty() && !self.ignores_status
+        self.failure_statuses.is_empty() && !self.ignores_status
     }
 
-    /// Returns the user's command with all that asks its runner for results.
+    // RENAME asking -> instrumented_command
+    /// Returns the user's test command, extended with the options, variables and shell code that collect the result of
+    /// each case. The command of a `[test]` table without the `surroundings` key is returned unchanged.
     pub fn asking(test: &Test) -> String {
         if test.surroundings == Surroundings::Released {
             return test.line.clone();
         }
-        let (runner, at) = Self::of(test);
+
+        let (runner, index) = Self::of(test);
         let command = match (runner.options)(&test.words) {
             "" => test.line.clone(),
-            options => format!("{} {options} {}", line(&test.words[..=at]), line(&test.words[at + 1..])),
+            options => format!("{} {options} {}", line(&test.words[..=index]), line(&test.words[index + 1..])),
         };
-        let named = test.results.as_deref().filter(|_| runner.ignores_status).filter(|pattern| *pattern != OUTPUT);
-        let reports = Vec::from_iter(runner.reports.iter().copied().chain(named).map(pattern)).join(" ");
+
+        let user_pattern = test.results.as_deref().filter(|pattern| runner.ignores_status && *pattern != TAP_IN_OUTPUT);
+        let patterns = runner.report_patterns.iter().copied().chain(user_pattern);
+        let reports = patterns.map(quote_glob).collect::<Vec<_>>().join(" ");
         match runner.variables {
             "" if reports.is_empty() => command,
-            // A report of an earlier run must not count.
+            // Delete the reports of earlier runs, which must not count. Then copy the new ones to the results
+            // directory.
             "" => format!(
-                "rm -f -- {reports}; ({command}\n); status=$?; cat -- {reports} >\"${DIRECTORY}/{REPORTS}/.all\" 2>&-; exit $status"
+                "rm -f -- {reports}; ({command}\n); status=$?; cat -- {reports} >\"${variable}/{REPORTS_DIRECTORY}/.all\" 2>&-; exit $status",
+                variable = DIRECTORY,
             ),
             variables => format!("export {variables}; {command}"),
         }
     }
 }
 
-/// Fills a new directory for results, in which every user can write.
+// RENAME prepare -> prepare_results_directory
+/// Creates the directory to which a test runner writes its results, and puts the [`HOOKS`] in it. Everything in it is
+/// writable by all users.
 pub fn prepare(directory: &Path) -> io::Result<()> {
-    use std::os::unix::fs::PermissionsExt as _;
-    let reports = directory.join(REPORTS);
+    let reports = directory.join(REPORTS_DIRECTORY);
     fs::create_dir_all(&reports)?;
-    HOOKS.iter().try_for_each(|(name, text)| fs::write(directory.join(name), text))?;
+    for (name, contents) in HOOKS {
+        fs::write(directory.join(name), contents)?;
+    }
+
     for path in HOOKS.iter().map(|(name, _)| directory.join(name)).chain([reports, directory.to_owned()]) {
         fs::set_permissions(&path, fs::Permissions::from_mode(0o777))?;
-        // Programs can see this time.
+        // Programs can see the modification time, so it must be the same in every run.
         fs::File::open(path)?.set_modified(std::time::UNIX_EPOCH)?;
     }
     Ok(())
 }
 
-/// Quotes a pattern for the shell, in which only `*` is special.
-fn pattern(text: &str) -> String {
-    let quoted = |part: &str| if part.is_empty() { String::new() } else { line(&[part.to_owned()]) };
-    Vec::from_iter(text.split('*').map(quoted)).join("*")
+/// Quotes a file pattern for the shell, so that only its `*` wildcards are expanded.
+fn quote_glob(pattern: &str) -> String {
+    let quote = |literal: &str| if literal.is_empty() { String::new() } else { line(&[literal.to_owned()]) };
+    pattern.split('*').map(quote).collect::<Vec<_>>().join("*")
 }
 
-fn is_called(word: &str, names: &[&str]) -> bool {
-    names.contains(&word.rsplit('/').next().unwrap_or(word))
+/// Whether the last component of `path` is one of `names`.
+fn has_file_name(path: &str, names: &[&str]) -> bool {
+    names.contains(&path.rsplit('/').next().unwrap_or(path))
 }
 
-/// Finds a program that is the command itself, or that a wrapper such as `timeout` or `python -m` starts. Other
-/// commands may have an argument of that name, as `make ctest` has.
-fn program(words: &[String], names: &[&str]) -> Option<usize> {
+/// Returns the index of the word that starts a program with one of these `names`, either directly or through a wrapper
+/// such as `timeout` or `python -m`. A mere argument with that name, as in `make ctest`, does not count.
+fn find_program(words: &[String], names: &[&str]) -> Option<usize> {
+    /// Programs that execute one of their later arguments.
     const WRAPPERS: [&str; 7] = ["env", "nice", "timeout", "time", "taskset", "stdbuf", "xvfb-run"];
-    let is_started = |at: usize| {
-        at == 0 || is_called(&words[0], &WRAPPERS) || ["-m", "run", "exec", "sh", "bash"].contains(&&*words[at - 1])
+    /// Words that directly precede the program to execute, as in `python -m pytest`.
+    const LAUNCH_WORDS: [&str; 5] = ["-m", "run", "exec", "sh", "bash"];
+
+    let is_executed = |index: usize| {
+        index == 0 || has_file_name(&words[0], &WRAPPERS) || LAUNCH_WORDS.contains(&words[index - 1].as_str())
     };
-    (0..words.len()).find(|at| is_called(&words[*at], names) && is_started(*at))
+    (0..words.len()).find(|&index| has_file_name(&words[index], names) && is_executed(index))
 }
 
-/// Finds the subcommand of Go or cargo, behind the tool's own options and a toolchain such as `+nightly`.
-fn subcommand(words: &[String], tool: &str, names: &[&str]) -> Option<usize> {
-    const WITH_VALUE: [&str; 4] = ["-C", "-Z", "--color", "--config"];
-    let is_own = |at: &usize| !words[*at].starts_with(['-', '+']) && !WITH_VALUE.contains(&&*words[at - 1]);
-    let at = (1..words.len()).find(is_own)?;
-    (is_called(&words[0], &[tool]) && names.contains(&&*words[at])).then_some(at)
+/// Returns the index of the subcommand if the command runs `tool` (Go or cargo) with one of the subcommands in `names`.
+/// Skips the tool's global options, and a toolchain such as `+nightly`.
+fn find_subcommand(words: &[String], tool: &str, names: &[&str]) -> Option<usize> {
+    /// The global options of Go and cargo that take the next word as their value.
+    const OPTIONS_WITH_VALUE: [&str; 4] = ["-C", "-Z", "--color", "--config"];
+
+    let is_positional = |index: usize| {
+        !words[index].starts_with(['-', '+']) && !OPTIONS_WITH_VALUE.contains(&words[index - 1].as_str())
+    };
+    let index = (1..words.len()).find(|&index| is_positional(index))?;
+    (has_file_name(&words[0], &[tool]) && names.contains(&words[index].as_str())).then_some(index)
 }
 
+/// Whether a command contains one of the options in `names`, alone or in the form `NAME=VALUE`.
 fn has_option(words: &[String], names: &[&str]) -> bool {
     words.iter().any(|word| names.contains(&word.split('=').next().unwrap_or(word)))
 }
 
-/// Node.js needs a destination for each reporter, if there are several.
-fn node_reporters(words: &[String]) -> &'static str {
-    macro_rules! with {
+/// Returns the options that add Reenact's reporter to `node --test`, while keeping a reporter for the user. With
+/// several reporters, Node.js requires a destination for each, so this also adds one that the user's command lacks.
+fn node_reporter_options(words: &[String]) -> &'static str {
+    macro_rules! hook_reporter_and {
         ($more:literal) => {
             concat!(r#"--test-reporter="$REENACT_RESULTS/node.cjs" --test-reporter-destination=stdout"#, $more)
         };
     }
-    match [&["--test-reporter"], &["--test-reporter-destination"]].map(|names| has_option(words, names)) {
-        [false, _] => with!(" --test-reporter=spec --test-reporter-destination=stdout"),
-        [true, false] => with!(" --test-reporter-destination=stdout"),
-        [true, true] => with!(""),
+    if !has_option(words, &["--test-reporter"]) {
+        hook_reporter_and!(" --test-reporter=spec --test-reporter-destination=stdout")
+    } else if !has_option(words, &["--test-reporter-destination"]) {
+        hook_reporter_and!(" --test-reporter-destination=stdout")
+    } else {
+        hook_reporter_and!("")
     }
 }
 
@@ -321,14 +385,14 @@ mod tests {
             ("node test.js", None),
             ("make ctest", None),
         ] {
-            let words = Vec::from_iter(command.split(' ').map(str::to_owned));
-            let found = TABLE.iter().enumerate().find_map(|(row, runner)| Some((row, (runner.find)(&words)?)));
+            let words: Vec<String> = command.split(' ').map(str::to_owned).collect();
+            let found = RUNNERS.iter().enumerate().find_map(|(row, runner)| Some((row, (runner.find)(&words)?)));
             assert_eq!(found, expected, "{command}");
         }
     }
 
     #[test]
     fn only_the_stars_of_a_pattern_reach_the_shell() {
-        assert_eq!(pattern("my $(reports)/*.xml"), "'my $(reports)/'*.xml");
+        assert_eq!(quote_glob("my $(reports)/*.xml"), "'my $(reports)/'*.xml");
     }
 }

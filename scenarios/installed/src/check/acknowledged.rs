@@ -1,4 +1,8 @@
-//! Everything that the system has acknowledged is still there, and nothing else.
+//! The `acknowledged` checker: every acknowledged write to a key is still in effect, and no key has a value that was
+//! never written.
+//!
+//! The rules are in [`Ledger`]. This module applies them to the run's events, chooses which wrong key to report, and
+//! adds what the other machines returned for it.
 
 use harness::{
     Event,
@@ -10,114 +14,140 @@ use harness::{
 use crate::{
     check::{
         ledger::{Contents, LOST_WRITE, Ledger, contents, short},
-        parts::{ALL_PARTS, Parts},
+        parts::{ALL_SHARDS, Parts},
     },
     facts::{Fact, Operation},
     spec::Installed,
 };
 
-/// Compares reads, and all that machines return at the end, with the operations of all clients.
+/// Checks each client read, and each machine's full set of keys, against the writes that the clients made.
 #[derive(Default)]
-pub struct Acknowledged {
+pub struct AcknowledgedChecker {
     ledger: Ledger,
-    keys: u64,
-    /// The keys that the machines have last returned differently, for each machine.
+    /// The number of keys checked in machines' contents and in the client's final reads.
+    keys_checked: u64,
+    /// For each machine, its values for the keys on which the machines last disagreed.
     differences: Vec<(String, Contents)>,
-    parts: Parts,
-    /// The key of the latest event, or of the violation.
-    key: Option<String>,
-    /// The machine that returned the wrong value, if it holds only a part of the keys.
-    holder: Option<String>,
-    /// The first wrong key for each other rule that the same contents break.
-    further: Vec<(String, Box<Violation>)>,
+    /// The keys on each machine, if the system is sharded.
+    shards: Parts,
+    /// The key that was checked last. After a violation, this is the key that is wrong.
+    subject_key: Option<String>,
+    /// The shard to name in the failure, if it is not the machine of the event. `ALL_SHARDS` means no single machine.
+    blamed_shard: Option<String>,
+    /// For each other rule that the same contents violate, the first wrong key and its violation.
+    other_violations: Vec<(String, Box<Violation>)>,
 }
 
-/// The place in reports of a value that the client has read at the end.
-const READ_BACK: &str = "the last read of the client";
+/// Stands in for a machine name in messages about a value that the client read at the end of the run.
+const FINAL_READ_SOURCE: &str = "the last read of the client";
 
-impl Acknowledged {
-    /// Checks some keys of the contents of a machine.
-    fn judge(&mut self, found: &Contents, machine: &str, is_meant: impl Fn(&str) -> bool) -> Judged {
-        let mut judged = self.ledger.judge(found, machine);
-        judged.retain(|(key, _)| is_meant(key));
-        self.keys += judged.len() as u64;
-        // A system that loses writes mostly loses removals, too. One rule for both keeps its runs in one group.
-        let violations = judged.into_iter().filter_map(|(key, judged)| Some((key, judged.err()?)));
-        let mut firsts: Vec<(String, Box<Violation>)> = Vec::new();
-        for (key, violation) in violations {
-            if firsts.iter().all(|(_, first)| first.rule != violation.rule) {
-                firsts.push((key, violation));
+impl AcknowledgedChecker {
+    /// Checks the keys that `machine` returned against the ledger, skipping those for which `should_check` is false.
+    /// Returns one violation, and stores the others for [`Check::failures`].
+    fn check_contents(&mut self, found: &Contents, machine: &str, should_check: impl Fn(&str) -> bool) -> Judged {
+        let mut results = self.ledger.judge(found, machine);
+        results.retain(|(key, _)| should_check(key));
+        self.keys_checked += results.len() as u64;
+
+        let mut first_per_rule: Vec<(String, Box<Violation>)> = Vec::new();
+        for (key, result) in results {
+            if let Err(violation) = result
+                && first_per_rule.iter().all(|(_, first)| first.rule != violation.rule)
+            {
+                first_per_rule.push((key, violation));
             }
         }
-        if firsts.is_empty() {
+        if first_per_rule.is_empty() {
             return Ok(());
         }
-        let (key, mut violation) = firsts.remove(firsts.iter().position(|(_, it)| it.rule == LOST_WRITE).unwrap_or(0));
-        self.further = firsts;
-        self.key = Some(key.clone());
-        let place = self.parts.place(machine, &key);
-        self.holder = (place != machine).then(|| place.to_owned());
-        if place != machine {
-            // The message must name the part that holds the key.
-            violation = self.ledger.judge_key(found, &key, place).expect_err("the same key was just found wrong");
+
+        // A system that loses writes usually loses removals, too. Preferring one rule gives its runs one fingerprint.
+        let lost_write = first_per_rule.iter().position(|(_, violation)| violation.rule == LOST_WRITE);
+        let (key, mut violation) = first_per_rule.remove(lost_write.unwrap_or(0));
+        self.other_violations = first_per_rule;
+        self.subject_key = Some(key.clone());
+
+        let source = self.shards.source_machine(machine, &key);
+        if source == machine {
+            self.blamed_shard = None;
+        } else {
+            // Check the key again, so that the message names the shard that the value came from.
+            self.blamed_shard = Some(source.to_owned());
+            violation = self.ledger.check_key(found, &key, source).expect_err("the same key was just found wrong");
         }
-        violation.detail += &self.of_others(&key, place);
+        violation.detail += &self.describe_other_machines(&key, source);
         Err(violation)
     }
 
-    /// Says what the other machines return for a key that is wrong on `machine`.
-    fn of_others(&self, key: &str, machine: &str) -> String {
-        if !self.parts.is_empty() {
-            return self.parts.of_others(key, machine);
+    /// Returns clauses such as `; db-2 has "v1"`, which say what the other machines returned for a key that is wrong on
+    /// `machine`.
+    fn describe_other_machines(&self, key: &str, machine: &str) -> String {
+        if !self.shards.is_empty() {
+            return self.shards.describe_other_machines(key, machine);
         }
-        if self.differences.iter().all(|(_, copy)| !copy.contains_key(key)) {
-            return if self.differences.is_empty() { "" } else { "; the other machines return the same" }.to_owned();
+        if self.differences.is_empty() {
+            return String::new();
         }
+        if self.differences.iter().all(|(_, replica)| !replica.contains_key(key)) {
+            return "; the other machines return the same".to_owned();
+        }
+
         let others = self.differences.iter().filter(|(name, _)| name != machine);
-        let of_other = |(name, copy): &(String, Contents)| match copy.get(key) {
+        let describe = |(name, replica): &(String, Contents)| match replica.get(key) {
             Some(value) => format!("; {name} has {}", short(value)),
             None => format!("; {name} lacks the key"),
         };
-        others.map(of_other).collect()
+        others.map(describe).collect()
     }
 }
 
-impl Check<Installed> for Acknowledged {
+impl Check<Installed> for AcknowledgedChecker {
     fn on(&mut self, event: &Event<Installed>, (): &()) -> Judged {
         if let Body::Node(Fact::Differences { copies }) = &event.body {
             self.differences = copies.iter().map(|(name, entries)| (name.clone(), contents(entries))).collect();
         }
+
         match &event.body {
-            Body::Node(Fact::Contents { machine, entries }) => self.judge(&contents(entries), machine, |_| true),
-            Body::Node(Fact::ReadBack { entries }) => {
-                let found = contents(entries);
-                self.judge(&found, READ_BACK, |key| found.contains_key(key))
+            Body::Node(Fact::Contents { machine, entries }) => {
+                self.check_contents(&contents(entries), machine, |_| true)
             }
-            Body::Node(fact) if let Some(parts) = Parts::of(fact) => {
-                self.parts = parts;
-                self.key = self.parts.scarce_keys(&self.ledger).next().map(str::to_owned);
-                self.parts.judge_copies(&self.ledger).inspect_err(|_| self.holder = Some(ALL_PARTS.to_owned()))
+            Body::Node(Fact::ReadBack { entries }) => {
+                // The fact lists missing keys with an empty value, so a key that it omits was not read.
+                let found = contents(entries);
+                self.check_contents(&found, FINAL_READ_SOURCE, |key| found.contains_key(key))
+            }
+            Body::Node(fact) if let Some(shards) = Parts::of(fact) => {
+                self.shards = shards;
+                self.subject_key = self.shards.scarce_keys(&self.ledger).next().map(str::to_owned);
+                let result = self.shards.check_replica_counts(&self.ledger);
+                if result.is_err() {
+                    self.blamed_shard = Some(ALL_SHARDS.to_owned());
+                }
+                result
             }
             Body::Client(Operation::Ends { number, .. }) => {
-                self.key = self.ledger.key_of(*number).map(str::to_owned);
-                self.ledger.follow(event)
+                self.subject_key = self.ledger.pending_key(*number).map(str::to_owned);
+                self.ledger.observe(event)
             }
-            _ => self.ledger.follow(event),
+            _ => self.ledger.observe(event),
         }
     }
 
     fn failures(&mut self, reported: Failure, _: Option<&Event<Installed>>) -> Vec<Failure> {
         let subject = |key: &str| Subject::new(SubjectKind::Key, key);
-        let further =
-            self.further.iter().map(|(key, violation)| reported.further(violation).with_subject(subject(key)));
-        let mut first = reported.clone().with_subject(self.key.as_deref().map(subject));
-        if let Some(holder) = self.holder.take() {
-            first.about.machine = Some(holder).filter(|holder| holder != ALL_PARTS);
+        let mut first = reported.clone().with_subject(self.subject_key.as_deref().map(subject));
+        if let Some(shard) = self.blamed_shard.take() {
+            first.about.machine = if shard == ALL_SHARDS { None } else { Some(shard) };
         }
-        [first].into_iter().chain(further).collect()
+
+        let mut failures = vec![first];
+        for (key, violation) in &self.other_violations {
+            failures.push(reported.further(violation).with_subject(subject(key)));
+        }
+        failures
     }
 
     fn reached(&self) -> u64 {
-        self.ledger.reads + self.keys
+        self.ledger.reads_checked + self.keys_checked
     }
 }

@@ -1,6 +1,10 @@
-//! The evidence of a run for the [obligations](crate::spec::obligations) of its system file.
+//! Tracks which [obligations](crate::spec::obligations) a run has met.
 //!
-//! Most of it follows from events. The run adds what only the machine knows, such as the files that a program has used.
+//! An obligation is something that the system file declares and that at least one run must exercise, such as an admin
+//! table, a client function or an upgrade. Without this, a pass could hide that it was never tested.
+//!
+//! The tracker derives most of the evidence from events. The run adds what only the simulator knows, such as the files
+//! that a program used.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,116 +26,137 @@ use crate::{
     },
 };
 
-/// The name that the obligations of operations on keys have in place of the name of a workload.
+// RENAME KEYS -> KEY_WORKLOAD
+/// The workload name in obligations that concern the key-value workload, which the `[client]` table defines.
 pub const KEYS: &str = "client";
 
-/// The evidence of one run for an obligation. A term says why.
+// RENAME Evidence -> ObligationStatus
+/// Whether one run met an obligation, which is something in the system file that some run must exercise. If it did not,
+/// the term gives the reason.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Evidence {
     Met,
-    /// The run has not met the obligation, but another run may.
+    /// This run did not meet the obligation, but another run may.
     Lacking(Term),
-    /// The run shows that the obligation cannot be met.
+    /// This run showed that no run can meet the obligation.
     Against(Term),
 }
 
-/// Collects the evidence of a run: it holds each obligation with its evidence so far.
+// RENAME Witness -> ObligationTracker
+/// Records which of the things that the system file declares (its obligations) were exercised during one run.
 pub struct Witness {
-    all: BTreeMap<Obligation, Option<Evidence>>,
-    /// The kind of each node.
-    kinds: Vec<String>,
+    /// Every declared obligation. The status is `None` until the run has evidence about it.
+    obligations: BTreeMap<Obligation, Option<Evidence>>,
+    /// The kind of each node, which is the name of its `[node.NAME]` table.
+    node_kinds: Vec<String>,
+    /// Whether the `[client]` table asks for linearizability. Otherwise, the result of a `cas` is not checked.
     is_linearizable: bool,
+    /// The name of the `[workload.KIND]` table that this run uses, once it has started.
     workload: String,
-    /// The function of each open operation of the workload.
-    open: BTreeMap<u64, Obligation>,
-    /// The nodes that are starting in another release than before, each with whether that is an upgrade or a rollback.
-    changes: BTreeMap<usize, Sort>,
-    answers: BTreeMap<Text, Answers>,
+    /// The workload calls in progress, by operation number. The obligation names the function and the workload.
+    pending_calls: BTreeMap<u64, Obligation>,
+    /// The nodes that switched releases and are not serving yet, each with `Sort::Upgrade` or `Sort::Rollback`.
+    pending_release_changes: BTreeMap<usize, Sort>,
+    /// For each invariant, the nodes that have responded to its command.
+    responders: BTreeMap<Text, InvariantResponders>,
 }
 
-/// The nodes that have answered an invariant.
+/// The nodes that have responded to one invariant's command. This shows whether the run had enough responses to test
+/// each of the invariant's properties.
 #[derive(Default)]
-struct Answers {
+struct InvariantResponders {
+    /// The nodes that responded at all.
     any: BTreeSet<usize>,
+    /// The nodes that printed a number.
     with_number: BTreeSet<usize>,
+    /// The nodes that responded at rest, after all faults had ended.
     at_rest: BTreeSet<usize>,
+    /// Whether any response was non-empty, which an `at-most-one` invariant treats as a claim, such as to be leader.
     has_claim: bool,
 }
 
 impl Witness {
+    /// Creates a tracker with the obligations that follow from the system file alone, none of them met yet.
     pub fn new(system: &SystemFile) -> Self {
-        let all = declared(system).into_iter().map(|obligation| (obligation, None)).collect();
-        let kinds = system.nodes.iter().map(|node| node.kind.clone()).collect();
-        let (workload, open, changes, answers) = Default::default();
-        Self { all, kinds, is_linearizable: system.client.is_linearizable, workload, open, changes, answers }
+        Self {
+            obligations: declared(system).into_iter().map(|obligation| (obligation, None)).collect(),
+            node_kinds: system.nodes.iter().map(|node| node.kind.clone()).collect(),
+            is_linearizable: system.client.is_linearizable,
+            workload: String::new(),
+            pending_calls: BTreeMap::new(),
+            pending_release_changes: BTreeMap::new(),
+            responders: BTreeMap::new(),
+        }
     }
 
-    /// Adds an obligation that only the run knows.
+    /// Adds an obligation that becomes known only during the run. Does nothing if it is already declared.
     pub fn declare(&mut self, obligation: Obligation) {
-        self.all.entry(obligation).or_default();
+        self.obligations.entry(obligation).or_default();
     }
 
-    /// Adds an operation that the clients of keys have.
+    /// Adds the obligation to exercise the key-value operation with this name, such as `read` or `cas`.
     pub fn declare_operation(&mut self, name: &str) {
         self.declare(Sort::Function.of(name, KEYS));
     }
 
+    /// Marks an obligation as met by this run. Does nothing if it was not declared.
     pub fn meet(&mut self, obligation: Obligation) {
         self.show(obligation, Evidence::Met);
     }
 
-    /// Records evidence for an obligation, if the run has declared it. An obligation that is met stays met.
-    pub fn show(&mut self, obligation: Obligation, evidence: Evidence) {
-        if let Some(known) = self.all.get_mut(&obligation).filter(|known| **known != Some(Evidence::Met)) {
-            *known = Some(evidence);
+    // RENAME show -> set_status
+    /// Records whether this run met an obligation. Does nothing if it was not declared, or is already met.
+    pub fn show(&mut self, obligation: Obligation, status: Evidence) {
+        if let Some(current) = self.obligations.get_mut(&obligation)
+            && *current != Some(Evidence::Met)
+        {
+            *current = Some(status);
         }
     }
 
-    /// Takes back an obligation that events have met, because they were not about the thing itself.
+    /// Marks an obligation that seemed to be met as impossible to meet, because the events were misleading. For
+    /// example, an upgrade proves nothing if both releases are the same. Does nothing if the obligation is not met.
     pub fn refute(&mut self, obligation: Obligation, why: Term) {
-        if let Some(known) = self.all.get_mut(&obligation).filter(|known| **known == Some(Evidence::Met)) {
-            *known = Some(Evidence::Against(why));
+        if let Some(current) = self.obligations.get_mut(&obligation)
+            && *current == Some(Evidence::Met)
+        {
+            *current = Some(Evidence::Against(why));
         }
     }
 
-    /// Notes that the program of a node listens, or that its command `ready` has succeeded. This meets the obligation
-    /// of an upgrade or a rollback that the node has begun.
+    // RENAME serves -> note_serving
+    /// Notes that a node's program is listening, or that its `ready` command succeeded. If the node just switched
+    /// releases, this meets the obligation to test that upgrade or rollback.
     pub fn serves(&mut self, node: usize) {
-        if let Some(sort) = self.changes.remove(&node) {
-            self.meet(sort.named(&self.kinds[node]));
+        if let Some(sort) = self.pending_release_changes.remove(&node) {
+            self.meet(sort.named(&self.node_kinds[node]));
         }
     }
 
-    /// Takes an event of a machine. `has_begun` says whether the steps of the plan have begun.
-    pub fn on(&mut self, host: usize, body: &Body<Installed>, has_begun: bool) {
+    // RENAME on -> observe
+    /// Declares and meets the obligations that follow from an event on the machine `host`. Invariants and test
+    /// templates count as exercised only if `has_plan_started`, which means that the plan's steps have begun.
+    pub fn on(&mut self, host: usize, body: &Body<Installed>, has_plan_started: bool) {
         match body {
-            Body::Client(operation) => self.operate(operation),
-            Body::Simulator(SimulatorEvent::ProcessStarted { .. }) if host < self.kinds.len() => {
-                self.meet(Sort::Spare.named(&self.kinds[host]))
+            Body::Client(operation) => self.observe_operation(operation),
+            Body::Simulator(SimulatorEvent::ProcessStarted { .. }) if host < self.node_kinds.len() => {
+                self.meet(Sort::Spare.named(&self.node_kinds[host]));
             }
-            Body::Node(Fact::Upgraded {}) => drop(self.changes.insert(host, Sort::Upgrade)),
-            Body::Node(Fact::RolledBack {}) => drop(self.changes.insert(host, Sort::Rollback)),
-            Body::Node(Fact::WorkloadBegan { name, promise }) => {
-                self.workload = name.to_string();
-                if promise.ttl_ns > 0 {
-                    self.declare(Sort::Exclusion.named(name));
-                }
-                let kind = histories::workload::Kind::ALL.iter().find(|kind| kind.as_str() == name.as_str());
-                let functions = kind.into_iter().flat_map(|kind| workloads::Function::of(*kind));
-                for function in
-                    functions.filter(|it| **it != workloads::Function::Acknowledge || promise.has_acknowledgements)
-                {
-                    self.declare(Sort::Function.of(function.as_str(), name));
-                }
+            Body::Node(Fact::Upgraded {}) => {
+                self.pending_release_changes.insert(host, Sort::Upgrade);
             }
+            Body::Node(Fact::RolledBack {}) => {
+                self.pending_release_changes.insert(host, Sort::Rollback);
+            }
+            Body::Node(Fact::WorkloadBegan { name, promise }) => self.declare_workload(name, promise),
             Body::Node(Fact::Answered { name, value, is_at_rest, .. }) => {
-                self.answered(host, (name, value), *is_at_rest, has_begun)
+                self.observe_invariant_response(host, name, value, *is_at_rest, has_plan_started);
             }
             Body::Node(Fact::AssertionHeld { message, kind } | Fact::AssertionFailed { message, kind, .. })
                 if kind.as_str() == COMMAND =>
             {
                 self.meet(Sort::Command.named(message));
-                if has_begun {
+                if has_plan_started {
                     self.meet(Sort::Template.named(""));
                 }
             }
@@ -139,55 +164,93 @@ impl Witness {
         }
     }
 
-    fn operate(&mut self, operation: &Operation) {
+    /// Declares the obligations of the workload that this run starts: one for each of its functions and, for a lease,
+    /// that some `acquire` finds it already held.
+    fn declare_workload(&mut self, name: &Text, guarantees: &workloads::Promise) {
+        self.workload = name.to_string();
+        if guarantees.ttl_ns > 0 {
+            self.declare(Sort::Exclusion.named(name));
+        }
+
+        let kind = histories::workload::Kind::ALL.iter().find(|kind| kind.as_str() == name.as_str());
+        let Some(kind) = kind else { return };
+        for function in workloads::Function::of(*kind) {
+            if *function != workloads::Function::Acknowledge || guarantees.has_acknowledgements {
+                self.declare(Sort::Function.of(function.as_str(), name));
+            }
+        }
+    }
+
+    /// Declares an obligation for each type of key-value operation that a client starts. Also meets a lease's
+    /// obligation when an `acquire` is refused.
+    fn observe_operation(&mut self, operation: &Operation) {
         match operation {
             Operation::Begins { function, value, .. } => {
-                let is_cas = *function == Function::Cas;
                 let is_removal = *function == Function::Write && value == "null";
-                let obligation = Sort::Function.of(if is_removal { "remove" } else { function.as_str() }, KEYS);
-                self.declare(obligation);
-                if is_cas && !self.is_linearizable {
+                self.declare_operation(if is_removal { "remove" } else { function.as_str() });
+                if *function == Function::Cas && !self.is_linearizable {
                     self.declare(Sort::Comparison.named(""));
                     self.show(Sort::Comparison.named(""), Evidence::Lacking(Why::NotLinearizable.into()));
                 }
             }
             Operation::Calls { number, function, .. } => {
-                self.open.insert(*number, Sort::Function.of(function.as_str(), &self.workload));
+                self.pending_calls.insert(*number, Sort::Function.of(function.as_str(), &self.workload));
             }
             Operation::Ends { .. } => {}
             Operation::Returns { number, answer, value, .. } => {
-                let Some(obligation) = self.open.remove(number).filter(|_| *answer == Answer::Ok) else { return };
-                if obligation.name == workloads::Function::Acquire.as_str() && value == "false" {
-                    self.meet(Sort::Exclusion.named(&obligation.of));
+                let Some(call) = self.pending_calls.remove(number) else { return };
+                if *answer == Answer::Ok && call.name == workloads::Function::Acquire.as_str() && value == "false" {
+                    self.meet(Sort::Exclusion.named(&call.of));
                 }
             }
         }
     }
 
-    fn answered(&mut self, node: usize, (name, value): (&Text, &Text), is_at_rest: bool, has_begun: bool) {
-        let answers = self.answers.entry(name.clone()).or_default();
-        answers.any.insert(node);
-        answers.at_rest.extend(is_at_rest.then_some(node));
-        answers.has_claim |= !value.is_empty();
-        let met = [
+    /// Records that `node` printed `value` for an invariant, and meets the obligation for each property that now has
+    /// enough responses to be tested. For example, `never-falls` needs two numbers from the same node.
+    fn observe_invariant_response(
+        &mut self,
+        node: usize,
+        invariant: &Text,
+        value: &Text,
+        is_at_rest: bool,
+        has_plan_started: bool,
+    ) {
+        let responders = self.responders.entry(invariant.clone()).or_default();
+        responders.any.insert(node);
+        if is_at_rest {
+            responders.at_rest.insert(node);
+        }
+        responders.has_claim |= !value.is_empty();
+        let has_two_numbers = number(value).is_some() && !responders.with_number.insert(node);
+        if !has_plan_started {
+            return;
+        }
+
+        let properties = [
             (Property::Succeeds, true),
-            (Property::NeverFalls, number(value).is_some() && !answers.with_number.insert(node)),
-            (Property::EqualAtRest, answers.at_rest.len() > 1),
-            (Property::AtMostOne, answers.has_claim && answers.any.len() > 1),
+            (Property::NeverFalls, has_two_numbers),
+            (Property::EqualAtRest, responders.at_rest.len() > 1),
+            (Property::AtMostOne, responders.has_claim && responders.any.len() > 1),
         ];
-        for (property, _) in met.into_iter().filter(|(_, is_met)| *is_met && has_begun) {
-            self.meet(Sort::Invariant.of(name, property.as_str()));
+        for (property, was_tested) in properties {
+            if was_tested {
+                self.meet(Sort::Invariant.of(invariant, property.as_str()));
+            }
         }
     }
 
-    /// The rows of all obligations.
+    /// Returns one evidence row for each declared obligation, which says whether this run met it. Each row has the
+    /// count 1, and the harness adds up the counts of all runs.
     pub fn rows(&self) -> impl Iterator<Item = (Row, u64)> {
-        let row = |(obligation, evidence): (&Obligation, &Option<Evidence>)| match evidence.clone() {
-            Some(Evidence::Met) => Row::Met(obligation.term()),
-            Some(Evidence::Lacking(why)) => Row::Lacking(obligation.term(), why),
-            Some(Evidence::Against(why)) => Row::Against(obligation.term(), why),
-            None => Row::Lacking(obligation.term(), obligation.lack().into()),
-        };
-        self.all.iter().map(row).map(|row| (row, 1))
+        self.obligations.iter().map(|(obligation, status)| {
+            let row = match status.clone() {
+                Some(Evidence::Met) => Row::Met(obligation.term()),
+                Some(Evidence::Lacking(why)) => Row::Lacking(obligation.term(), why),
+                Some(Evidence::Against(why)) => Row::Against(obligation.term(), why),
+                None => Row::Lacking(obligation.term(), obligation.lack().into()),
+            };
+            (row, 1)
+        })
     }
 }

@@ -1,14 +1,19 @@
-//! The answers to the invariants of the system file have the properties that it names.
+//! The `invariants` checker: the output of each `[invariant.NAME]` command has the properties that the table declares.
+//!
+//! The run executes each command repeatedly for every machine. This checker compares the responses with each other, for
+//! `never-falls`, `equal-at-rest` and `at-most-one`. It also reports an invariant command or a procedure's check that
+//! fails. The `survives` property has its own checker.
 
 use std::{cmp::Ordering, collections::BTreeMap};
 
 use harness::{
     Event,
-    check::{Check, Judged, Violation},
+    check::{Check, Judged},
     event::{Body, NodeId, SimulatorEvent, Text},
     failure::Failure,
 };
 
+use super::single_event::{failures_from_fact, violation_at};
 use crate::{
     facts::{
         Fact,
@@ -18,100 +23,144 @@ use crate::{
     spec::{Installed, operator::Property},
 };
 
-/// Two equal answers show that a machine had the value in between only if the second question follows within this time.
-const GAP_NS: u64 = 100_000_000;
+/// The longest pause between a response to an invariant and the next query for which two equal responses still count as
+/// proof that the machine had that value the whole time.
+const QUERY_GAP_MAX_NS: u64 = 100_000_000;
 
-/// Compares each answer with the earlier ones.
+/// Compares each response to an invariant's command with the earlier responses from the same and from other machines.
 #[derive(Default)]
-pub struct Invariants {
-    /// The last answer to each invariant, by machine.
-    last: BTreeMap<Text, BTreeMap<NodeId, Last>>,
-    /// The time at which each machine last lost data. An answer to an earlier question may come from the lost data.
-    lost_ns: BTreeMap<NodeId, u64>,
-    /// The time of the last start or exit of each machine's program. A claim of an `at-most-one` invariant does not
-    /// last through either.
-    began_ns: BTreeMap<NodeId, u64>,
-    reached: u64,
+pub struct InvariantChecker {
+    /// The latest response, by invariant name and machine.
+    latest: BTreeMap<Text, BTreeMap<NodeId, Response>>,
+    /// The time at which each machine was last allowed to lose data. Responses to earlier queries are ignored, because
+    /// they may reflect the lost data.
+    data_lost_ns: BTreeMap<NodeId, u64>,
+    /// The time at which each machine's program last started or exited. Either event ends the machine's claim in an
+    /// `at-most-one` invariant.
+    start_or_exit_ns: BTreeMap<NodeId, u64>,
+    responses_checked: u64,
 }
 
-struct Last {
+/// The output of an invariant's command for one machine, and the period during which the machine must have had it.
+struct Response {
     machine: String,
     value: Text,
+    /// The sequence number of the event that reported the response.
     seq: u64,
+    /// Whether the query was made at rest: after all faults ended, and the replicas had time to catch up.
     is_at_rest: bool,
-    /// The machine has had `value` from `since_ns`, when its first answer with that value came, to `until_ns`, when the
-    /// last question was sent.
+    /// The arrival time of the first in an unbroken series of responses with this value. The machine had the value at
+    /// least from then until `queried_ns`.
     since_ns: u64,
-    until_ns: u64,
-    /// The time of this answer.
-    came_ns: u64,
+    /// The time at which the query was sent.
+    queried_ns: u64,
+    /// The time at which the response arrived.
+    received_ns: u64,
 }
 
-/// A number that a command has printed. Whole numbers keep all their digits.
+/// A number that an invariant's command printed. Two integers are ordered exactly, even if `f64` would round them.
 #[derive(Clone, Copy, PartialEq)]
-pub struct Number(Option<i128>, f64);
-
-/// The number in a text.
-pub fn number(text: &str) -> Option<Number> {
-    Some(Number(text.parse().ok(), text.parse().ok().filter(|number: &f64| number.is_finite())?))
+pub struct PrintedNumber {
+    /// `None` if the text is not an integer.
+    integer: Option<i128>,
+    float: f64,
 }
 
-impl PartialOrd for Number {
+// RENAME number -> parse_number
+/// Parses the output of an invariant's command as a number. Returns `None` unless the whole text is a finite number.
+pub fn number(text: &str) -> Option<PrintedNumber> {
+    let float = text.parse::<f64>().ok().filter(|float| float.is_finite())?;
+    Some(PrintedNumber { integer: text.parse().ok(), float })
+}
+
+impl PartialOrd for PrintedNumber {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        self.0.zip(other.0).map_or_else(|| self.1.partial_cmp(&other.1), |(one, other)| Some(one.cmp(&other)))
+        match (self.integer, other.integer) {
+            (Some(left), Some(right)) => Some(left.cmp(&right)),
+            _ => self.float.partial_cmp(&other.float),
+        }
     }
 }
 
-impl Check<Installed> for Invariants {
-    fn on(&mut self, event: &Event<Installed>, (): &()) -> Judged {
-        let emptied = matches!(event.body, Body::Node(Fact::Lost {}) | Body::Simulator(SimulatorEvent::DiskWiped {}));
-        let excused = Excuse::of(&event.body, Excused::Answers).map(|excuse| excuse.machines.clone());
-        // Event files of earlier releases have no excuse for an empty disk.
-        for node in excused.into_iter().flatten().chain(emptied.then_some(event.node)) {
-            self.last.values_mut().for_each(|all| drop(all.remove(&node)));
-            self.lost_ns.insert(node, event.time_ns);
+impl InvariantChecker {
+    /// Discards the responses of a machine that may have lost data at `time_ns`, so that later ones may contradict
+    /// them.
+    fn forget_machine(&mut self, node: NodeId, time_ns: u64) {
+        for responses in self.latest.values_mut() {
+            responses.remove(&node);
         }
+        self.data_lost_ns.insert(node, time_ns);
+    }
+
+    /// Checks a new response from `node` for each of the invariant's `properties`, and stores it for later comparisons.
+    fn check_response(&mut self, node: NodeId, name: &Text, properties: &[Property], mut response: Response) -> Judged {
+        let others = self.latest.entry(name.clone()).or_default();
+        let previous = others.remove(&node);
+
+        // The other machines delay the next query. At rest, the run queries one machine after another. Otherwise, it
+        // waits for the slowest one.
+        let others_latency_ns: u64 = others.values().map(|other| other.received_ns - other.queried_ns).sum();
+        let start_or_exit_ns = self.start_or_exit_ns.get(&node).copied().unwrap_or(0);
+        if let Some(previous) = &previous
+            && previous.value == response.value
+            && previous.queried_ns >= start_or_exit_ns
+            && response.queried_ns <= previous.received_ns + QUERY_GAP_MAX_NS + others_latency_ns
+        {
+            response.since_ns = previous.since_ns;
+        }
+
+        self.responses_checked += 1;
+        let result = properties
+            .iter()
+            .try_for_each(|property| check_property(*property, name, &response, previous.as_ref(), others));
+
+        // A response without a number must not replace the last number, or a later fall would go unnoticed.
+        let lacks_number = properties.contains(&Property::NeverFalls) && number(&response.value).is_none();
+        let latest = match previous {
+            Some(previous) if lacks_number && !response.is_at_rest => previous,
+            _ => response,
+        };
+        others.insert(node, latest);
+        result
+    }
+}
+
+impl Check<Installed> for InvariantChecker {
+    fn on(&mut self, event: &Event<Installed>, (): &()) -> Judged {
+        if let Some(excuse) = Excuse::from_event(&event.body, Excused::Answers) {
+            for node in &excuse.machines {
+                self.forget_machine(*node, event.time_ns);
+            }
+        }
+        // Earlier releases recorded no excuse for an empty disk.
+        if matches!(event.body, Body::Node(Fact::Lost {}) | Body::Simulator(SimulatorEvent::DiskWiped {})) {
+            self.forget_machine(event.node, event.time_ns);
+        }
+
         match &event.body {
             Body::Node(Fact::Answered { name, value, machine, holds, asked_ns, is_at_rest })
-                if self.lost_ns.get(&event.node).is_none_or(|lost_ns| asked_ns >= lost_ns) =>
+                if self.data_lost_ns.get(&event.node).is_none_or(|lost_ns| asked_ns >= lost_ns) =>
             {
-                let all = self.last.entry(name.clone()).or_default();
-                let before = all.remove(&event.node);
-                // The run asks one machine after the other at rest, and waits for the slowest one otherwise.
-                let gap_ns = GAP_NS + all.values().map(|other| other.came_ns - other.until_ns).sum::<u64>();
-                let began_ns = self.began_ns.get(&event.node).copied().unwrap_or(0);
-                let goes_on = |last: &&Last| {
-                    last.value == *value && last.until_ns >= began_ns && *asked_ns <= last.came_ns + gap_ns
-                };
-                let since_ns = before.as_ref().filter(goes_on).map_or(event.time_ns, |last| last.since_ns);
-                let machine = machine.clone();
-                let value = value.clone();
-                let is_at_rest = *is_at_rest;
-                let now = Last {
-                    machine,
-                    value,
+                let response = Response {
+                    machine: machine.clone(),
+                    value: value.clone(),
                     seq: event.seq,
-                    is_at_rest,
-                    since_ns,
-                    until_ns: *asked_ns,
-                    came_ns: event.time_ns,
+                    is_at_rest: *is_at_rest,
+                    since_ns: event.time_ns,
+                    queried_ns: *asked_ns,
+                    received_ns: event.time_ns,
                 };
-                self.reached += 1;
-                let judged = holds.iter().try_for_each(|property| judge(*property, name, &now, before.as_ref(), all));
-                // An answer without a number must not hide the last one that had one.
-                let is_unknown = holds.contains(&Property::NeverFalls) && number(&now.value).is_none();
-                all.insert(event.node, before.filter(|_| is_unknown && !is_at_rest).unwrap_or(now));
-                judged
+                self.check_response(event.node, name, holds, response)
             }
             Body::Simulator(SimulatorEvent::ProcessStarted { .. } | SimulatorEvent::ProcessExited { .. }) => {
-                self.began_ns.insert(event.node, event.time_ns);
+                self.start_or_exit_ns.insert(event.node, event.time_ns);
                 Ok(())
             }
             Body::Node(Fact::Objected { name, why, site }) => {
-                broken("objection", site, format!("`{name}` fails {why}"), None)
+                Err(violation_at("objection", site.clone(), format!("`{name}` fails {why}")))
             }
             Body::Node(Fact::AdminFailed { name, why, site, is_check: true }) => {
-                broken("check-fails", site, format!("`{name}` fails {why}"), None)
+                Err(violation_at("check-fails", site.clone(), format!("`{name}` fails {why}")))
             }
             _ => Ok(()),
         }
@@ -119,46 +168,61 @@ impl Check<Installed> for Invariants {
 
     fn failures(&mut self, reported: Failure, event: Option<&Event<Installed>>) -> Vec<Failure> {
         match event.map(|event| &event.body) {
-            Some(Body::Node(fact)) => super::reports::failures(reported, fact),
+            Some(Body::Node(fact)) => failures_from_fact(reported, fact),
             _ => vec![reported],
         }
     }
 
     fn reached(&self) -> u64 {
-        self.reached
+        self.responses_checked
     }
 }
 
-fn judge(property: Property, name: &str, now: &Last, before: Option<&Last>, others: &BTreeMap<NodeId, Last>) -> Judged {
-    let machine = &now.machine;
-    let value = shown(&now.value);
-    let mut others = others.values();
-    let (rule, other) = match property {
+/// Checks one property of the invariant `name`, by comparing a machine's new `response` with its `previous` one, or
+/// with the latest responses of the `others`.
+fn check_property(
+    property: Property,
+    name: &str,
+    response: &Response,
+    previous: Option<&Response>,
+    others: &BTreeMap<NodeId, Response>,
+) -> Judged {
+    let (rule, conflicting) = match property {
         Property::Succeeds | Property::Survives => return Ok(()),
-        Property::NeverFalls => {
-            let is_lower = |before: Number| number(&now.value).map_or(now.is_at_rest, |now| now < before);
-            ("falls", before.filter(|before| number(&before.value).is_some_and(is_lower)))
-        }
+        Property::NeverFalls => ("falls", previous.filter(|previous| has_fallen(previous, response))),
         Property::EqualAtRest => {
-            ("differs", others.find(|other| now.is_at_rest && other.is_at_rest && other.value != now.value))
+            let differs = |other: &&Response| response.is_at_rest && other.is_at_rest && other.value != response.value;
+            ("differs", others.values().find(differs))
         }
-        Property::AtMostOne => {
-            let overlaps = |other: &Last| now.since_ns.max(other.since_ns) <= now.until_ns.min(other.until_ns);
-            ("held-twice", others.find(|other| !now.value.is_empty() && other.value == now.value && overlaps(other)))
-        }
+        Property::AtMostOne => ("held-twice", others.values().find(|other| is_simultaneous_claim(response, other))),
     };
-    let Some(other) = other else { return Ok(()) };
-    let there = &other.machine;
-    let found = shown(&other.value);
+    let Some(other) = conflicting else { return Ok(()) };
+
+    let machine = &response.machine;
+    let value = shown(&response.value);
+    let other_machine = &other.machine;
+    let other_value = shown(&other.value);
     let detail = match property {
-        Property::NeverFalls => format!("`{name}` falls from {found} to `{value}` on {machine}"),
-        Property::EqualAtRest => format!("at rest, `{name}` is {value} on {machine}, and {found} on {there}"),
-        _ => format!("`{name}` is {value} on {machine} and on {there} at the same time"),
+        Property::NeverFalls => format!("`{name}` falls from {other_value} to `{value}` on {machine}"),
+        Property::EqualAtRest => {
+            format!("at rest, `{name}` is {value} on {machine}, and {other_value} on {other_machine}")
+        }
+        _ => format!("`{name}` is {value} on {machine} and on {other_machine} at the same time"),
     };
-    broken(rule, name, detail, Some(other.seq))
+    Err(violation_at(rule, name.to_owned(), detail).against(other.seq, "this was the other answer"))
 }
 
-fn broken(rule: &'static str, site: &str, detail: String, against: Option<u64>) -> Judged {
-    let violation = Box::new(Violation { site: site.to_owned(), ..*Violation::new(rule, detail) });
-    Err(if let Some(seq) = against { violation.against(seq, "this was the other answer") } else { violation })
+/// Whether `current` is a lower number than `previous`. At rest, a response that is no longer a number counts as lower.
+fn has_fallen(previous: &Response, current: &Response) -> bool {
+    let Some(previous_number) = number(&previous.value) else { return false };
+    match number(&current.value) {
+        Some(current_number) => current_number < previous_number,
+        None => current.is_at_rest,
+    }
+}
+
+/// Whether two machines' responses prove that both had the same non-empty value at the same time.
+fn is_simultaneous_claim(one: &Response, other: &Response) -> bool {
+    let periods_overlap = one.since_ns.max(other.since_ns) <= one.queried_ns.min(other.queried_ns);
+    !one.value.is_empty() && other.value == one.value && periods_overlap
 }

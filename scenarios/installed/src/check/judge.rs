@@ -1,7 +1,10 @@
-//! Gives the events of a run to the checker of its workload in the crate `histories`, which also checks history files.
+//! Feeds the operations of a `[workload.KIND]` table, such as a queue, to the `histories` crate. That crate contains
+//! the rules for each workload, and also checks history files.
 //!
-//! A run has two instances of `Judge`. That of the checker reports violations. The run uses the other one to know when
-//! its final reads are complete.
+//! A run has two instances of `HistoryChecker`. The workload's checker uses one to report violations. The run itself
+//! uses the other to find out whether its final reads have returned all acknowledged writes yet.
+
+// RENAME-FILE history_checker
 
 use std::collections::BTreeMap;
 
@@ -17,66 +20,97 @@ use crate::{
     spec::workloads::{self, Function},
 };
 
-/// Checks the history of a workload other than keys, one event at a time.
+// RENAME Judge -> HistoryChecker
+/// Checks the history of a workload other than key-value, such as a queue or a bank, one event at a time.
+///
+/// Some procedures, such as a restore, may lose writes. Before such a loss, the run makes *retained reads*, whose
+/// results must survive it. They come in numbered groups, and each loss names the groups that apply to it.
 pub struct Judge {
+    /// Whether a number that `acquire` returns is a fencing token. Otherwise, it only means that the lease was granted.
     has_tokens: bool,
-    /// The checker of the crate `histories`. `None` after the end of the history.
+    /// The checker from the `histories` crate, or `None` after [`Self::conclude`].
     checker: Option<Checker>,
-    /// The open operation of each worker: its function, and the number of its group of reads if it shows what a loss of
-    /// writes must keep.
-    open: BTreeMap<u64, (Function, Option<u64>)>,
-    /// The groups of reads that show what a loss of writes must keep, by number. Each event has its sequence number.
-    /// Several losses may have to keep the same group.
-    kept: BTreeMap<u64, Vec<(Entry, u64)>>,
-    /// The number of the group of reads whose results the checker would keep if a loss came now.
-    current: Option<u64>,
+    /// The call in progress in each client process.
+    pending_calls: BTreeMap<u64, PendingCall>,
+    /// The history entries of the reads whose results must survive a loss of writes, by group number, each with its
+    /// event's sequence number. They are stored because several losses may refer to the same group.
+    retained_reads: BTreeMap<u64, Vec<(Entry, u64)>>,
+    /// The group in `retained_reads` that `checker` currently remembers, and would apply to the next loss of writes.
+    current_group: Option<u64>,
+    /// The time of the latest event.
     time_ns: i64,
-    judged: u64,
+    /// The number of results that were checked in the whole history. It is set when `checker` becomes `None`.
+    final_results_checked: u64,
 }
 
-/// An event that does not fit into the history.
+/// A call to a workload function that has not returned yet.
+struct PendingCall {
+    function: Function,
+    /// The number of the call's group, if it is a read whose result must survive a loss of writes.
+    retained_group: Option<u64>,
+}
+
+/// The reason why a workload's history cannot be checked.
 #[derive(Debug, thiserror::Error)]
 pub enum HistoryError {
+    /// An argument or a result is not valid JSON.
     #[error(transparent)]
     Json(#[from] serde_json::Error),
-    /// The line of the error is the number of an event, which would only confuse.
+    /// The `histories` crate rejected an event. The message omits the error's line number, which is really an event's
+    /// sequence number and would only confuse users.
     #[error("{}", match .0 { ReadError::Line { cause, .. } => cause.to_string(), other => other.to_string() })]
     Refused(ReadError),
+    /// The history was concluded twice.
     #[error("the history has ended before")]
     Ended,
 }
 
 impl Judge {
-    pub fn new(kind: Kind, table: &workloads::Promise) -> Self {
-        let mut promise = Promise::default();
-        promise.level = table.isolation;
-        promise.are_reads_fresh = table.is_linearizable;
-        (promise.delivers_once, promise.has_acknowledgements) = (table.is_once, table.has_acknowledgements);
-        (promise.allows_negative, promise.allows_lag) = (table.allows_negative, table.allows_lag);
-        promise.lease_ns = i64::try_from(table.ttl_ns).unwrap_or(i64::MAX);
-        let checker = Some(Checker::new(kind, &promise));
-        let has_tokens = table.has_tokens;
-        Self { has_tokens, checker, open: BTreeMap::new(), kept: BTreeMap::new(), current: None, time_ns: 0, judged: 0 }
+    /// Creates a checker for the guarantees that the workload's table in the system file declares.
+    pub fn new(kind: Kind, declared: &workloads::Promise) -> Self {
+        let mut guarantees = Promise::default();
+        guarantees.level = declared.isolation;
+        guarantees.are_reads_fresh = declared.is_linearizable;
+        guarantees.delivers_once = declared.is_once;
+        guarantees.has_acknowledgements = declared.has_acknowledgements;
+        guarantees.allows_negative = declared.allows_negative;
+        guarantees.allows_lag = declared.allows_lag;
+        guarantees.lease_ns = i64::try_from(declared.ttl_ns).unwrap_or(i64::MAX);
+
+        Self {
+            has_tokens: declared.has_tokens,
+            checker: Some(Checker::new(kind, &guarantees)),
+            pending_calls: BTreeMap::new(),
+            retained_reads: BTreeMap::new(),
+            current_group: None,
+            time_ns: 0,
+            final_results_checked: 0,
+        }
     }
 
-    /// Takes the event with the sequence number `seq`. Returns the first anomaly so far.
+    // RENAME on -> observe
+    /// Adds a call or its result to the history, and returns the first anomaly found so far. `seq` is the event's
+    /// sequence number. Key-value operations are ignored.
     pub fn on(&mut self, seq: u64, time_ns: u64, operation: &Operation) -> Result<Option<&Anomaly>, HistoryError> {
         let parse = |json: &str| serde_json::from_str::<Value>(json);
         let Some(checker) = &mut self.checker else { return Ok(None) };
         self.time_ns = time_ns.cast_signed();
-        let (entry, kept, copy) = match operation {
+
+        let (mut entry, retained_group, final_read_machine) = match operation {
             Operation::Calls { worker, function, value, copy, kept, .. } => {
-                self.open.insert(*worker, (*function, *kept));
-                if kept.is_some() && std::mem::replace(&mut self.current, *kept) != *kept {
+                self.pending_calls.insert(*worker, PendingCall { function: *function, retained_group: *kept });
+                if kept.is_some() && self.current_group != *kept {
+                    self.current_group = *kept;
                     checker.forget_kept();
                 }
-                let entry = Entry::new(process(*worker), Phase::Invoke, function.as_str(), parse(value)?);
-                (if kept.is_some() { entry.kept() } else { entry }, *kept, copy.as_deref())
+                let entry = Entry::new(process_id(*worker), Phase::Invoke, function.as_str(), parse(value)?);
+                let entry = if kept.is_some() { entry.kept() } else { entry };
+                (entry, *kept, copy.as_deref())
             }
             Operation::Returns { worker, answer, value, .. } => {
-                let Some((function, kept)) = self.open.remove(worker) else { return Ok(None) };
+                let Some(call) = self.pending_calls.remove(worker) else { return Ok(None) };
                 let value = match parse(value)? {
-                    Value::Integer(_) if function == Function::Acquire && !self.has_tokens => Value::Bool(true),
+                    Value::Integer(_) if call.function == Function::Acquire && !self.has_tokens => Value::Bool(true),
                     value => value,
                 };
                 let phase = match answer {
@@ -84,52 +118,65 @@ impl Judge {
                     Answer::Fail => Phase::Fail,
                     Answer::Info => Phase::Info,
                 };
-                (Entry::new(process(*worker), phase, function.as_str(), value), kept, None)
+                (Entry::new(process_id(*worker), phase, call.function.as_str(), value), call.retained_group, None)
             }
             _ => return Ok(None),
         };
-        kept.into_iter().for_each(|number| self.kept.entry(number).or_default().push((entry.clone(), seq)));
-        let entry = copy.into_iter().fold(entry, |entry, copy| entry.final_read_of(Value::Text(copy.into())));
+
+        if let Some(group) = retained_group {
+            self.retained_reads.entry(group).or_default().push((entry.clone(), seq));
+        }
+        if let Some(machine) = final_read_machine {
+            entry = entry.final_read_of(Value::Text(machine.into()));
+        }
         checker.push(entry.at(self.time_ns), seq).map_err(HistoryError::Refused)?;
         Ok(checker.anomalies().first())
     }
 
-    /// Excuses the loss of all writes except those that the groups of reads in `kept` have shown. Returns the first
-    /// anomaly.
-    pub fn allow_loss(&mut self, kept: &[u64]) -> Result<Option<&Anomaly>, HistoryError> {
+    /// Allows all writes so far to be lost, except those that were returned by the reads in `retained_groups`. Returns
+    /// the first anomaly found so far.
+    pub fn allow_loss(&mut self, retained_groups: &[u64]) -> Result<Option<&Anomaly>, HistoryError> {
         let Some(checker) = &mut self.checker else { return Ok(None) };
-        let current = self.current.take().filter(|number| kept.contains(number));
-        if current.is_none() {
+        let remembered_group = self.current_group.take().filter(|group| retained_groups.contains(group));
+        if remembered_group.is_none() {
             checker.forget_kept();
         }
-        // A read that shows what a loss must keep may be stale, so it may stand later in the history.
-        for (entry, seq) in
-            kept.iter().filter(|number| Some(**number) != current).filter_map(|it| self.kept.get(it)).flatten()
-        {
-            checker.push(entry.clone().at(self.time_ns), *seq).map_err(HistoryError::Refused)?;
+
+        // Replay the groups that the checker does not remember. These reads may be stale, so it is safe to add them to
+        // the history later than they happened.
+        for group in retained_groups.iter().filter(|group| Some(**group) != remembered_group) {
+            let Some(reads) = self.retained_reads.get(group) else { continue };
+            for (entry, seq) in reads {
+                checker.push(entry.clone().at(self.time_ns), *seq).map_err(HistoryError::Refused)?;
+            }
         }
+
         checker.allow_loss().map_err(HistoryError::Refused)?;
         Ok(checker.anomalies().first())
     }
 
-    /// Checks the whole history.
+    /// Ends the history, and checks it as a whole. Later events are ignored.
     pub fn conclude(&mut self) -> Result<Report, HistoryError> {
-        let report = self.checker.take().ok_or(HistoryError::Ended)?.finish().map_err(HistoryError::Refused)?;
-        self.judged = report.judged;
+        let checker = self.checker.take().ok_or(HistoryError::Ended)?;
+        let report = checker.finish().map_err(HistoryError::Refused)?;
+        self.final_results_checked = report.judged;
         Ok(report)
     }
 
-    /// Whether the final reads so far lack something that was acknowledged.
+    // RENAME lacks_something -> is_missing_acknowledged_write
+    /// Whether an acknowledged write is missing from the final reads so far. A lagging replica may still receive it.
     pub fn lacks_something(&self) -> bool {
         self.checker.as_ref().is_some_and(Checker::lacks_something)
     }
 
-    /// The number of results that were checked.
+    // RENAME judged -> results_checked
+    /// Returns the number of operation results that have been checked.
     pub fn judged(&self) -> u64 {
-        self.checker.as_ref().map_or(self.judged, Checker::judged)
+        self.checker.as_ref().map_or(self.final_results_checked, Checker::judged)
     }
 }
 
-fn process(worker: u64) -> Value {
+/// Converts the number of a client process to its identifier in the history.
+fn process_id(worker: u64) -> Value {
     Value::Integer(worker.cast_signed())
 }

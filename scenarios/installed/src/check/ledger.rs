@@ -1,7 +1,16 @@
-//! The values that each key may have, after the operations of all clients so far.
+//! Tracks which values each key may have, given the clients' operations so far.
 //!
-//! A key may have the value of a write unless an acknowledged write has replaced it, by beginning after its
-//! acknowledgement. A write without an answer may take effect at any later time.
+//! A key may hold the value of any write that has not been superseded. A write is superseded once another write both
+//! begins after its acknowledgement and is itself acknowledged. A write that gets no response may take effect at any
+//! later time, so it is never superseded.
+//!
+//! The `acknowledged` checker reports violations of these rules. The run has its own ledger, with which it decides
+//! which keys to read, and whether a replica still has to catch up.
+//!
+//! Operations are ordered by the sequence numbers of their events. An empty value stands for a key that does not exist.
+
+mod appends;
+mod values;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,91 +20,109 @@ use harness::{
     event::{Body, Header},
     system::State,
 };
-use serde_json::Value;
 
+pub use self::values::{contents, entries, parse_json, plain, quoted, short};
 use crate::{
     facts::{
-        Answer, Entries, Fact, Function, Operation,
+        Answer, Fact, Function, Operation,
         excuse::{Excuse, Excused},
         text,
     },
     spec::Installed,
 };
 
-/// Keys and their values, in the form of [`plain`].
+/// The keys in the system under test, with their values in the form that [`normalize_value`] returns.
 pub type Contents = BTreeMap<String, String>;
 
-/// The rule that a value breaks if no client has written it.
+/// The name of the rule that is violated if a key has a value that no client wrote, or whose write was refused.
 pub const INVENTED: &str = "invented";
 
-/// The rule that an acknowledged write stays in effect.
+/// The name of the rule that is violated if an acknowledged write is no longer in effect.
 pub const LOST_WRITE: &str = "lost-write";
 
-/// The rule for a key that exists although its removal was acknowledged.
+/// The name of the rule that is violated if a key exists although its removal was acknowledged.
 pub const LOST_REMOVAL: &str = "lost-removal";
 
-/// The writes of all keys.
+/// Records the clients' writes to every key, and decides whether a value that was read is consistent with them.
 #[derive(Default)]
 pub struct Ledger {
-    keys: BTreeMap<String, Key>,
-    open: BTreeMap<u64, Open>,
-    /// The contents before the first operation, if they are known.
-    first: Option<Contents>,
-    /// If `first` is unknown, the values that reads have found before any write gave them. An empty value stands for a
-    /// missing key.
-    found_first: Contents,
+    /// The state of every key that a client has operated on.
+    keys: BTreeMap<String, KeyState>,
+    /// The operations that have begun but not ended, by number.
+    pending: BTreeMap<u64, PendingOperation>,
+    /// The keys and values before the first operation, or `None` if they are unknown.
+    initial: Option<Contents>,
+    /// If `initial` is unknown, the first value read from each key that no client had written, which is assumed to be
+    /// its initial value. An empty value stands for a missing key.
+    inferred_initial: Contents,
+    /// Whether each read must see all writes that were acknowledged before it began.
     are_reads_fresh: bool,
-    /// Whether a procedure may have lost the contents from before the first operation.
-    may_lack_first: bool,
-    /// The number of reads that were checked.
-    pub reads: u64,
-    /// The events so far, if a sweep will ask for an earlier ledger.
+    /// Whether a procedure was allowed to lose the data that existed before the first operation.
+    may_have_lost_initial: bool,
+    /// The number of client reads whose result was checked.
+    pub reads_checked: u64,
+    /// All events except log lines since [`Ledger::keep_history`], or `None` if that was never called.
     history: Option<Vec<Event<Installed>>>,
 }
 
+/// The writes and appends that clients have made to one key.
 #[derive(Default)]
-struct Key {
-    values: BTreeMap<String, Written>,
-    /// Of the acknowledged writes, the one that began last.
-    latest: Option<Confirmed>,
-    /// The write that the last excused loss of writes had to keep.
-    kept: Option<Confirmed>,
-    /// The acknowledged appends, if any append has begun.
-    appends: Option<Vec<Confirmed>>,
-    /// The number of appends that the last excused loss of writes had to keep. They come first in `appends`.
-    kept_appends: usize,
-    /// The appends that may have taken effect.
+struct KeyState {
+    /// The writes and `cas` operations, grouped by the value that they store. Removals store the empty value.
+    writes: BTreeMap<String, WritesOfValue>,
+    /// The acknowledged write that began last. The key must not go back to a value that this write superseded.
+    latest: Option<AcknowledgedWrite>,
+    /// The write that had to survive the last procedure that was allowed to lose writes.
+    retained: Option<AcknowledgedWrite>,
+    /// The acknowledged appends, or `None` if no client has begun to append to this key.
+    appends: Option<Vec<AcknowledgedWrite>>,
+    /// The number of appends that had to survive the last excused loss of writes. They come first in `appends`.
+    retained_appends: usize,
+    /// The values of all appends that may have taken effect, which is all that were not refused.
     possible_appends: Vec<String>,
 }
 
-/// The writes of one value.
+/// Summarizes all writes that store the same value in the same key.
 #[derive(Default)]
-struct Written {
-    /// The number of writes of this value that have no answer yet, or never get one.
-    unknown: u64,
-    /// The event with which the first write of this value began.
-    began: u64,
-    /// The event of the last acknowledgement of this value.
-    confirmed: Option<u64>,
+struct WritesOfValue {
+    /// The number of these writes whose outcome is unknown, because they are pending or never got a response.
+    undecided: u64,
+    /// The sequence number of the event that began the first of these writes.
+    first_start_seq: u64,
+    /// The sequence number of the latest acknowledgement, if any of these writes was acknowledged.
+    last_ack_seq: Option<u64>,
 }
 
-/// An acknowledged write, with the events of its beginning and its end.
+impl WritesOfValue {
+    /// Returns the sequence number of the last event at which one of these writes may have taken effect. That is
+    /// `u64::MAX` if an outcome is unknown, and `None` if all of them were refused.
+    fn last_possible_effect(&self) -> Option<u64> {
+        if self.undecided > 0 { Some(u64::MAX) } else { self.last_ack_seq }
+    }
+}
+
+/// A write or an append that the system acknowledged, and so must not lose.
 #[derive(Clone)]
-struct Confirmed {
+struct AcknowledgedWrite {
     value: String,
-    began: u64,
-    ended: u64,
+    /// The sequence number of the request's event.
+    start_seq: u64,
+    /// The sequence number of the acknowledgement's event.
+    ack_seq: u64,
 }
 
-struct Open {
+/// A client's operation on a key that has begun but not ended.
+struct PendingOperation {
     function: Function,
     key: String,
+    /// The value to write or append. For a `cas`, this is the new value.
     value: String,
-    began: u64,
-    /// The latest acknowledged write when this operation began, if reads must be fresh. A read must not return an older
-    /// value.
-    latest: Option<Confirmed>,
-    /// Whether a procedure may have lost this write while its answer was on the way.
+    /// The sequence number of the request's event.
+    start_seq: u64,
+    /// If reads must be fresh, the key's latest acknowledged write when this operation began. A read must not return an
+    /// older value.
+    latest_at_start: Option<AcknowledgedWrite>,
+    /// Whether a procedure was allowed to lose writes while this one was pending. If so, its response proves nothing.
     may_be_lost: bool,
 }
 
@@ -105,329 +132,330 @@ impl State<Installed> for Ledger {
     }
 
     fn on(&mut self, event: &Event<Installed>) {
-        // The checker has a ledger of its own, which reports.
-        let _ = self.follow(event);
-        if let Some(history) = self.history.as_mut().filter(|_| !matches!(event.body, Body::Node(Fact::Log { .. }))) {
+        // The `acknowledged` checker has its own ledger, which reports the violations.
+        let _ = self.observe(event);
+        if let Some(history) = &mut self.history
+            && !matches!(event.body, Body::Node(Fact::Log { .. }))
+        {
             history.push(event.clone());
         }
     }
 }
 
-/// Returns the beginning of a message about a value that `machine` returned.
-fn place_on(machine: &str) -> String {
+/// Returns the words `on MACHINE`, which begin a message about a value that the machine returned.
+fn location_on(machine: &str) -> String {
     format!("on {machine}")
 }
 
 impl Ledger {
-    /// Takes an event. Checks it if it is the answer of a read.
-    pub fn follow(&mut self, event: &Event<Installed>) -> Judged {
-        if let Some(excuse) = Excuse::of(&event.body, Excused::Writes) {
-            self.may_lack_first |= excuse.kept.keys.is_none();
-            self.fall_back(&excuse.kept.keys.as_ref().map(contents).unwrap_or_default(), excuse.kept.adds_keys);
+    /// Updates the ledger with an event. If the event is the response to a read, also checks the value.
+    pub fn observe(&mut self, event: &Event<Installed>) -> Judged {
+        if let Some(excuse) = Excuse::from_event(&event.body, Excused::Writes) {
+            self.may_have_lost_initial |= excuse.kept.keys.is_none();
+            let retained = excuse.kept.keys.as_ref().map(contents).unwrap_or_default();
+            self.allow_loss(&retained, excuse.kept.adds_keys);
         }
+
         match &event.body {
             Body::Node(Fact::FirstContents { entries, are_reads_fresh }) => {
-                (self.first, self.are_reads_fresh) = (entries.as_ref().map(contents), *are_reads_fresh);
+                self.initial = entries.as_ref().map(contents);
+                self.are_reads_fresh = *are_reads_fresh;
                 Ok(())
             }
-            Body::Client(operation) => self.operate(event.seq, operation),
+            Body::Client(operation) => self.observe_operation(event.seq, operation),
             _ => Ok(()),
         }
     }
 
-    /// Keeps the events from now on, for [`Ledger::at`].
+    /// Starts to store events, so that [`Ledger::as_of`] can reconstruct earlier states. A sweep needs this, because it
+    /// checks the effect of a power loss at earlier points in the run.
     pub fn keep_history(&mut self) {
         self.history = Some(Vec::new());
     }
 
-    /// The ledger as it was at a time.
+    // RENAME at -> as_of
+    /// Reconstructs the ledger as it was at `time_ns`, from the events stored since [`Ledger::keep_history`].
     pub fn at(&self, time_ns: u64) -> Self {
         let mut earlier = Self::default();
-        self.history.iter().flatten().filter(|event| event.time_ns <= time_ns).for_each(|event| earlier.on(event));
+        for event in self.history.iter().flatten().filter(|event| event.time_ns <= time_ns) {
+            earlier.on(event);
+        }
         earlier
     }
 
-    /// Excuses a loss of writes. From now on, each key needs only its value in `kept`, or a later one. With `adds`, it
-    /// also needs the value that the last loss had to keep.
-    fn fall_back(&mut self, kept: &Contents, adds: bool) {
-        self.open.values_mut().for_each(|open| (open.latest, open.may_be_lost) = (None, true));
+    /// Allows the writes so far to be lost, as in a restore from a backup. From here on, each key only needs to have
+    /// its value from `retained`, or a later one. If `is_cumulative`, the data that had to survive the previous loss
+    /// must survive this one, too.
+    fn allow_loss(&mut self, retained: &Contents, is_cumulative: bool) {
+        for operation in self.pending.values_mut() {
+            operation.latest_at_start = None;
+            operation.may_be_lost = true;
+        }
+
         for (name, key) in &mut self.keys {
-            let value = kept.get(name).cloned().unwrap_or_default();
+            let value = retained.get(name).cloned().unwrap_or_default();
             if let Some(appends) = &mut key.appends {
-                let later = appends.split_off(if adds { key.kept_appends } else { 0 });
-                appends.extend(later.into_iter().filter(|append| value.contains(&append.value)));
-                key.kept_appends = appends.len();
+                let at_risk = appends.split_off(if is_cumulative { key.retained_appends } else { 0 });
+                appends.extend(at_risk.into_iter().filter(|append| value.contains(&append.value)));
+                key.retained_appends = appends.len();
             }
-            let written = key.values.get(&value).filter(|_| !value.is_empty());
-            let events = written.map(|written| (written.began, written.confirmed.unwrap_or(written.began)));
-            let values =
-                [key.kept.take().filter(|_| adds), events.map(|(began, ended)| Confirmed { value, began, ended })];
-            key.kept = values.into_iter().flatten().max_by_key(|write| write.began);
-            key.latest.clone_from(&key.kept);
+
+            let previously_retained = if is_cumulative { key.retained.take() } else { None };
+            let newly_retained = match key.writes.get(&value) {
+                Some(writes) if !value.is_empty() => Some(AcknowledgedWrite {
+                    value,
+                    start_seq: writes.first_start_seq,
+                    ack_seq: writes.last_ack_seq.unwrap_or(writes.first_start_seq),
+                }),
+                _ => None,
+            };
+            let candidates = [previously_retained, newly_retained];
+            key.retained = candidates.into_iter().flatten().max_by_key(|write| write.start_seq);
+            key.latest.clone_from(&key.retained);
         }
     }
 
-    fn operate(&mut self, seq: u64, operation: &Operation) -> Judged {
+    /// Records the start or the end of an operation on a key, and checks the result of a read. `seq` is the event's
+    /// sequence number.
+    fn observe_operation(&mut self, seq: u64, operation: &Operation) -> Judged {
         match operation {
             Operation::Begins { number, function, key, value } => {
-                let key = text(&parsed(key));
-                let value = parsed(value);
-                let value = plain(&text(if *function == Function::Cas { &value[1] } else { &value }));
-                let known = self.keys.entry(key.clone()).or_default();
-                match function {
-                    Function::Write | Function::Cas => {
-                        known
-                            .values
-                            .entry(value.clone())
-                            .or_insert(Written { began: seq, ..<_>::default() })
-                            .unknown += 1;
-                    }
-                    Function::Append => {
-                        known.appends.get_or_insert_default();
-                        known.possible_appends.push(value.clone());
-                    }
-                    Function::Read => {}
-                }
-                let latest = known.latest.clone().filter(|_| self.are_reads_fresh);
-                self.open
-                    .insert(*number, Open { function: *function, key, value, began: seq, latest, may_be_lost: false });
-                Ok(())
+                self.begin_operation(seq, *number, *function, key, value);
             }
-            Operation::Ends { number, answer, value, .. } => match self.open.remove(number) {
-                Some(read) if read.function == Function::Read && *answer == Answer::Ok => {
-                    if self.keys[&read.key].appends.is_some() {
-                        return Ok(());
-                    }
-                    self.reads += 1;
-                    let found = plain(&text(&parsed(value)));
-                    // A copy that lags may lack a key of the set-up.
-                    let is_telling = self.first.is_none() && (self.are_reads_fresh || !found.is_empty());
-                    if is_telling && !self.keys[&read.key].values.contains_key(&found) {
-                        self.found_first.entry(read.key.clone()).or_insert_with(|| found.clone());
-                    }
-                    self.compare(&read.key, &found, read.latest.as_ref(), "in a read")
+            Operation::Ends { number, answer, value, .. } => {
+                let Some(pending) = self.pending.remove(number) else { return Ok(()) };
+                match (pending.function, answer) {
+                    (Function::Read, Answer::Ok) => return self.check_read(&pending, value),
+                    (Function::Read, _) => {}
+                    // The write stays undecided, so it may or may not be in effect from now on.
+                    _ if *answer == Answer::Info || pending.may_be_lost => {}
+                    _ => self.finish_write(pending, (*answer == Answer::Ok).then_some(seq)),
                 }
-                Some(write) if write.function != Function::Read && *answer != Answer::Info && !write.may_be_lost => {
-                    self.settle(write, (*answer == Answer::Ok).then_some(seq));
-                    Ok(())
-                }
-                _ => Ok(()),
-            },
-            Operation::Calls { .. } | Operation::Returns { .. } => Ok(()),
+            }
+            Operation::Calls { .. } | Operation::Returns { .. } => {}
         }
+        Ok(())
     }
 
-    /// Notes the answer to a write. `confirmed` is the event that acknowledges it, or `None` if it was refused.
-    fn settle(&mut self, Open { function, key, value, began, .. }: Open, confirmed: Option<u64>) {
+    /// Records that the operation `number` is pending. If it is a write, the key may have its value from here on.
+    fn begin_operation(&mut self, seq: u64, number: u64, function: Function, key_json: &str, argument_json: &str) {
+        let key = text(&parse_json(key_json));
+        let argument = parse_json(argument_json);
+        let value = plain(&text(if function == Function::Cas { &argument[1] } else { &argument }));
+
+        let state = self.keys.entry(key.clone()).or_default();
+        match function {
+            Function::Write | Function::Cas => {
+                let first_write = WritesOfValue { first_start_seq: seq, ..WritesOfValue::default() };
+                state.writes.entry(value.clone()).or_insert(first_write).undecided += 1;
+            }
+            Function::Append => {
+                state.appends.get_or_insert_default();
+                state.possible_appends.push(value.clone());
+            }
+            Function::Read => {}
+        }
+
+        let latest_at_start = if self.are_reads_fresh { state.latest.clone() } else { None };
+        let operation = PendingOperation { function, key, value, start_seq: seq, latest_at_start, may_be_lost: false };
+        self.pending.insert(number, operation);
+    }
+
+    /// Checks the value that a client's read returned. Reads of a key that clients append to are not checked here.
+    fn check_read(&mut self, read: &PendingOperation, result_json: &str) -> Judged {
+        let key = &self.keys[&read.key];
+        if key.appends.is_some() {
+            return Ok(());
+        }
+        self.reads_checked += 1;
+        let found = plain(&text(&parse_json(result_json)));
+
+        // A lagging replica may lack a key that the setup wrote, so a stale read does not show that it was missing.
+        let may_show_initial_value = self.initial.is_none() && (self.are_reads_fresh || !found.is_empty());
+        if may_show_initial_value && !key.writes.contains_key(&found) {
+            self.inferred_initial.entry(read.key.clone()).or_insert_with(|| found.clone());
+        }
+
+        self.check_value(&read.key, &found, read.latest_at_start.as_ref(), "in a read")
+    }
+
+    /// Records the definite outcome of a write, a `cas` or an append. `ack_seq` is the sequence number of its
+    /// acknowledgement, or `None` if it was refused.
+    fn finish_write(&mut self, operation: PendingOperation, ack_seq: Option<u64>) {
+        let PendingOperation { function, key, value, start_seq, .. } = operation;
         let key = self.keys.get_mut(&key).expect("the write has begun");
-        let write = confirmed.map(|ended| Confirmed { value: value.clone(), began, ended });
+        let acknowledged = ack_seq.map(|ack_seq| AcknowledgedWrite { value: value.clone(), start_seq, ack_seq });
+
         if function == Function::Append {
-            let refused = key.possible_appends.iter().rposition(|known| write.is_none() && *known == value);
-            refused.into_iter().for_each(|at| drop(key.possible_appends.swap_remove(at)));
-            return key.appends.get_or_insert_default().extend(write);
+            if let Some(append) = acknowledged {
+                key.appends.get_or_insert_default().push(append);
+            } else if let Some(index) = key.possible_appends.iter().rposition(|possible| *possible == value) {
+                key.possible_appends.swap_remove(index);
+            }
+            return;
         }
-        let written = key.values.get_mut(&value).expect("the write has begun");
-        written.unknown -= 1;
-        written.confirmed = confirmed.or(written.confirmed);
-        if write.is_some() && key.latest.as_ref().is_none_or(|latest| latest.began < began) {
-            key.latest = write;
+
+        let writes = key.writes.get_mut(&value).expect("the write has begun");
+        writes.undecided -= 1;
+        if acknowledged.is_some() {
+            writes.last_ack_seq = ack_seq;
+            if key.latest.as_ref().is_none_or(|latest| latest.start_seq < start_seq) {
+                key.latest = acknowledged;
+            }
         }
     }
 
-    /// The keys of all operations, and those that were there before.
+    /// Returns every key that a client has operated on, or that is known to have existed before the first operation.
     pub fn keys(&self) -> BTreeSet<&str> {
-        self.keys.keys().chain(self.first.iter().flat_map(Contents::keys)).map(String::as_str).collect()
+        self.keys.keys().chain(self.initial.iter().flat_map(Contents::keys)).map(String::as_str).collect()
     }
 
-    /// The key of the operation with this number, until it ends.
-    pub fn key_of(&self, operation: u64) -> Option<&str> {
-        self.open.get(&operation).map(|open| open.key.as_str())
+    /// Returns the key of the operation with this number, or `None` if that operation is not pending.
+    pub fn pending_key(&self, number: u64) -> Option<&str> {
+        self.pending.get(&number).map(|operation| operation.key.as_str())
     }
 
-    /// Whether a change of this key has begun, and not ended.
+    // RENAME is_open -> has_pending_write
+    /// Whether a write, a removal, a `cas` or an append to `key` has begun but not ended.
     pub fn is_open(&self, key: &str) -> bool {
-        self.open.values().any(|open| open.function != Function::Read && open.key == key)
+        self.pending.values().any(|operation| operation.function != Function::Read && operation.key == key)
     }
 
-    /// Whether a key has an acknowledged value, or one of the set-up, and no removal may be under way.
+    /// Whether the key `name` is certain to exist: it has an acknowledged or an initial value, and no removal with an
+    /// unknown outcome can have deleted it.
     pub fn must_exist(&self, name: &str) -> bool {
         let key = self.keys.get(name);
-        let is_first = !self.may_lack_first && self.first.as_ref().is_some_and(|first| first.contains_key(name));
-        let has_value = key.and_then(|key| key.latest.as_ref()).map_or(is_first, |latest| !latest.value.is_empty());
-        has_value && key.and_then(|key| key.values.get("")).is_none_or(|removals| removals.unknown == 0)
+        let has_value = match key.and_then(|key| key.latest.as_ref()) {
+            Some(latest) => !latest.value.is_empty(),
+            None => self.surviving_initial_value(name).is_some(),
+        };
+        let removals = key.and_then(|key| key.writes.get(""));
+        has_value && removals.is_none_or(|removals| removals.undecided == 0)
     }
 
-    /// The contents before the first operation, if they are known.
+    /// Returns the value that the key `name` is known to have had before the first operation, unless a procedure was
+    /// allowed to lose it.
+    fn surviving_initial_value(&self, name: &str) -> Option<&String> {
+        if self.may_have_lost_initial {
+            return None;
+        }
+        self.initial.as_ref()?.get(name)
+    }
+
+    // RENAME first -> initial_contents
+    /// Returns the keys and values from before the first operation, or `None` if they are unknown.
     pub fn first(&self) -> Option<&Contents> {
-        self.first.as_ref()
+        self.initial.as_ref()
     }
 
-    /// The keys that had a value before the first operation, as far as that is known.
-    pub fn first_values(&self) -> impl Iterator<Item = (&String, &String)> {
-        self.first.as_ref().unwrap_or(&self.found_first).iter().filter(|(_, value)| !value.is_empty())
+    /// Returns the keys that existed before the first operation, with their values. If the initial contents are
+    /// unknown, returns those inferred from reads so far.
+    pub fn initial_values(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.initial.as_ref().unwrap_or(&self.inferred_initial).iter().filter(|(_, value)| !value.is_empty())
     }
 
-    /// Whether a value with a line break was written.
+    // RENAME has_long_value -> has_multiline_value
+    /// Whether a client has tried to write a value that contains a line break.
     pub fn has_long_value(&self) -> bool {
-        self.keys.values().any(|key| key.values.keys().any(|value| value.contains('\n')))
+        self.keys.values().any(|key| key.writes.keys().any(|value| value.contains('\n')))
     }
 
-    /// Checks each key of the contents that a machine has returned. Checks nothing if the client prints no operations,
-    /// because such a client checks its own data.
+    // RENAME judge -> check_contents
+    /// Checks the full contents that `machine` returned, and returns a result for every key that it has or should have.
+    /// Returns nothing if the client reports no operations, because such a client checks its own data.
     pub fn judge(&self, found: &Contents, machine: &str) -> Vec<(String, Judged)> {
         if self.keys.is_empty() {
             return Vec::new();
         }
-        let place = place_on(machine);
+
+        let location = location_on(machine);
         let mut keys = self.keys();
         keys.extend(found.keys().map(String::as_str));
-        keys.into_iter().map(|key| (key.to_owned(), self.judge_at(found, key, &place))).collect()
+        keys.into_iter().map(|key| (key.to_owned(), self.check_key_at(found, key, &location))).collect()
     }
 
-    /// Checks the value that `found` has for a single key. A violation's message names `machine`.
-    pub fn judge_key(&self, found: &Contents, name: &str, machine: &str) -> Judged {
-        self.judge_at(found, name, &place_on(machine))
+    /// Checks the value of the key `name` in the contents that `machine` returned.
+    pub fn check_key(&self, found: &Contents, name: &str, machine: &str) -> Judged {
+        self.check_key_at(found, name, &location_on(machine))
     }
 
-    /// Checks the value that `found` has for a single key. A violation's message begins with `place`.
-    fn judge_at(&self, found: &Contents, name: &str, place: &str) -> Judged {
+    /// Checks the value of the key `name` in `found` against all writes so far. `location`, such as `on db`, begins the
+    /// message of a violation.
+    fn check_key_at(&self, found: &Contents, name: &str, location: &str) -> Judged {
         let key = self.keys.get(name);
-        let found = found.get(name).map_or("", String::as_str);
-        let latest = key.and_then(|key| key.latest.as_ref());
-        match key.and_then(|key| Some((key, key.appends.as_ref()?))) {
-            Some((key, appends)) => {
-                let first = self.first.as_ref().map(|first| first.get(name).map_or("", String::as_str));
-                key.compare_appends(name, appends, first, found, place)
-            }
-            None => self.compare(name, found, latest, place).and_then(|()| self.keeps_first(name, found, place)),
+        let value = found.get(name).map_or("", String::as_str);
+        if let Some(key) = key
+            && let Some(appends) = &key.appends
+        {
+            let initial = self.initial.as_ref().map(|initial| initial.get(name).map_or("", String::as_str));
+            return key.check_appends(name, appends, initial, value, location);
         }
+
+        self.check_value(name, value, key.and_then(|key| key.latest.as_ref()), location)?;
+        self.check_initial_key_exists(name, value, location)
     }
 
-    /// A key that was there at first must still exist, unless a client may have removed it.
-    fn keeps_first(&self, name: &str, found: &str, place: &str) -> Judged {
-        let removals = self.keys.get(name).and_then(|key| key.values.get(""));
-        let first = self.first.as_ref().and_then(|first| first.get(name));
-        let Some(first) = first.filter(|_| found.is_empty() && removals.is_none() && !self.may_lack_first) else {
+    /// Reports a lost write if a key that existed before the first operation is missing, although no client tried to
+    /// remove it and no procedure was allowed to lose it.
+    fn check_initial_key_exists(&self, name: &str, found: &str, location: &str) -> Judged {
+        let Some(initial) = self.surviving_initial_value(name) else { return Ok(()) };
+        let may_be_removed = self.keys.get(name).is_some_and(|key| key.writes.contains_key(""));
+        if !found.is_empty() || may_be_removed {
             return Ok(());
-        };
+        }
+
         let name = quoted(name);
-        let first = quoted(first);
-        Err(Violation::new(LOST_WRITE, format!("{place}, {name} does not exist, although it was {first} at first")))
+        let initial = quoted(initial);
+        let detail = format!("{location}, {name} does not exist, although it was {initial} at first");
+        Err(Violation::new(LOST_WRITE, detail))
     }
 
-    /// Checks a value of a key. It must not be older than `latest`.
-    fn compare(&self, name: &str, found: &str, latest: Option<&Confirmed>, place: &str) -> Judged {
-        let written = self.keys.get(name).and_then(|key| key.values.get(found));
-        let first = self.first.as_ref().unwrap_or(&self.found_first).get(name);
-        let is_first = found.is_empty() || first.map_or(self.first.is_none() && written.is_none(), |old| old == found);
-        // The last event after which a write may have given the key this value.
-        let until = written.and_then(|written| if written.unknown > 0 { Some(u64::MAX) } else { written.confirmed });
+    /// Checks that `found` is a value that the key `name` may have had, and that the write `latest` has not superseded
+    /// it. `location` begins the message of a violation.
+    fn check_value(&self, name: &str, found: &str, latest: Option<&AcknowledgedWrite>, location: &str) -> Judged {
+        let writes = self.keys.get(name).and_then(|key| key.writes.get(found));
+        let matches_initial = match self.initial.as_ref().unwrap_or(&self.inferred_initial).get(name) {
+            Some(initial) => initial == found,
+            // If the initial contents are unknown, any value that no client wrote may be the initial one.
+            None => self.initial.is_none() && writes.is_none(),
+        };
         let name = quoted(name);
         let value = short(found);
-        let Some(until) = until.or(is_first.then_some(0)) else {
-            let why = if written.is_some() { "whose write was refused" } else { "which no client has written" };
-            return Err(Violation::new(INVENTED, format!("{place}, {name} is {value}, {why}")));
-        };
-        let Some(lost) = latest.filter(|latest| latest.began > until) else { return Ok(()) };
-        let (rule, detail) = match (short(&lost.value), lost.value.is_empty(), found.is_empty()) {
-            (_, true, _) => (LOST_REMOVAL, format!("is {value}, although its removal was acknowledged")),
-            (lost, _, true) => (LOST_WRITE, format!("does not exist, although {lost} was acknowledged")),
-            (lost, ..) => (LOST_WRITE, format!("is {value}, although the later value {lost} was acknowledged")),
-        };
-        Err(Violation::new(rule, format!("{place}, {name} {detail}")).against(lost.ended, "this is what is lost"))
-    }
-}
 
-impl Key {
-    /// Each acknowledged append that no write can have replaced must be a part of the value, and nothing else.
-    ///
-    /// Systems join appends in their own ways. So this counts letters and digits, and ignores order and separators.
-    fn compare_appends(
-        &self,
-        name: &str,
-        appends: &[Confirmed],
-        first: Option<&str>,
-        found: &str,
-        place: &str,
-    ) -> Judged {
-        let end = |written: &Written| if written.unknown > 0 { u64::MAX } else { written.confirmed.unwrap_or(0) };
-        let replaced_until = self.values.values().map(end).max().unwrap_or(0);
-        let name = quoted(name);
-        let mut left = letters([found]);
-        for append in appends.iter().filter(|append| append.began > replaced_until) {
-            if !found.contains(&append.value) || !take(&mut left, &append.value) {
-                let detail = format!(
-                    "{place}, {name} lacks an append that was acknowledged, at or before {}",
-                    quoted(&append.value)
-                );
-                return Err(Violation::new(LOST_WRITE, detail).against(append.ended, "this is what is lost"));
+        // The last event at which the key may have received this value.
+        let written_until = match writes.and_then(WritesOfValue::last_possible_effect) {
+            Some(seq) => seq,
+            None if found.is_empty() || matches_initial => 0,
+            None => {
+                let why = if writes.is_some() { "whose write was refused" } else { "which no client has written" };
+                return Err(Violation::new(INVENTED, format!("{location}, {name} is {value}, {why}")));
             }
-        }
-        let given = self.possible_appends.iter().chain(self.values.keys()).map(String::as_str);
-        if first.is_some() && !take(&mut letters(given.chain(first)), found) {
-            return Err(Violation::new(INVENTED, format!("{place}, {name} has more than the clients have appended")));
-        }
-        Ok(())
+        };
+        let Some(lost) = latest.filter(|latest| latest.start_seq > written_until) else { return Ok(()) };
+
+        let lost_value = short(&lost.value);
+        let (rule, detail) = if lost.value.is_empty() {
+            (LOST_REMOVAL, format!("is {value}, although its removal was acknowledged"))
+        } else if found.is_empty() {
+            (LOST_WRITE, format!("does not exist, although {lost_value} was acknowledged"))
+        } else {
+            (LOST_WRITE, format!("is {value}, although the later value {lost_value} was acknowledged"))
+        };
+        Err(Violation::new(rule, format!("{location}, {name} {detail}")).against(lost.ack_seq, "this is what is lost"))
     }
-}
-
-/// How often some texts have each letter and digit.
-fn letters<'a>(texts: impl IntoIterator<Item = &'a str>) -> BTreeMap<char, u64> {
-    let mut counts = BTreeMap::new();
-    texts.into_iter().flat_map(str::chars).for_each(|c| *counts.entry(c).or_default() += 1);
-    counts
-}
-
-/// Subtracts the letters and digits of a text from `counts`. Returns false if some are missing.
-fn take(counts: &mut BTreeMap<char, u64>, text: &str) -> bool {
-    let take = |c| counts.get_mut(&c).filter(|count| **count > 0).map(|count| *count -= 1).is_some();
-    text.chars().filter(|c| c.is_alphanumeric()).all(take)
-}
-
-/// A value in the form in which values are compared. It has no spaces at its ends, and JSON has none at all. An empty
-/// one stands for a key that does not exist.
-pub fn plain(value: &str) -> String {
-    let value = value.trim();
-    let json = Some(value).filter(|value| value.starts_with(['[', '{'])).and_then(|value| value.parse::<Value>().ok());
-    json.map_or_else(|| value.to_owned(), |json| json.to_string())
-}
-
-/// The contents in a fact.
-pub fn contents(entries: &Entries) -> Contents {
-    entries.iter().map(|(key, value)| (text(&parsed(key)), plain(&text(&parsed(value))))).collect()
-}
-
-/// Converts contents to the form that a fact carries, in which keys and values are JSON.
-pub fn entries(contents: &Contents) -> Entries {
-    contents.iter().map(|(key, value)| (quoted(key).into(), quoted(value).into())).collect()
-}
-
-fn parsed(json: &str) -> Value {
-    json.parse().unwrap_or_default()
-}
-
-/// A value as messages show it: a long one has only its beginning.
-pub fn short(value: &str) -> String {
-    const SHOWN: usize = 60;
-    match value.char_indices().nth(SHOWN) {
-        Some((end, _)) => format!("{}… ({} bytes)", quoted(&value[..end]), value.len()),
-        None => quoted(value),
-    }
-}
-
-/// A text in quotes, with escapes for control characters.
-pub fn quoted(text: &str) -> String {
-    Value::from(text).to_string()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// Follows operations on the key `k`: `w1=a` begins write 1, `a1=a` an append, `c1=a` a cas and `r1` a read.
-    /// `ok1`, `ok1=a`, `fail1` and `info1` end it. Returns the rule that a read breaks, or else `found` at the end.
-    fn rule(script: &str, found: &str) -> Option<String> {
-        let mut ledger = Ledger { first: Some(Contents::new()), are_reads_fresh: true, ..Ledger::default() };
+    /// Runs a script of operations on the key `k`, and returns the rule that a read violates. If none does, checks
+    /// `found` as the final value, or as `KEY=VALUE` for another key.
+    ///
+    /// In the script, `w1=a` begins write number 1, `a1=a` an append, `c1=a` a `cas` and `r1` a read. `ok1`, `ok1=a`,
+    /// `fail1` and `info1` end operation 1.
+    fn violated_rule(script: &str, found: &str) -> Option<String> {
+        let mut ledger = Ledger { initial: Some(Contents::new()), are_reads_fresh: true, ..Ledger::default() };
         for (seq, word) in (1..).zip(script.split(' ')) {
             let (head, value) = word.split_once('=').map_or((word, "null".into()), |(head, text)| (head, quoted(text)));
             let (kind, number) = head.split_at(head.len() - 1);
@@ -443,18 +471,19 @@ mod tests {
                 "fail" => ends(Answer::Fail, value),
                 _ => ends(Answer::Info, value),
             };
-            if let Err(violation) = ledger.operate(seq, &operation) {
+            if let Err(violation) = ledger.observe_operation(seq, &operation) {
                 return Some(format!("read: {}", violation.rule));
             }
         }
-        let found = found.split_once('=').unwrap_or(("k", found));
-        let judged = ledger.judge(&Contents::from([(found.0.to_owned(), found.1.to_owned())]), "db");
-        judged.into_iter().find_map(|(_, judged)| judged.err()).map(|violation| violation.rule)
+
+        let (key, value) = found.split_once('=').unwrap_or(("k", found));
+        let results = ledger.judge(&Contents::from([(key.to_owned(), value.to_owned())]), "db");
+        results.into_iter().find_map(|(_, result)| result.err()).map(|violation| violation.rule)
     }
 
     #[test]
-    fn a_key_has_a_value_that_no_confirmed_write_has_replaced() {
-        for (script, found, wanted) in [
+    fn a_key_has_a_value_that_no_acknowledged_write_has_replaced() {
+        for (script, found, expected) in [
             ("w1=a ok1 w2=b ok2", "b", None),
             ("w1=a ok1 w2=b ok2", "a", Some("lost-write")),
             ("w1=a ok1 w2=b ok2", "", Some("lost-write")),
@@ -479,7 +508,7 @@ mod tests {
             ("w1=a r2 ok1 ok2", "a", None),
             ("r1 ok1=a", "", Some("read: invented")),
         ] {
-            assert_eq!(rule(script, found).as_deref(), wanted, "{script}, then `{found}`");
+            assert_eq!(violated_rule(script, found).as_deref(), expected, "{script}, then `{found}`");
         }
     }
 }

@@ -1,75 +1,95 @@
-//! The keys that each machine has by itself, if some machines hold only a part of the data.
+//! Tracks which machine stores which key in a sharded system, where nodes set `stores = "part"`.
 //!
-//! The checkers compare whole copies, so the run fills the gaps of each part from the other parts. Reports must still
-//! name the machine that really has a value, and the key `copies` counts these machines.
+//! The checkers compare complete data sets, so the run fills in the keys that a shard lacks from the other shards. This
+//! module keeps the data as each machine returned it. Reports need that to name the machine that a value really came
+//! from, and so does the `copies` setting, which says how many machines must store each key.
+
+// RENAME-FILE shards
 
 use harness::check::{Judged, Violation};
 
 use super::ledger::{Contents, Ledger, contents, quoted, short};
 use crate::facts::{Entries, Fact};
 
-/// The rule that a key breaks if too few machines have it.
+/// The name of the rule that is violated if fewer machines store a key than the `copies` setting requires.
 pub const LOST_COPY: &str = "lost-copy";
 
-/// The name in reports for a key that no part has.
-pub const ALL_PARTS: &str = "all parts together";
+/// Stands in for a machine name in messages about a key that no single shard is responsible for, such as a key that all
+/// shards lack.
+pub const ALL_SHARDS: &str = "all parts together";
 
-/// The machines with their own keys.
+// RENAME Parts -> Shards
+/// The keys that each machine of a sharded system returned, before the shards were merged. Empty for other systems.
 #[derive(Default)]
 pub struct Parts {
-    parts: Vec<(String, Contents)>,
-    whole: Vec<(String, Contents)>,
-    /// The number of machines that must have each key.
-    copies: u64,
+    /// The name and the data of each machine that stores only some of the keys.
+    shards: Vec<(String, Contents)>,
+    /// The name and the data of each machine that stores all keys.
+    full_replicas: Vec<(String, Contents)>,
+    /// The number of machines that must store each key, or 0 if that is not checked.
+    required_replicas: u64,
 }
 
 impl Parts {
+    // RENAME of -> from_fact
+    /// Reads the machines' data from a `parts` fact. Returns `None` for any other fact.
     pub fn of(fact: &Fact) -> Option<Self> {
         let Fact::Parts { parts, whole, copies } = fact else { return None };
-        let read = |all: &[(String, Entries)]| all.iter().map(|(name, own)| (name.clone(), contents(own))).collect();
-        Some(Self { parts: read(parts), whole: read(whole), copies: *copies })
+        let parse = |machines: &[(String, Entries)]| {
+            machines.iter().map(|(name, entries)| (name.clone(), contents(entries))).collect()
+        };
+        Some(Self { shards: parse(parts), full_replicas: parse(whole), required_replicas: *copies })
     }
 
+    /// Whether no shard was read, as in a system that is not sharded.
     pub fn is_empty(&self) -> bool {
-        self.parts.is_empty()
+        self.shards.is_empty()
     }
 
-    fn all(&self) -> impl Iterator<Item = &(String, Contents)> {
-        self.parts.iter().chain(&self.whole)
+    /// Returns the name and the data of every machine: first the shards, then the full replicas.
+    fn machines(&self) -> impl Iterator<Item = &(String, Contents)> {
+        self.shards.iter().chain(&self.full_replicas)
     }
 
-    /// Returns the machine that has supplied the value of a key in the filled copy of `machine`. If `machine` holds a
-    /// part without the key, that is the last part that has it.
-    pub fn place<'a>(&'a self, machine: &'a str, key: &str) -> &'a str {
-        if self.parts.iter().all(|(name, own)| name != machine || own.contains_key(key)) {
+    /// Returns the machine that supplied the value of `key` in the merged data of `machine`.
+    ///
+    /// That is `machine` itself, unless it is a shard that lacks the key. Then it is the last shard that stores the
+    /// key, or [`ALL_SHARDS`] if none does.
+    pub fn source_machine<'a>(&'a self, machine: &'a str, key: &str) -> &'a str {
+        let is_shard_without_key = self.shards.iter().any(|(name, data)| name == machine && !data.contains_key(key));
+        if !is_shard_without_key {
             return machine;
         }
-        self.parts.iter().rfind(|(_, own)| own.contains_key(key)).map_or(ALL_PARTS, |(name, _)| name)
+        self.shards.iter().rfind(|(_, data)| data.contains_key(key)).map_or(ALL_SHARDS, |(name, _)| name)
     }
 
-    /// Says what the machines other than `place` have for a key.
-    pub fn of_others(&self, key: &str, place: &str) -> String {
-        let others = self.all().filter(|(name, _)| name != place);
-        others.filter_map(|(name, own)| Some(format!("; {name} has {}", short(own.get(key)?)))).collect()
+    /// Returns a clause such as `; db-2 has "v1"` for each machine other than `machine` that stores `key`.
+    pub fn describe_other_machines(&self, key: &str, machine: &str) -> String {
+        let others = self.machines().filter(|(name, _)| name != machine);
+        others.filter_map(|(name, data)| Some(format!("; {name} has {}", short(data.get(key)?)))).collect()
     }
 
-    /// Returns the keys that must exist and that some machine has, but fewer machines than `copies` demands.
+    // RENAME scarce_keys -> under_replicated_keys
+    /// Returns the keys that must exist, and that at least one machine stores, but fewer than `copies` requires.
     pub fn scarce_keys<'a>(&'a self, ledger: &'a Ledger) -> impl Iterator<Item = &'a str> {
-        let is_scarce = |key: &&str| (1..self.copies).contains(&(self.holders(key).count() as u64));
-        ledger.keys().into_iter().filter(is_scarce).filter(|key| ledger.must_exist(key))
+        let is_under_replicated = |key: &&str| {
+            let replicas = self.machines_with_key(key).count() as u64;
+            (1..self.required_replicas).contains(&replicas)
+        };
+        ledger.keys().into_iter().filter(is_under_replicated).filter(|key| ledger.must_exist(key))
     }
 
-    fn holders(&self, key: &str) -> impl Iterator<Item = &str> {
-        self.all().filter(move |(_, own)| own.contains_key(key)).map(|(name, _)| &name[..])
+    /// Returns the names of the machines that store `key`.
+    fn machines_with_key(&self, key: &str) -> impl Iterator<Item = &str> {
+        self.machines().filter(move |(_, data)| data.contains_key(key)).map(|(name, _)| name.as_str())
     }
 
-    pub fn judge_copies(&self, ledger: &Ledger) -> Judged {
+    /// Returns a `lost-copy` violation for the first key that is stored on too few machines.
+    pub fn check_replica_counts(&self, ledger: &Ledger) -> Judged {
         let Some(key) = self.scarce_keys(ledger).next() else { return Ok(()) };
-        let holders = self.holders(key).collect::<Vec<_>>().join(" and ");
-        let copies = self.copies;
-        Err(Violation::new(
-            LOST_COPY,
-            format!("{} is only on {holders}, although it needs {copies} copies", quoted(key)),
-        ))
+        let machines = self.machines_with_key(key).collect::<Vec<_>>().join(" and ");
+        let required = self.required_replicas;
+        let detail = format!("{} is only on {machines}, although it needs {required} copies", quoted(key));
+        Err(Violation::new(LOST_COPY, detail))
     }
 }

@@ -1,11 +1,18 @@
-//! Compares two answers to an invariant with `survives`, line by line.
+//! Compares the outputs of a `survives` invariant, line by line and ignoring order.
 //!
-//! The first word of a line is its *kind*, which fingerprints have. The first two words are its *key*, which pairs a
-//! lost line with the one in its place. A last word `until=SECONDS` is a deadline, from which the line may be missing.
+//! The invariant's command dumps the system's state, which must be the same before and after a fault. A line such as
+//! `job 2-1 owner=w1 until=1798675200` has these parts:
+//!
+//! * The first word is its *kind*, which goes into the fingerprint.
+//! * The first two words are its *key*, which pairs a missing line with the one that replaced it.
+//! * An optional last word `until=SECONDS` is its expiry time, after which the line may be missing.
 
 mod varying;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Bound,
+};
 
 use harness::{cli::output::counted, event::path_matches, verdict::normal};
 
@@ -16,232 +23,305 @@ use crate::{
     last_words::shown,
 };
 
-/// Stands before the deadline of a line.
-const UNTIL: &str = " until=";
+/// Separates a line of state from its expiry time.
+const EXPIRY_PREFIX: &str = " until=";
 
-/// The earliest deadline, in 2001. Dumps print `-1` or `0` for lines that have none.
-const UNTIL_MIN: f64 = 1e9;
+/// The earliest valid expiry time, as a Unix timestamp in 2001. Lines with a smaller one never expire, because dumps
+/// print `-1` or `0` for that.
+const EXPIRY_MIN: f64 = 1e9;
 
-/// The longest kind. A line without spaces is one word.
-const KIND_MAX: usize = 40;
+/// The number of characters of a line's first word that go into a fingerprint. A line without spaces is a single word,
+/// which may be very long.
+const KIND_CHARS_MAX: usize = 40;
 
-/// The most differences that a message shows.
-const SHOWN_MAX: usize = 4;
+/// The number of differing lines that a message lists. It only counts the rest.
+const LISTED_DIFFERENCES_MAX: usize = 4;
 
-/// A message keeps this many equal characters before the first one in which two lines differ.
-const CONTEXT: usize = 30;
+/// When a message shortens two long lines, it keeps this many characters before the first one that differs.
+const CONTEXT_CHARS: usize = 30;
 
-/// The lines of an answer, without their order.
+// RENAME Lines -> StateLines
+/// The system's state as printed by a `survives` invariant: a multiset of lines, without their `until=` suffixes.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Lines(BTreeMap<String, Occurrence>);
+pub struct Lines(BTreeMap<String, LineInfo>);
 
+/// How often one distinct line occurs in a state, when it expires, and where it came from.
 #[derive(Clone, Copy, Debug, PartialEq)]
-struct Occurrence {
+struct LineInfo {
     count: u64,
-    /// The deadline, in seconds of Unix.
-    until: f64,
-    /// In the union of several parts, the first node that has the line.
+    /// The earliest expiry time of any occurrence, in Unix seconds. Infinite if the line never expires.
+    expires_at: f64,
+    /// If the state combines several shards, the first node that printed the line.
     node: Option<usize>,
 }
 
-/// A line that is wrong.
+// RENAME Difference -> LineDifference
+/// One line that is missing, changed or unexpected in the output of a `survives` invariant. Sorting groups these by
+/// `kind`, and then by `how`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Difference {
+    /// The line's first word, normalized for use in a fingerprint.
     pub kind: String,
     pub how: Change,
+    /// The line's first two words.
     pub key: String,
+    /// The line from the expected state, or `None` if a line was added.
     expected: Option<String>,
+    /// The line that the system printed, or `None` if a line was lost.
     found: Option<String>,
 }
 
-/// The lines that may differ.
+// RENAME Leeway -> Exemptions
+/// Says which lines to skip when comparing two states: those that have expired, and those with a known difference.
 #[derive(Clone, Copy)]
 pub struct Leeway<'a> {
-    /// The present time, in seconds of Unix.
+    /// The current time, in Unix seconds. Lines that expire at or before it are skipped.
     pub now: f64,
-    /// The keys whose difference is known.
+    // RENAME keys -> known_keys
+    /// The keys (first two words) of the lines that are skipped because their difference is a known failure.
     pub keys: &'a BTreeSet<String>,
 }
 
+/// The missing and the unexpected lines that begin with the same two words.
+#[derive(Default)]
+struct KeyDiff<'a> {
+    lost: Vec<&'a str>,
+    added: Vec<&'a str>,
+}
+
 impl Lines {
-    /// Reads an answer. Returns the kinds of the lines that match a pattern of `ignore`, too.
-    pub fn parse(text: &str, ignore: &[String]) -> (Self, BTreeSet<String>) {
-        let (mut lines, mut ignored) = (BTreeMap::<String, Occurrence>::new(), BTreeSet::new());
-        for line in text.lines().map(|line| line.trim_end_matches('\r')).filter(|line| !line.trim().is_empty()) {
-            let deadline = line.rsplit_once(UNTIL).and_then(|(text, until)| Some((text, until.parse().ok()?)));
-            let (line, until) = deadline.unwrap_or((line, f64::INFINITY));
-            let until = if until >= UNTIL_MIN { until } else { f64::INFINITY };
+    /// Parses the output of a `survives` invariant, skipping blank lines and lines that match an `ignore` pattern. Also
+    /// returns the kinds (first words) of the ignored lines.
+    pub fn parse(output: &str, ignore: &[String]) -> (Self, BTreeSet<String>) {
+        let mut lines = BTreeMap::new();
+        let mut ignored_kinds = BTreeSet::new();
+        for line in output.lines().map(|line| line.trim_end_matches('\r')).filter(|line| !line.trim().is_empty()) {
+            let (line, expires_at) = split_expiry(line);
             if ignore.iter().any(|pattern| path_matches(pattern, line)) {
-                ignored.insert(kind(line));
+                ignored_kinds.insert(line_kind(line));
                 continue;
             }
-            let known = lines.entry(line.to_owned()).or_insert(Occurrence { count: 0, until, node: None });
-            *known = Occurrence { count: known.count + 1, until: known.until.min(until), node: None };
+
+            let info = lines.entry(line.to_owned()).or_insert(LineInfo { count: 0, expires_at, node: None });
+            info.count += 1;
+            info.expires_at = info.expires_at.min(expires_at);
         }
-        (Self(lines), ignored)
+        (Self(lines), ignored_kinds)
     }
 
-    /// Adds the lines of a node that holds a part of the data. Parts may have copies, so equal lines count once.
-    pub fn add_part(&mut self, node: usize, part: Self) {
-        for (line, new) in part.0 {
-            let known = self.0.entry(line).or_insert(Occurrence { node: Some(node), ..new });
-            *known = Occurrence { count: known.count.max(new.count), until: known.until.min(new.until), ..*known };
+    // RENAME add_part -> merge_shard
+    /// Adds the state of a node that stores only some of the data. Shards may be replicated, so a line that several
+    /// nodes print is not counted again.
+    pub fn add_part(&mut self, node: usize, shard: Self) {
+        for (line, new) in shard.0 {
+            let info = self.0.entry(line).or_insert(LineInfo { node: Some(node), ..new });
+            info.count = info.count.max(new.count);
+            info.expires_at = info.expires_at.min(new.expires_at);
         }
     }
 
-    /// In a union of parts, returns the node that has the expected or the found line of a difference.
+    // RENAME holder -> source_node
+    /// If this state combines several shards, returns the node that printed the difference's expected or found line.
     pub fn holder(&self, difference: &Difference) -> Option<usize> {
         difference.expected.iter().chain(&difference.found).find_map(|line| self.0.get(line)?.node)
     }
 
-    /// The kinds of the lines that must still be there at this time.
+    // RENAME kinds -> unexpired_kinds
+    /// Returns the kinds (normalized first words) of the lines that have not expired at `now`, in Unix seconds.
     pub fn kinds(&self, now: f64) -> impl Iterator<Item = String> {
-        let words =
-            self.0.iter().filter(move |(_, it)| it.until > now).filter_map(|(line, _)| line.split_whitespace().next());
-        BTreeSet::from_iter(words).into_iter().map(kind)
+        let unexpired = self.0.iter().filter(move |(_, info)| info.expires_at > now);
+        let first_words: BTreeSet<&str> = unexpired.filter_map(|(line, _)| line.split_whitespace().next()).collect();
+        first_words.into_iter().map(line_kind)
     }
 
+    /// Returns the number of lines, including duplicates.
     pub fn count(&self) -> u64 {
-        self.0.values().map(|line| line.count).sum()
+        self.0.values().map(|info| info.count).sum()
     }
 
-    /// Whether a line must still be there at this time.
+    // RENAME has_any_after -> has_unexpired_lines
+    /// Whether any line has not expired at `now`, in Unix seconds.
     pub fn has_any_after(&self, now: f64) -> bool {
-        self.0.values().any(|line| line.until > now)
+        self.0.values().any(|info| info.expires_at > now)
     }
 
-    /// Whether both have the same lines, whatever their deadlines are.
+    // RENAME has_lines_of -> has_same_lines_as
+    /// Whether both states contain the same lines equally often. Expiry times are not compared.
     pub fn has_lines_of(&self, other: &Self) -> bool {
-        self.0.keys().eq(other.0.keys()) && self.0.iter().all(|(line, own)| own.count == other.count_of(line))
+        self.0.keys().eq(other.0.keys()) && self.0.iter().all(|(line, info)| info.count == other.count_of(line))
     }
 
+    /// Returns how often `line` occurs in this state.
     fn count_of(&self, line: &str) -> u64 {
-        self.0.get(line).map_or(0, |line| line.count)
+        self.0.get(line).map_or(0, |info| info.count)
     }
 
-    /// The lines that cannot have expired, and whose differences are not known.
-    fn binding<'a>(&'a self, leeway: Leeway<'a>) -> impl Iterator<Item = (&'a str, u64)> {
-        let is_binding = move |line: &str, until: f64| until > leeway.now && !leeway.keys.contains(key(line));
-        self.0.iter().filter(move |(line, it)| is_binding(line, it.until)).map(|(line, it)| (&line[..], it.count))
+    /// Returns the lines that a comparison must check, with their counts. These have not expired, and are not known to
+    /// differ.
+    fn checked_lines<'a>(&'a self, exemptions: Leeway<'a>) -> impl Iterator<Item = (&'a str, u64)> {
+        self.0
+            .iter()
+            .filter(move |(line, info)| info.expires_at > exemptions.now && !exemptions.keys.contains(line_key(line)))
+            .map(|(line, info)| (line.as_str(), info.count))
     }
 
-    /// Returns the lines that are wrong, if these lines must be wholly those of one of the `allowed` answers. The last
-    /// of them is the one that messages compare with.
-    pub fn differences(&self, allowed: &[&Self], leeway: Leeway<'_>) -> Vec<Difference> {
-        let from_all = self.outside(allowed, leeway);
+    /// Compares this state with the `allowed` ones, and returns the sorted differences unless it fully matches one.
+    ///
+    /// Several states are allowed if a crash interrupted an operation. If this one is a mix of them, the differences
+    /// are those from the last allowed state, marked as half-done.
+    pub fn differences(&self, allowed: &[&Self], exemptions: Leeway<'_>) -> Vec<Difference> {
+        let from_all = self.differences_from_all(allowed, exemptions);
         if !from_all.is_empty() || allowed.len() < 2 {
             return from_all;
         }
-        let mut from_each: Vec<Vec<Difference>> = allowed.iter().map(|one| self.outside(&[one], leeway)).collect();
+
+        let mut from_each: Vec<Vec<Difference>> =
+            allowed.iter().map(|state| self.differences_from_all(&[state], exemptions)).collect();
         if from_each.iter().any(Vec::is_empty) {
             return Vec::new();
         }
-        let half_done = |difference| Difference { how: Change::HalfDone, ..difference };
-        from_each.pop().into_iter().flatten().map(half_done).collect()
+        let from_last = from_each.pop().unwrap_or_default();
+        from_last.into_iter().map(|difference| Difference { how: Change::HalfDone, ..difference }).collect()
     }
 
-    /// Returns the lines that all `allowed` answers have and these lack, and those that only these have.
-    fn outside(&self, allowed: &[&Self], leeway: Leeway<'_>) -> Vec<Difference> {
-        let Some(last) = allowed.last() else { return Vec::new() };
-        let is_kept = |one: &&Self, line: &str| {
-            one.0.get(line).is_some_and(|it| it.count > self.count_of(line) && it.until > leeway.now)
+    /// Returns the sorted differences that no `allowed` state explains: lines that are missing here although all of
+    /// them contain the line, and lines that are here although none of them does.
+    fn differences_from_all(&self, allowed: &[&Self], exemptions: Leeway<'_>) -> Vec<Difference> {
+        let Some(last_allowed) = allowed.last() else { return Vec::new() };
+        let is_lost_from = |state: &Self, line: &str| {
+            state.0.get(line).is_some_and(|info| info.count > self.count_of(line) && info.expires_at > exemptions.now)
         };
-        let lost = last.binding(leeway).filter(|(line, _)| allowed.iter().all(|one| is_kept(one, line)));
-        let added = self.binding(leeway).filter(|(line, count)| allowed.iter().all(|one| one.count_of(line) < *count));
-        let mut by_key = BTreeMap::<&str, (Vec<&str>, Vec<&str>)>::new();
-        lost.for_each(|(line, _)| by_key.entry(key(line)).or_default().0.push(line));
-        added.for_each(|(line, _)| by_key.entry(key(line)).or_default().1.push(line));
-        let mut all = Vec::new();
-        for (key, (lost, added)) in by_key {
-            for at in 0..lost.len().max(added.len()) {
-                // An operation that a crash has interrupted may have been about to replace this line.
-                let expected =
-                    lost.get(at).copied().or_else(|| allowed.iter().rev().find_map(|one| one.replaced(key, self)));
-                let expected = expected.map(str::to_owned);
-                let found = added.get(at).map(|line| (*line).to_owned());
+
+        let mut by_key: BTreeMap<&str, KeyDiff<'_>> = BTreeMap::new();
+        for (line, _) in last_allowed.checked_lines(exemptions) {
+            if allowed.iter().all(|state| is_lost_from(state, line)) {
+                by_key.entry(line_key(line)).or_default().lost.push(line);
+            }
+        }
+        for (line, count) in self.checked_lines(exemptions) {
+            if allowed.iter().all(|state| state.count_of(line) < count) {
+                by_key.entry(line_key(line)).or_default().added.push(line);
+            }
+        }
+
+        let mut differences = Vec::new();
+        for (key, KeyDiff { lost, added }) in by_key {
+            // An added line may replace one that is not in `lost`, because an interrupted operation could remove it.
+            let replaced = || allowed.iter().rev().find_map(|state| state.replaced_line(key, self));
+            for index in 0..lost.len().max(added.len()) {
+                let expected = lost.get(index).copied().or_else(replaced).map(str::to_owned);
+                let found = added.get(index).map(|line| (*line).to_owned());
                 let how = match (&expected, &found) {
                     (Some(_), Some(_)) => Change::Changed,
                     (Some(_), None) => Change::Lost,
                     (None, _) => Change::Added,
                 };
-                all.push(Difference { kind: kind(key), how, key: key.to_owned(), expected, found });
+                differences.push(Difference { kind: line_kind(key), how, key: key.to_owned(), expected, found });
             }
         }
-        all.sort();
-        all
+        differences.sort();
+        differences
     }
 
-    /// Returns the first line with this key, if `other` lacks it.
-    fn replaced(&self, key: &str, other: &Self) -> Option<&str> {
-        let after = (std::ops::Bound::Included(key), std::ops::Bound::Unbounded);
-        let (line, _) = self.0.range::<str, _>(after).next()?;
-        (self::key(line) == key && other.count_of(line) == 0).then_some(line)
+    /// Returns the first line in this state that begins with the two words `key`, provided that `later` lacks it.
+    fn replaced_line(&self, key: &str, later: &Self) -> Option<&str> {
+        let (line, _) = self.0.range::<str, _>((Bound::Included(key), Bound::Unbounded)).next()?;
+        (line_key(line) == key && later.count_of(line) == 0).then_some(line)
     }
 }
 
 impl Difference {
-    /// The fingerprint of this difference in the invariant `name`.
-    pub fn fingerprint(&self, name: &str) -> String {
-        format!("{SURVIVES}/{}/{}", self.how.as_str(), site(name, &self.kind))
+    /// Returns the fingerprint under which this difference is reported, such as `survives/changed/data: job`.
+    pub fn fingerprint(&self, invariant: &str) -> String {
+        format!("{SURVIVES}/{}/{}", self.how.as_str(), site(invariant, &self.kind))
     }
 }
 
-/// The end of the fingerprints of lines of this kind in the invariant `name`.
-pub fn site(name: &str, kind: &str) -> String {
-    format!("{name}: {kind}")
+/// Returns the last part of the fingerprint, such as `data: job`, for wrong lines of this `kind` in the output of a
+/// `survives` invariant.
+pub fn site(invariant: &str, kind: &str) -> String {
+    format!("{invariant}: {kind}")
 }
 
-/// Groups sorted differences by their kind of line and their change, and returns all groups except that of `first`.
-pub fn other_groups(differences: &[Difference], first: &Difference) -> Vec<WrongLines> {
-    let is_alike = |one: &Difference, other: &Difference| one.kind == other.kind && one.how == other.how;
-    let others = differences.chunk_by(is_alike).filter(|group| !is_alike(&group[0], first));
+/// Groups sorted differences by their kind of line and type of change, so that each group has its own fingerprint.
+/// Returns all groups except the one that contains `reported`.
+pub fn other_groups(differences: &[Difference], reported: &Difference) -> Vec<WrongLines> {
+    let same_group = |one: &Difference, other: &Difference| one.kind == other.kind && one.how == other.how;
+    let others = differences.chunk_by(same_group).filter(|group| !same_group(&group[0], reported));
     others.map(|group| WrongLines { kind: group[0].kind.clone(), how: group[0].how, listing: listing(group) }).collect()
 }
 
-/// Shows differences as `diff` does: the expected lines behind `-`, and those that were found behind `+`.
+// RENAME listing -> format_differences
+/// Formats the first few differences like `diff`, with `-` before each expected line and `+` before each found one.
+/// Every line of the result starts with a newline, so that it can be appended to a message.
 pub fn listing(differences: &[Difference]) -> String {
     let mut text = String::new();
-    for Difference { key, expected, found, .. } in differences.iter().take(SHOWN_MAX) {
-        let pairs = expected.iter().zip(found).flat_map(|(one, other)| one.chars().zip(other.chars()));
-        let equal = pairs.take_while(|(one, other)| one == other).count();
+    for Difference { key, expected, found, .. } in differences.iter().take(LISTED_DIFFERENCES_MAX) {
+        let common_chars = match (expected, found) {
+            (Some(expected), Some(found)) => expected.chars().zip(found.chars()).take_while(|(a, b)| a == b).count(),
+            _ => 0,
+        };
+        // Cut out the middle of a long common prefix, so that the message shows where the lines differ.
+        let skipped_chars = common_chars.saturating_sub(CONTEXT_CHARS);
+        let is_shortened = skipped_chars > key.len() + CONTEXT_CHARS;
+
         for (sign, line) in [('-', expected), ('+', found)] {
             let Some(line) = line else { continue };
-            let line = match equal.checked_sub(CONTEXT).filter(|skipped| *skipped > key.len() + CONTEXT) {
-                Some(skipped) => format!("{key} …{}", line.chars().skip(skipped).collect::<String>()),
-                None => line.clone(),
+            let line = if is_shortened {
+                format!("{key} …{}", line.chars().skip(skipped_chars).collect::<String>())
+            } else {
+                line.clone()
             };
             text += &format!("\n{sign} {}", shown(&line));
         }
     }
-    let more = differences.len().saturating_sub(SHOWN_MAX) as u64;
-    if more > 0 { format!("{text}\nand {}", counted(more, "further difference")) } else { text }
+
+    let unlisted = differences.len().saturating_sub(LISTED_DIFFERENCES_MAX) as u64;
+    if unlisted > 0 { format!("{text}\nand {}", counted(unlisted, "further difference")) } else { text }
 }
 
-fn kind(line: &str) -> String {
-    normal(&line.split_whitespace().next().unwrap_or_default().chars().take(KIND_MAX).collect::<String>())
+/// Splits a trailing ` until=SECONDS` off a line of state. The time is infinite if the line never expires.
+fn split_expiry(line: &str) -> (&str, f64) {
+    let Some((text, suffix)) = line.rsplit_once(EXPIRY_PREFIX) else { return (line, f64::INFINITY) };
+    match suffix.parse::<f64>() {
+        Ok(expires_at) if expires_at >= EXPIRY_MIN => (text, expires_at),
+        Ok(_) => (text, f64::INFINITY),
+        Err(_) => (line, f64::INFINITY),
+    }
 }
 
-fn key(line: &str) -> &str {
-    let words = line.split_whitespace().take(2);
-    words.fold(&line[..0], |head, word| &line[..head.len() + line[head.len()..].find(word).unwrap_or(0) + word.len()])
+/// Returns a line's first word, shortened and with numbers masked, for use in a fingerprint.
+fn line_kind(line: &str) -> String {
+    let first_word = line.split_whitespace().next().unwrap_or_default();
+    normal(&first_word.chars().take(KIND_CHARS_MAX).collect::<String>())
+}
+
+/// Returns a line up to the end of its second word. This identifies the line when two states are compared.
+fn line_key(line: &str) -> &str {
+    let mut end = 0;
+    for word in line.split_whitespace().take(2) {
+        end += line[end..].find(word).unwrap_or(0) + word.len();
+    }
+    &line[..end]
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// Returns the differences at the time 2000000100, as `HOW KIND`. A comma stands for the end of a line.
+    /// Returns the differences at Unix time 2000000100, each as `HOW KIND`. In the inputs, commas separate the lines.
     fn differences(allowed: &[&str], found: &str) -> String {
         let parse = |text: &str| Lines::parse(&text.replace(", ", "\r\n"), &["idle *".to_owned()]).0;
         let allowed: Vec<Lines> = allowed.iter().map(|text| parse(text)).collect();
-        let leeway = Leeway { now: 2_000_000_100.0, keys: &["key known".to_owned()].into() };
-        let all = parse(found).differences(&allowed.iter().collect::<Vec<_>>(), leeway);
-        all.iter().map(|it| format!("{} {}", it.how.as_str(), it.kind)).collect::<Vec<_>>().join(", ")
+        let exemptions = Leeway { now: 2_000_000_100.0, keys: &["key known".to_owned()].into() };
+        let differences = parse(found).differences(&allowed.iter().collect::<Vec<_>>(), exemptions);
+        let describe = |difference: &Difference| format!("{} {}", difference.how.as_str(), difference.kind);
+        differences.iter().map(describe).collect::<Vec<_>>().join(", ")
     }
 
     #[test]
     fn lines_are_compared_without_their_order() {
-        for (before, after, wanted) in [
+        for (before, after, expected) in [
             ("key a 1, key b 2", "key b 2, key a 1", ""),
             ("key a 1, user b", "key a 1", "lost user"),
             ("key a 1", "key a 2, role r", "changed key, added role"),
@@ -257,14 +337,14 @@ mod tests {
             ("key a until=never", "", "lost key"),
             ("key a until=-1, key b until=0, key c until=nan", "", "lost key, lost key, lost key"),
         ] {
-            assert_eq!(differences(&[before], after), wanted, "{before} -> {after}");
+            assert_eq!(differences(&[before], after), expected, "{before} -> {after}");
         }
     }
 
     #[test]
     fn a_crash_leaves_all_of_an_operation_or_nothing() {
         let both = ["key a 1, key b 1, user u", "key a 2, key b 2, user u"];
-        for (found, wanted) in [
+        for (found, expected) in [
             (both[0], ""),
             (both[1], ""),
             ("key a 2, key b 1, user u", "half-done key"),
@@ -272,15 +352,15 @@ mod tests {
             ("key a 2, key b 2", "lost user"),
             ("key a 3, key b 2, user u", "changed key"),
         ] {
-            assert_eq!(differences(&both, found), wanted, "{found}");
+            assert_eq!(differences(&both, found), expected, "{found}");
         }
     }
 
     #[test]
     fn a_long_line_is_shown_where_it_differs() {
         let lines = |end: &str| Lines::parse(&format!("list l {}{end}", "é".repeat(900)), &[]).0;
-        let all = lines("new").differences(&[&lines("old")], Leeway { now: 0.0, keys: &BTreeSet::new() });
-        let context = "é".repeat(CONTEXT);
-        assert_eq!(listing(&all), format!("\n- list l …{context}old\n+ list l …{context}new"));
+        let differences = lines("new").differences(&[&lines("old")], Leeway { now: 0.0, keys: &BTreeSet::new() });
+        let context = "é".repeat(CONTEXT_CHARS);
+        assert_eq!(listing(&differences), format!("\n- list l …{context}old\n+ list l …{context}new"));
     }
 }

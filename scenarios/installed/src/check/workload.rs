@@ -1,4 +1,7 @@
-//! Checks that a workload keeps the guarantees of its table. The crate `histories` has the rules and the sentences.
+//! The checkers for `[workload.KIND]` tables, such as queues, logs and transactions.
+//!
+//! The `histories` crate contains the rules and the wording of their messages. This module passes it the run's events,
+//! and converts the anomalies that it finds to violations.
 
 use harness::{
     Event,
@@ -17,85 +20,99 @@ use crate::{
     spec::Installed,
 };
 
-/// The checker of one kind of workload. It checks a history only in the runs that draw this kind.
-pub struct Workload {
+/// Checks the guarantees of one kind of workload, such as a queue. It does nothing in runs that pick another workload.
+pub struct WorkloadChecker {
     kind: Kind,
-    judge: Option<Judge>,
-    /// Whether the next `workload-ended` only belongs to a loss, as in the event files of earlier releases.
-    goes_on: bool,
-    /// The anomaly of the violation, followed by one of each other kind in the whole history.
+    /// `None` until the run starts a workload of this kind.
+    history: Option<Judge>,
+    /// Whether to ignore the next `workload-ended` fact. In event files from earlier releases, one follows each
+    /// `may-lose` fact without ending the history.
+    ignores_next_end: bool,
+    /// The anomaly that caused the violation. If it was found at the end of the history, one anomaly of each other kind
+    /// follows it.
     anomalies: Vec<Anomaly>,
 }
 
-impl Workload {
-    pub fn of(kind: Kind) -> Box<dyn Check<Installed>> {
-        Box::new(Self { kind, judge: None, goes_on: false, anomalies: Vec::new() })
+impl WorkloadChecker {
+    /// Creates the checker for one kind of workload, as the trait object that the harness runs.
+    pub fn boxed(kind: Kind) -> Box<dyn Check<Installed>> {
+        Box::new(Self { kind, history: None, ignores_next_end: false, anomalies: Vec::new() })
     }
 }
 
-impl Check<Installed> for Workload {
+impl Check<Installed> for WorkloadChecker {
     fn on(&mut self, event: &Event<Installed>, (): &()) -> Judged {
-        let anomalies = match (&event.body, &mut self.judge) {
+        let to_list = |first: Option<&Anomaly>| -> Vec<Anomaly> { first.cloned().into_iter().collect() };
+        let anomalies = match (&event.body, &mut self.history) {
             (Body::Node(Fact::WorkloadBegan { name, promise }), _) if name.as_str() == self.kind.as_str() => {
-                self.judge = Some(Judge::new(self.kind, promise));
+                self.history = Some(Judge::new(self.kind, promise));
                 return Ok(());
             }
-            (Body::Client(operation), Some(judge)) => {
-                judge.on(event.seq, event.time_ns, operation).map(|first| Vec::from_iter(first.cloned()))
+            (Body::Client(operation), Some(history)) => history.on(event.seq, event.time_ns, operation).map(to_list),
+            (body, Some(history)) if let Some(excuse) = Excuse::from_event(body, Excused::Writes) => {
+                self.ignores_next_end = matches!(body, Body::Node(Fact::MayLose { .. }));
+                history.allow_loss(&excuse.kept.reads).map(to_list)
             }
-            (body, Some(judge)) if let Some(excuse) = Excuse::of(body, Excused::Writes) => {
-                self.goes_on = matches!(body, Body::Node(Fact::MayLose { .. }));
-                judge.allow_loss(&excuse.kept.reads).map(|first| Vec::from_iter(first.cloned()))
-            }
-            (Body::Node(Fact::WorkloadEnded {}), Some(judge)) if !std::mem::take(&mut self.goes_on) => {
-                judge.conclude().map(|report| report.anomalies)
+            (Body::Node(Fact::WorkloadEnded {}), Some(history)) => {
+                if self.ignores_next_end {
+                    self.ignores_next_end = false;
+                    return Ok(());
+                }
+                history.conclude().map(|report| report.anomalies)
             }
             _ => return Ok(()),
         };
-        match anomalies {
-            Ok(anomalies) => {
-                self.anomalies = anomalies;
-                self.anomalies.first().map_or(Ok(()), |first| Err(violation(first.clone())))
-            }
-            Err(why) => Err(Violation::new("unreadable", format!("the operations: {why}")).inconclusive()),
+
+        self.anomalies =
+            anomalies.map_err(|why| Violation::new("unreadable", format!("the operations: {why}")).inconclusive())?;
+        match self.anomalies.first() {
+            Some(first) => Err(to_violation(first.clone())),
+            None => Ok(()),
         }
     }
 
     fn failures(&mut self, reported: Failure, event: Option<&Event<Installed>>) -> Vec<Failure> {
-        // An operation shows an anomaly to its client. Any other event ends the whole history.
-        let is_of_client = event.is_some_and(|event| matches!(event.body, Body::Client(_)));
-        let reported = if is_of_client { reported } else { reported.without_machine() };
+        // If an operation revealed the anomaly, the failure names its client. Any other event checks the history as a
+        // whole, so the event's machine is irrelevant.
+        let is_client_event = event.is_some_and(|event| matches!(event.body, Body::Client(_)));
+        let reported = if is_client_event { reported } else { reported.without_machine() };
+
         let kind = if self.kind == Kind::Transactions { SubjectKind::Key } else { SubjectKind::Element };
-        let subject = |anomaly: &Anomaly| anomaly.subject.as_ref().map(|value| Subject::new(kind, &name_of(value)));
-        let further = |anomaly: &Anomaly| reported.further(&violation(anomaly.clone())).with_subject(subject(anomaly));
-        let first = reported.clone().with_subject(self.anomalies.first().and_then(subject));
-        [first].into_iter().chain(self.anomalies.iter().skip(1).map(further)).collect()
+        let subject =
+            |anomaly: &Anomaly| anomaly.subject.as_ref().map(|value| Subject::new(kind, &subject_name(value)));
+        let mut failures = vec![reported.clone().with_subject(self.anomalies.first().and_then(subject))];
+        for anomaly in self.anomalies.iter().skip(1) {
+            failures.push(reported.further(&to_violation(anomaly.clone())).with_subject(subject(anomaly)));
+        }
+        failures
     }
 
     fn reached(&self) -> u64 {
-        self.judge.as_ref().map_or(0, Judge::judged)
+        self.history.as_ref().map_or(0, Judge::judged)
     }
 }
 
-/// Returns a key or an element as the name of a subject. A text has no quotes there.
-pub(super) fn name_of(value: &histories::Value) -> String {
+/// Formats a key or an element from a history as the subject of a failure. Strings are not quoted.
+pub(super) fn subject_name(value: &histories::Value) -> String {
     match value {
         histories::Value::Text(text) => text.to_string(),
         other => other.to_string(),
     }
 }
 
-/// Converts an anomaly to a violation. The lines of the anomaly's history are the numbers of the events.
-fn violation(anomaly: Anomaly) -> Box<Violation> {
-    let reasons: Vec<String> = anomaly.cycle.into_iter().map(|edge| edge.sentence).collect();
+/// Converts an anomaly from the `histories` crate to a violation that cites the operations involved. The line numbers
+/// in the anomaly are the sequence numbers of events.
+fn to_violation(anomaly: Anomaly) -> Box<Violation> {
+    let cycle_edges: Vec<String> = anomaly.cycle.into_iter().map(|edge| edge.sentence).collect();
     let operations = anomaly.operations.iter().map(|cited| match cited.process {
         histories::Value::Nil => format!("An earlier client {}", cited.words),
         _ => format!("Client {} {}", cited.process, cited.words),
     });
-    let sentences: Vec<String> = [anomaly.sentence].into_iter().chain(operations).chain(reasons.clone()).collect();
+    let sentences: Vec<String> = [anomaly.sentence].into_iter().chain(operations).chain(cycle_edges.clone()).collect();
+
     let mut violation = Violation::new(anomaly.name, sentences.join(". "));
     for cited in anomaly.operations {
         violation = violation.against(cited.ended.unwrap_or(cited.invoked).line, format!("it {}", cited.words));
     }
-    if reasons.is_empty() { violation } else { violation.in_cycle(reasons) }
+    if cycle_edges.is_empty() { violation } else { violation.in_cycle(cycle_edges) }
 }

@@ -1,7 +1,8 @@
-//! Excuses: the way in which a fault or a procedure relaxes a checker.
+//! Excuses, by which a fault or a procedure tells the checkers to tolerate something that would otherwise be a failure.
 //!
-//! An excuse is an event. It says what is excused, on which machines, and for how long. A checker goes on with all
-//! else that it knows, and the summary counts each excuse.
+//! For example, a server may exit while its disk is full. An excuse is an event that says what is tolerated, on which
+//! machines, and for how long. The checkers keep enforcing all other rules. Because an excuse could hide a bug, the
+//! summary counts each one.
 
 use std::borrow::Cow;
 
@@ -19,86 +20,94 @@ use crate::spec::{
     terms::{self, Relaxed},
 };
 
-/// Something that is no failure for a while.
+/// Tells the checkers to tolerate certain failures, such as exits or lost writes, on some machines for a limited time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Excuse {
+    /// The failures to tolerate.
     pub what: Vec<Excused>,
+    /// The machines that the excuse applies to. Lost writes are always excused for the whole system.
     pub machines: Vec<NodeId>,
     pub span: Span,
-    /// The data that a loss of writes must keep.
+    /// If lost writes are excused, the data that must survive anyway.
     pub kept: Kept,
 }
 
-/// The things that can be excused.
+/// Something that an [`Excuse`] tells the checkers to tolerate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Excused {
-    /// Acknowledged writes are lost. This concerns the data of the whole system.
+    /// Acknowledged writes may be lost, on all machines.
     Writes,
-    /// Answers to invariants say nothing about later ones.
+    /// The output of an invariant's command may contradict its earlier output. For example, a revision may fall.
     Answers,
-    /// The program exits or crashes.
+    /// The program may exit or crash.
     Ends,
-    /// The log of the program has an alarm.
+    /// The program may log a line that matches one of the system file's `alarms` patterns.
     Alarms,
-    /// The program refuses to work. The machine then counts as lost.
+    /// The program may refuse to serve requests. Its machine then counts as permanently lost.
     Silence,
-    /// Any failure that would have happened if the run had not ended early.
+    /// Any failure that would have occurred if the run had not ended early.
     LateFailures,
 }
 
-/// The time that an excuse covers.
+// RENAME Span -> ExcuseSpan
+/// The period that an [`Excuse`] covers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Span {
-    /// Everything that began before the excuse.
+    /// Covers the writes and invariant queries that started before the excuse.
     #[default]
     Before,
-    /// The next event of the machine that is of the excused kind.
+    /// Covers only the machine's next exit or alarm, whichever is excused.
     Once,
-    /// Until the machine gets an empty disk.
+    /// Lasts until the machine's disk is erased.
     UntilWiped,
-    /// The time after the end of the run.
+    /// Covers the time after the run ends.
     AfterTheEnd,
 }
 
-/// The data that a loss of writes must keep: that of a surviving machine, or that which the step `remember` has read.
+// RENAME Kept -> RetainedData
+/// The data that must survive a procedure that may lose writes, such as a restore or a forced failover. It was read
+/// from a surviving machine, or by the procedure's `remember` step.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Kept {
-    /// The keys, if `dump` has shown them.
+    /// The keys and values that must survive, or `None` if they could not be read with `dump`.
     pub keys: Option<Entries>,
-    /// Whether the keys that the last loss had to keep must stay, too.
+    /// Whether the keys that had to survive the previous loss must survive this one, too.
     pub adds_keys: bool,
-    /// The numbers of the groups of reads that have shown the data of the workload other than keys.
+    /// For workloads other than keys, the groups of reads whose results must survive. The numbers match the `kept`
+    /// field of `Operation::Calls`.
     pub reads: Vec<u64>,
 }
 
-/// The reason for an excuse.
+// RENAME Cause -> ExcuseReason
+/// The reason why the checkers must tolerate a failure. It determines what the [`Excuse`] covers, and for how long.
 pub enum Cause<'a> {
-    /// The admin table with this name takes away so many copies that writes may be lost.
+    /// The admin table with this name removes so many replicas that writes may be lost. The given data must survive.
     Loss(&'a str, Kept),
-    /// A machine loses its disk.
+    /// A machine's disk is erased or replaced by an empty one.
     EmptyDisk,
-    /// A file is damaged.
+    /// A step corrupted a file on the machine.
     Damage,
-    /// A fault of the disk has let a call fail.
+    /// A disk fault, such as a full disk, made a system call fail.
     DiskError,
-    /// A step has let a call fail, and the program exits or raises an alarm, as this says.
+    /// A step made a system call fail. The field says whether the program reacted with an exit or an alarm.
     FailedCall(Excused),
-    /// A long hold alone lets the program exit.
+    /// The program exited only because a step suspended one of its threads for a long time.
     Watchdog,
-    /// The key `restart` allows the exit.
+    /// The node's `restart` setting allows the program to exit.
     RestartPolicy,
-    /// A program that a procedure starts may give up while faults keep it from its peers.
+    /// A program that a procedure started may give up while faults keep it from reaching its peers.
     Joining,
-    /// A step has killed one process of the program.
+    /// A step killed one of the program's processes, so the rest may exit.
     KilledProcess,
-    /// Nothing more happens in the plan.
+    /// The run ends early to save time, because the plan has no more faults.
     EarlyEnd,
 }
 
 impl Cause<'_> {
-    /// Returns the term for this cause in the evidence, for machines of this kind and with this value of `restart`.
+    /// Returns the term under which the run's evidence counts this excuse. `kind` is the kind of machine, and `policy`
+    /// is its `restart` setting.
     pub fn term(&self, kind: &str, policy: Restart) -> Term {
         match self {
             Self::Loss(name, _) => Relaxed::Loss.with(&[name]),
@@ -114,7 +123,8 @@ impl Cause<'_> {
         }
     }
 
-    /// Returns the fact `excused` with this cause, for `machines`, which are of the kind `kind`.
+    // RENAME fact -> into_fact
+    /// Builds the `excused` fact that announces this excuse for `machines`, which are all of the given `kind`.
     pub fn fact(self, machines: &[usize], kind: &str) -> Fact {
         use Excused::{Alarms, Answers, Ends, LateFailures, Silence, Writes};
         let (what, span): (&[Excused], _) = match &self {
@@ -130,23 +140,28 @@ impl Cause<'_> {
             | Self::KilledProcess => (&[Ends], Span::Once),
             Self::EarlyEnd => (&[LateFailures], Span::AfterTheEnd),
         };
-        // The words name no value of `restart`.
-        let words = terms::words(&self.term(kind, Restart::Always)).unwrap_or_default();
+
+        // The description does not mention the restart policy, so any value will do.
+        let description = terms::words(&self.term(kind, Restart::Always)).unwrap_or_default();
         let kept = if let Self::Loss(_, kept) = self { kept } else { Kept::default() };
         let machines = machines.iter().map(|node| *node as NodeId).collect();
-        Fact::Excused { from: words.into(), excuse: Excuse { what: what.to_vec(), machines, span, kept } }
+        Fact::Excused { from: description.into(), excuse: Excuse { what: what.to_vec(), machines, span, kept } }
     }
 }
 
+/// The number of machines that a `may-lose` fact from an earlier release excuses. That fact lists no machines, and
+/// applies to all of them.
+const LEGACY_MACHINE_COUNT: NodeId = 64;
+
 impl Excuse {
-    /// Returns the excuse in an event, if it excuses `what`.
-    pub fn of(body: &Body<Installed>, what: Excused) -> Option<Cow<'_, Self>> {
+    /// Returns the excuse that an event announces, provided that it covers `what`.
+    pub fn from_event(body: &Body<Installed>, what: Excused) -> Option<Cow<'_, Self>> {
         let excuse = match body {
             Body::Node(Fact::Excused { excuse, .. }) => Cow::Borrowed(excuse),
-            // Event files of earlier releases have only this fact, which concerns all machines.
+            // Earlier releases recorded only this fact, without a separate excuse.
             Body::Node(Fact::MayLose { kept, has_excuse: false }) => Cow::Owned(Self {
                 what: vec![Excused::Writes, Excused::Answers],
-                machines: (0..64).collect(),
+                machines: (0..LEGACY_MACHINE_COUNT).collect(),
                 span: Span::Before,
                 kept: Kept { keys: kept.clone(), ..Kept::default() },
             }),
@@ -156,40 +171,54 @@ impl Excuse {
     }
 }
 
-/// The excuses for events that are still to come.
+// RENAME Excuses -> ActiveExcuses
+/// Tracks the excuses that are currently in force, to decide whether a later exit, alarm or refusal is tolerated.
 #[derive(Default)]
-pub struct Excuses(Vec<(NodeId, Excused, Span)>);
+pub struct Excuses(Vec<ActiveExcuse>);
+
+/// One kind of failure that is currently tolerated on one machine.
+#[derive(PartialEq)]
+struct ActiveExcuse {
+    node: NodeId,
+    what: Excused,
+    span: Span,
+}
 
 impl Excuses {
     pub const fn new() -> Self {
         Self(Vec::new())
     }
 
-    /// Takes an event of a machine. Returns whether it is excused.
+    // RENAME on -> observe
+    /// Updates the active excuses with an event from `node`. Returns true if the event is an exit or an alarm that is
+    /// excused, which uses up any one-time excuse for it.
     pub fn on(&mut self, node: NodeId, body: &Body<Installed>) -> bool {
         let what = match body {
             Body::Node(Fact::Ended { .. }) => Excused::Ends,
             Body::Node(Fact::Alarm { .. }) => Excused::Alarms,
             Body::Node(Fact::Excused { excuse, .. }) if matches!(excuse.span, Span::Once | Span::UntilWiped) => {
-                for node in &excuse.machines {
-                    self.0.extend(excuse.what.iter().map(|what| (*node, *what, excuse.span)));
+                for &node in &excuse.machines {
+                    self.0.extend(excuse.what.iter().map(|&what| ActiveExcuse { node, what, span: excuse.span }));
                 }
                 return false;
             }
             Body::Simulator(SimulatorEvent::DiskWiped {}) => {
-                self.0.retain(|(known, ..)| *known != node);
+                self.0.retain(|active| active.node != node);
                 return false;
             }
             _ => return false,
         };
+
         let is_excused = self.cover(node, what);
-        self.0.retain(|known| *known != (node, what, Span::Once));
+        let used_up = ActiveExcuse { node, what, span: Span::Once };
+        self.0.retain(|active| *active != used_up);
         is_excused
     }
 
-    /// Whether something is excused on a machine now.
+    // RENAME cover -> covers
+    /// Whether `what` is currently excused on `node`.
     pub fn cover(&self, node: NodeId, what: Excused) -> bool {
-        self.0.iter().any(|known| (known.0, known.1) == (node, what))
+        self.0.iter().any(|active| active.node == node && active.what == what)
     }
 }
 
@@ -203,16 +232,19 @@ mod tests {
             Body::Node(Fact::Ended { how: "".into(), site: String::new(), status: <_>::default(), missing_file: None });
         let alarm = Body::Node(Fact::Alarm { text: "".into(), line: "".into(), site: String::new() });
         let mut excuses = Excuses::new();
+
         excuses.on(0, &Body::Node(Cause::RestartPolicy.fact(&[0], "db")));
         assert_eq!(
             [(1, &ended), (0, &alarm), (0, &ended), (0, &ended)].map(|(node, body)| excuses.on(node, body)),
             [false, false, true, false]
         );
+
         excuses.on(0, &Body::Node(Cause::Damage.fact(&[0], "db")));
         assert_eq!(
             [(1, &alarm), (0, &alarm), (0, &ended), (0, &ended)].map(|(node, body)| excuses.on(node, body)),
             [false, true, true, true]
         );
+
         excuses.on(0, &Body::Simulator(SimulatorEvent::DiskWiped {}));
         assert!(!excuses.on(0, &ended));
     }

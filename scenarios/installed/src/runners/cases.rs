@@ -1,4 +1,7 @@
-//! The cases of one test program, as its events arrive.
+//! Accumulates the outcomes of one test program's cases, whichever format its runner reports them in.
+//!
+//! A case keeps the worst outcome of all its attempts. This module also tracks retries, because a failure that the
+//! runner retried successfully is excused if the command exits with status 0.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,51 +9,56 @@ use harness::cases::CaseOutcome;
 
 use crate::facts::Way;
 
-/// These stand between the name of a case and that of a case within it.
-const SEPARATORS: [&str; 2] = ["/", " > "];
+/// The separators between a test case's name and the name of a subtest, as in `TestA/one` or `outer > inner`.
+const SUBTEST_SEPARATORS: [&str; 2] = ["/", " > "];
 
-/// The most bytes of a case's own output that are kept.
-const TEXT_BYTES_MAX: usize = 1 << 16;
+/// Once this many bytes of a test case's output are stored, the rest is discarded.
+const OUTPUT_BYTES_MAX: usize = 1 << 16;
 
-/// The cases, by their full names.
+/// Everything that is known so far about the test cases of one test program, keyed by their full names.
 #[derive(Default)]
 pub struct Cases {
-    /// The name of the test program, with which the names of its cases begin.
+    /// The name of the test program, which prefixes the names of its cases.
     pub program: String,
+    /// The worst outcome of each case.
     pub outcomes: BTreeMap<String, CaseOutcome>,
-    texts: BTreeMap<String, String>,
+    /// The output that belongs to each case, such as its failure message.
+    outputs: BTreeMap<String, String>,
+    /// The cases that have started but not ended.
     running: BTreeSet<String>,
-    /// The cases whose own process has crashed or hung, while the runner went on.
-    pub ways: BTreeMap<String, Way>,
-    /// The files, classes and suites that have failed outside of their cases.
-    groups: BTreeSet<String>,
-    /// The failed cases and groups that no later attempt in the same suite has passed.
-    unresolved: BTreeMap<String, BTreeMap<Suite, Unresolved>>,
-    /// The cases with a failure that the runner did not count. If they then pass, the runner has retried them.
-    tolerated: BTreeSet<(String, Suite)>,
-    /// The cases and groups that have passed on a retry.
+    /// The cases whose own process crashed or hung while the runner continued, and which of the two happened.
+    pub abnormal_exits: BTreeMap<String, Way>,
+    /// The files, classes and suites that failed outside of their cases, for example in a fixture.
+    failed_groups: BTreeSet<String>,
+    /// The failed cases and groups that have not passed on a retry within the same invocation of the runner.
+    unresolved: BTreeMap<String, BTreeMap<InvocationId, RetryState>>,
+    /// The cases with a failure that the runner did not count. If one then passes, the runner must have retried it.
+    tolerated: BTreeSet<(String, InvocationId)>,
+    /// The cases and groups that passed on a retry.
     pub retried: BTreeSet<String>,
-    suite: Suite,
-    /// Whether a runner has said that it reports cases.
-    pub has_begun: bool,
-    /// Whether it has stopped at a failure, and left out the remaining cases.
+    /// The invocation of the runner that the current events belong to.
+    invocation: InvocationId,
+    /// Whether one of Reenact's hooks announced that a runner started, so that its cases will be reported.
+    pub has_hook_reported: bool,
+    /// Whether a failure makes, or may make, the runner skip the remaining cases.
     pub is_cut_short: bool,
-    /// Whether its own time limit has ended it.
+    /// Whether the test program aborted because of its own time limit, as Go's do.
     pub has_timed_out: bool,
-    /// For Go: the case to which the next lines belong, and whether the program marks its own lines.
-    pub speaker: Option<String>,
-    pub has_marks: bool,
-    /// How often each name has occurred in reports, in which names need not be unique.
-    counts: BTreeMap<String, u64>,
+    /// For Go, the case that the following lines of output belong to.
+    pub current_go_case: Option<String>,
+    /// For Go, whether the test program marks its status lines, which distinguishes them from the tests' own output.
+    pub has_go_markers: bool,
+    /// How often each name has occurred in JUnit and TAP reports, where names need not be unique.
+    name_counts: BTreeMap<String, u64>,
 }
 
-/// Numbers the suites that one command runs. A pass in one suite says nothing about a case with the same name in
-/// another, which may run in another directory or with other settings.
-type Suite = u32;
+/// Numbers the invocations of a test runner within one command. A pass in one invocation says nothing about a case with
+/// the same name in another, which may run in a different directory or with different settings.
+type InvocationId = u32;
 
-/// The state of a failure that a retry may still resolve.
+/// The state of a test case's failure that a retry may still resolve.
 #[derive(Clone, Copy, PartialEq)]
-enum Unresolved {
+enum RetryState {
     /// The latest attempt failed. A pass within that attempt belongs to another phase or subtest, and changes nothing.
     Failed,
     /// Another attempt has started, and has no result yet.
@@ -58,50 +66,59 @@ enum Unresolved {
 }
 
 impl Cases {
-    /// Notes that the command called a runner. Each call is a new suite, because nothing tells a retry, as in
-    /// `pytest || pytest`, from a run with other settings.
-    pub fn begin(&mut self) {
-        self.has_begun = true;
-        self.suite += 1;
+    /// Notes that the command started a test runner. Later passes do not resolve earlier failures, because a retry such
+    /// as `pytest || pytest` cannot be told from a run with different settings.
+    pub fn begin_invocation(&mut self) {
+        self.has_hook_reported = true;
+        self.invocation += 1;
     }
 
+    /// Marks a case as running. If it already failed in this invocation of the runner, this is a retry.
     pub fn start(&mut self, name: &str) {
         self.running.insert(name.to_owned());
-        if let Some(state) = self.state(name) {
-            *state = Unresolved::Retrying;
+        if let Some(state) = self.retry_state(name) {
+            *state = RetryState::Retrying;
         }
-        // A group reports no pass of its own. If one of its cases starts, a retry has loaded it and set it up.
+
+        // A group never reports a pass. But if one of its cases starts, then a retry managed to load it and set it up.
         for (end, _) in name.match_indices(['.', ':', '/', ' ']) {
-            if self.groups.contains(&name[..end]) {
-                self.resolve_by_retry(&name[..end]);
+            let group = &name[..end];
+            if self.failed_groups.contains(group) {
+                self.resolve_by_retry(group);
             }
         }
     }
 
-    /// The state of a case's failure in the current suite.
-    fn state(&mut self, name: &str) -> Option<&mut Unresolved> {
-        self.unresolved.get_mut(name)?.get_mut(&self.suite)
+    /// Returns the state of a case's unresolved failure in the current invocation of the runner, if it has one.
+    fn retry_state(&mut self, name: &str) -> Option<&mut RetryState> {
+        self.unresolved.get_mut(name)?.get_mut(&self.invocation)
     }
 
+    /// If a case or group failed earlier in this invocation of the runner, records that it passed on a retry.
     fn resolve_by_retry(&mut self, name: &str) {
-        if self.unresolved.get_mut(name).and_then(|states| states.remove(&self.suite)).is_some() {
+        let Some(states) = self.unresolved.get_mut(name) else { return };
+        if states.remove(&self.invocation).is_some() {
             self.retried.insert(name.to_owned());
         }
     }
 
+    /// Notes that a case stopped running, without recording an outcome.
     pub fn end(&mut self, name: &str) {
         self.running.remove(name);
     }
 
-    pub fn add(&mut self, name: &str, outcome: CaseOutcome) {
-        let known = self.outcomes.entry(name.to_owned()).or_insert(outcome);
-        *known = outcome.max(*known);
+    /// Records an outcome for a case, which keeps the worst one that it has had. Also detects a successful retry.
+    pub fn record_outcome(&mut self, name: &str, outcome: CaseOutcome) {
+        let worst = self.outcomes.entry(name.to_owned()).or_insert(outcome);
+        *worst = outcome.max(*worst);
+
         if outcome == CaseOutcome::Failed {
-            self.unresolved.entry(name.to_owned()).or_default().insert(self.suite, Unresolved::Failed);
-        } else if outcome != CaseOutcome::Skipped && self.state(name).copied() == Some(Unresolved::Retrying) {
+            self.unresolved.entry(name.to_owned()).or_default().insert(self.invocation, RetryState::Failed);
+        } else if outcome != CaseOutcome::Skipped && self.retry_state(name).copied() == Some(RetryState::Retrying) {
             self.resolve_by_retry(name);
         }
-        let key = (name.to_owned(), self.suite);
+
+        let key = (name.to_owned(), self.invocation);
         if outcome == CaseOutcome::Tolerated {
             self.tolerated.insert(key);
         } else if outcome == CaseOutcome::Passed && self.tolerated.contains(&key) {
@@ -109,86 +126,92 @@ impl Cases {
         }
     }
 
-    /// Adds the result of a whole attempt.
-    pub fn finish(&mut self, name: &str, outcome: CaseOutcome) {
+    /// Records the outcome of one complete attempt at a case, and marks the case as ended.
+    pub fn finish_attempt(&mut self, name: &str, outcome: CaseOutcome) {
         // Some runners do not announce a retry.
         self.start(name);
         self.end(name);
-        self.add(name, outcome);
+        self.record_outcome(name, outcome);
     }
 
-    /// Adds a case of a report. The second one with a name gets a number, so that it cannot stand in for the first.
-    /// Returns the name that the case gets.
-    pub fn add_reported(&mut self, name: &str, outcome: CaseOutcome, text: &str) -> String {
-        let count = self.counts.entry(name.to_owned()).or_default();
+    /// Records a case from a JUnit or TAP report, and returns the name under which it is stored. A repeated name gets a
+    /// suffix such as ` #2`, so that one case cannot stand in for another.
+    pub fn add_from_report(&mut self, name: &str, outcome: CaseOutcome, output: &str) -> String {
+        let count = self.name_counts.entry(name.to_owned()).or_default();
         *count += 1;
         let name = if *count > 1 { format!("{name} #{count}") } else { name.to_owned() };
-        self.add(&name, outcome);
-        self.add_text(&name, text);
+
+        self.record_outcome(&name, outcome);
+        self.append_output(&name, output);
         name
     }
 
-    pub fn fail_group(&mut self, name: &str, text: &str) {
-        self.groups.insert(name.to_owned());
-        self.add(name, CaseOutcome::Failed);
-        self.add_text(name, text);
+    /// Records that a file, class or suite failed outside of its cases, for example in an import or a fixture.
+    pub fn fail_group(&mut self, name: &str, output: &str) {
+        self.failed_groups.insert(name.to_owned());
+        self.record_outcome(name, CaseOutcome::Failed);
+        self.append_output(name, output);
     }
 
-    /// Whether other cases can lie within this one.
+    /// Whether `name` can contain other cases: it is a failed file, class or suite, or a case that has subtests.
     pub fn is_group(&self, name: &str) -> bool {
-        let has_inner = |prefix: String| {
+        let has_case_with_prefix = |prefix: String| {
             self.outcomes.range(prefix.clone()..).next().is_some_and(|(next, _)| next.starts_with(&prefix))
         };
-        self.groups.contains(name) || SEPARATORS.iter().any(|separator| has_inner(format!("{name}{separator}")))
+        self.failed_groups.contains(name)
+            || SUBTEST_SEPARATORS.iter().any(|separator| has_case_with_prefix(format!("{name}{separator}")))
     }
 
-    pub fn add_text(&mut self, name: &str, text: &str) {
+    /// Appends `text` and a newline to a case's output, unless the text is blank or the output is already too long.
+    pub fn append_output(&mut self, name: &str, text: &str) {
         if text.trim().is_empty() {
             return;
         }
-        let known = self.texts.entry(name.to_owned()).or_default();
-        if known.len() < TEXT_BYTES_MAX {
-            known.extend([text.trim_end(), "\n"]);
+        let output = self.outputs.entry(name.to_owned()).or_default();
+        if output.len() < OUTPUT_BYTES_MAX {
+            output.extend([text.trim_end(), "\n"]);
         }
     }
 
-    /// The output of a case.
-    pub fn text(&self, name: &str) -> &str {
-        self.texts.get(name).map_or("", String::as_str)
+    /// Returns the output that was stored for a case, which may be empty.
+    pub fn output(&self, name: &str) -> &str {
+        self.outputs.get(name).map_or("", String::as_str)
     }
 
-    /// The cases that have failed. One without a message has failed only because a case within it has.
+    /// Returns the names of the failed cases. A parent with a failed subtest and no output of its own is omitted,
+    /// because it failed only through that subtest.
     pub fn failed(&self) -> Vec<&str> {
-        let all = self.outcomes.iter().filter(|(_, outcome)| **outcome == CaseOutcome::Failed);
-        let all: BTreeSet<&str> = all.map(|(name, _)| name.as_str()).collect();
-        all.iter().copied().filter(|name| !self.text(name).is_empty() || !has_inner(&all, name)).collect()
+        let failed = self.outcomes.iter().filter(|(_, outcome)| **outcome == CaseOutcome::Failed);
+        let names: BTreeSet<&str> = failed.map(|(name, _)| name.as_str()).collect();
+        names.iter().copied().filter(|name| !self.output(name).is_empty() || !contains_subtest(&names, name)).collect()
     }
 
-    /// Whether a case failed, and did not pass on a later attempt.
+    /// Whether a case has a failure that the runner neither expected nor retried successfully.
     pub fn is_unresolved(&self, name: &str) -> bool {
         self.unresolved.get(name).is_some_and(|states| !states.is_empty())
     }
 
-    /// Notes that the runner itself expected the failure of a case.
+    /// Notes that the runner itself expected a case to fail, so that exit status 0 excuses the failure.
     pub fn resolve(&mut self, name: &str) {
         self.unresolved.remove(name);
     }
 
-    /// Notes that the runner itself expected or retried all failures so far.
+    /// Notes that the runner itself expected or retried all failures so far, so that exit status 0 excuses them.
     pub fn resolve_all(&mut self) {
         self.unresolved.clear();
     }
 
-    /// The innermost cases that have begun and not ended.
+    /// Returns the cases that have started but not ended, omitting the parents of running subtests.
     pub fn running(&self) -> Vec<&str> {
-        let all: BTreeSet<&str> = self.running.iter().map(String::as_str).collect();
-        all.iter().copied().filter(|name| !has_inner(&all, name)).collect()
+        let names: BTreeSet<&str> = self.running.iter().map(String::as_str).collect();
+        names.iter().copied().filter(|name| !contains_subtest(&names, name)).collect()
     }
 }
 
-fn has_inner(all: &BTreeSet<&str>, name: &str) -> bool {
-    SEPARATORS
-        .iter()
-        .map(|separator| format!("{name}{separator}"))
-        .any(|prefix| all.range::<&str, _>(prefix.as_str()..).next().is_some_and(|next| next.starts_with(&prefix)))
+/// Whether `names` contains a subtest of the case `parent`.
+fn contains_subtest(names: &BTreeSet<&str>, parent: &str) -> bool {
+    SUBTEST_SEPARATORS.iter().any(|separator| {
+        let prefix = format!("{parent}{separator}");
+        names.range::<&str, _>(prefix.as_str()..).next().is_some_and(|next| next.starts_with(&prefix))
+    })
 }

@@ -1,14 +1,16 @@
-//! Reads reports in JUnit's XML. A text may have several documents, one after the other.
+//! Parses test reports in the JUnit XML format.
+//!
+//! The input may consist of several documents in a row, because a test's report files are concatenated.
 
 use harness::cases::CaseOutcome::{self, Failed, Passed, Skipped, Tolerated};
 use quick_xml::{
     Reader, XmlVersion,
-    events::{BytesStart, Event},
+    events::{BytesEnd, BytesStart, Event},
 };
 
 use super::cases::Cases;
 
-/// The reason why a report is not valid XML.
+/// The reason why a JUnit report is not valid XML.
 #[derive(Debug, thiserror::Error)]
 pub enum XmlError {
     #[error("at byte {position}: {source}")]
@@ -17,85 +19,124 @@ pub enum XmlError {
     Truncated,
 }
 
-/// The element `testcase` that is being read.
-struct Open {
-    name: String,
-    outcome: CaseOutcome,
-    text: String,
+/// Tracks which elements of a JUnit report are open while its XML events are read.
+#[derive(Default)]
+struct Parser {
+    /// The names of the open `testsuite` elements, outermost first.
+    suites: Vec<String>,
+    case: Option<OpenCase>,
+    /// The number of open elements of any kind.
+    depth: i32,
 }
 
-/// Adds the cases of a report.
-pub fn read(cases: &mut Cases, text: &str) -> Result<(), XmlError> {
-    let mut reader = Reader::from_str(text);
+/// A `testcase` element whose end tag has not been read yet.
+struct OpenCase {
+    name: String,
+    outcome: CaseOutcome,
+    /// The text inside the element so far, including the `message` attributes of its children.
+    output: String,
+}
+
+/// Parses one or more JUnit XML documents, and adds their test cases to `cases`.
+pub fn parse(cases: &mut Cases, xml: &str) -> Result<(), XmlError> {
+    let mut reader = Reader::from_str(xml);
     reader.config_mut().expand_empty_elements = true;
-    let (mut suites, mut open, mut depth) = (Vec::new(), None::<Open>, 0);
+    let mut parser = Parser::default();
     loop {
         let event =
             reader.read_event().map_err(|source| XmlError::Syntax { position: reader.error_position(), source })?;
-        let text = match &event {
-            Event::Start(tag) => {
-                depth += 1;
-                if open.is_none() && matches!(tag.name().as_ref(), b"error" | b"failure") {
-                    cases.fail_group(
-                        suites.last().filter(|name: &&String| !name.is_empty()).map_or("the suite", String::as_str),
-                        "",
-                    );
-                }
-                start(tag, &mut suites, &mut open)
-            }
-            Event::End(tag) => {
-                depth -= 1;
-                suites.pop_if(|_| tag.name().as_ref() == b"testsuite");
-                if let Some(Open { name, outcome, text }) = open.take_if(|_| tag.name().as_ref() == b"testcase") {
-                    let name = cases.add_reported(&name, outcome, if outcome == Failed { &text } else { "" });
-                    // Only a retry gives this outcome.
-                    if outcome == Tolerated {
-                        cases.retried.insert(name);
-                    }
-                }
-                continue;
-            }
-            Event::Text(text) => String::from_utf8_lossy(text).into_owned(),
-            Event::CData(text) => String::from_utf8_lossy(text).into_owned(),
+        match &event {
+            Event::Start(tag) => parser.start_element(cases, tag),
+            Event::End(tag) => parser.end_element(cases, tag),
+            Event::Text(text) => parser.append_output(&String::from_utf8_lossy(text)),
+            Event::CData(text) => parser.append_output(&String::from_utf8_lossy(text)),
             Event::GeneralRef(name) => {
                 let entity = format!("&{};", String::from_utf8_lossy(name));
-                quick_xml::escape::unescape(&entity).unwrap_or_default().into_owned()
+                parser.append_output(&quick_xml::escape::unescape(&entity).unwrap_or_default());
             }
-            Event::Eof if depth == 0 => return Ok(()),
+            Event::Eof if parser.depth == 0 => return Ok(()),
             Event::Eof => return Err(XmlError::Truncated),
-            _ => continue,
-        };
-        open.iter_mut().for_each(|open| open.text += &text);
+            _ => {}
+        }
     }
 }
 
-/// Begins an element. Returns its message.
-fn start(tag: &BytesStart<'_>, suites: &mut Vec<String>, open: &mut Option<Open>) -> String {
-    let attribute = |name: &str| {
-        let value = tag.try_get_attribute(name).ok().flatten()?;
-        value.normalized_value(XmlVersion::Implicit1_0).ok().map(String::from).filter(|value| !value.is_empty())
-    };
-    let outcome = match tag.name().as_ref() {
-        b"testsuite" => {
-            suites.push(attribute("name").unwrap_or_default());
-            return String::new();
+impl Parser {
+    /// Handles a start tag, which may open a suite or a case, or give the outcome of the open case.
+    fn start_element(&mut self, cases: &mut Cases, tag: &BytesStart<'_>) {
+        self.depth += 1;
+        match tag.name().as_ref() {
+            b"testsuite" => self.suites.push(attribute(tag, "name").unwrap_or_default()),
+            b"testcase" => self.start_case(tag),
+            b"failure" | b"error" if self.case.is_none() => {
+                let suite = self.suites.last().filter(|name| !name.is_empty());
+                cases.fail_group(suite.map_or("the suite", String::as_str), "");
+            }
+            b"failure" | b"error" => self.set_outcome(tag, Failed),
+            b"flakyFailure" | b"flakyError" => self.set_outcome(tag, Tolerated),
+            b"skipped" => self.set_outcome(tag, Skipped),
+            _ => {}
         }
-        b"testcase" => {
-            let name = attribute("name").unwrap_or_default();
-            let group = attribute("classname").or_else(|| suites.last().cloned()).unwrap_or_default();
-            let is_whole = name.strip_prefix(&group).is_some_and(|rest| !rest.starts_with(char::is_alphanumeric));
-            let name = if is_whole || group.is_empty() { name } else { format!("{group}.{name}") };
-            let has_run = !matches!(attribute("status").as_deref(), Some("notrun" | "disabled" | "skipped"));
-            *open = Some(Open { name, outcome: if has_run { Passed } else { Skipped }, text: String::new() });
-            return String::new();
+    }
+
+    /// Opens a `testcase` element. The case's name is prefixed with its class or suite, unless it already begins so.
+    fn start_case(&mut self, tag: &BytesStart<'_>) {
+        let name = attribute(tag, "name").unwrap_or_default();
+        let group = attribute(tag, "classname").or_else(|| self.suites.last().cloned()).unwrap_or_default();
+        let is_qualified = name.strip_prefix(&group).is_some_and(|rest| !rest.starts_with(char::is_alphanumeric));
+        let name = if is_qualified || group.is_empty() { name } else { format!("{group}.{name}") };
+
+        let outcome = match attribute(tag, "status").as_deref() {
+            Some("notrun" | "disabled" | "skipped") => Skipped,
+            _ => Passed,
+        };
+        self.case = Some(OpenCase { name, outcome, output: String::new() });
+    }
+
+    /// Sets the open case's outcome, unless it has already failed, and adds the tag's `message` to its output.
+    fn set_outcome(&mut self, tag: &BytesStart<'_>, outcome: CaseOutcome) {
+        let Some(case) = &mut self.case else { return };
+        if case.outcome != Failed {
+            case.outcome = outcome;
         }
-        b"failure" | b"error" => Failed,
-        b"flakyFailure" | b"flakyError" => Tolerated,
-        b"skipped" => Skipped,
-        _ => return String::new(),
-    };
-    open.iter_mut().filter(|open| open.outcome != Failed).for_each(|open| open.outcome = outcome);
-    attribute("message").map_or_else(String::new, |message| message + "\n")
+        if let Some(message) = attribute(tag, "message") {
+            case.output += &message;
+            case.output += "\n";
+        }
+    }
+
+    /// Handles an end tag. At the end of a `testcase` element, adds that case to `cases`.
+    fn end_element(&mut self, cases: &mut Cases, tag: &BytesEnd<'_>) {
+        self.depth -= 1;
+        match tag.name().as_ref() {
+            b"testsuite" => {
+                self.suites.pop();
+            }
+            b"testcase" => {
+                let Some(OpenCase { name, outcome, output }) = self.case.take() else { return };
+                let name = cases.add_from_report(&name, outcome, if outcome == Failed { &output } else { "" });
+                // In this format, only a successful retry is tolerated.
+                if outcome == Tolerated {
+                    cases.retried.insert(name);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Appends text to the output of the open case. Text outside any case is discarded.
+    fn append_output(&mut self, text: &str) {
+        if let Some(case) = &mut self.case {
+            case.output += text;
+        }
+    }
+}
+
+/// Returns the unescaped value of an XML attribute, or `None` if it is missing, empty or malformed.
+fn attribute(tag: &BytesStart<'_>, name: &str) -> Option<String> {
+    let raw = tag.try_get_attribute(name).ok().flatten()?;
+    let value = raw.normalized_value(XmlVersion::Implicit1_0).ok()?;
+    if value.is_empty() { None } else { Some(value.into_owned()) }
 }
 
 #[cfg(test)]
@@ -108,11 +149,11 @@ mod tests {
             <failure message="no">1 &lt; 2</failure></testcase><testcase name="z"><skipped/></testcase></testsuite>
             <?xml version="1.0"?><testsuite name="S"><testcase name="z"/><testcase classname="c" name="c"><flakyFailure/></testcase></testsuite>"#;
         let mut cases = Cases::default();
-        read(&mut cases, text).expect("the report is valid");
-        let found = Vec::from_iter(cases.outcomes.iter().map(|(name, outcome)| (name.as_str(), *outcome)));
+        parse(&mut cases, text).expect("the report is valid");
+        let found: Vec<_> = cases.outcomes.iter().map(|(name, outcome)| (name.as_str(), *outcome)).collect();
         assert_eq!(found, [("S.z", Skipped), ("S.z #2", Passed), ("a.B.x & y", Failed), ("c", Tolerated)]);
-        assert_eq!(cases.text("a.B.x & y").trim(), "no\n1 < 2");
-        assert!(read(&mut cases, &text[..120]).is_err());
-        assert!(read(&mut cases, "<testsuite name='T'><error/></testsuite>").is_ok() && cases.failed().contains(&"T"));
+        assert_eq!(cases.output("a.B.x & y").trim(), "no\n1 < 2");
+        assert!(parse(&mut cases, &text[..120]).is_err());
+        assert!(parse(&mut cases, "<testsuite name='T'><error/></testsuite>").is_ok() && cases.failed().contains(&"T"));
     }
 }

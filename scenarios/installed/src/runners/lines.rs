@@ -1,4 +1,7 @@
-//! Reads the results that arrive line by line. They also say which case runs, which matters for a hang or a crash.
+//! Parses the test results that arrive line by line, either in a runner's output or from Reenact's hooks.
+//!
+//! Unlike report files, these lines also show which case is currently running. That identifies the case to blame when
+//! a test hangs or crashes.
 
 use harness::cases::CaseOutcome::{self, Failed, Passed, Skipped, Tolerated};
 use serde::Deserialize;
@@ -6,78 +9,113 @@ use serde::Deserialize;
 use super::cases::Cases;
 use crate::facts::Way;
 
-/// Reads a line of output. Returns the text that people see in its place.
-pub type Reader = fn(&mut Cases, &str) -> Option<String>;
+/// Parses one line of a test runner's output, and updates the cases. Returns the text to show the user in place of the
+/// line, or `None` to hide it.
+pub type LineParser = fn(&mut Cases, &str) -> Option<String>;
 
-/// The reader for output that has no results.
-pub fn text(_: &mut Cases, line: &str) -> Option<String> {
+/// The [`LineParser`] for output that contains no results. It shows each line unchanged.
+pub fn pass_through(_: &mut Cases, line: &str) -> Option<String> {
     Some(line.to_owned())
 }
 
-/// Reads an event of `sitecustomize.py` or `node.cjs`: its kind, the case and a text, with tabs between them.
-pub fn of_hook(cases: &mut Cases, line: &str) {
+/// Parses an event that `sitecustomize.py` or `node.cjs` wrote. Its tab-separated fields are the type of event, the
+/// name of the test case, and that case's output.
+pub fn parse_hook_event(cases: &mut Cases, line: &str) {
+    // The hooks replace tabs and newlines within a field by the ASCII unit and record separators.
     let mut fields = line.split('\t').map(|field| field.replace('\x1f', "\t").replace('\x1e', "\n"));
-    let [event, name, text] = [(); 3].map(|()| fields.next().unwrap_or_default());
-    match &*event {
-        "begin" => cases.begin(),
+    let event = fields.next().unwrap_or_default();
+    let name = fields.next().unwrap_or_default();
+    let output = fields.next().unwrap_or_default();
+
+    match event.as_str() {
+        "begin" => cases.begin_invocation(),
         "stopped" => cases.is_cut_short = true,
         "start" => cases.start(&name),
         "end" => cases.end(&name),
-        "passed" => cases.add(&name, Passed),
-        "skipped" => cases.add(&name, Skipped),
-        "tolerated" => cases.add(&name, Tolerated),
-        "group-failed" => cases.fail_group(&name, &text),
+        "passed" => cases.record_outcome(&name, Passed),
+        "skipped" => cases.record_outcome(&name, Skipped),
+        "tolerated" => cases.record_outcome(&name, Tolerated),
+        "group-failed" => cases.fail_group(&name, &output),
         "failed" | "crashed" => {
-            cases.ways.extend((event == "crashed").then(|| (name.clone(), Way::Crashes)));
-            cases.add(&name, Failed);
-            cases.add_text(&name, &text);
+            if event == "crashed" {
+                cases.abnormal_exits.insert(name.clone(), Way::Crashes);
+            }
+            cases.record_outcome(&name, Failed);
+            cases.append_output(&name, &output);
         }
         _ => {}
     }
 }
 
-/// Reads the output that `go test -json` asks a test program for. Since Go 1.20, a mark begins each of its own lines,
-/// so a line of the test cannot be mistaken for one.
-pub fn go(cases: &mut Cases, line: &str) -> Option<String> {
-    const MARK: char = '\x16';
-    cases.has_marks |= line.contains(MARK);
-    let (printed, own) = line.split_once(MARK).unwrap_or(if cases.has_marks { (line, "") } else { ("", line) });
-    let words = Vec::from_iter(own.split_whitespace().take(3));
-    let name = |word: &str| format!("{}.{word}", cases.program);
-    let outcome =
-        |word: &str| [("PASS:", Passed), ("FAIL:", Failed), ("SKIP:", Skipped)].into_iter().find(|it| it.0 == word);
+/// The control character with which a Go test program begins its status lines, since Go 1.20. It ensures that a test's
+/// own output cannot be mistaken for one.
+const GO_MARKER: char = '\x16';
+
+/// Parses a line from a Go test program, in the verbose format that `go test -json` requests from it. Hides the status
+/// lines that only switch between parallel tests.
+pub fn parse_go(cases: &mut Cases, line: &str) -> Option<String> {
+    cases.has_go_markers |= line.contains(GO_MARKER);
+    let (test_output, status) = match line.split_once(GO_MARKER) {
+        Some(parts) => parts,
+        None if cases.has_go_markers => (line, ""),
+        None => ("", line),
+    };
+
+    let words: Vec<&str> = status.split_whitespace().take(3).collect();
+    let full_name = |case: &str| format!("{}.{case}", cases.program);
     match words[..] {
         ["===", event @ ("RUN" | "CONT" | "NAME" | "PAUSE"), case] => {
-            let name = name(case);
+            let name = full_name(case);
             match event {
                 "PAUSE" => cases.end(&name),
                 "NAME" => {}
                 _ => cases.start(&name),
             }
-            cases.speaker = Some(name);
-            return (event == "RUN" || !printed.is_empty()).then(|| line.replace(MARK, ""));
+            cases.current_go_case = Some(name);
+            if event != "RUN" && test_output.is_empty() {
+                return None;
+            }
         }
-        ["===", "NAME"] => return cases.speaker.take().and(None),
-        ["---", word, case] if let Some((_, outcome)) = outcome(word) => cases.finish(&name(case), outcome),
+        ["===", "NAME"] => {
+            cases.current_go_case = None;
+            return None;
+        }
+        ["---", result, case] if let Some(outcome) = go_outcome(result) => {
+            cases.finish_attempt(&full_name(case), outcome);
+        }
         ["PASS"] => {
-            // A test of a test helper can run inner tests that must fail. Go prints their results like any others.
+            // A test for a test helper can run inner tests that are meant to fail. Go prints them like any others.
             cases.resolve_all();
-            cases.speaker = None;
+            cases.current_go_case = None;
         }
-        ["FAIL"] => cases.speaker = None,
+        ["FAIL"] => cases.current_go_case = None,
         _ => {
             cases.has_timed_out |= line.starts_with("panic: test timed out after ");
-            cases.speaker.clone().inspect(|name| cases.add_text(name, line));
+            if let Some(name) = cases.current_go_case.clone() {
+                cases.append_output(&name, line);
+            }
         }
     }
-    Some(line.replace(MARK, ""))
+    Some(line.replace(GO_MARKER, ""))
 }
 
-/// An event of libtest's `--format json`.
+/// Converts the second word of a Go result line, such as `--- PASS: TestA`, to an outcome.
+fn go_outcome(word: &str) -> Option<CaseOutcome> {
+    match word {
+        "PASS:" => Some(Passed),
+        "FAIL:" => Some(Failed),
+        "SKIP:" => Some(Skipped),
+        _ => None,
+    }
+}
+
+/// An event that Rust's test harness (libtest) prints with `--format json`. nextest imitates this format.
 #[derive(Deserialize)]
-struct Event {
+struct LibtestEvent {
+    /// The subject of the event, which is `test` for a single case.
     #[serde(rename = "type")]
     kind: String,
+    /// For a case, `started`, `ok`, `failed` or `ignored`.
     event: String,
     #[serde(default)]
     name: String,
@@ -87,13 +125,13 @@ struct Event {
     message: String,
 }
 
-/// Reads that format. With `--nocapture`, a test's own output can precede an event on its line.
-pub fn libtest(cases: &mut Cases, line: &str) -> Option<String> {
-    let at = line.find("{ \"type\": \"").or_else(|| line.find("{\"type\":\""));
-    let found = at.and_then(|at| Some((&line[..at], serde_json::from_str::<Event>(&line[at..]).ok()?)));
-    let Some((printed, Event { kind, event, name, stdout, message })) = found else { return Some(line.to_owned()) };
-    let (name, is_retried) = match name.split_once('$') {
-        // nextest writes `PACKAGE::TARGET$CASE`, and `#` with the number of a later attempt.
+/// Parses a line from a Rust test program that runs with `--format json`. Shows each result in libtest's usual form,
+/// such as `test a::b ... ok`, and hides the other events.
+pub fn parse_libtest(cases: &mut Cases, line: &str) -> Option<String> {
+    let Some((test_output, event)) = split_libtest_event(line) else { return Some(line.to_owned()) };
+    let LibtestEvent { kind, event, name, stdout, message } = event;
+    let (name, is_retry) = match name.split_once('$') {
+        // nextest writes `PACKAGE::TARGET$CASE`, followed by `#N` for a later attempt.
         Some((program, case)) => {
             let (package, target) = program.split_once("::").unwrap_or((program, program));
             let (case, attempt) = case.split_once('#').unwrap_or((case, ""));
@@ -101,12 +139,13 @@ pub fn libtest(cases: &mut Cases, line: &str) -> Option<String> {
         }
         None => (format!("{} {name}", cases.program), false),
     };
-    let outcome = match (&*kind, &*event) {
+
+    let outcome = match (kind.as_str(), event.as_str()) {
         ("test", "started") => {
             cases.start(&name);
             None
         }
-        ("test", "ok") if is_retried => {
+        ("test", "ok") if is_retry => {
             cases.retried.insert(name.clone());
             Some(Tolerated)
         }
@@ -115,80 +154,115 @@ pub fn libtest(cases: &mut Cases, line: &str) -> Option<String> {
         ("test", "ignored") => Some(Skipped),
         _ => None,
     };
-    let Some(outcome) = outcome else { return (!printed.is_empty()).then(|| printed.to_owned()) };
-    let text = if outcome == Failed { format!("{stdout}{message}") } else { String::new() };
-    cases.finish(&name, outcome);
-    cases.add_text(&name, &text);
-    let end = if printed.is_empty() { "" } else { "\n" };
-    Some(format!("{printed}{end}test {name} ... {event}\n{text}").trim_end().to_owned())
+    let Some(outcome) = outcome else {
+        return if test_output.is_empty() { None } else { Some(test_output.to_owned()) };
+    };
+
+    let failure_output = if outcome == Failed { format!("{stdout}{message}") } else { String::new() };
+    cases.finish_attempt(&name, outcome);
+    cases.append_output(&name, &failure_output);
+
+    let separator = if test_output.is_empty() { "" } else { "\n" };
+    Some(format!("{test_output}{separator}test {name} ... {event}\n{failure_output}").trim_end().to_owned())
 }
 
-/// The name of a test program of Rust, as nextest shows it.
+/// Finds a libtest JSON event at the end of a line. Also returns the text before it, because with `--nocapture`, a
+/// test's own output can precede the event on the same line.
+fn split_libtest_event(line: &str) -> Option<(&str, LibtestEvent)> {
+    let start = line.find("{ \"type\": \"").or_else(|| line.find("{\"type\":\""))?;
+    let (test_output, json) = line.split_at(start);
+    Some((test_output, serde_json::from_str(json).ok()?))
+}
+
+// RENAME program_of_rust -> rust_program_name
+/// Returns the name of a Rust test program as nextest shows it: `PACKAGE::TARGET`, or just the package if the target
+/// has the same name.
 pub fn program_of_rust(package: &str, target: &str) -> String {
     let target = target.replace('-', "_");
     if package.replace('-', "_") == target { package.to_owned() } else { format!("{package}::{target}") }
 }
 
-/// nextest holds back the events of a program until that ends. So only its lines name a case that hangs. They also
-/// tell a crash from a failure.
-pub fn nextest(cases: &mut Cases, line: &str) -> Option<String> {
+/// Parses a line of nextest's output, which is either a libtest JSON event or a status line for humans.
+///
+/// nextest holds back a program's events until that program finishes, so only the status lines identify a case that
+/// hangs. They also distinguish a crash from an ordinary failure.
+pub fn parse_nextest(cases: &mut Cases, line: &str) -> Option<String> {
     if line.starts_with('{') {
-        // Its own lines say the same for people.
-        return libtest(cases, line).filter(|text| text == line);
+        // Hide the events, because the status lines already tell the user the same.
+        return parse_libtest(cases, line).filter(|text| text == line);
     }
-    if let [word, time, .., program, case] = Vec::from_iter(line.split_whitespace())[..]
-        && time.starts_with('[')
+
+    let words: Vec<&str> = line.split_whitespace().collect();
+    if let [status, duration, .., program, case] = words[..]
+        && duration.starts_with('[')
     {
         let (package, target) = program.split_once("::").unwrap_or((program, program));
         let name = format!("{} {case}", program_of_rust(package, target.trim_start_matches("bin/")));
-        match word {
-            "SLOW" if time.starts_with("[>") => cases.start(&name),
-            "TIMEOUT" => _ = cases.ways.insert(name, Way::Hangs),
-            _ if word.starts_with("SIG") || word == "ABORT" => _ = cases.ways.insert(name, Way::Crashes),
-            _ => {}
+        if status == "SLOW" && duration.starts_with("[>") {
+            cases.start(&name);
+        } else if status == "TIMEOUT" {
+            cases.abnormal_exits.insert(name, Way::Hangs);
+        } else if status.starts_with("SIG") || status == "ABORT" {
+            cases.abnormal_exits.insert(name, Way::Crashes);
         }
     }
     Some(line.to_owned())
 }
 
-/// Reads the progress of ctest, whose report exists only after its end. The lines are `Start 2: NAME` and
-/// `2/9 Test #2: NAME ... Passed`.
-pub fn ctest(cases: &mut Cases, line: &str) -> Option<String> {
+/// Parses ctest's progress lines, `Start 2: NAME` and `2/9 Test #2: NAME ... Passed`. Its JUnit report is not enough,
+/// because ctest writes that only when it finishes.
+pub fn parse_ctest(cases: &mut Cases, line: &str) -> Option<String> {
     let (head, rest) = line.split_once(": ").unwrap_or_default();
-    match Vec::from_iter(head.split_whitespace())[..] {
+    let words: Vec<&str> = head.split_whitespace().collect();
+    match words[..] {
         ["Start", number] if number.parse::<u64>().is_ok() => cases.start(rest.trim_end()),
         [.., "Test", number] if number.starts_with('#') => {
-            // At least three dots follow the name. The lines of `ctest -N` have none, and no result.
-            let Some((name, result)) = rest.rsplit_once(" ...") else { return Some(line.to_owned()) };
-            let result = result.trim_start_matches(['.', ' ', '*']);
-            let words = [("Passed", Passed), ("Skipped", Skipped), ("Not Run (Disabled)", Skipped)];
-            let outcome = words.into_iter().find(|(word, _)| result.starts_with(word));
-            let way = [("Exception", Way::Crashes), ("Subprocess", Way::Crashes), ("Timeout", Way::Hangs)];
-            cases.ways.extend(
-                way.into_iter().find(|(word, _)| result.starts_with(word)).map(|(_, way)| (name.to_owned(), way)),
-            );
-            cases.finish(name, outcome.map_or(CaseOutcome::Failed, |(_, outcome)| outcome));
+            // At least three dots follow the name. The lines of `ctest -N` have no dots, and no result.
+            if let Some((name, result)) = rest.rsplit_once(" ...") {
+                record_ctest_result(cases, name, result.trim_start_matches(['.', ' ', '*']));
+            }
         }
         _ => {}
     }
     Some(line.to_owned())
 }
 
-/// Reads which class Maven's Surefire runs. Its reports exist only after the end of each.
-pub fn maven(cases: &mut Cases, line: &str) -> Option<String> {
-    match Vec::from_iter(line.split_whitespace().skip_while(|word| word.starts_with('[')))[..] {
+/// Records the outcome of a ctest case from the `result` on its progress line, such as `Passed` or `Timeout`.
+fn record_ctest_result(cases: &mut Cases, name: &str, result: &str) {
+    if result.starts_with("Exception") || result.starts_with("Subprocess") {
+        cases.abnormal_exits.insert(name.to_owned(), Way::Crashes);
+    } else if result.starts_with("Timeout") {
+        cases.abnormal_exits.insert(name.to_owned(), Way::Hangs);
+    }
+
+    let outcome = if result.starts_with("Passed") {
+        Passed
+    } else if result.starts_with("Skipped") || result.starts_with("Not Run (Disabled)") {
+        Skipped
+    } else {
+        Failed
+    };
+    cases.finish_attempt(name, outcome);
+}
+
+/// Parses Maven's output to track which test class Surefire is running. The outcomes come from its JUnit reports, but
+/// it writes those only after each class finishes.
+pub fn parse_maven(cases: &mut Cases, line: &str) -> Option<String> {
+    let words: Vec<&str> = line.split_whitespace().skip_while(|word| word.starts_with('[')).collect();
+    match words[..] {
         ["Running", class] => cases.start(class),
         ["Tests", "run:", .., "in", class] => cases.end(class),
-        // Maven leaves out the modules after one that has failed.
+        // Maven skips the modules that come after a failed one.
         [.., dots, "SKIPPED"] if dots.starts_with("..") => cases.is_cut_short = true,
         _ => {}
     }
     Some(line.to_owned())
 }
 
-/// Reads the summary of prove, which names a file that has failed although all its cases have passed, such as
-/// `t/a.t (Wstat: 256 (exited 1) Tests: 2 Failed: 0)`.
-pub fn prove(cases: &mut Cases, line: &str) -> Option<String> {
+/// Parses prove's summary to find a test file that exited with an error although all of its cases passed, as in
+/// `t/a.t (Wstat: 256 (exited 1) Tests: 2 Failed: 0)`. The file is marked as still running, so that it counts as a
+/// crash.
+pub fn parse_prove(cases: &mut Cases, line: &str) -> Option<String> {
     if let Some((file, rest)) = line.split_once(" (Wstat: ")
         && rest.ends_with(" Failed: 0)")
         && !rest.starts_with("0 ")
@@ -202,20 +276,22 @@ pub fn prove(cases: &mut Cases, line: &str) -> Option<String> {
 mod tests {
     use super::*;
 
-    /// Returns the failed and the running cases of some output.
-    fn read(reader: Reader, output: &str) -> [String; 2] {
+    /// Parses a runner's output, and returns the failed cases and the running cases, each joined with commas.
+    fn failed_and_running(parse_line: LineParser, output: &str) -> [String; 2] {
         let mut cases = Cases::default();
         cases.program = "shop".to_owned();
-        output.lines().for_each(|line| drop(reader(&mut cases, line)));
+        for line in output.lines() {
+            parse_line(&mut cases, line);
+        }
         [cases.failed(), cases.running()].map(|names| names.join(","))
     }
 
     #[test]
-    fn only_the_marked_lines_of_go_count_and_a_silent_parent_is_no_failure() {
+    fn only_marked_go_lines_count_and_a_parent_without_output_is_not_a_failure() {
         let output = "\x16=== RUN   TestA\n--- FAIL: TestFake (0s)\nno end\x16--- PASS: TestA (0.00s)\n\x16=== RUN   TestB\n\
                       \x16=== RUN   TestB/one\n  wrong\n\x16--- FAIL: TestB/one (0s)\n\x16--- FAIL: TestB (0s)\n\
                       \x16=== RUN   TestP\n\x16=== PAUSE TestP\n\x16=== RUN   TestC\n\x16=== RUN   TestC/waits";
-        assert_eq!(read(go, output), ["shop.TestB/one", "shop.TestC/waits"]);
+        assert_eq!(failed_and_running(parse_go, output), ["shop.TestB/one", "shop.TestC/waits"]);
     }
 
     #[test]
@@ -223,14 +299,14 @@ mod tests {
         let output = r#"{ "type": "test", "event": "started", "name": "a::b" }
             { "type": "test", "event": "started", "name": "waits" }
             test fake ... FAILED{ "type": "test", "name": "a::b", "event": "failed", "stdout": "no" }"#;
-        assert_eq!(read(libtest, output), ["shop a::b", "shop waits"]);
+        assert_eq!(failed_and_running(parse_libtest, output), ["shop a::b", "shop waits"]);
         let output =
             "{\"type\":\"test\",\"event\":\"failed\",\"name\":\"shop::shop$a::b\"}\n SLOW [> 60.000s] (──) shop waits";
-        assert_eq!(read(nextest, output), ["shop a::b", "shop waits"]);
+        assert_eq!(failed_and_running(parse_nextest, output), ["shop a::b", "shop waits"]);
     }
 
     #[test]
-    fn a_second_call_of_a_runner_is_no_retry() {
+    fn a_second_invocation_of_a_runner_is_not_a_retry() {
         for (events, is_unresolved, is_retried) in [
             ("begin start failed start passed", false, true),
             ("begin start tolerated start passed", false, true),
@@ -239,7 +315,7 @@ mod tests {
         ] {
             let mut cases = Cases::default();
             for event in events.split(' ') {
-                of_hook(&mut cases, &format!("{event}\tt"));
+                parse_hook_event(&mut cases, &format!("{event}\tt"));
             }
             assert_eq!(
                 (cases.is_unresolved("t"), cases.retried.contains("t")),
@@ -252,12 +328,18 @@ mod tests {
     #[test]
     fn a_crash_differs_from_a_failure() {
         let mut cases = Cases::default();
-        ctest(&mut cases, "1/1 Test #1: a ......***Exception: SegFault  0.01 sec");
-        nextest(&mut cases, "     SIGABRT [   0.003s] (1/2) shop b");
-        nextest(&mut cases, "        FAIL [   0.003s] (2/2) shop c");
-        assert_eq!(Vec::from_iter(cases.ways), [("a".to_owned(), Way::Crashes), ("shop b".to_owned(), Way::Crashes)]);
+        parse_ctest(&mut cases, "1/1 Test #1: a ......***Exception: SegFault  0.01 sec");
+        parse_nextest(&mut cases, "     SIGABRT [   0.003s] (1/2) shop b");
+        parse_nextest(&mut cases, "        FAIL [   0.003s] (2/2) shop c");
         assert_eq!(
-            read(prove, "t/a.t  (Wstat: 256 Tests: 1 Failed: 1)\nt/b.t (Wstat: 512 (exited 2) Tests: 1 Failed: 0)"),
+            Vec::from_iter(cases.abnormal_exits),
+            [("a".to_owned(), Way::Crashes), ("shop b".to_owned(), Way::Crashes)]
+        );
+        assert_eq!(
+            failed_and_running(
+                parse_prove,
+                "t/a.t  (Wstat: 256 Tests: 1 Failed: 1)\nt/b.t (Wstat: 512 (exited 2) Tests: 1 Failed: 0)"
+            ),
             ["", "t/b.t"]
         );
     }
@@ -266,6 +348,6 @@ mod tests {
     fn a_missing_program_fails_in_ctest_and_a_disabled_one_does_not() {
         let output = "    Start 1: a b\n1/3 Test #1: a b ......***Not Run   0.00 sec\n\
                       2/3 Test #2: off ....***Not Run (Disabled)   0.00 sec\n    Start 3: waits";
-        assert_eq!(read(ctest, output), ["a b", "waits"]);
+        assert_eq!(failed_and_running(parse_ctest, output), ["a b", "waits"]);
     }
 }

@@ -1,12 +1,14 @@
-//! Recognises the failure of a runner behind a pipe or in a script, where Reenact cannot ask it for results.
+//! Detects a failed test runner whose exit status was lost in a pipe or a script, where Reenact cannot ask it for
+//! results.
 //!
-//! Only a runner's summary counts. The line of a single case does not, because the runner may expect or retry that
-//! failure, and because other programs print similar lines.
+//! Only a runner's final summary counts. The line for a single failed case does not, because the runner may expect or
+//! retry that failure, and because other programs print similar lines.
 
 use super::results::ResultsError;
 
-/// The beginnings of the lines with which runners sum up a failure, each with its runner.
-const FAILURES: [(&str, &str); 12] = [
+/// The prefixes of the lines in which test runners and build tools summarize a failure, each with the tool's name for
+/// messages.
+const FAILURE_SUMMARIES: [(&str, &str); 12] = [
     ("FAIL\t", "`go test`"),
     ("test result: FAILED. ", "`cargo test`"),
     ("error: test failed, to rerun pass ", "`cargo test`"),
@@ -21,12 +23,15 @@ const FAILURES: [(&str, &str); 12] = [
     ("make: *** ", "make"),
 ];
 
-/// If the line is the summary of a failed runner, returns why the command's exit status 0 cannot be trusted.
+// RENAME lost_failure -> detect_hidden_failure
+/// If a line of a test's output is the summary of a failed runner, returns the error to report in case the command
+/// still exits with status 0.
 pub fn lost_failure(line: &str) -> Option<ResultsError> {
-    runner_of_failure(line).map(|runner| ResultsError::HiddenFailure { runner })
+    failed_runner(line).map(|runner| ResultsError::HiddenFailure { runner })
 }
 
-/// Recognises pytest's last line, such as `=== 1 failed, 2 passed in 0.12s ===`. With `-q`, it has no `=` signs.
+/// Whether `line` is a pytest summary that counts failures or errors, such as `=== 1 failed, 2 passed in 0.12s ===`.
+/// With `-q`, pytest omits the `=` signs.
 fn is_failed_pytest_summary(line: &str) -> bool {
     let Some((counts, time)) = line.trim_matches(['=', ' ']).split_once(" in ") else { return false };
     let seconds = time.split(' ').next().and_then(|word| word.strip_suffix('s'));
@@ -38,14 +43,16 @@ fn is_failed_pytest_summary(line: &str) -> bool {
     has_time && counts.split(", ").any(counts_failures)
 }
 
-fn runner_of_failure(line: &str) -> Option<&'static str> {
+/// If `line` is the summary of a failed test runner or build tool, returns the name of that tool for messages.
+fn failed_runner(line: &str) -> Option<&'static str> {
     let is_positive = |count: &str| count.parse::<u64>().is_ok_and(|count| count > 0);
-    let is_of_go_package = || line.contains(r#""Action":"fail","Package":"#) && !line.contains(r#""Test":"#);
-    match Vec::from_iter(line.splitn(3, ' '))[..] {
+    let is_failed_go_package = || line.contains(r#""Action":"fail","Package":"#) && !line.contains(r#""Test":"#);
+    let words: Vec<&str> = line.splitn(3, ' ').collect();
+    match words[..] {
         ["#" | "ℹ", "fail" | "cancelled", count] if is_positive(count) => Some("`node --test`"),
-        _ if is_of_go_package() => Some("`go test`"),
+        _ if is_failed_go_package() => Some("`go test`"),
         _ if is_failed_pytest_summary(line) => Some("pytest"),
-        _ => FAILURES.iter().find(|(start, _)| line.starts_with(start)).map(|(_, runner)| *runner),
+        _ => FAILURE_SUMMARIES.iter().find(|(prefix, _)| line.starts_with(prefix)).map(|(_, runner)| *runner),
     }
 }
 
@@ -68,7 +75,7 @@ mod tests {
             "make: *** [Makefile:3: check] Error 1",
             "ImportError while loading conftest '/shop/conftest.py'.",
         ] {
-            assert!(runner_of_failure(line).is_some(), "{line}");
+            assert!(failed_runner(line).is_some(), "{line}");
         }
         for line in [
             "# fail 0",
@@ -82,7 +89,7 @@ mod tests {
             "3 failed in the last hour",
             "make: [Makefile:3: clean] Error 1 (ignored)",
         ] {
-            assert_eq!(runner_of_failure(line), None, "{line}");
+            assert_eq!(failed_runner(line), None, "{line}");
         }
     }
 }

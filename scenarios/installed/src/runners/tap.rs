@@ -1,84 +1,139 @@
-//! Reads the Test Anything Protocol, with subtests. A text may have several documents, one after the other.
+//! Parses test results in the Test Anything Protocol (TAP), including indented subtests.
+//!
+//! The input may consist of several documents in a row, because a test's report files are concatenated.
 
 use harness::cases::CaseOutcome::{self, Failed, Passed, Skipped, Tolerated};
 
 use super::cases::Cases;
 
-struct Point {
+/// One `ok` or `not ok` line of TAP, which gives the result of a test case.
+struct TestPoint {
+    /// The line's indentation in bytes. Subtests are indented further than their parent.
     indent: usize,
+    /// The case's description, or else its number. The names of its parents are prepended when their lines arrive.
     name: String,
     outcome: CaseOutcome,
-    text: String,
-    /// Whether the outermost point around this one has passed.
+    /// The line itself and, for a failure, the diagnostics that follow it. Empty for a case that has subtests.
+    output: String,
+    /// Whether this is a subtest whose outermost parent passed.
     has_passed_parent: bool,
 }
 
-/// Adds the cases of a text, which is that of the test `file` unless that is empty. Returns whether it has as many as
-/// its plans announce.
-pub fn read(cases: &mut Cases, file: &str, text: &str) -> bool {
-    let mut points = Vec::<Point>::new();
-    let (mut planned, mut count, mut has_bailed_out) = (None, 0, false);
+/// Parses TAP, and adds its test cases to `cases`. Their names are prefixed with `file`, unless that is empty.
+///
+/// Returns whether the report is complete: it did not bail out, and has as many top-level results as its `1..N` lines
+/// announce, if there are any.
+pub fn parse(cases: &mut Cases, file: &str, tap: &str) -> bool {
+    let mut points: Vec<TestPoint> = Vec::new();
+    let mut planned_count = None;
+    let mut top_level_count = 0;
+    let mut has_bailed_out = false;
     let mut yaml_indent = None;
-    for line in text.trim_start_matches('\u{feff}').lines() {
-        let (rest, indent) = (line.trim(), line.len() - line.trim_start().len());
-        if yaml_indent.take_if(|own| rest == "..." && *own == indent || indent < *own && !rest.is_empty()).is_none()
-            && rest == "---"
-            && indent > 0
+
+    for line in tap.trim_start_matches('\u{feff}').lines() {
+        let content = line.trim();
+        let indent = line.len() - line.trim_start().len();
+        yaml_indent = track_yaml_block(yaml_indent, content, indent);
+
+        // A YAML block may quote a test's output, which can look like a result.
+        if yaml_indent.is_none()
+            && let Some(point) = parse_test_point(content, indent)
         {
-            yaml_indent.get_or_insert(indent);
-        }
-        let number = |text: &str| text.split([' ', '#']).next()?.parse::<usize>().ok();
-        if let Some(mut point) = point(rest, indent).filter(|_| yaml_indent.is_none()) {
-            count += usize::from(indent == 0);
-            // Subtests come before the line of their parent.
-            let first = points.iter().rposition(|inner| inner.indent <= indent).map_or(0, |at| at + 1);
-            for inner in &mut points[first..] {
-                inner.name = format!("{} > {}", point.name, inner.name);
-                inner.has_passed_parent = point.outcome == Passed;
-                // The directive of a parent also covers its subtests.
-                if inner.outcome == Failed && matches!(point.outcome, Tolerated | Skipped) {
-                    inner.outcome = Tolerated;
-                }
+            if indent == 0 {
+                top_level_count += 1;
             }
-            point.text.extend((first == points.len()).then_some(rest));
-            points.push(point);
-        } else if let Some(number) = rest.strip_prefix("1..").and_then(number).filter(|_| indent == 0) {
-            planned = Some(planned.unwrap_or(0) + number);
-        } else if let Some(last) = points.last_mut().filter(|last| last.outcome == Failed && !last.text.is_empty()) {
-            last.text.extend(["\n", line]);
+            push_test_point(&mut points, point, content);
+        } else if indent == 0
+            && let Some(count) = parse_plan(content)
+        {
+            planned_count = Some(planned_count.unwrap_or(0) + count);
+        } else if let Some(last) = points.last_mut()
+            && last.outcome == Failed
+            && !last.output.is_empty()
+        {
+            last.output.extend(["\n", line]);
         }
-        has_bailed_out |= rest.starts_with("Bail out!");
+        has_bailed_out |= content.starts_with("Bail out!");
     }
-    for Point { name, outcome, text, has_passed_parent, .. } in points {
+
+    for TestPoint { name, outcome, output, has_passed_parent, .. } in points {
         let name = if file.is_empty() { name } else { format!("{file} > {name}") };
-        let name = cases.add_reported(&name, outcome, if outcome == Failed { &text } else { "" });
-        // prove counts only the outermost points, so a test of a test helper can have subtests that must fail.
+        let name = cases.add_from_report(&name, outcome, if outcome == Failed { &output } else { "" });
+        // prove counts only top-level results, so a test for a test helper can have subtests that are meant to fail.
         if has_passed_parent {
             cases.resolve(&name);
         }
     }
-    !has_bailed_out && planned.is_none_or(|planned| planned == count)
+    !has_bailed_out && planned_count.is_none_or(|planned| planned == top_level_count)
 }
 
-/// Reads a line such as `not ok 2 - saves it # TODO later`.
-fn point(line: &str, indent: usize) -> Option<Point> {
-    let (is_ok, rest) = line.strip_prefix("not ").map_or((true, line), |rest| (false, rest));
+/// Returns the indentation of the YAML diagnostics block that is open after a line, given the one that was `open`
+/// before it. An indented `---` begins a block. A matching `...`, or any line that is indented less, ends it.
+fn track_yaml_block(open: Option<usize>, content: &str, indent: usize) -> Option<usize> {
+    let Some(block_indent) = open else { return (content == "---" && indent > 0).then_some(indent) };
+    let is_terminator = content == "..." && indent == block_indent;
+    let is_dedented = indent < block_indent && !content.is_empty();
+    if is_terminator || is_dedented { None } else { open }
+}
+
+/// Returns the number of tests that a TAP plan line such as `1..4` announces, or `None` for any other line.
+fn parse_plan(line: &str) -> Option<usize> {
+    line.strip_prefix("1..")?.split([' ', '#']).next()?.parse().ok()
+}
+
+/// Appends the result that was parsed from `line` to `points`. Subtests precede their parent, so the results directly
+/// before it that are indented further become its subtests.
+fn push_test_point(points: &mut Vec<TestPoint>, mut point: TestPoint, line: &str) {
+    let first_subtest = points.iter().rposition(|earlier| earlier.indent <= point.indent).map_or(0, |index| index + 1);
+    let subtests = &mut points[first_subtest..];
+    if subtests.is_empty() {
+        point.output.push_str(line);
+    }
+
+    for subtest in subtests {
+        subtest.name = format!("{} > {}", point.name, subtest.name);
+        subtest.has_passed_parent = point.outcome == Passed;
+        // A parent's `TODO` or `SKIP` directive also covers its subtests.
+        if subtest.outcome == Failed && matches!(point.outcome, Tolerated | Skipped) {
+            subtest.outcome = Tolerated;
+        }
+    }
+    points.push(point);
+}
+
+/// Parses a result line such as `not ok 2 - saves it # TODO later`. Returns `None` for any other line.
+fn parse_test_point(line: &str, indent: usize) -> Option<TestPoint> {
+    let (is_ok, rest) = match line.strip_prefix("not ") {
+        Some(rest) => (false, rest),
+        None => (true, line),
+    };
     let rest = rest.strip_prefix("ok").filter(|rest| rest.is_empty() || rest.starts_with(' '))?.trim_start();
     let (number, rest) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit()).unwrap_or(rest.len()));
-    let is_directive = |at: &usize| {
-        let word = rest[at + 1..].trim_start().to_ascii_lowercase();
-        !rest[..*at].ends_with('\\') && ["skip", "todo", "time="].iter().any(|start| word.starts_with(start))
-    };
-    let hash = rest.match_indices('#').map(|(at, _)| at).find(is_directive);
-    let (name, directive) = hash.map_or((rest, ""), |at| (&rest[..at], &rest[at + 1..]));
+    let (description, directive) = split_directive(rest);
+
     let outcome = match directive.trim().to_ascii_lowercase() {
-        word if word.starts_with("skip") => Skipped,
-        word if word.starts_with("todo") => Tolerated,
+        directive if directive.starts_with("skip") => Skipped,
+        directive if directive.starts_with("todo") => Tolerated,
         _ if is_ok => Passed,
         _ => Failed,
     };
-    let name = Some(name.trim().trim_start_matches('-').trim_start()).filter(|name| !name.is_empty()).unwrap_or(number);
-    Some(Point { indent, name: name.replace("\\#", "#"), outcome, text: String::new(), has_passed_parent: false })
+    let description = description.trim().trim_start_matches('-').trim_start();
+    let name = if description.is_empty() { number } else { description };
+    Some(TestPoint { indent, name: name.replace("\\#", "#"), outcome, output: String::new(), has_passed_parent: false })
+}
+
+/// Splits the end of a result line into the description and the directive, at the first unescaped `#` that is followed
+/// by `SKIP`, `TODO` or `time=`. The directive is empty if there is none.
+fn split_directive(text: &str) -> (&str, &str) {
+    for (index, _) in text.match_indices('#') {
+        let description = &text[..index];
+        let directive = &text[index + 1..];
+        let keyword = directive.trim_start().to_ascii_lowercase();
+        if !description.ends_with('\\') && ["skip", "todo", "time="].iter().any(|start| keyword.starts_with(start)) {
+            return (description, directive);
+        }
+    }
+    (text, "")
 }
 
 #[cfg(test)]
@@ -90,11 +145,11 @@ mod tests {
         let text = "1..4\r\nok 1 - a \\#1 #2\n    not ok 1 - inner\n      ---\n      output: |\n        not ok 9 - fake\n      ...\n\
                     not ok 2 - outer\nokay\nok 3 # SKIP no\nnot ok 4 later # todo\n";
         let mut cases = Cases::default();
-        assert!(read(&mut cases, "", text));
-        let found = Vec::from_iter(cases.outcomes.iter().map(|(name, outcome)| (name.as_str(), *outcome)));
+        assert!(parse(&mut cases, "", text));
+        let found: Vec<_> = cases.outcomes.iter().map(|(name, outcome)| (name.as_str(), *outcome)).collect();
         let expected =
             [("3", Skipped), ("a #1 #2", Passed), ("later", Tolerated), ("outer", Failed), ("outer > inner", Failed)];
         assert_eq!((found, cases.failed()), (expected.to_vec(), vec!["outer > inner"]));
-        assert!(!read(&mut cases, "a.t", "1..2\nok 1") && !read(&mut cases, "", "ok 1\nBail out!"));
+        assert!(!parse(&mut cases, "a.t", "1..2\nok 1") && !parse(&mut cases, "", "ok 1\nBail out!"));
     }
 }

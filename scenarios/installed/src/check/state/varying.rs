@@ -1,76 +1,99 @@
-//! The words in the result of an operation that differ from run to run, such as a random id or a time.
+//! Finds the words in an operation's effect that differ from run to run, such as a random id or a timestamp.
 //!
-//! A server may finish an interrupted operation at its next start, and then draws other values than in the control. A
-//! second control with other random numbers shows which words those are.
+//! If a crash interrupts an operation, the expected state comes from a control run: the same plan without that crash.
+//! But a server may finish the operation when it restarts, and then generates different values than in the control. A
+//! second control with other random numbers reveals which words are affected, so that the comparison can tolerate them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Lines;
 
-/// The most lines of one operation that may vary. Each is compared with all lines of the second control.
-const LINES_MAX: usize = 100;
+/// The maximum number of lines added by one operation that are searched for varying words. It bounds the cost, because
+/// each one is compared with every line from the second control run.
+const VARYING_LINES_MAX: usize = 100;
 
-/// The lines that an operation adds, and whose words may vary.
+// RENAME Varying -> VaryingLines
+/// The lines that one operation adds to the state, with a record of which words in them may differ between runs, such
+/// as random ids.
 #[derive(Clone, Default)]
 pub struct Varying {
-    /// Each line, and for each of its words whether it varies.
+    /// The added lines as the first control run printed them, each with one flag per word that says whether it varies.
     lines: Vec<(String, Vec<bool>)>,
-    /// The lines that existed before the operation. They are no result of it, however similar they look.
-    earlier: BTreeSet<String>,
+    /// The lines that existed before the operation. However similar they look, they are never taken for its result.
+    preexisting: BTreeSet<String>,
 }
 
 impl Varying {
-    /// Compares the lines that an operation has added to `before` with those in `other`, the second control.
-    pub fn new(before: &Lines, after: &Lines, other: &Lines) -> Self {
-        let own = after.0.keys().filter(|line| before.count_of(line) == 0 && other.count_of(line) == 0);
-        // An id from a line that the operation replaces also differs between the controls, but it was drawn earlier.
-        let replaced = before.0.keys().filter(|line| after.count_of(line) == 0);
-        let kept = BTreeSet::from_iter(replaced.flat_map(|line| line.split_whitespace()));
-        let with_variation = |line: &String| {
-            let candidates = other.0.keys().filter(|twin| after.count_of(twin) == 0);
-            let variations = candidates.filter_map(|twin| differing_words(line, twin));
-            let varies = variations.min_by_key(|varies| varies.iter().filter(|it| **it).count())?;
-            let is_drawn = line.split_whitespace().zip(varies).map(|(word, varies)| varies && !kept.contains(word));
-            Some((line.clone(), is_drawn.collect()))
-        };
-        let lines = Vec::from_iter(own.take(LINES_MAX).filter_map(with_variation));
-        let earlier = before.0.keys().filter(|_| !lines.is_empty()).cloned().collect();
-        Self { lines, earlier }
+    /// Finds the varying words by comparing two control runs with different random numbers. `before` and `after` are
+    /// the states around the operation, and `second_after` is the state after it in the second control.
+    pub fn new(before: &Lines, after: &Lines, second_after: &Lines) -> Self {
+        // An id in a line that the operation replaces also differs between the controls. It was generated earlier,
+        // though, so the operation must preserve it.
+        let replaced_lines = before.0.keys().filter(|line| after.count_of(line) == 0);
+        let preserved_words: BTreeSet<&str> = replaced_lines.flat_map(|line| line.split_whitespace()).collect();
+
+        let added_lines = after.0.keys().filter(|line| before.count_of(line) == 0 && second_after.count_of(line) == 0);
+        let mut lines = Vec::new();
+        for line in added_lines.take(VARYING_LINES_MAX) {
+            // The line's counterpart in the second control is the one that differs in the fewest words.
+            let candidates = second_after.0.keys().filter(|candidate| after.count_of(candidate) == 0);
+            let closest = candidates
+                .filter_map(|candidate| differing_words(line, candidate))
+                .min_by_key(|flags| flags.iter().filter(|differs| **differs).count());
+            let Some(flags) = closest else { continue };
+
+            let words = line.split_whitespace().zip(flags);
+            let varies = words.map(|(word, differs)| differs && !preserved_words.contains(word)).collect();
+            lines.push((line.clone(), varies));
+        }
+
+        let preexisting = if lines.is_empty() { BTreeSet::new() } else { before.0.keys().cloned().collect() };
+        Self { lines, preexisting }
     }
 
+    /// Whether the operation adds no lines that differ between the control runs.
     pub fn is_empty(&self) -> bool {
         self.lines.is_empty()
     }
 
-    /// Returns the `expected` lines with the values that `found` has for the varying words. A value that occurs in
-    /// several lines must be the same in all of them.
+    /// Returns the `expected` state with its varying words replaced by the values in `found`, so that the two can be
+    /// compared. A word that occurs in several lines must get the same replacement in all of them.
     pub fn adapt(&self, expected: &Lines, found: &Lines) -> Lines {
         let mut adapted = expected.clone();
-        let mut values = BTreeMap::new();
+        let mut replacements = BTreeMap::new();
         for (line, varies) in self.lines.iter().filter(|(line, _)| found.count_of(line) == 0) {
-            let fits = |twin: &&String| {
-                let is_new = adapted.count_of(twin) == 0 && !self.earlier.contains(*twin);
-                let mut pairs = line.split_whitespace().zip(twin.split_whitespace()).zip(varies);
-                let is_alike = |((own, new), varies): ((&str, &str), &bool)| match varies {
-                    true => values.get(own).is_none_or(|known| *known == new),
-                    false => own == new,
-                };
-                is_new && twin.split_whitespace().count() == varies.len() && pairs.all(is_alike)
+            let is_counterpart = |candidate: &&String| {
+                let is_new = adapted.count_of(candidate) == 0 && !self.preexisting.contains(*candidate);
+                is_new && matches_except_varying(line, candidate, varies, &replacements)
             };
-            let Some(twin) = found.0.keys().find(fits) else { continue };
-            let Some(occurrence) = adapted.0.remove(line) else { continue };
-            values.extend(line.split_whitespace().zip(twin.split_whitespace()).filter(|(own, new)| own != new));
-            adapted.0.insert(twin.clone(), occurrence);
+            let Some(counterpart) = found.0.keys().find(is_counterpart) else { continue };
+            let Some(info) = adapted.0.remove(line) else { continue };
+
+            let word_pairs = line.split_whitespace().zip(counterpart.split_whitespace());
+            replacements.extend(word_pairs.filter(|(old, new)| old != new));
+            adapted.0.insert(counterpart.clone(), info);
         }
         adapted
     }
 }
 
-/// Returns for each word whether it differs, if two lines have the same kind and equally many words.
-fn differing_words(line: &str, twin: &str) -> Option<Vec<bool>> {
-    let varies = Vec::from_iter(line.split_whitespace().zip(twin.split_whitespace()).map(|(one, other)| one != other));
-    let has_same_length = line.split_whitespace().count() == twin.split_whitespace().count();
-    (has_same_length && varies.first() == Some(&false)).then_some(varies)
+/// Whether `candidate` equals `line` except in the words that are flagged in `varies`. A flagged word that already has
+/// an entry in `replacements` must be replaced in the same way again.
+fn matches_except_varying(line: &str, candidate: &str, varies: &[bool], replacements: &BTreeMap<&str, &str>) -> bool {
+    if candidate.split_whitespace().count() != varies.len() {
+        return false;
+    }
+    line.split_whitespace().zip(candidate.split_whitespace()).zip(varies).all(|((old, new), may_vary)| {
+        if *may_vary { replacements.get(old).is_none_or(|replacement| *replacement == new) } else { old == new }
+    })
+}
+
+/// Compares two lines word by word, and returns a flag for each word that says whether it differs. Returns `None`
+/// unless they have the same first word and the same number of words.
+fn differing_words(line: &str, other: &str) -> Option<Vec<bool>> {
+    let differs: Vec<bool> = line.split_whitespace().zip(other.split_whitespace()).map(|(a, b)| a != b).collect();
+    let has_same_length = line.split_whitespace().count() == other.split_whitespace().count();
+    (has_same_length && differs.first() == Some(&false)).then_some(differs)
 }
 
 #[cfg(test)]
@@ -78,9 +101,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_words_that_vary_may_change_and_each_in_one_way() {
+    fn only_varying_words_may_change_and_only_consistently() {
         let parse = |text: &str| Lines::parse(&text.replace(", ", "\n"), &[]).0;
-        let (before, after) = (parse("order a 7"), parse("order a 7, order b 1, index 1"));
+        let before = parse("order a 7");
+        let after = parse("order a 7, order b 1, index 1");
         let varying = Varying::new(&before, &after, &parse("order a 8, order b 2, index 2"));
         let accepts = |found: &str| varying.adapt(&after, &parse(found)).has_lines_of(&parse(found));
         assert!(accepts("order a 7, order b 3, index 3") && accepts("order a 7, order b 1, index 1"));
@@ -89,8 +113,12 @@ mod tests {
             assert!(!accepts(wrong), "{wrong}");
         }
         assert!(!accepts("order a 7, order b 3, order b 4, index 3"));
-        let (before, after) = (parse("order a 7 open"), parse("order a 7 paid"));
-        let (varying, found) = (Varying::new(&before, &after, &parse("order a 8 paid")), parse("order a 9 paid"));
+
+        // An id that was generated before the operation must not change.
+        let before = parse("order a 7 open");
+        let after = parse("order a 7 paid");
+        let varying = Varying::new(&before, &after, &parse("order a 8 paid"));
+        let found = parse("order a 9 paid");
         assert!(!varying.adapt(&after, &found).has_lines_of(&found));
     }
 }
