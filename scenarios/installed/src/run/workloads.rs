@@ -1,12 +1,15 @@
-//! The workloads. Each one has a module with its state and its stages, and a row in [`KINDS`].
+//! The workloads. A workload issues operations to the system under test, and checks their results.
+//!
+//! Each workload is a module here and a row in [`KINDS`]. It implements [`Workload`], which the script calls in every
+//! stage of a run. No workload imports another.
 //!
 //! | module | workload |
 //! |---|---|
-//! | `operations` | the states that must survive, and the operations without a model that change them |
-//! | `keys` | the reads, writes and checks of `[client]` |
-//! | `table` | the table `[workload.KIND]` that the plan has drawn |
-//! | `test` | the table `[test]` |
-//! | `template` | a test template of Antithesis |
+//! | `operations` | checks that the output of `survives` invariants only changes through operations |
+//! | `keys` | reads and writes keys with the commands or the program in `[client]` |
+//! | `table` | runs the `[workload.KIND]` table that the plan chose, such as a queue or a bank |
+//! | `test` | runs the user's own test command, from `[test]` |
+//! | `template` | runs an Antithesis test template |
 
 pub mod keys;
 pub mod operations;
@@ -21,22 +24,24 @@ use harness::plan::{Fields, PlanError};
 use super::world::workload::Workload;
 use crate::spec::{Installed, Parsed, declared::Registry};
 
-/// All kinds of workloads. Traces depend on this order:
+/// All kinds of workloads, in the order in which they act in each stage of a run. Traces depend on this order:
 ///
-/// * `operations` compares the states before other clients go on.
-/// * `keys` comes before `table`, because a machine that refuses a log may still give wrong keys.
+/// * `operations` compares the states before the other clients resume.
+/// * `keys` comes before `table`, because a machine that refuses to return a log may still return wrong keys.
 /// * `test` and `template` may change any data, so they come last.
-const KINDS: &[Kind] = &[operations::KIND, keys::KIND, table::KIND, test::KIND, template::KIND];
+const KINDS: &[WorkloadKind] = &[operations::KIND, keys::KIND, table::KIND, test::KIND, template::KIND];
 
-/// A kind of workload.
-struct Kind {
-    /// The name of its own table `[workload.NAME]`, if it has one. `spec::workloads::spot` finds that table.
+/// Tells the parser of system files how to recognise one kind of workload.
+struct WorkloadKind {
+    /// The `NAME` of the `[workload.NAME]` table that belongs to this workload, if there is one. The workload finds the
+    /// table with `spec::workloads::spot`.
     table: Option<&'static str>,
-    /// Returns the workload, if the system file has it. It gets the other tables parsed, and the whole file.
-    read: fn(&Parsed, &Fields<'_, '_>) -> Found,
+    /// Creates the workload if the system file uses it. Receives the tables that are already parsed, and the raw file.
+    parse: fn(&Parsed, &Fields<'_, '_>) -> ParseResult,
 }
 
-type Found = Result<Option<Arc<dyn Workload>>, PlanError>;
+/// The result of looking for a workload in a system file: `None` if the file does not use it.
+type ParseResult = Result<Option<Arc<dyn Workload>>, PlanError>;
 
 impl Registry for Installed {
     type Workload = dyn Workload;
@@ -46,11 +51,11 @@ impl Registry for Installed {
     }
 
     fn read(system: &Parsed, file: &Fields<'_, '_>) -> Result<Vec<Arc<dyn Workload>>, PlanError> {
-        KINDS.iter().filter_map(|kind| (kind.read)(system, file).transpose()).collect()
+        KINDS.iter().filter_map(|kind| (kind.parse)(system, file).transpose()).collect()
     }
 }
 
-/// The result of `Kind::read` for a workload that the file has if `is_declared`.
-fn found_if(is_declared: bool, workload: impl Workload + 'static) -> Found {
-    Ok(is_declared.then(|| Arc::new(workload) as Arc<dyn Workload>))
+/// Implements [`WorkloadKind::parse`] for a workload that has nothing to parse: returns it if `is_used` is true.
+fn include_if(is_used: bool, workload: impl Workload + 'static) -> ParseResult {
+    if is_used { Ok(Some(Arc::new(workload))) } else { Ok(None) }
 }

@@ -1,33 +1,39 @@
-//! The table `[client]` as a workload: operations on keys, a program with its own checks, or only `verify`.
+//! The key-value workload, which the `[client]` table of a system file defines.
 //!
-//! Every system has this workload. Without such commands it starts no client, and its stages do nothing.
+//! Its clients read and write keys while faults are injected. Afterwards, the run reads each machine's keys, so that
+//! the checkers can compare them with the acknowledged writes. The table may instead name a program that does its own
+//! checks, or only a `verify` command.
+//!
+//! Every system with servers has this workload. If `[client]` defines no operations, it starts no client.
 //!
 //! | module | contents |
 //! |---|---|
-//! | `state` | the clients, their orders, and the operations that they print |
-//! | `bursts` | draws the operations |
-//! | `programs` | the programs of the clients |
-//! | `requests` | the run's own operations on keys |
-//! | `trial` | each operation succeeds once before the first fault |
-//! | `contents` | asks each machine for all its keys |
-//! | `comparison` | compares the copies in a step `check` or in a sweep |
-//! | `recovery` | the final reads, and `verify` |
-//! | `last_write` | writes a key again, and reads it |
-//! | `read_back` | reads the keys through the client if machines hold only parts |
-//! | `last_calls` | calls the operations that the last write has not needed |
-//! | `proof` | decides whether the clients have tested enough |
+//! | `state` | tracks the client processes, sends them orders, and records their operations |
+//! | `event_line` | parses the JSON lines in which clients report operations |
+//! | `bursts` | generates the random operations |
+//! | `programs` | builds the client programs |
+//! | `requests` | performs single operations for the run itself |
+//! | `trial` | checks that each operation succeeds before the first fault |
+//! | `contents` | reads all keys from each machine, and compares the replicas |
+//! | `comparison` | does that for a `check` step or a sweep |
+//! | `recovery` | waits for the clients after the faults, makes the final reads, and runs `verify` |
+//! | `last_write` | checks that the system accepts a write after the faults |
+//! | `read_back` | checks that a client can find each key of a sharded system |
+//! | `last_calls` | checks that the other operations work after the faults |
+//! | `sufficiency` | decides whether the clients tested enough for a pass to count |
 
 mod bursts;
 mod comparison;
 mod contents;
+mod event_line;
 mod last_calls;
 mod last_write;
 pub mod programs;
-mod proof;
 mod read_back;
 mod recovery;
 mod requests;
 mod state;
+mod sufficiency;
 mod trial;
 
 use std::process::ExitStatus;
@@ -35,8 +41,8 @@ use std::process::ExitStatus;
 use harness::{Plan, evidence::Row};
 use machine::cluster::ProgramId;
 
-use self::state::Keys;
-use super::found_if;
+use self::state::KeyClients;
+use super::{WorkloadKind, include_if};
 use crate::{
     check::{evidence::KEYS, ledger::Contents},
     facts::{Fact, excuse::Kept},
@@ -57,17 +63,20 @@ use crate::{
     },
 };
 
-pub(super) const KIND: super::Kind = super::Kind {
+/// Registers the key-value workload for every system file that has servers.
+pub(super) const KIND: WorkloadKind = WorkloadKind {
     table: None,
-    read: |system, _| found_if(system.has_servers(), OfClient { has_program: system.client.has_program() }),
+    parse: |system, _| include_if(system.has_servers(), KeysWorkload { has_program: system.client.has_program() }),
 };
 
+/// The workload that reads and writes keys as `[client]` describes. Its state during a run is [`KeyClients`].
 #[derive(Debug)]
-struct OfClient {
+struct KeysWorkload {
+    /// Whether `[client]` sets `command`, `write`, `read` or `remove`, so that there are clients to start.
     has_program: bool,
 }
 
-impl Declared for OfClient {
+impl Declared for KeysWorkload {
     fn name(&self) -> &'static str {
         KEYS
     }
@@ -77,67 +86,84 @@ impl Declared for OfClient {
     }
 
     fn obligations(&self, Parsed { client, .. }: &Parsed) -> Vec<Obligation> {
-        let all = [
-            (client.dump.is_some(), Sort::Dump.named("")),
-            (client.copies > 0, Sort::Copies.named(&client.copies.to_string())),
-            (client.verify.is_some(), Sort::Verify.named("")),
-            (client.cas.is_some(), Sort::Comparison.named("")),
-        ];
-        all.into_iter().filter(|(is_declared, _)| *is_declared).map(|(_, obligation)| obligation).collect()
+        let mut obligations = Vec::new();
+        if client.dump.is_some() {
+            obligations.push(Sort::Dump.named(""));
+        }
+        if client.copies > 0 {
+            obligations.push(Sort::Copies.named(&client.copies.to_string()));
+        }
+        if client.verify.is_some() {
+            obligations.push(Sort::Verify.named(""));
+        }
+        if client.cas.is_some() {
+            obligations.push(Sort::Comparison.named(""));
+        }
+        obligations
     }
 }
 
-impl Workload for OfClient {
+impl Workload for KeysWorkload {
     fn prepare(&self, plan: &Plan<Installed>, states: &mut States) -> Result<(), Stop> {
-        states.add(Keys::new(plan));
+        states.add(KeyClients::new(plan));
         Ok(())
     }
 
     fn play(&self, world: &mut World<'_>, stage: Stage) -> Result<(), Stop> {
         match stage {
-            Stage::Trial if self.has_program => trial::try_clients(world),
+            Stage::Trial if self.has_program => trial::run_trial(world)?,
             Stage::Work => {
-                let (keys, around) = world.lend::<Keys>();
-                keys.all().try_for_each(|client| keys.give_work(around.core, around.clients, client))
+                let (state, context) = world.lend::<KeyClients>();
+                for client in state.indices() {
+                    state.send_orders(context.core, context.clients, client)?;
+                }
             }
-            Stage::Ready => recovery::wait_for_clients(world),
-            Stage::Look => recovery::judge_contents(world),
-            Stage::FinalReads => last_write::write_again(world),
-            Stage::Finish => recovery::finish(world),
-            Stage::AtRest => recovery::verify(world),
-            Stage::LastCalls => read_back::read_back(world).and_then(|()| last_calls::call_keys(world)),
-            Stage::Proof => proof::demand_proof(world).map(|()| proof::note_gaps(world)),
-            _ => Ok(()),
+            Stage::Ready => recovery::wait_for_clients(world)?,
+            Stage::Look => recovery::check_final_contents(world)?,
+            Stage::FinalReads => last_write::check_final_write(world)?,
+            Stage::Finish => recovery::shut_down_clients(world)?,
+            Stage::AtRest => recovery::verify(world)?,
+            Stage::LastCalls => {
+                read_back::check_sharded_reads(world)?;
+                last_calls::check_remaining_operations(world)?;
+            }
+            Stage::Proof => {
+                sufficiency::check_sufficient(world)?;
+                sufficiency::record_gaps(world);
+            }
+            _ => {}
         }
+        Ok(())
     }
 
     fn status(&self, world: &World<'_>) -> Status {
-        let keys = keys(world);
+        let state = key_clients(world);
         Status {
             changes_data: self.has_program,
             has_checks: world.system().client.count > 0,
-            has_history: keys.has_history(),
-            ignores_orders: !keys.judges().all(|client| keys.takes_orders(client)),
+            has_history: state.has_history(),
+            ignores_orders: !state.do_workload_clients_take_orders(),
             ..Status::default()
         }
     }
 
     fn printed(&self, world: &mut World<'_>, printed: &Printed<'_>) -> Result<bool, Stop> {
-        let (keys, around) = world.lend::<Keys>();
-        let client = around.programs.client(printed.program);
-        keys.printed(around.core, around.clients, client, (printed.line, printed.at_ns), printed.is_calm)
+        let (state, context) = world.lend::<KeyClients>();
+        let client = context.programs.client(printed.program);
+        state.handle_line(context.core, context.clients, client, printed)
     }
 
     fn ended(&self, world: &mut World<'_>, program: ProgramId, status: ExitStatus) -> Result<(), Stop> {
-        world.note_test(world.faults().have_clients_talked(world.core()));
-        let (keys, around) = world.lend::<Keys>();
-        keys.ended(around.core, around.clients, around.programs.client(program), status)
+        let has_talked_since_first_fault = world.faults().have_clients_talked(world.core());
+        world.note_test(has_talked_since_first_fault);
+        let (state, context) = world.lend::<KeyClients>();
+        state.handle_exit(context.core, context.clients, context.programs.client(program), status)
     }
 
     fn note(&self, world: &mut World<'_>, happening: Happening<'_>) {
-        // A client with its own checks may have given its verdict before the first step.
+        // A client that does its own checks may exit before the first step. It then cannot see the effect of any fault.
         if matches!(happening, Happening::FirstStep)
-            && keys(world).have_ended_silently(world.clients())
+            && key_clients(world).have_all_exited_without_operations(world.clients())
             && world.system().client.verify.is_none()
         {
             world.gap(Gap::ClientEndedEarly);
@@ -148,15 +174,15 @@ impl Workload for OfClient {
         Some(self)
     }
 
-    fn evidence(&self, world: &mut World<'_>, is_whole: bool) -> Vec<(Row, u64)> {
-        proof::add_evidence(world, is_whole);
+    fn evidence(&self, world: &mut World<'_>, is_complete_run: bool) -> Vec<(Row, u64)> {
+        sufficiency::add_evidence(world, is_complete_run);
         Vec::new()
     }
 }
 
-impl Data for OfClient {
+impl Data for KeysWorkload {
     fn probe(&self, world: &mut World<'_>, node: usize) -> Result<bool, Stop> {
-        Ok(!self.has_dump(world) || contents::dump(world, node)?.is_ok())
+        Ok(!self.has_dump(world) || contents::run_dump(world, node)?.is_ok())
     }
 
     fn comparison(&self, world: &World<'_>, occasion: Occasion) -> Option<Box<dyn Comparison>> {
@@ -168,9 +194,9 @@ impl Data for OfClient {
     }
 
     fn dump(&self, world: &mut World<'_>, node: usize) -> Result<Result<Contents, CommandError>, Stop> {
-        match contents::dump_from(world, world.machines().operator(), node)? {
+        match contents::run_dump_from(world, world.machines().operator(), node)? {
             Ok(output) => contents::parse_dump(world, &output).map(Ok),
-            Err(why) => Ok(Err(why)),
+            Err(error) => Ok(Err(error)),
         }
     }
 
@@ -178,7 +204,7 @@ impl Data for OfClient {
         if kept.keys.is_none() && self.has_program {
             world.gap(Gap::KeptWithoutDump.with(&[table]));
         }
-        if kept.keys.as_ref().is_some_and(Vec::is_empty) && proof::has_writes(world) {
+        if kept.keys.as_ref().is_some_and(Vec::is_empty) && sufficiency::has_acknowledged_write(world) {
             world.gap(Gap::KeptNothing.with(&[table]));
         }
         if world.system().client.is_linearizable {
@@ -188,15 +214,17 @@ impl Data for OfClient {
     }
 }
 
-fn keys<'w>(world: &'w World<'_>) -> &'w Keys {
+/// Returns the state of the key-value workload, which the world stores.
+fn key_clients<'w>(world: &'w World<'_>) -> &'w KeyClients {
     world.state()
 }
 
-fn keys_mut<'w>(world: &'w mut World<'_>) -> &'w mut Keys {
+/// Returns the state of the key-value workload for modification.
+fn key_clients_mut<'w>(world: &'w mut World<'_>) -> &'w mut KeyClients {
     world.state_mut()
 }
 
-/// The client at a position.
-const fn client_id(position: usize) -> ClientId {
-    ClientId { workload: KEYS, position }
+/// Converts an index into [`KeyClients`] to the id under which the run tracks that client process.
+const fn client_id(index: usize) -> ClientId {
+    ClientId { workload: KEYS, position: index }
 }

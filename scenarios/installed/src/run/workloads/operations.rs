@@ -1,24 +1,27 @@
-//! The states that must survive, and the operations without a model that change them.
+//! The workload that checks that state survives faults, without a model of the operations that change it.
 //!
-//! A file has this workload if an invariant has `survives`. The table `[workload.operations]` is optional, because the
-//! clients of other workloads may change the states, too.
+//! A *state* is the set of lines that an invariant with `property = "survives"` prints. The run pauses the clients,
+//! reads the state, disrupts the system, and reads the state again. Only operations may change it.
+//!
+//! A system file has this workload if any invariant has that property. The `[workload.operations]` table, which applies
+//! the user's own requests, is optional, because the clients of other workloads can change the state too.
 //!
 //! | module | contents |
 //! |---|---|
-//! | `state` | the expected states, and the counts of operations |
-//! | `steps` | the steps that read and compare the states, and that apply operations |
-//! | `readings` | reads a state until it is final, and reports the lines that stay wrong |
-//! | `settler` | decides when a reading is final |
+//! | `state` | tracks the states that the system must return, and what the run has tested |
+//! | `steps` | executes the plan steps that read and compare the states, and that apply operations |
+//! | `readings` | reads a state until it settles, and reports the lines that stay wrong |
+//! | `reread` | decides whether a reading is final, or when to read again |
 
 mod readings;
-mod settler;
+mod reread;
 mod state;
 mod steps;
 
 use harness::{Plan, evidence::Row};
 
-use self::state::Survival;
-use super::found_if;
+use self::state::StateTracker;
+use super::{WorkloadKind, include_if};
 use crate::{
     run::{
         core::Stop,
@@ -38,99 +41,111 @@ use crate::{
 
 pub use self::state::{Foresight, Reading};
 
-pub(super) const KIND: super::Kind =
-    super::Kind { table: Some(NAME), read: |system, _| found_if(!system.operator.states.is_empty(), Operations) };
+/// Registers the `operations` workload for every system file that has an invariant with `property = "survives"`.
+pub(super) const KIND: WorkloadKind = WorkloadKind {
+    table: Some(NAME),
+    parse: |system, _| include_if(!system.operator.states.is_empty(), OperationsWorkload),
+};
 
+/// The workload that checks that only operations change the output of the `survives` invariants. Its state during a run
+/// is a [`StateTracker`].
 #[derive(Debug)]
-struct Operations;
+struct OperationsWorkload;
 
-impl Declared for Operations {
+impl Declared for OperationsWorkload {
     fn name(&self) -> &'static str {
         NAME
     }
 
-    /// Only steps of the plan apply operations.
+    /// This workload has no clients that change data on their own: only the plan's steps apply operations.
     fn has_clients(&self) -> bool {
         false
     }
 
     fn obligations(&self, system: &Parsed) -> Vec<Obligation> {
-        system.operator.operations.iter().map(|_| Sort::Workload.named(NAME)).collect()
+        if system.operator.operations.is_some() { vec![Sort::Workload.named(NAME)] } else { Vec::new() }
     }
 }
 
-impl Workload for Operations {
+impl Workload for OperationsWorkload {
     fn prepare(&self, _: &Plan<Installed>, states: &mut States) -> Result<(), Stop> {
-        states.add(Survival::new(states.find::<Foresight>().cloned().unwrap_or_default()));
+        let expected_state = states.find::<Foresight>().cloned().unwrap_or_default();
+        states.add(StateTracker::new(expected_state));
         Ok(())
     }
 
     fn play(&self, world: &mut World<'_>, stage: Stage) -> Result<(), Stop> {
         match stage {
-            Stage::BeforeFaults => readings::try_out(world),
-            Stage::Healed => steps::end(world),
-            Stage::AtRest => steps::look_at_rest(world),
-            Stage::LastLook => steps::look_last(world),
-            Stage::Proof => steps::demand_proof(world),
+            Stage::BeforeFaults => readings::read_initial_states(world),
+            Stage::Healed => steps::compare_after_faults(world),
+            Stage::AtRest => steps::check_at_rest(world),
+            Stage::LastLook => steps::check_at_end(world),
+            Stage::Proof => steps::check_sufficient(world),
             _ => Ok(()),
         }
     }
 
     fn carry_out(&self, world: &mut World<'_>, position: usize) -> Result<bool, Stop> {
-        let is_own = world.plan().steps[position].action.sort().is_of_state();
-        if is_own {
-            steps::carry_out(world, position)?;
+        let is_state_step = world.plan().steps[position].action.sort().is_of_state();
+        if is_state_step {
+            steps::execute_step(world, position)?;
         }
-        Ok(is_own)
+        Ok(is_state_step)
     }
 
     fn status(&self, world: &World<'_>) -> Status {
-        let survival = survival(world);
+        let tracker = tracker(world);
         Status {
             has_checks: true,
-            holds_clients: survival.holds_clients(),
-            unrecorded_operations: survival.applied(),
+            holds_clients: tracker.are_clients_paused(),
+            unrecorded_operations: tracker.applied_operations(),
             ..Status::default()
         }
     }
 
     fn note(&self, world: &mut World<'_>, happening: Happening<'_>) {
-        let (survival, around) = world.lend::<Survival>();
+        let (tracker, context) = world.lend::<StateTracker>();
         match happening {
-            Happening::Admin(admin) => survival.note_admin(around.core, admin),
-            // The parts together must keep their lines, whichever of them loses its disk.
-            Happening::EmptyDisk(node) if around.core.system.nodes[node].holds != Holds::Part => {
-                survival.note_empty_disk(node)
+            Happening::Admin(admin) => tracker.record_admin_start(context.core, admin),
+            // Shards are compared as a whole, which must keep its lines whichever shard loses its disk.
+            Happening::EmptyDisk(node) if context.core.system.nodes[node].holds != Holds::Part => {
+                tracker.record_wiped_disk(node)
             }
-            Happening::Loss { has_copy } => survival.allow_loss(has_copy),
+            Happening::Loss { has_copy } => tracker.allow_loss(has_copy),
             _ => {}
         }
     }
 
     fn evidence(&self, world: &mut World<'_>, _: bool) -> Vec<(Row, u64)> {
-        survival(world).rows().collect()
+        tracker(world).evidence_rows()
     }
 }
 
-/// The states after the operation that a control was to find, if it got that far.
+// RENAME foreseen -> take_control_result
+/// Takes the result of a control run that executed the operation of a `begin` step without faults: the output of the
+/// `survives` invariants after that operation. Returns `None` for any other run, or if the control did not get that
+/// far.
 pub fn foreseen(world: &mut World<'_>) -> Option<Reading> {
-    world.find_state::<Survival>()?;
-    let foresight = survival_mut(world).foresight();
-    foresight.results.remove(&foresight.wanted?)
+    world.find_state::<StateTracker>()?;
+    let expected_state = tracker_mut(world).expected_state();
+    expected_state.results.remove(&expected_state.wanted?)
 }
 
-/// The kinds of lines that the run has compared, each after the name of its invariant.
+// RENAME compared_lines -> compared_line_kinds
+/// Lists the kinds of state lines that the run compared across a fault or between replicas, as pairs of an invariant's
+/// name and a kind. The kind of a line is its first word.
 pub fn compared_lines(world: &World<'_>) -> Vec<(String, String)> {
-    let compared = world.find_state::<Survival>().into_iter().flat_map(Survival::compared);
-    compared
-        .map(|(state, kind)| (world.system().operator.states[*state].invariant.name.clone(), kind.clone()))
-        .collect()
+    let Some(tracker) = world.find_state::<StateTracker>() else { return Vec::new() };
+    let states = &world.system().operator.states;
+    tracker.compared_kinds().iter().map(|(index, kind)| (states[*index].invariant.name.clone(), kind.clone())).collect()
 }
 
-fn survival<'w>(world: &'w World<'_>) -> &'w Survival {
+/// Returns the state of the `operations` workload, which the world stores.
+fn tracker<'w>(world: &'w World<'_>) -> &'w StateTracker {
     world.state()
 }
 
-fn survival_mut<'w>(world: &'w mut World<'_>) -> &'w mut Survival {
+/// Returns the state of the `operations` workload for modification.
+fn tracker_mut<'w>(world: &'w mut World<'_>) -> &'w mut StateTracker {
     world.state_mut()
 }

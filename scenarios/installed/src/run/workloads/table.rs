@@ -1,23 +1,26 @@
-//! The tables `[workload.KIND]` as a workload. A run draws one of them, or none if it has only keys.
+//! The workload that runs a `[workload.KIND]` table of the system file, such as a queue, a bank or a lease.
+//!
+//! Each run uses one of these tables, or none if its plan uses only keys. *Workers*, which are client processes, call
+//! the user's functions for that kind, and the `histories` crate checks the results.
 //!
 //! | module | contents |
 //! |---|---|
-//! | `state` | the workers, their orders, and the operations that they print |
-//! | `rounds` | draws the operations |
-//! | `requests` | starts and ends workers, and lets them make the run's own calls |
-//! | `trial` | each function succeeds once before the first fault |
-//! | `loss` | reads what a procedure must keep |
-//! | `final_reads` | the last write and the final reads |
-//! | `lease` | the last calls of a lease |
-//! | `proof` | decides whether the workload has tested enough |
+//! | `state` | tracks the workers, sends them orders, and records their operations |
+//! | `rounds` | generates the random operations |
+//! | `requests` | starts and stops workers, and makes single calls for the run itself |
+//! | `trial` | checks that each function succeeds before the first fault |
+//! | `loss` | reads the data that must survive a procedure that may lose writes |
+//! | `final_reads` | makes the final write and the final reads after the faults |
+//! | `lease` | checks that a lease can be renewed and released after the faults |
+//! | `sufficiency` | decides whether the workload tested enough for a pass to count |
 
 mod final_reads;
 mod lease;
 mod loss;
-mod proof;
 mod requests;
 mod rounds;
 mod state;
+mod sufficiency;
 mod trial;
 
 use std::process::ExitStatus;
@@ -26,8 +29,8 @@ use harness::{Plan, evidence::Row, plan::Nanos};
 use histories::workload::Kind;
 use machine::cluster::ProgramId;
 
-use self::state::Workers;
-use super::found_if;
+use self::state::WorkerPool;
+use super::{WorkloadKind, include_if};
 use crate::{
     run::{
         core::Stop,
@@ -47,15 +50,19 @@ use crate::{
     },
 };
 
-pub(super) const KIND: super::Kind =
-    super::Kind { table: None, read: |system, _| found_if(!system.workload_tables.is_empty(), Table) };
+/// Registers the table workload for every system file that has a `[workload.KIND]` table, such as `[workload.queue]`.
+pub(super) const KIND: WorkloadKind =
+    WorkloadKind { table: None, parse: |system, _| include_if(!system.workload_tables.is_empty(), TableWorkload) };
 
+/// The name under which the run routes this workload's program output and timers to it, whichever table it uses.
 const NAME: &str = "table";
 
+/// The workload that runs the `[workload.KIND]` table that a plan chose. Its state during a run is a [`WorkerPool`],
+/// which does not exist if the plan uses only keys.
 #[derive(Debug)]
-struct Table;
+struct TableWorkload;
 
-impl Declared for Table {
+impl Declared for TableWorkload {
     fn name(&self) -> &'static str {
         NAME
     }
@@ -65,82 +72,87 @@ impl Declared for Table {
     }
 }
 
-impl Workload for Table {
+impl Workload for TableWorkload {
     fn prepare(&self, plan: &Plan<Installed>, states: &mut States) -> Result<(), Stop> {
-        Workers::new(plan).into_iter().for_each(|workers| states.add(workers));
+        if let Some(pool) = WorkerPool::for_plan(plan) {
+            states.add(pool);
+        }
         Ok(())
     }
 
     fn play(&self, world: &mut World<'_>, stage: Stage) -> Result<(), Stop> {
-        let Some(table) = world.find_state::<Workers>().map(Workers::table) else {
+        let Some(table) = world.find_state::<WorkerPool>().map(WorkerPool::table) else {
             if stage == Stage::Proof {
                 world.gap(Gap::OnlyKeys);
             }
             return Ok(());
         };
         match stage {
-            Stage::Trial => trial::try_workload(world)?,
+            Stage::Trial => trial::run_trial(world)?,
             Stage::Work | Stage::Resume if !world.must_hold_clients() => {
-                let (workers, mut around) = world.lend::<Workers>();
-                workers.resume(&mut around)?;
+                let (pool, mut context) = world.lend::<WorkerPool>();
+                pool.resume(&mut context)?;
             }
-            // A worker that stood still would break the terms of its lease or its queue.
-            Stage::Interrupt => requests::stop(world),
-            Stage::Healed => final_reads::end_rounds(world)?,
+            // The workers are killed, because a paused one would break the rules of its lease or its queue.
+            Stage::Interrupt => requests::kill_all_workers(world),
+            Stage::Healed => final_reads::finish_random_operations(world)?,
             Stage::FinalReads => {
-                lose_damaged(world, final_reads::probe_log)?;
-                let weakness = final_reads::judge_workload(world)?;
-                workers(world).note_weakness(weakness);
+                lose_damaged(world, final_reads::can_read_whole_log)?;
+                let inconclusive = final_reads::complete_and_check_history(world)?;
+                pool(world).set_inconclusive(inconclusive);
             }
-            // The final reads of all other kinds have used all their functions.
-            Stage::LastCalls if table.kind == Kind::Lease => lease::call_lease(world, Nanos(table.promise.ttl_ns))?,
-            Stage::Proof => proof::demand_proof(world)?,
+            // For all other kinds, the final write and the final reads already used every function.
+            Stage::LastCalls if table.kind == Kind::Lease => {
+                lease::check_renew_and_release(world, Nanos(table.promise.ttl_ns))?
+            }
+            Stage::Proof => sufficiency::check_sufficient(world)?,
             _ => {}
         }
         Ok(())
     }
 
     fn status(&self, world: &World<'_>) -> Status {
-        let is_drawn = world.find_state::<Workers>().is_some();
-        Status { changes_data: is_drawn, has_checks: is_drawn, has_history: is_drawn, ..Status::default() }
+        let has_table = world.find_state::<WorkerPool>().is_some();
+        Status { changes_data: has_table, has_checks: has_table, has_history: has_table, ..Status::default() }
     }
 
     fn printed(&self, world: &mut World<'_>, printed: &Printed<'_>) -> Result<bool, Stop> {
-        let (workers, mut around) = world.lend::<Workers>();
-        let worker = around.programs.client(printed.program);
-        workers.printed(&mut around, worker, (printed.line, printed.at_ns), printed.is_calm)
+        let (pool, mut context) = world.lend::<WorkerPool>();
+        let worker = context.programs.client(printed.program);
+        pool.handle_line(&mut context, worker, printed)
     }
 
     fn ended(&self, world: &mut World<'_>, program: ProgramId, status: ExitStatus) -> Result<(), Stop> {
-        let (workers, mut around) = world.lend::<Workers>();
-        let worker = around.programs.client(program);
-        workers.ended(&mut around, worker, status)
+        let (pool, mut context) = world.lend::<WorkerPool>();
+        let worker = context.programs.client(program);
+        pool.handle_exit(&mut context, worker, status)
     }
 
     fn wake(&self, world: &mut World<'_>) -> Result<(), Stop> {
-        let (workers, mut around) = world.lend::<Workers>();
-        workers.fill_seats(&mut around)
+        let (pool, mut context) = world.lend::<WorkerPool>();
+        pool.start_missing_clients(&mut context)
     }
 
     fn dismiss(&self, world: &mut World<'_>, client: ClientId) {
-        let (workers, mut around) = world.lend::<Workers>();
-        workers.dismiss(&mut around, client.position);
+        let (pool, mut context) = world.lend::<WorkerPool>();
+        pool.kill(&mut context, client.position);
     }
 
     fn data(&self) -> Option<&dyn Data> {
         Some(self)
     }
 
-    fn evidence(&self, world: &mut World<'_>, is_whole: bool) -> Vec<(Row, u64)> {
-        proof::evidence(world, is_whole)
+    fn evidence(&self, world: &mut World<'_>, is_complete_run: bool) -> Vec<(Row, u64)> {
+        sufficiency::add_evidence(world, is_complete_run)
     }
 }
 
-fn workers<'w>(world: &'w mut World<'_>) -> &'w mut Workers {
+/// Returns the state of the table workload, which the world stores. Panics if the run uses no `[workload.KIND]` table.
+fn pool<'w>(world: &'w mut World<'_>) -> &'w mut WorkerPool {
     world.state_mut()
 }
 
-/// The worker at a position.
-const fn worker_id(position: usize) -> ClientId {
-    ClientId { workload: NAME, position }
+/// Converts an index into the [`WorkerPool`] to the id under which the run tracks that worker process.
+const fn worker_id(index: usize) -> ClientId {
+    ClientId { workload: NAME, position: index }
 }

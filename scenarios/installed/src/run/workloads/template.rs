@@ -1,5 +1,18 @@
-//! A test template of Antithesis as a workload. Templates lie in the images, so a run looks for one after the start.
+//! The workload that runs an Antithesis test template.
+//!
+//! A *template* is a directory of executable commands inside a container image. The prefix of a command's name says
+//! when it runs: `first_` before the faults, *drivers* and `anytime_` commands during them, and `eventually_` or
+//! `finally_` afterwards. A command that exits with an error is a violation.
+//!
+//! The system file does not show whether an image contains a template, so each run looks for one after the servers have
+//! started. If it finds none, this workload does nothing.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `discovery` | finds the templates and their commands on the machines |
+//! | `state` | chooses a template, and starts and tracks its commands |
 
+mod discovery;
 mod state;
 
 use std::process::ExitStatus;
@@ -7,12 +20,15 @@ use std::process::ExitStatus;
 use harness::{evidence::Row, plan::Nanos};
 use machine::cluster::{HostId, ProgramId};
 
-use self::state::{Command, Kind, Template, TemplateCommandError};
-use super::found_if;
+use self::{
+    discovery::{CommandKind, TemplateCommand, fail_exited_machine},
+    state::{TemplateCommandError, TemplateRunner},
+};
+use super::{WorkloadKind, include_if};
 use crate::{
     check::evidence::Evidence::Against,
     run::{
-        core::{Stop, fail},
+        core::Stop,
         script::evidence,
         world::{
             World,
@@ -27,19 +43,25 @@ use crate::{
     },
 };
 
-/// The time that a `first_` command, a singleton driver, or an `eventually_` or `finally_` command may take.
-const ALONE_MAX: Nanos = Nanos::secs(600);
+/// The longest simulated time that the run waits for a template's `first_`, `eventually_` or `finally_` command, or for
+/// its singleton driver after the faults.
+const COMMAND_TIMEOUT: Nanos = Nanos::secs(600);
 
-pub(super) const KIND: super::Kind =
-    super::Kind { table: None, read: |system, _| found_if(system.has_servers(), OfImages) };
+/// Registers the template workload for every system file that has servers, because any image may contain a template.
+pub(super) const KIND: WorkloadKind =
+    WorkloadKind { table: None, parse: |system, _| include_if(system.has_servers(), TemplateWorkload) };
 
+/// The name under which the run routes the output and the timers of template commands to this workload.
 const NAME: &str = "template";
 
+/// The workload that runs an Antithesis test template from the machines' images. Its state during a run is a
+/// [`TemplateRunner`], which only exists if a template was found.
 #[derive(Debug)]
-struct OfImages;
+struct TemplateWorkload;
 
-/// The system file does not show whether an image has a template, so the run declares the obligations.
-impl Declared for OfImages {
+/// The system file does not show whether an image contains a template, so this declares no clients and no obligations.
+/// A run that finds a template declares them itself.
+impl Declared for TemplateWorkload {
     fn name(&self) -> &'static str {
         NAME
     }
@@ -53,55 +75,60 @@ impl Declared for OfImages {
     }
 }
 
-impl Workload for OfImages {
+impl Workload for TemplateWorkload {
     fn play(&self, world: &mut World<'_>, stage: Stage) -> Result<(), Stop> {
+        let has_template = world.find_state::<TemplateRunner>().is_some();
         match stage {
-            Stage::SetUp => begin(world)?,
-            _ if world.find_state::<Template>().is_none() => {}
-            Stage::Work => world.wake_workload(NAME),
-            Stage::AtRest => end(world)?,
+            Stage::SetUp => set_up_template(world)?,
+            Stage::Work if has_template => world.wake_workload(NAME),
+            Stage::AtRest if has_template => finish_template(world)?,
             _ => {}
         }
         Ok(())
     }
 
     fn status(&self, world: &World<'_>) -> Status {
-        let running = Status {
+        if world.find_state::<TemplateRunner>().is_none() {
+            return Status::default();
+        }
+        Status {
             changes_data: true,
             has_checks: true,
             ignores_orders: true,
             unpausable: Some("the commands of a test template"),
             ..Status::default()
-        };
-        if world.find_state::<Template>().is_some() { running } else { Status::default() }
+        }
     }
 
     fn printed(&self, world: &mut World<'_>, printed: &Printed<'_>) -> Result<bool, Stop> {
-        template(world).printed(printed.program, printed.line, printed.at_ns);
+        runner(world).record_output(printed.program, printed.line, printed.at_ns);
         Ok(false)
     }
 
     fn ended(&self, world: &mut World<'_>, program: ProgramId, status: ExitStatus) -> Result<(), Stop> {
-        let (template, mut around) = world.lend::<Template>();
-        template.ended(&mut around, program, status)
+        let (runner, mut context) = world.lend::<TemplateRunner>();
+        runner.handle_exit(&mut context, program, status)
     }
 
     fn wake(&self, world: &mut World<'_>) -> Result<(), Stop> {
-        let (template, mut around) = world.lend::<Template>();
-        template.drive(&mut around)
+        let (runner, mut context) = world.lend::<TemplateRunner>();
+        runner.start_next_batch(&mut context)
     }
 
     fn note(&self, world: &mut World<'_>, happening: Happening<'_>) {
         if matches!(happening, Happening::Fault) {
-            let is_running = world.find_state::<Template>().is_some_and(|template| !template.is_over());
-            world.note_test(is_running);
+            let is_testing =
+                world.find_state::<TemplateRunner>().is_some_and(|runner| !runner.has_single_test_finished());
+            world.note_test(is_testing);
         }
     }
 
-    fn evidence(&self, world: &mut World<'_>, is_whole: bool) -> Vec<(Row, u64)> {
-        if let Some(is_one_test) = world.find_state::<Template>().map(Template::is_one_test).filter(|_| is_whole) {
+    fn evidence(&self, world: &mut World<'_>, is_complete_run: bool) -> Vec<(Row, u64)> {
+        if is_complete_run && let Some(runner) = world.find_state::<TemplateRunner>() {
+            let is_single_test = runner.is_single_test();
+            // This has no effect if some command finished after the steps began, because that met the obligation.
             world.witness().show(Sort::Template.named(""), Against(Why::NoEndInTime.into()));
-            if is_one_test {
+            if is_single_test {
                 evidence::own_test(world, Why::DriverEndsEarly);
             }
         }
@@ -109,60 +136,81 @@ impl Workload for OfImages {
     }
 }
 
-/// Chooses a template, waits until the system is set up, and runs a first command.
-fn begin(world: &mut World<'_>) -> Result<(), Stop> {
-    let Some(chosen) = Template::choose(&mut world.around())? else { return Ok(()) };
+/// Chooses one of the machines' templates, if there are any. It then waits at most the recovery time for a program to
+/// send `antithesis_setup`, and runs one of the template's `first_` commands.
+fn set_up_template(world: &mut World<'_>) -> Result<(), Stop> {
+    let Some(chosen) = TemplateRunner::for_random_template(&mut world.around())? else { return Ok(()) };
     world.add_state(chosen);
-    let first = template(world).pick(&[Kind::First]);
+    let first_command = runner(world).pick_command(&[CommandKind::First]);
+
     let until_ns = world.after(world.system().limits.recovery);
     world.go_on(until_ns, &|world| world.assertions().is_set_up())?;
     if !world.assertions().is_set_up() {
         world.gap(Gap::NoSetup);
     }
-    first.map_or(Ok(()), |first| run_alone(world, first))?;
-    // Like `setup` of a node, the first command has all the time that it needs, so its writes are durable.
-    world.machines().nodes().for_each(|node| world.cluster().sync_disk(node as HostId));
+
+    if let Some(command) = first_command {
+        run_to_completion(world, command)?;
+    }
+    // As with a node's `setup`, whatever the `first_` command wrote is durable before the first fault.
+    for node in world.machines().nodes() {
+        world.cluster().sync_disk(node as HostId);
+    }
     Ok(())
 }
 
-/// Ends the commands, and runs an `eventually_` or `finally_` command if the template has one that may follow them.
-fn end(world: &mut World<'_>) -> Result<(), Stop> {
-    // A singleton driver is a whole test, which says nothing before its end.
-    if template(world).has_singleton() {
-        let until_ns = world.after(ALONE_MAX);
-        world.go_on(until_ns, &|world| !world.state::<Template>().has_singleton())?;
+/// Ends the template's commands after the faults, and then runs one of its `eventually_` or `finally_` commands, if it
+/// has any. A `finally_` command may only run if all earlier commands exited by themselves.
+fn finish_template(world: &mut World<'_>) -> Result<(), Stop> {
+    // A singleton driver is a whole test, which has no result until it exits.
+    if runner(world).is_singleton_running() {
+        let until_ns = world.after(COMMAND_TIMEOUT);
+        world.go_on(until_ns, &|world| !world.state::<TemplateRunner>().is_singleton_running())?;
     }
-    let mut ending = template(world).pick(&[Kind::Eventually, Kind::Finally]);
-    if ending.as_ref().is_none_or(|ending| ending.kind == Kind::Finally) {
+
+    // An `eventually_` command interrupts the running commands. In any other case, they have time to finish.
+    let mut last_command = runner(world).pick_command(&[CommandKind::Eventually, CommandKind::Finally]);
+    let last_kind = last_command.as_ref().map(|command| command.kind);
+    if last_kind != Some(CommandKind::Eventually) {
         let until_ns = world.after(world.system().limits.recovery);
-        world.go_on(until_ns, &has_no_command)?;
+        world.go_on(until_ns, &have_all_commands_exited)?;
     }
-    if ending.as_ref().is_some_and(|ending| ending.kind == Kind::Finally) && !has_no_command(world) {
-        ending = template(world).pick(&[Kind::Eventually]);
+    if last_kind == Some(CommandKind::Finally) && !have_all_commands_exited(world) {
+        last_command = runner(world).pick_command(&[CommandKind::Eventually]);
     }
-    let (template, around) = world.lend::<Template>();
-    template.kill_all(around.core);
-    ending.map_or(Ok(()), |ending| run_alone(world, ending))
+
+    let (runner, context) = world.lend::<TemplateRunner>();
+    runner.kill_all(context.core);
+    if let Some(command) = last_command {
+        run_to_completion(world, command)?;
+    }
+    Ok(())
 }
 
-fn template<'w>(world: &'w mut World<'_>) -> &'w mut Template {
+/// Returns the state of the template workload, which the world stores. Panics if the run found no template.
+fn runner<'w>(world: &'w mut World<'_>) -> &'w mut TemplateRunner {
     world.state_mut()
 }
 
-fn has_no_command(world: &World<'_>) -> bool {
-    !world.state::<Template>().is_running()
+/// Whether none of the template's commands is running.
+fn have_all_commands_exited(world: &World<'_>) -> bool {
+    !world.state::<TemplateRunner>().is_any_running()
 }
 
-fn run_alone(world: &mut World<'_>, command: Command) -> Result<(), Stop> {
+/// Runs a template command while no other one is running, and waits for it. If it fails or exceeds
+/// [`COMMAND_TIMEOUT`], that is a violation.
+fn run_to_completion(world: &mut World<'_>, command: TemplateCommand) -> Result<(), Stop> {
     if !world.servers().runs(command.node) {
-        return fail("template", state::has_ended(world.core(), command.node, &command.name));
+        return fail_exited_machine(world.core(), command.node, &command.name);
     }
-    let (template, mut around) = world.lend::<Template>();
-    template.start(&mut around, command.clone())?;
-    let until_ns = world.after(ALONE_MAX);
-    world.go_on(until_ns, &has_no_command)?;
-    if !has_no_command(world) {
-        state::judge(&mut world.around(), &command, Err(TemplateCommandError::TimedOut(ALONE_MAX)));
+    let (runner, mut context) = world.lend::<TemplateRunner>();
+    runner.start(&mut context, command.clone())?;
+
+    let until_ns = world.after(COMMAND_TIMEOUT);
+    world.go_on(until_ns, &have_all_commands_exited)?;
+    if !have_all_commands_exited(world) {
+        state::record_result(&mut world.around(), &command, Err(TemplateCommandError::TimedOut(COMMAND_TIMEOUT)));
     }
+    // This stops the run if a checker reported a violation.
     world.pause(Nanos::ZERO)
 }

@@ -1,12 +1,15 @@
-//! The table `[test]` as a workload. The test runs alone, or after the faults of a system.
+//! The workload that runs the user's own test command, such as `pytest`, from the `[test]` table of a system file.
+//!
+//! If the file has no servers, the test is the whole run, and the seed only varies how its threads are scheduled.
+//! Otherwise the test runs on the first client machine after the faults end.
 //!
 //! | module | contents |
 //! |---|---|
-//! | `surroundings` | its files, its user and its variables |
-//! | `state` | its programs, its output and its failures |
-//! | `released` | guesses the failures of a table that does not ask its runner for results |
-//! | `stacks` | shows where a test hangs |
-//! | `compile_error` | the reasons why a test does not compile |
+//! | `environment` | sets up the test's copy of the project, its user and its environment variables |
+//! | `state` | collects the test's output and results, and turns them into failures |
+//! | `released` | guesses the failures from the output, for tables that were written for release 0.5.0 or earlier |
+//! | `stacks` | collects the thread stacks of a test that hangs |
+//! | `compile_error` | describes why a test does not compile |
 
 pub mod compile_error;
 mod released;
@@ -17,11 +20,11 @@ pub mod surroundings;
 use harness::{Plan, cases::TestCase, evidence::Row, plan::Nanos};
 use machine::{
     Program,
-    cluster::{Cluster, HostId},
+    cluster::{Cluster, HostId, ProgramId},
 };
 
-use self::{compile_error::CompileError, state::Test};
-use super::found_if;
+use self::{compile_error::CompileError, state::TestRun};
+use super::{WorkloadKind, include_if};
 use crate::{
     check::TEST_CASES,
     run::{
@@ -42,23 +45,28 @@ use crate::{
     },
 };
 
-pub(super) const KIND: super::Kind =
-    super::Kind { table: None, read: |system, _| found_if(system.test.is_some(), OwnTest) };
+/// Registers the test workload for every system file that has a `[test]` table.
+pub(super) const KIND: WorkloadKind =
+    WorkloadKind { table: None, parse: |system, _| include_if(system.test.is_some(), TestWorkload) };
 
+/// The name under which the run routes the output of the test's programs to this workload.
 const NAME: &str = "test";
 
-/// The commands of the test, or the reason why it does not compile.
+// RENAME Compiled -> CompiledTest
+/// The result of preparing the user's test on the host, before the run: the commands that run it, or the reason why it
+/// does not compile. The run's job passes it to this workload among the initial states.
 pub struct Compiled(pub Result<Commands, CompileError>);
 
+/// The workload that runs the user's own test command from `[test]`. Its state during a run is a [`TestRun`].
 #[derive(Debug)]
-struct OwnTest;
+struct TestWorkload;
 
-impl Declared for OwnTest {
+impl Declared for TestWorkload {
     fn name(&self) -> &'static str {
         NAME
     }
 
-    /// The test begins when all faults have ended.
+    /// The test changes no data during the faults, because it only starts after them.
     fn has_clients(&self) -> bool {
         false
     }
@@ -68,18 +76,20 @@ impl Declared for OwnTest {
     }
 }
 
-impl Workload for OwnTest {
+impl Workload for TestWorkload {
     fn prepare(&self, plan: &Plan<Installed>, states: &mut States) -> Result<(), Stop> {
-        let compiled = states.find::<Compiled>().and_then(|compiled| compiled.0.as_ref().ok());
-        let test = Test::new(&plan.setup, compiled);
-        states.add(test.or_else(|error| fail("folder", format!("cannot open the project: {error}")))?);
+        let commands = states.find::<Compiled>().and_then(|compiled| compiled.0.as_ref().ok());
+        let test_run = TestRun::new(&plan.setup, commands)
+            .or_else(|error| fail("folder", format!("cannot open the project: {error}")))?;
+        states.add(test_run);
         Ok(())
     }
 
     fn tune(&self, system: &SystemFile, cluster: &mut Cluster) {
-        // Tests have this fix on every version of the kernel.
+        // Tests get this fix of the simulated kernel whichever kernel version their plan asks for.
         cluster.wake_at_epoll_ctl();
-        // With faults, a reset may well lose bytes. A test would be called flaky for it.
+        // Otherwise a connection reset may overtake the last bytes. That is acceptable among faults, but it would make
+        // a correct test look flaky.
         cluster.wire.order_resets();
         if !system.has_servers() {
             cluster.preempt_goroutines();
@@ -88,8 +98,8 @@ impl Workload for OwnTest {
 
     fn play(&self, world: &mut World<'_>, stage: Stage) -> Result<(), Stop> {
         match stage {
-            Stage::Alone => run(world, 0),
-            Stage::AtRest => run_after_faults(world),
+            Stage::Alone => run_test(world, 0),
+            Stage::AtRest => run_test_after_faults(world),
             _ => Ok(()),
         }
     }
@@ -99,53 +109,64 @@ impl Workload for OwnTest {
     }
 
     fn printed(&self, world: &mut World<'_>, printed: &Printed<'_>) -> Result<bool, Stop> {
-        let host = world.programs().place(printed.program).1;
-        world.state_mut::<Test>().note_output(printed.at_ns);
-        let lines = world.state_mut::<Test>().printed(printed.program, printed.line);
-        lines.iter().try_for_each(|line| world.log(host, line, printed.at_ns))?;
+        let (_, host) = world.programs().place(printed.program);
+        let log_lines = world.state_mut::<TestRun>().handle_line(printed.program, printed.line, printed.at_ns);
+        for line in &log_lines {
+            world.log(host, line, printed.at_ns)?;
+        }
         Ok(true)
     }
 
     fn note(&self, world: &mut World<'_>, happening: Happening<'_>) {
         if let Happening::MissingCall { host, call } = happening {
-            world.state_mut::<Test>().misses(host, call);
+            world.state_mut::<TestRun>().record_unsupported_call(host, call);
         }
     }
 
     fn evidence(&self, world: &mut World<'_>, _: bool) -> Vec<(Row, u64)> {
-        let test = world.state::<Test>();
-        let known = test.known().iter().map(|fingerprint| (Row::Known(fingerprint.clone()), 1));
-        known.chain(test.count().map(|cases| (Row::Checked(TEST_CASES.to_owned()), cases))).collect()
+        let test_run = world.state::<TestRun>();
+        let mut rows = Vec::new();
+        for fingerprint in test_run.tolerated_fingerprints() {
+            rows.push((Row::Known(fingerprint.clone()), 1));
+        }
+        if let Some(count) = test_run.case_count() {
+            rows.push((Row::Checked(TEST_CASES.to_owned()), count));
+        }
+        rows
     }
 
-    /// The machine notes no file of its own disk, on which the copy of the project lies.
+    /// Lists the project files that the test depends on. A machine does not track the files on its own disk, which is
+    /// where the test's copy of the project is.
     fn used_files(&self, world: &mut World<'_>) -> Vec<String> {
-        let (test, around) = world.lend::<Test>();
-        test.surroundings().used_files(around.core)
+        let (test_run, context) = world.lend::<TestRun>();
+        test_run.environment().used_files(context.core)
     }
 
     fn shell(&self, world: &World<'_>, host: usize, line: &str) -> Option<(Program, u32)> {
-        world.state::<Test>().surroundings().command(world.machines(), host, line)
+        world.state::<TestRun>().environment().shell_command(world.machines(), host, line)
     }
 }
 
-/// The notes about the test of a run, if it has begun.
+/// Returns the details about the user's test that reports and later commands need, such as its output and its thread
+/// stacks. Returns `None` if the run has no test, or did not get as far as starting it.
 pub fn notes(world: &World<'_>) -> Option<state::Notes> {
-    world.find_state::<Test>()?.notes()
+    world.find_state::<TestRun>()?.notes()
 }
 
-/// The cases of the test of a run, if its runner has reported them.
+/// Returns the cases of the user's test with their outcomes, if the run has a test and its runner reported them.
 pub fn cases(world: &World<'_>) -> Option<Vec<TestCase>> {
-    world.find_state::<Test>()?.cases()
+    world.find_state::<TestRun>()?.cases()
 }
 
-/// Runs the test of a system whose faults have ended.
-fn run_after_faults(world: &mut World<'_>) -> Result<(), Stop> {
+/// Runs the user's test on the first client machine, against servers that have recovered from the faults. If the test
+/// passes without contacting any of them, the run stops without a verdict.
+fn run_test_after_faults(world: &mut World<'_>) -> Result<(), Stop> {
     let host = world.machines().client(0);
-    // A check may have left the clients standing.
+    // A `check` step may have left the client machines paused.
     world.cluster().pause(host as HostId, false);
     world.forget_contacts();
-    run(world, host)?;
+    run_test(world, host)?;
+
     if !world.machines().nodes().any(|node| has_asked(world.core(), node)) {
         let remedy = "give it the names of the machines in place of `localhost`, for example with `--env`";
         return fail("client-works", format!("the test never talked to a machine, so it proves nothing; {remedy}"));
@@ -154,66 +175,89 @@ fn run_after_faults(world: &mut World<'_>) -> Result<(), Stop> {
     Ok(())
 }
 
-fn run(world: &mut World<'_>, host: usize) -> Result<(), Stop> {
-    let test = world.system().test.as_ref().expect("the system file has a test");
-    let commands = match world.find_state::<Compiled>().map(|compiled| &compiled.0) {
-        Some(Ok(commands)) => commands.clone(),
-        Some(Err(why)) => return fail("test-compiles", why.to_string()),
-        None => Commands::of_line(test.line.clone()),
+/// Runs the user's test on the simulated machine `host` until it exits or times out, and passes its result to the
+/// checkers. Stops the run if the test failed.
+fn run_test(world: &mut World<'_>, host: usize) -> Result<(), Stop> {
+    let config = world.system().test.as_ref().expect("the system file has a test");
+    let commands = match world.find_state::<Compiled>() {
+        Some(Compiled(Ok(commands))) => commands.clone(),
+        Some(Compiled(Err(error))) => return fail("test-compiles", error.to_string()),
+        None => Commands::of_line(config.line.clone()),
     };
-    let phase = format!("seed {} is in the test", world.plan().seed);
-    world.cluster().set_phase(&phase);
-    let (state, around) = world.lend::<Test>();
-    state.begin(around.core, host, &commands)?;
-    let has_ended = run_parts(world, host, &commands, test.timeout)?;
+    let progress = format!("seed {} is in the test", world.plan().seed);
+    world.cluster().set_phase(&progress);
+    let (test_run, context) = world.lend::<TestRun>();
+    test_run.prepare_machine(context.core, host, &commands)?;
+
+    let has_finished = run_programs(world, host, &commands, config.timeout)?;
     world.end_all_lines()?;
-    let (state, around) = world.lend::<Test>();
-    state.conclude(around.core, around.programs, host);
-    if !has_ended && world.state::<Test>().asks_for_results() {
-        stacks::add(world, host)?;
+    let (test_run, context) = world.lend::<TestRun>();
+    test_run.collect_results(context.core, context.programs, host);
+    if !has_finished && test_run.uses_runner_results() {
+        stacks::collect_stacks(world, host)?;
     }
+
     let known = &world.system().known;
-    let fact = world.state_mut::<Test>().verdict(test, known)?;
-    if world.state::<Test>().count().is_none() {
+    let verdict = world.state_mut::<TestRun>().verdict(config, known)?;
+    if world.state::<TestRun>().case_count().is_none() {
         world.gap(Gap::NoCases);
     }
-    for name in world.state::<Test>().retried() {
+    for name in world.state::<TestRun>().retried_cases() {
         world.count_excuse(Relaxed::RetriedCase.with(&[&name]));
     }
     world.witness().meet(Sort::OwnTest.named(""));
-    world.fact(host, fact);
+    world.fact(host, verdict);
+    // This stops the run if a checker reported a violation.
     world.pause(Nanos::ZERO)
 }
 
-/// Runs the programs of the test, as many at a time as it has threads. Returns whether all have ended in time.
-fn run_parts(world: &mut World<'_>, host: usize, commands: &Commands, timeout: Nanos) -> Result<bool, Stop> {
-    let parallel = commands.parallel_max.min(world.plan().knobs.get(knobs::TEST_THREADS)) as usize;
-    let (mut waiting, mut running, mut until_ns) = (commands.parts.iter(), Vec::new(), None);
-    // The plans of a table without results must end at their recorded time.
-    let mut may_catch_up = world.state::<Test>().asks_for_results() && !world.system().has_servers();
+/// Runs the programs that make up the test, such as one binary per Go package, on the simulated machine `host`. The
+/// `test-threads` knob limits how many run at once. Returns whether all of them exited within the timeout.
+fn run_programs(world: &mut World<'_>, host: usize, commands: &Commands, timeout: Nanos) -> Result<bool, Stop> {
+    let parallel_max = commands.parallel_max.min(world.plan().knobs.get(knobs::TEST_THREADS)) as usize;
+    let mut not_started = commands.parts.iter();
+    let mut running: Vec<ProgramId> = Vec::new();
+    // The timeout counts from the start of the first programs.
+    let mut deadline_ns = None;
+    // Saved plans whose table does not use the runner's results must still end at their recorded time.
+    let mut may_extend_deadline = world.state::<TestRun>().uses_runner_results() && !world.system().has_servers();
+
     loop {
-        running.retain(|id| !world.programs().has_ended(*id));
-        if until_ns.is_some_and(|until_ns| world.now_ns() >= until_ns) {
-            let stalled_ns = world.cluster().stall_totals().total_ns;
-            let lost = Nanos(world.delays().total_ns().saturating_add(stalled_ns).min(timeout.0));
-            if !std::mem::take(&mut may_catch_up) || lost == Nanos::ZERO {
-                return Ok(running.is_empty() && waiting.len() == 0);
+        running.retain(|program| !world.programs().has_ended(*program));
+        if deadline_ns.is_some_and(|deadline_ns| world.now_ns() >= deadline_ns) {
+            let extension = total_injected_delay(world).min(timeout);
+            if !may_extend_deadline || extension == Nanos::ZERO {
+                return Ok(running.is_empty() && not_started.len() == 0);
             }
-            // Many delays can use up the timeout of a sound test. So they end, and it gets their time back.
+            // Injected delays can use up the timeout of a correct test. So stop them, and give their time back once.
+            may_extend_deadline = false;
             world.end_delays();
-            until_ns = Some(world.after(lost));
+            deadline_ns = Some(world.after(extension));
         }
-        for part in waiting.by_ref().take(parallel - running.len()) {
-            let command = world.state::<Test>().surroundings().command(world.machines(), host, &part.line);
-            let (program, user) = command.expect("the machine has the copy");
-            let id = world.run_as(host, user, Owner::Workload(NAME), &program)?;
-            world.state_mut::<Test>().started(id);
-            running.push(id);
+
+        for part in not_started.by_ref().take(parallel_max - running.len()) {
+            running.push(start_program(world, host, &part.line)?);
         }
         if running.is_empty() {
             return Ok(true);
         }
-        let until_ns = *until_ns.get_or_insert_with(|| world.after(timeout));
-        world.go_on(until_ns, &|world| running.iter().any(|id| world.programs().has_ended(*id)))?;
+        let until_ns = *deadline_ns.get_or_insert_with(|| world.after(timeout));
+        world.go_on(until_ns, &|world| running.iter().any(|program| world.programs().has_ended(*program)))?;
     }
+}
+
+/// The sum of all delays after system calls, and all stalls before instructions, that the run has injected so far.
+fn total_injected_delay(world: &mut World<'_>) -> Nanos {
+    let stalled_ns = world.cluster().stall_totals().total_ns;
+    Nanos(world.delays().total_ns().saturating_add(stalled_ns))
+}
+
+/// Starts the next program of the test on the simulated machine `host`, by running the shell command `line` with the
+/// test's user, directory and environment variables.
+fn start_program(world: &mut World<'_>, host: usize, line: &str) -> Result<ProgramId, Stop> {
+    let command = world.state::<TestRun>().environment().shell_command(world.machines(), host, line);
+    let (program, user) = command.expect("the machine has the copy");
+    let id = world.run_as(host, user, Owner::Workload(NAME), &program)?;
+    world.state_mut::<TestRun>().record_start(id);
+    Ok(id)
 }

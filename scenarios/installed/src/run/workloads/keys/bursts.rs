@@ -1,7 +1,12 @@
-//! Draws the operations on keys of the clients that take orders.
+//! Generates the random key operations for clients that take orders from the run.
 //!
-//! The next write of a key hides the loss of the one before. So half of the keys are written at most once, at times
-//! that are spread over the run.
+//! Operations come in *bursts*: a client performs several back to back, and then pauses. If the plan sets the `pace`
+//! knob, all clients start their bursts at the same times, which are called *rounds*.
+//!
+//! Overwriting a key hides the loss of its previous value. So half of the keys are written at most once, at times that
+//! are spread over the run.
+//!
+//! Saved plans depend on the order in which this module consumes random numbers.
 
 use std::collections::BTreeMap;
 
@@ -13,245 +18,357 @@ use crate::{
     spec::{Installed, kernel, knobs, machines::Machines},
 };
 
-/// The most unfinished orders that a client has. A client that is too slow for its pace skips rounds.
-const ORDERS_MAX: u32 = 64;
+/// A client with fewer unfinished orders than this receives its next round, however far away that round is.
+const QUEUED_ORDERS_MIN: u32 = 3;
 
-/// The number of writes whose keys the reads in rounds prefer.
-const RECENT_MAX: usize = 16;
+/// A client with this many unfinished orders receives no more. If it is too slow for the pace, it skips rounds.
+const QUEUED_ORDERS_MAX: u32 = 64;
 
-/// The lower limit for the longest pause between two rounds.
-const PAUSE_MIN: Nanos = Nanos::millis(2);
+/// The number of most recent writes whose keys are remembered, so that reads in rounds can prefer those keys.
+const RECENT_WRITES_MAX: usize = 16;
 
-/// The operations of a run.
-pub struct Bursts {
+/// The random pause between two rounds has an upper bound that shrinks with the `pace` knob, but never below this.
+const ROUND_PAUSE_BOUND_MIN: Nanos = Nanos::millis(2);
+
+/// The relative frequency of writes among the generated operations.
+const WRITE_WEIGHT: usize = 5;
+
+/// The relative frequency of writes while the `fill` knob still asks for full-size values. Almost nothing else happens.
+const FILL_WRITE_WEIGHT: usize = 200;
+
+/// The relative frequency of reads among the generated operations.
+const READ_WEIGHT: usize = 4;
+
+/// The relative frequency of compare-and-set operations, for clients that support them.
+const CAS_WEIGHT: usize = 3;
+
+/// Generates the key operations of all clients in a run, from one random stream.
+pub struct BurstGenerator {
     stream: Stream,
-    every: Nanos,
-    time: Nanos,
-    /// The keys with lower numbers than this are written again and again.
-    busy_keys: u64,
-    /// The number of keys that are written only once. `used_keys` counts those that have been written.
-    once_keys: u64,
-    used_keys: u64,
-    values: u64,
-    /// The value that was drawn last for each key. A compare-and-set expects it.
+    /// The mean time between two operations of a client, from `every` in `[client]`.
+    operation_interval: Nanos,
+    /// The length of the fault phase in the system file, over which the write-once keys are spread.
+    run_time: Nanos,
+    /// The number of keys that are overwritten again and again. They have the lowest key numbers.
+    reused_keys: u64,
+    /// The number of keys that are written at most once. Their numbers follow those of the reused keys.
+    write_once_keys: u64,
+    /// The number of write-once keys that were handed out.
+    write_once_keys_taken: u64,
+    /// The number of values that were generated. Each value contains it, which makes the value unique.
+    value_count: u64,
+    /// The latest value that was generated for each key. The next compare-and-set on that key expects it.
     last_values: BTreeMap<String, String>,
-    /// The mean number of operations between two pauses. They follow each other at once, so that a fault soon after
-    /// an answer is likely.
-    burst: u64,
-    /// The weight of removals, beside 5 for writes and 4 for reads.
-    removals: usize,
-    value_size: u64,
-    /// The number of keys that take turns to get most operations of a round.
-    hot_keys: Option<u64>,
-    /// The hot key that gets most operations of the present round.
+    /// The mean number of operations in a burst. They follow each other without a pause, which makes it likely that a
+    /// fault comes soon after an acknowledgement.
+    burst_length: u64,
+    /// The relative frequency of removals, on the scale of [`WRITE_WEIGHT`] and [`READ_WEIGHT`].
+    removal_weight: usize,
+    /// The size in bytes up to which values are padded, or 0 for no padding.
+    value_size_max: u64,
+    /// The number of keys that take turns receiving most operations of a round, if the plan has such hot keys.
+    hot_key_count: Option<u64>,
+    /// The number of the key that receives most operations of the round being generated.
     hot_key: Option<u64>,
-    /// The keys of the last writes.
-    recent: Vec<String>,
-    /// The number of first values that have the longest size.
-    fill: u64,
-    /// The knob `pace`. From 1 on, all clients begin their bursts together, in rounds, and the pauses are this many
-    /// times shorter.
+    /// The keys of the latest writes, newest first.
+    recently_written: Vec<String>,
+    /// The `fill` knob: the number of values at the start of the run that all have the maximum size.
+    fill_values: u64,
+    /// The `pace` knob. Unless it is 0, all clients start their bursts together, in rounds, and the pauses are this
+    /// many times shorter.
     pace: u64,
-    crowd: u64,
-    /// The beginning of each round so far, and for each client the first one for which it has no order.
-    rounds: Vec<u64>,
+    /// The number of processes that share each client's work, from the `crowd` knob.
+    processes_per_client: u64,
+    /// The start of each round that was scheduled, in nanoseconds since the fault phase began.
+    round_starts_ns: Vec<u64>,
+    /// For each client, the first round for which it has not received an order.
     next_rounds: BTreeMap<usize, usize>,
 }
 
-fn seconds(ns: u64) -> f64 {
+/// The span of simulated time in which clients perform random operations while faults are injected.
+#[derive(Clone, Copy)]
+pub struct FaultPhase {
+    pub began_ns: u64,
+    pub length: Nanos,
+}
+
+/// The client for which [`BurstGenerator::next_round`] generates orders.
+#[derive(Clone, Copy)]
+pub struct RoundClient<'a> {
+    pub index: usize,
+    /// The kinds of operations that the client supports.
+    pub kinds: &'a [Kind],
+    /// The names of the nodes that its requests may go to.
+    pub reachable_nodes: &'a [String],
+    /// The number of orders that it received and has not finished.
+    pub unfinished_orders: u32,
+}
+
+impl FaultPhase {
+    /// Returns the Unix time in seconds, as orders state it, of the instant `offset_ns` after the start of the phase.
+    fn unix_time(self, machines: &Machines<'_>, offset_ns: u64) -> f64 {
+        ns_to_seconds(machines.system.date_ns) + ns_to_seconds(self.began_ns) + ns_to_seconds(offset_ns)
+    }
+}
+
+fn ns_to_seconds(ns: u64) -> f64 {
     ns as f64 / 1e9
 }
 
-/// The wall-clock time in seconds, `passed_ns` after the beginning of the work.
-fn wall(machines: &Machines<'_>, began_ns: u64, passed_ns: u64) -> f64 {
-    seconds(machines.system.date_ns) + seconds(began_ns) + seconds(passed_ns)
-}
-
-/// The name of a key.
-pub fn key(number: u64) -> String {
+/// Returns the name under which clients store the key with this number, such as `k7`.
+pub fn key_name(number: u64) -> String {
     format!("k{number}")
 }
 
-impl Bursts {
+impl BurstGenerator {
     pub fn new(plan: &Plan<Installed>) -> Self {
         let system = &plan.setup;
-        let keys = plan.setup.client.keys;
-        let removals = plan.knobs.get(knobs::REMOVALS).as_ppm();
-        // A file with one client may rely on that, and commands may share a file on their machine.
-        let may_crowd = system.client.count > 1 && system.client.command.is_some();
+        let key_count = system.client.keys;
+        let reused_keys = key_count.div_ceil(2);
+        let hot_key_count = plan.knobs.get(knobs::HOT_KEYS).min(reused_keys);
+
+        // The knob is the share of removals among writes, reads and removals.
+        let removals_ppm = plan.knobs.get(knobs::REMOVALS).as_ppm() as usize;
+        let removal_weight = (WRITE_WEIGHT + READ_WEIGHT) * removals_ppm / (1_000_000 - removals_ppm);
+
+        // A system file with one client may rely on there being only one, and shell commands may share a file on their
+        // machine.
+        let allows_extra_processes = system.client.count > 1 && system.client.command.is_some();
         Self {
             stream: Seed::new(plan.seed).split("client").stream(),
-            every: system.client.every,
-            time: system.limits.time,
-            busy_keys: keys.div_ceil(2),
-            once_keys: keys / 2,
-            used_keys: 0,
-            values: 0,
+            operation_interval: system.client.every,
+            run_time: system.limits.time,
+            reused_keys,
+            write_once_keys: key_count / 2,
+            write_once_keys_taken: 0,
+            value_count: 0,
             last_values: BTreeMap::new(),
-            burst: plan.knobs.get(knobs::BURST),
-            removals: (9 * removals / (1_000_000 - removals)) as usize,
-            value_size: kernel::value_size(plan).0,
-            hot_keys: Some(plan.knobs.get(knobs::HOT_KEYS).min(keys.div_ceil(2))).filter(|keys| *keys > 0),
+            burst_length: plan.knobs.get(knobs::BURST),
+            removal_weight,
+            value_size_max: kernel::value_size(plan).0,
+            hot_key_count: (hot_key_count > 0).then_some(hot_key_count),
             hot_key: None,
-            recent: Vec::new(),
-            fill: plan.knobs.get(knobs::FILL),
+            recently_written: Vec::new(),
+            fill_values: plan.knobs.get(knobs::FILL),
             pace: plan.knobs.get(knobs::PACE),
-            crowd: if may_crowd { plan.knobs.get(knobs::CROWD) } else { 1 },
-            rounds: Vec::new(),
+            processes_per_client: if allows_extra_processes { plan.knobs.get(knobs::CROWD) } else { 1 },
+            round_starts_ns: Vec::new(),
             next_rounds: BTreeMap::new(),
         }
     }
 
-    /// The number of programs that share the work of each client.
-    pub fn crowd(&self) -> usize {
-        self.crowd as usize
+    /// The number of processes that share the work of each client in the system file.
+    pub fn processes_per_client(&self) -> usize {
+        self.processes_per_client as usize
     }
 
-    pub fn are_together(&self) -> bool {
+    /// Whether all clients start their bursts at the same times, instead of pausing independently.
+    pub fn uses_rounds(&self) -> bool {
         self.pace > 0
     }
 
-    /// Returns the orders for the next round of a client, unless the client has enough `unfinished` orders or the time
-    /// is over. The requests go to `nodes`.
-    pub fn round(
+    /// Generates the two orders for a client's next round: one that waits until the round starts, and one with the
+    /// operations. Returns `None` if the client has enough orders queued, or if no round is left in the fault phase.
+    pub fn next_round(
         &mut self,
         machines: &Machines<'_>,
-        (client, kinds, nodes): (usize, &[Kind], &[String]),
-        (began_ns, time): (u64, Nanos),
+        client: RoundClient<'_>,
+        phase: FaultPhase,
         now_ns: u64,
-        unfinished: u32,
     ) -> Option<[Order; 2]> {
-        let passed_ns = now_ns - began_ns;
-        let mut next = self.next_rounds.get(&client).copied().unwrap_or(0);
-        while self.time_of(next).saturating_add(ROUND_MAX.0) <= passed_ns {
-            next += 1;
+        // Skip the rounds that the client is too late for.
+        let elapsed_ns = now_ns - phase.began_ns;
+        let mut round = self.next_rounds.get(&client.index).copied().unwrap_or(0);
+        while self.round_start_ns(round).saturating_add(ROUND_MAX.0) <= elapsed_ns {
+            round += 1;
         }
-        let at_ns = self.time_of(next);
-        if at_ns >= time.0 || unfinished >= 3 && at_ns > passed_ns + AHEAD.0 || unfinished >= ORDERS_MAX {
+        let start_ns = self.round_start_ns(round);
+        let has_enough = client.unfinished_orders >= QUEUED_ORDERS_MIN && start_ns > elapsed_ns + AHEAD.0;
+        if start_ns >= phase.length.0 || has_enough || client.unfinished_orders >= QUEUED_ORDERS_MAX {
             return None;
         }
-        self.next_rounds.insert(client, next + 1);
-        self.hot_key = self.hot_keys.map(|keys| next as u64 % keys);
-        let mut requests = self.burst(machines, client, kinds, (began_ns, time), now_ns).requests;
-        if let Some(keys) = self.hot_keys.filter(|_| kinds.contains(&Kind::Cas) && kinds.contains(&Kind::Write)) {
-            self.add_race(&mut requests, client, (next as u64, keys));
+        self.next_rounds.insert(client.index, round + 1);
+
+        self.hot_key = self.hot_key_count.map(|count| round as u64 % count);
+        let mut requests = self.next_burst(machines, client.index, client.kinds, phase, now_ns).requests;
+        if let Some(hot_key_count) = self.hot_key_count
+            && client.kinds.contains(&Kind::Cas)
+            && client.kinds.contains(&Kind::Write)
+        {
+            self.add_cas_race(&mut requests, client.index, round as u64, hot_key_count);
         }
-        for request in requests.iter_mut().filter(|request| !nodes.contains(&request.node)) {
-            request.node = self.stream.pick(nodes).unwrap_or(&request.node).clone();
+        for request in &mut requests {
+            if !client.reachable_nodes.contains(&request.node)
+                && let Some(node) = self.stream.pick(client.reachable_nodes)
+            {
+                request.node = node.clone();
+            }
         }
-        let until = Some(wall(machines, began_ns, time.0.min(at_ns + ROUND_MAX.0)));
-        // A pause ends with its order, so the first order waits for the round.
+
+        // A pause ends at its order's deadline, so a very long pause lasts exactly until the round starts.
         let wait = Order {
-            start: Start::Pause(seconds(time.0)),
-            until: Some(wall(machines, began_ns, at_ns)),
+            start: Start::Pause(ns_to_seconds(phase.length.0)),
+            until: Some(phase.unix_time(machines, start_ns)),
             requests: Vec::new(),
         };
-        Some([wait, Order { start: Start::Pause(0.0), until, requests }])
+        let end_ns = phase.length.0.min(start_ns + ROUND_MAX.0);
+        let burst = Order { start: Start::Pause(0.0), until: Some(phase.unix_time(machines, end_ns)), requests };
+        Some([wait, burst])
     }
 
-    /// In every second round, all clients first try to replace the same value. The first client has written it.
-    fn add_race(&mut self, requests: &mut Vec<Request>, client: usize, (round, keys): (u64, u64)) {
-        let race = round | 1;
+    /// Changes a client's requests so that all clients race to replace the same value.
+    ///
+    /// Client 0 writes that value at the end of each even round. In the odd round that follows, every client begins
+    /// with a compare-and-set that expects it.
+    fn add_cas_race(&mut self, requests: &mut Vec<Request>, client: usize, round: u64, hot_key_count: u64) {
+        let race_round = round | 1;
         let node = requests[0].node.clone();
-        let key = key(race % keys);
-        let expected = Some(format!("r{race}"));
-        if round == race {
-            let what = What::Key { kind: Kind::Cas, key, value: Some(self.value(client)), old: expected };
+        let key = key_name(race_round % hot_key_count);
+        let contested = Some(format!("r{race_round}"));
+        if round == race_round {
+            let what = What::Key { kind: Kind::Cas, key, value: Some(self.unique_value(client)), old: contested };
             requests[0] = Request { what, node };
         } else if client == 0 {
-            requests.push(Request { what: What::Key { kind: Kind::Write, key, value: expected, old: None }, node });
+            requests.push(Request { what: What::Key { kind: Kind::Write, key, value: contested, old: None }, node });
         }
     }
 
-    /// The time from the beginning of the work to the beginning of a round.
-    fn time_of(&mut self, round: usize) -> u64 {
-        while self.rounds.len() <= round {
-            let pause = self
-                .stream
-                .below((self.every.0.saturating_mul(2 * self.burst * self.crowd) / self.pace).max(PAUSE_MIN.0));
-            self.rounds.push(self.rounds.last().map_or(0, |last| last.saturating_add(pause)));
+    /// Returns when a round starts, in nanoseconds since the fault phase began. The time is chosen at random on first
+    /// use, and is then the same for all clients.
+    fn round_start_ns(&mut self, round: usize) -> u64 {
+        while self.round_starts_ns.len() <= round {
+            let operations_per_round = self.burst_length * self.processes_per_client;
+            let pause_bound_ns = self.operation_interval.0.saturating_mul(2 * operations_per_round) / self.pace;
+            let pause_ns = self.stream.below(pause_bound_ns.max(ROUND_PAUSE_BOUND_MIN.0));
+            let start_ns = self.round_starts_ns.last().map_or(0, |previous| previous.saturating_add(pause_ns));
+            self.round_starts_ns.push(start_ns);
         }
-        self.rounds[round]
+        self.round_starts_ns[round]
     }
 
-    /// A value that no other write has.
-    pub fn value(&mut self, client: usize) -> String {
-        self.values += 1;
-        let mut value = format!("v{client}-{}", self.values);
-        if self.value_size > 0 {
-            let halvings = self.stream.below(u64::from(self.value_size.ilog2()) + 1);
-            let size = if self.values <= self.fill { self.value_size } else { self.value_size >> halvings };
+    /// Generates a value that no other write uses, such as `v0-15`. If the plan has a value size, the value is padded
+    /// to a random fraction of it.
+    pub fn unique_value(&mut self, client: usize) -> String {
+        self.value_count += 1;
+        let mut value = format!("v{client}-{}", self.value_count);
+        if self.value_size_max > 0 {
+            let halvings = self.stream.below(u64::from(self.value_size_max.ilog2()) + 1);
+            let is_filling = self.value_count <= self.fill_values;
+            let size = if is_filling { self.value_size_max } else { self.value_size_max >> halvings };
             // Random letters cannot be compressed much.
             value += &self.stream.letters((size as usize).saturating_sub(value.len()));
         }
         value
     }
 
-    /// A key that no other write has, if one is left.
-    pub fn unused_key(&mut self) -> Option<String> {
-        (self.used_keys < self.once_keys).then(|| {
-            self.used_keys += 1;
-            key(self.busy_keys + self.used_keys - 1)
-        })
+    /// Reserves a key that no other operation will write. Returns `None` if all such keys are taken.
+    pub fn take_write_once_key(&mut self) -> Option<String> {
+        if self.write_once_keys_taken >= self.write_once_keys {
+            return None;
+        }
+        let key = key_name(self.reused_keys + self.write_once_keys_taken);
+        self.write_once_keys_taken += 1;
+        Some(key)
     }
 
-    /// The next order of a client with these kinds of operations. The work has begun at `began_ns`, and lasts `time`.
-    pub fn burst(
+    /// Generates one order for a client: a random pause, followed by at least one operation of the given `kinds`. The
+    /// client drops whatever is left of it when the fault phase ends.
+    pub fn next_burst(
         &mut self,
         machines: &Machines<'_>,
         client: usize,
         kinds: &[Kind],
-        (began_ns, time): (u64, Nanos),
+        phase: FaultPhase,
         now_ns: u64,
     ) -> Order {
-        let weight = |kind: &Kind| match kind {
-            Kind::Write if self.values < self.fill => 200,
-            Kind::Write => 5,
-            Kind::Read => 4,
-            Kind::Cas => 3,
-            Kind::Remove => self.removals,
-        };
-        let kinds = kinds.iter().map(|kind| [*kind].repeat(weight(kind))).collect::<Vec<_>>().concat();
-        let pause_max = self.every.0.saturating_mul(2 * self.burst);
-        // An order is drawn about one pause before its time.
-        let passed = u128::from((now_ns - began_ns).saturating_add(pause_max));
-        let allowed = (u128::from(self.once_keys) * passed / u128::from(self.time.0.max(1))) as u64;
-        // A procedure may lose all machines before it starts new ones.
-        let holders = Some(machines.holders()).filter(|holders| !holders.is_empty());
-        let mut requests = Vec::new();
-        let nodes = machines.names_of(holders.unwrap_or_else(|| machines.system.holders()));
-        while requests.is_empty() || !self.stream.ratio(1, self.burst) {
-            let kind = *self.stream.pick(&kinds).expect("the client has an operation");
-            let is_once = kind == Kind::Write && self.used_keys <= allowed && self.stream.ratio(1, 2);
-            let keys = self.busy_keys + if kind == Kind::Read { self.used_keys } else { 0 };
-            let hot = self.hot_key.filter(|_| self.stream.ratio(7, 8)).map(key);
-            let once = if is_once { self.unused_key() } else { None };
-            // A read of a key that was just written shows a stale copy, and a loss before the next write hides it.
-            let follows = kind == Kind::Read && self.are_together() && self.stream.ratio(2, 3);
-            let recent = follows.then(|| self.stream.pick(&self.recent).cloned()).flatten();
-            let key = once.or(recent).or(hot).unwrap_or_else(|| key(self.stream.below(keys)));
-            if kind == Kind::Write {
-                self.recent.insert(0, key.clone());
-                self.recent.truncate(RECENT_MAX);
-            }
-            let node = self.stream.pick(&nodes).expect("a machine has data").clone();
-            let value = matches!(kind, Kind::Write | Kind::Cas).then(|| self.value(client));
-            let last = value.as_ref().map(|value| self.last_values.insert(key.clone(), value.clone()));
-            let old = last.filter(|_| kind == Kind::Cas).map(|last| last.unwrap_or_else(|| self.value(client)));
-            requests.push(Request { what: What::Key { kind, key, value, old }, node });
+        let mut weighted_kinds = Vec::new();
+        for &kind in kinds {
+            weighted_kinds.resize(weighted_kinds.len() + self.weight(kind), kind);
         }
-        let until = Some(wall(machines, began_ns, time.0));
-        Order { start: Start::Pause(seconds(self.stream.below(pause_max.max(1)))), until, requests }
+
+        // Write-once keys become available evenly over the run. An order is generated about one pause before it starts.
+        let pause_bound_ns = self.operation_interval.0.saturating_mul(2 * self.burst_length);
+        let start_ns = u128::from((now_ns - phase.began_ns).saturating_add(pause_bound_ns));
+        let write_once_quota =
+            (u128::from(self.write_once_keys) * start_ns / u128::from(self.run_time.0.max(1))) as u64;
+
+        let mut data_nodes = machines.holders();
+        if data_nodes.is_empty() {
+            // A procedure may remove all machines before it starts new ones.
+            data_nodes = machines.system.holders();
+        }
+        let node_names = machines.names_of(data_nodes);
+
+        let mut requests = Vec::new();
+        while requests.is_empty() || !self.stream.ratio(1, self.burst_length) {
+            let kind = *self.stream.pick(&weighted_kinds).expect("the client has an operation");
+            let key = self.choose_key(kind, write_once_quota);
+            let node = self.stream.pick(&node_names).expect("a machine has data").clone();
+            requests.push(Request { what: self.operation_on_key(client, kind, key), node });
+        }
+
+        let pause_ns = self.stream.below(pause_bound_ns.max(1));
+        let until = Some(phase.unix_time(machines, phase.length.0));
+        Order { start: Start::Pause(ns_to_seconds(pause_ns)), until, requests }
     }
 
-    /// As many operations as a client makes in a run, without pauses.
-    pub fn whole(&mut self, machines: &Machines<'_>, client: usize, kinds: &[Kind]) -> Vec<Order> {
-        let bursts = (self.time.0 / self.every.0.max(1_000_000)).div_ceil(self.burst);
-        let burst = |_| Order {
-            start: Start::Pause(0.0),
-            until: Some(f64::MAX),
-            ..self.burst(machines, client, kinds, (0, self.time), self.time.0)
+    /// The relative frequency with which the next burst uses a kind of operation.
+    fn weight(&self, kind: Kind) -> usize {
+        match kind {
+            Kind::Write if self.value_count < self.fill_values => FILL_WRITE_WEIGHT,
+            Kind::Write => WRITE_WEIGHT,
+            Kind::Read => READ_WEIGHT,
+            Kind::Cas => CAS_WEIGHT,
+            Kind::Remove => self.removal_weight,
+        }
+    }
+
+    /// Picks the key for an operation: a write-once key, a recently written key, the round's hot key, or any other.
+    /// `write_once_quota` is the number of write-once keys that may have been taken before this one.
+    fn choose_key(&mut self, kind: Kind, write_once_quota: u64) -> String {
+        let wants_write_once =
+            kind == Kind::Write && self.write_once_keys_taken <= write_once_quota && self.stream.ratio(1, 2);
+        // Only reads may return to a write-once key.
+        let key_count = self.reused_keys + if kind == Kind::Read { self.write_once_keys_taken } else { 0 };
+        let hot = match self.hot_key {
+            Some(number) if self.stream.ratio(7, 8) => Some(key_name(number)),
+            _ => None,
         };
-        (0..bursts).map(burst).collect()
+        let write_once = if wants_write_once { self.take_write_once_key() } else { None };
+        // Reading a key that was just written reveals a stale replica, or a loss that the next write would hide.
+        let wants_recent = kind == Kind::Read && self.uses_rounds() && self.stream.ratio(2, 3);
+        let recent = if wants_recent { self.stream.pick(&self.recently_written).cloned() } else { None };
+
+        let key = write_once.or(recent).or(hot).unwrap_or_else(|| key_name(self.stream.below(key_count)));
+        if kind == Kind::Write {
+            self.recently_written.insert(0, key.clone());
+            self.recently_written.truncate(RECENT_WRITES_MAX);
+        }
+        key
+    }
+
+    /// Builds an operation on `key`, with a new value if it writes one. A compare-and-set expects the latest value that
+    /// was generated for the key, or one that no client wrote if there is none.
+    fn operation_on_key(&mut self, client: usize, kind: Kind, key: String) -> What {
+        if !matches!(kind, Kind::Write | Kind::Cas) {
+            return What::Key { kind, key, value: None, old: None };
+        }
+        let value = self.unique_value(client);
+        let previous = self.last_values.insert(key.clone(), value.clone());
+        let old = if kind == Kind::Cas { Some(previous.unwrap_or_else(|| self.unique_value(client))) } else { None };
+        What::Key { kind, key, value: Some(value), old }
+    }
+
+    /// Generates, up front, about as many operations as a client performs in a whole run. The orders have no pauses and
+    /// no deadlines.
+    pub fn orders_for_whole_run(&mut self, machines: &Machines<'_>, client: usize, kinds: &[Kind]) -> Vec<Order> {
+        let operation_count = self.run_time.0 / self.operation_interval.0.max(Nanos::millis(1).0);
+        let phase = FaultPhase { began_ns: 0, length: self.run_time };
+        let mut orders = Vec::new();
+        for _ in 0..operation_count.div_ceil(self.burst_length) {
+            let requests = self.next_burst(machines, client, kinds, phase, phase.length.0).requests;
+            orders.push(Order { start: Start::Pause(0.0), until: Some(f64::MAX), requests });
+        }
+        orders
     }
 }

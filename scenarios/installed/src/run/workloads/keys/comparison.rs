@@ -1,10 +1,13 @@
-//! Compares the keys of all copies in a step `check`, or in a state of a sweep.
+//! Compares the machines' keys with the acknowledged writes for a `check` step or a sweep.
+//!
+//! A `check` step pauses the clients in the middle of the fault phase. A sweep tests the disks that a power loss at an
+//! earlier time would have left. Both drive a [`Comparison`], which this module implements on top of `contents`.
 
 use harness::plan::Nanos;
 
 use super::{
-    contents::{Asker, Found, Question, Readings, tell_differences},
-    keys,
+    contents::{ReadFrom, ReadMethod, ReplicaCheck, ReplicaReader, known_keys, record_differences},
+    key_clients,
 };
 use crate::{
     check::ledger,
@@ -20,60 +23,78 @@ use crate::{
     spec::settings::Holds,
 };
 
-/// A comparison of the keys.
-struct OfKeys {
+/// A comparison of the machines' keys with the acknowledged writes, which a `check` step or a sweep repeats while
+/// replicas lag.
+struct KeyComparison {
     occasion: Occasion,
-    question: Question,
-    readings: Readings,
+    method: ReadMethod,
+    reader: ReplicaReader,
 }
 
-/// Begins a comparison, if the run has keys and can read them.
+/// Prepares to compare the machines' keys with the acknowledged writes. Returns `None` if no key operation was
+/// recorded, or if there is no way to read the keys.
 pub fn begin(world: &World<'_>, occasion: Occasion) -> Option<Box<dyn Comparison>> {
-    let client = &world.system().client;
-    let holders = world.machines().holders();
-    if !keys(world).has_history() || occasion == Occasion::Check && holders.is_empty() {
+    let config = &world.system().client;
+    let data_nodes = world.machines().holders();
+    if !key_clients(world).has_history() || (occasion == Occasion::Check && data_nodes.is_empty()) {
         return None;
     }
+
     let can_read = match occasion {
-        Occasion::Check => keys(world).checker().is_some(),
-        Occasion::Sweep => keys(world).can(Kind::Read) || client.read.is_some(),
+        Occasion::Check => key_clients(world).check_reader().is_some(),
+        Occasion::Sweep => key_clients(world).any_supports(Kind::Read) || config.read.is_some(),
     };
-    let used = || world.recorder().with_state(|ledger| ledger.keys().into_iter().map(str::to_owned).collect());
-    let question = if client.dump.is_some() { Question::Dump } else { can_read.then(|| Question::Read(used()))? };
-    let nodes = if occasion == Occasion::Check { asked(world.core(), &question) } else { holders };
-    Some(Box::new(OfKeys { occasion, readings: Readings::new(&question, nodes), question }))
+    let method = if config.dump.is_some() {
+        ReadMethod::Dump
+    } else if can_read {
+        ReadMethod::EachKey(known_keys(world))
+    } else {
+        return None;
+    };
+    let nodes = if occasion == Occasion::Check { nodes_for_check_step(world.core(), &method) } else { data_nodes };
+    let reader = ReplicaReader::new(&method, nodes);
+    Some(Box::new(KeyComparison { occasion, method, reader }))
 }
 
-/// The nodes that a step `check` asks. A read of each key costs too much for all copies, so the copies take turns.
-fn asked(core: &Core<'_>, question: &Question) -> Vec<usize> {
-    let holders = core.machines.holders();
-    if matches!(question, Question::Dump) || holders.iter().any(|node| core.system.nodes[*node].holds == Holds::Part) {
-        return holders;
+/// Chooses the nodes whose keys a `check` step reads.
+///
+/// With `dump` or with shards, these are all nodes that store data. Otherwise it is a single node, because reading each
+/// key from every replica costs too much. That node rotates with the seed and with each restart.
+fn nodes_for_check_step(core: &Core<'_>, method: &ReadMethod) -> Vec<usize> {
+    let data_nodes = core.machines.holders();
+    let is_sharded = data_nodes.iter().any(|node| core.system.nodes[*node].holds == Holds::Part);
+    if matches!(method, ReadMethod::Dump) || is_sharded {
+        return data_nodes;
     }
-    let starts: u32 = holders.iter().map(|node| core.starts(*node)).sum();
-    vec![holders[(core.plan.seed % 60 + u64::from(starts)) as usize % holders.len()]]
+    let starts: u32 = data_nodes.iter().map(|node| core.starts(*node)).sum();
+    let rotation = (core.plan.seed % 60 + u64::from(starts)) as usize;
+    vec![data_nodes[rotation % data_nodes.len()]]
 }
 
-impl Comparison for OfKeys {
+impl Comparison for KeyComparison {
     fn ask(&mut self, world: &mut World<'_>) -> Result<bool, Stop> {
-        let asker = match self.occasion {
-            Occasion::Check => Asker::Operator,
-            Occasion::Sweep => Asker::Client { is_late: true },
+        let from = match self.occasion {
+            Occasion::Check => ReadFrom::Operator,
+            Occasion::Sweep => ReadFrom::Client { restarts_on_failure: true },
         };
-        Ok(self.readings.ask(world, &self.question, asker)?.is_ok())
+        Ok(self.reader.read(world, &self.method, from)?.is_ok())
     }
 
     fn compare(&mut self, world: &mut World<'_>) -> Result<Agreement, Stop> {
-        let (copies, position) = match self.readings.compare(world, &self.question) {
-            (_, Found::Right) => return Ok(Agreement::Right),
-            (_, Found::Lagging) => return Ok(Agreement::Lagging),
-            (copies, Found::Wrong(position)) => (copies, position),
+        let (replicas, check) = self.reader.compare(world, &self.method);
+        let wrong_index = match check {
+            ReplicaCheck::Correct => return Ok(Agreement::Right),
+            ReplicaCheck::Lagging => return Ok(Agreement::Lagging),
+            ReplicaCheck::Wrong(index) => index,
         };
+
+        // A sweep only looks for suspects, but in a `check` step the checkers must see the wrong replica.
         if self.occasion == Occasion::Check {
-            self.readings.tell_parts(world);
-            tell_differences(world, &copies);
-            let (node, contents) = &copies[position];
+            self.reader.record_shards(world);
+            record_differences(world, &replicas);
+            let (node, contents) = &replicas[wrong_index];
             world.fact(*node, Fact::Contents { machine: world.name(*node), entries: ledger::entries(contents) });
+            // This stops the run if a checker reported a violation.
             world.pause(Nanos::ZERO)?;
         }
         Ok(Agreement::Wrong)

@@ -1,10 +1,14 @@
-//! Asks each machine with data for all that it has, with `dump` or with one read for each key.
+//! Reads all keys from each machine that stores data, and decides whether the replicas are correct or still lagging.
+//!
+//! The keys come from the user's `dump` command, or from one read per key. They are compared between the machines, and
+//! with the *ledger*, which knows the values that each key may have after the clients' operations. That comparison only
+//! decides whether to read again. The callers record the contents as facts, and the checkers report any violation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::{client_id, keys, keys_mut, requests::answering};
+use super::{client_id, key_clients, key_clients_mut, requests::query_client};
 use crate::{
     check::{
         ledger::{Contents, INVENTED, entries, plain},
@@ -12,7 +16,7 @@ use crate::{
     },
     client::orders::{Kind, Request, What},
     facts::{
-        Fact,
+        Entries, Fact,
         frozen::{self, FrozenText},
         text,
     },
@@ -28,29 +32,49 @@ use crate::{
     spec::{obligations::Sort, settings::Holds, terms::Gap},
 };
 
-/// The reads that may fail in a row before a machine counts as silent for a round.
-const FAILURES_MAX: u32 = 2;
+/// The number of times in a row that a failed read of a key is retried at once. One more failure ends the attempt to
+/// read that machine.
+const READ_RETRIES_MAX: u32 = 2;
 
-/// A way to learn the contents of a machine.
-pub enum Question {
-    /// The command `dump`.
+/// The way in which the run finds out which keys and values a machine stores.
+pub enum ReadMethod {
+    /// Runs the user's `dump` command, which prints all keys.
     Dump,
-    /// A read of each of these keys.
-    Read(BTreeSet<String>),
+    /// Orders a client to read these keys one by one.
+    EachKey(BTreeSet<String>),
 }
 
-impl Question {
-    /// The name of the command that asks this question.
-    pub const fn name(&self) -> &'static str {
+impl ReadMethod {
+    /// The name of the `[client]` command that this method uses, for messages.
+    pub const fn command_name(&self) -> &'static str {
         match self {
             Self::Dump => "dump",
-            Self::Read(_) => "read",
+            Self::EachKey(_) => "read",
         }
     }
 }
 
-/// The contents of the machines with data. A machine that holds only a part gets the keys of all parts.
-pub type Copies = Vec<(usize, Contents)>;
+/// The machine on which the commands and clients run that read a node's keys.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum ReadFrom {
+    /// A client machine. With `restarts_on_failure`, a failed read is retried by a new client with new connections.
+    Client { restarts_on_failure: bool },
+    /// The operator's machine, which keeps running while a `check` step pauses the client machines.
+    Operator,
+}
+
+/// The keys and values of each node that stores data, with the node's index. A shard's contents are completed with the
+/// keys of the other shards, so that each entry can be checked as a full replica.
+pub type Replicas = Vec<(usize, Contents)>;
+
+/// The result of comparing the replicas with each other and with the clients' writes.
+pub enum ReplicaCheck {
+    Correct,
+    /// Some keys differ or are out of date, but their machines may still catch up.
+    Lagging,
+    /// The replica at this index in [`Replicas`] is wrong in a way that replication lag cannot explain.
+    Wrong(usize),
+}
 
 /// The reason why the keys of a machine could not be read.
 #[derive(Debug, thiserror::Error)]
@@ -73,289 +97,347 @@ impl FrozenText for ReadError {
     }
 }
 
-/// The contents of a machine so far, and the keys that are still to be read.
-struct Reading {
+/// Reads the keys of a set of nodes, in as many attempts as their replicas need to converge. If it reads the keys one
+/// by one, a later attempt only reads those that failed or looked wrong.
+pub struct ReplicaReader {
+    nodes: BTreeMap<usize, NodeProgress>,
+}
+
+/// The progress of reading one node's keys.
+struct NodeProgress {
+    /// The latest value that the node returned for each key that exists.
     contents: Contents,
-    keys: BTreeSet<String>,
+    /// The keys that the next attempt must read. `dump` does not use them.
+    keys_to_read: BTreeSet<String>,
 }
 
-/// The contents of some machines so far.
-pub struct Readings(BTreeMap<usize, Reading>);
-
-/// The machine that asks.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Asker {
-    /// The machine of a client. With `is_late`, a client that fails starts anew.
-    Client { is_late: bool },
-    /// The machine of the operator, while the clients stand still.
-    Operator,
-}
-
-/// The result of a comparison.
-pub enum Found {
-    Right,
-    /// A machine may still catch up.
-    Lagging,
-    /// No lag explains the copy at this position.
-    Wrong(usize),
-}
-
-/// Asks all machines until they agree and have all that was acknowledged, or the time of recovery is over. Replicas may
-/// need this time to catch up. An answer that no lag explains ends the questions at once.
-pub fn read_all(world: &mut World<'_>, question: &Question) -> Result<Result<Copies, QueryError<ReadError>>, Stop> {
-    let mut readings = Readings::new(question, world.machines().holders());
-    let last = world.persist(|world, is_late| {
-        if let Err(silence) = readings.ask(world, question, Asker::Client { is_late })? {
-            return Ok(Err(Err(silence)));
+/// Reads all nodes that store data until they agree and contain every acknowledged write, for at most the recovery
+/// time, which replicas may need to catch up. Stops early at a value that lag cannot explain.
+///
+/// Returns the result of the last attempt: the replicas, correct or not, or the error of a node that did not respond.
+pub fn read_until_converged(
+    world: &mut World<'_>,
+    method: &ReadMethod,
+) -> Result<Result<Replicas, QueryError<ReadError>>, Stop> {
+    let mut reader = ReplicaReader::new(method, world.machines().holders());
+    // Each attempt produces a result for the caller, and wraps it in `Err` to ask for another attempt.
+    let (Ok(result) | Err(result)) = world.persist(|world, is_late| {
+        if let Err(error) = reader.read(world, method, ReadFrom::Client { restarts_on_failure: is_late })? {
+            return Ok(Err(Err(error)));
         }
-        Ok(match readings.compare(world, question) {
-            (copies, Found::Lagging) => Err(Ok(copies)),
-            (copies, Found::Right | Found::Wrong(_)) => Ok(Ok(copies)),
+        Ok(match reader.compare(world, method) {
+            (replicas, ReplicaCheck::Lagging) => Err(Ok(replicas)),
+            (replicas, ReplicaCheck::Correct | ReplicaCheck::Wrong(_)) => Ok(Ok(replicas)),
         })
     })?;
-    let last = last.unwrap_or_else(|last| last);
-    if last.is_ok() && world.phase() == Phase::Healed {
-        readings.tell_parts(world);
+    if result.is_ok() && world.phase() == Phase::Healed {
+        reader.record_shards(world);
     }
-    Ok(last)
+    Ok(result)
 }
 
-impl Readings {
-    pub fn new(question: &Question, nodes: Vec<usize>) -> Self {
-        let keys = if let Question::Read(keys) = question { keys.clone() } else { BTreeSet::new() };
-        Self(nodes.into_iter().map(|node| (node, Reading { contents: Contents::new(), keys: keys.clone() })).collect())
+impl ReplicaReader {
+    pub fn new(method: &ReadMethod, nodes: Vec<usize>) -> Self {
+        let keys = match method {
+            ReadMethod::Dump => BTreeSet::new(),
+            ReadMethod::EachKey(keys) => keys.clone(),
+        };
+        let unread = |node| (node, NodeProgress { contents: Contents::new(), keys_to_read: keys.clone() });
+        Self { nodes: nodes.into_iter().map(unread).collect() }
     }
 
-    /// Asks each machine, up to the first one that gives no answer.
-    pub fn ask(
+    /// Makes one attempt to read each node's keys, and stops at the first node that does not respond.
+    pub fn read(
         &mut self,
         world: &mut World<'_>,
-        question: &Question,
-        asker: Asker,
+        method: &ReadMethod,
+        from: ReadFrom,
     ) -> Result<Result<(), QueryError<ReadError>>, Stop> {
-        for (node, reading) in &mut self.0 {
-            if let Err(error) = read_machine(world, *node, question, reading, asker)? {
-                return Ok(Err(QueryError { node: *node, error }));
+        for (&node, progress) in &mut self.nodes {
+            if let Err(error) = read_node(world, node, method, progress, from)? {
+                return Ok(Err(QueryError { node, error }));
             }
         }
         Ok(Ok(()))
     }
 
-    /// Compares the copies with each other and with the operations, and notes the keys to read again.
-    pub fn compare(&mut self, world: &World<'_>, question: &Question) -> (Copies, Found) {
-        let is_linearizable = world.system().client.is_linearizable && matches!(question, Question::Read(_));
-        let may_lag = !world.system().client.are_reads_fresh && !is_linearizable;
-        let copies = copies(world, &self.0);
-        let mut again = BTreeSet::new();
-        for (position, (node, copy)) in copies.iter().enumerate() {
-            // A client that stands still may be half-way through a write.
-            let is_open = |key: &str| {
-                world.operator().holds_clients() && world.recorder().with_state(|ledger| ledger.is_open(key))
-            };
-            let differs = |key: &&String| copy.get(*key) != copies[0].1.get(*key) && !is_open(key);
-            again.extend(copy.keys().chain(copies[0].1.keys()).filter(differs).cloned());
-            let name = world.name(*node);
-            for (key, judged) in world.recorder().with_state(|ledger| ledger.judge(copy, &name)) {
-                match judged {
-                    Err(_) if is_open(&key) => {}
-                    Err(violation) if !may_lag || violation.rule == INVENTED => {
-                        return (copies, Found::Wrong(position));
-                    }
-                    Err(_) => drop(again.insert(key)),
-                    Ok(()) => {}
+    /// Compares the replicas that were read with each other and with the clients' writes. If they may just be lagging,
+    /// marks the affected keys to be read again.
+    pub fn compare(&mut self, world: &World<'_>, method: &ReadMethod) -> (Replicas, ReplicaCheck) {
+        let config = &world.system().client;
+        let are_reads_linearizable = config.is_linearizable && matches!(method, ReadMethod::EachKey(_));
+        let may_lag = !config.are_reads_fresh && !are_reads_linearizable;
+        // A paused client may be in the middle of a write.
+        let has_paused_write =
+            |key: &str| world.operator().holds_clients() && world.recorder().with_state(|ledger| ledger.is_open(key));
+
+        let replicas = self.replicas(world);
+        let mut unsettled_keys = BTreeSet::new();
+        for (index, (node, contents)) in replicas.iter().enumerate() {
+            let (_, reference) = &replicas[0];
+            for key in contents.keys().chain(reference.keys()) {
+                if contents.get(key) != reference.get(key) && !has_paused_write(key) {
+                    unsettled_keys.insert(key.clone());
                 }
             }
+
+            let node_name = world.name(*node);
+            for (key, result) in world.recorder().with_state(|ledger| ledger.judge(contents, &node_name)) {
+                let Err(violation) = result else { continue };
+                if has_paused_write(&key) {
+                    continue;
+                }
+                if !may_lag || violation.rule == INVENTED {
+                    return (replicas, ReplicaCheck::Wrong(index));
+                }
+                unsettled_keys.insert(key);
+            }
         }
-        if let Some(parts) = self.parts(world).as_ref().and_then(Parts::of) {
-            world.recorder().with_state(|ledger| again.extend(parts.scarce_keys(ledger).map(str::to_owned)));
+
+        // A key that is on fewer machines than `copies` requires may still be replicating.
+        if let Some(shards) = self.shards_fact(world).as_ref().and_then(Parts::of) {
+            world.recorder().with_state(|ledger| unsettled_keys.extend(shards.scarce_keys(ledger).map(str::to_owned)));
         }
-        self.0.values_mut().for_each(|reading| reading.keys.clone_from(&again));
-        (copies, if again.is_empty() { Found::Right } else { Found::Lagging })
+
+        for progress in self.nodes.values_mut() {
+            progress.keys_to_read.clone_from(&unsettled_keys);
+        }
+        let check = if unsettled_keys.is_empty() { ReplicaCheck::Correct } else { ReplicaCheck::Lagging };
+        (replicas, check)
     }
 
-    /// Records the keys that each machine has by itself, if some hold only a part.
-    pub fn tell_parts(&self, world: &mut World<'_>) {
-        let Some(fact) = self.parts(world) else { return };
+    /// Returns the contents that were read from each node. The keys that a shard lacks are filled in from the other
+    /// shards, because the ledger checks full replicas.
+    fn replicas(&self, world: &World<'_>) -> Replicas {
+        let is_shard = |node: usize| world.system().nodes[node].holds == Holds::Part;
+        let shards = self.nodes.iter().filter(|(node, _)| is_shard(**node));
+        let all_shards: Contents = shards.flat_map(|(_, progress)| progress.contents.clone()).collect();
+
+        let mut replicas = Vec::new();
+        for (&node, progress) in &self.nodes {
+            let mut contents = if is_shard(node) { all_shards.clone() } else { Contents::new() };
+            contents.extend(progress.contents.clone());
+            replicas.push((node, contents));
+        }
+        replicas
+    }
+
+    /// For a sharded system, records which keys each machine itself returned, so that the checkers can count the
+    /// replicas of a key and name the machine that has a wrong value. Does nothing for other systems.
+    pub fn record_shards(&self, world: &mut World<'_>) {
+        let Some(fact) = self.shards_fact(world) else { return };
         if let Fact::Parts { copies: 1.., .. } = fact {
-            let copies = world.system().client.copies;
-            world.witness().meet(Sort::Copies.named(&copies.to_string()));
+            let configured_replicas = world.system().client.copies;
+            world.witness().meet(Sort::Copies.named(&configured_replicas.to_string()));
         }
         world.fact(0, fact);
     }
 
-    fn parts(&self, world: &World<'_>) -> Option<Fact> {
+    /// Builds the event that lists the keys that each machine itself returned, and the number of machines that must
+    /// store each key. Returns `None` if none of the nodes is a shard.
+    fn shards_fact(&self, world: &World<'_>) -> Option<Fact> {
         let core = world.core();
-        let of = |holds: Holds| -> Vec<_> {
-            let all = self.0.iter().filter(|(node, _)| core.system.nodes[**node].holds == holds);
-            all.map(|(node, reading)| (core.name(*node), entries(&reading.contents))).collect()
+        let entries_of_nodes = |holds: Holds| -> Vec<(String, Entries)> {
+            let nodes = self.nodes.iter().filter(|(node, _)| core.system.nodes[**node].holds == holds);
+            nodes.map(|(node, progress)| (core.name(*node), entries(&progress.contents))).collect()
         };
-        let parts = Some(of(Holds::Part)).filter(|parts| !parts.is_empty())?;
-        // Copies count only at the end. A machine that a step has taken away for good had one of them.
-        let lost = core.system.holders().len().saturating_sub(self.0.len()) as u64;
-        let are_counted = core.phase() == Phase::Healed && keys(world).has_history();
-        let copies = if are_counted { core.system.client.copies.saturating_sub(lost) } else { 0 };
-        Some(Fact::Parts { parts, whole: of(Holds::All), copies })
+        let shards = entries_of_nodes(Holds::Part);
+        if shards.is_empty() {
+            return None;
+        }
+
+        // Replicas are only counted after the faults. Each machine that a step removed for good may have held one.
+        let removed_nodes = core.system.holders().len().saturating_sub(self.nodes.len()) as u64;
+        let counts_replicas = core.phase() == Phase::Healed && key_clients(world).has_history();
+        let required_replicas =
+            if counts_replicas { core.system.client.copies.saturating_sub(removed_nodes) } else { 0 };
+        Some(Fact::Parts { parts: shards, whole: entries_of_nodes(Holds::All), copies: required_replicas })
     }
 }
 
-/// If a copy is wrong, records the keys in which the copies differ. The report then says what the others have.
-pub fn tell_differences(world: &mut World<'_>, copies: &Copies) {
-    let is_wrong = |copy: &Contents| {
-        world.recorder().with_state(|ledger| ledger.judge(copy, "").iter().any(|(_, judged)| judged.is_err()))
+/// If any of several replicas contradicts the clients' writes, records the keys in which the replicas differ. The
+/// report of the violation can then say what the other machines returned.
+pub fn record_differences(world: &mut World<'_>, replicas: &Replicas) {
+    let is_wrong = |contents: &Contents| {
+        world.recorder().with_state(|ledger| ledger.judge(contents, "").iter().any(|(_, result)| result.is_err()))
     };
-    if copies.len() < 2 || !copies.iter().any(|(_, copy)| is_wrong(copy)) {
+    if replicas.len() < 2 || !replicas.iter().any(|(_, contents)| is_wrong(contents)) {
         return;
     }
-    let differs = |key: &String, value: &String| copies.iter().any(|(_, other)| other.get(key) != Some(value));
-    let own = |(node, copy): &(usize, Contents)| {
-        let mut copy = copy.clone();
-        copy.retain(|key, value| differs(key, value));
-        (world.name(*node), entries(&copy))
-    };
-    let fact = Fact::Differences { copies: copies.iter().map(own).collect() };
-    world.fact(copies[0].0, fact);
+
+    let mut differences = Vec::new();
+    for (node, contents) in replicas {
+        let mut differing = contents.clone();
+        differing.retain(|key, value| replicas.iter().any(|(_, other)| other.get(key) != Some(value)));
+        differences.push((world.name(*node), entries(&differing)));
+    }
+    let (first_node, _) = replicas[0];
+    world.fact(first_node, Fact::Differences { copies: differences });
 }
 
-fn copies(world: &World<'_>, all: &BTreeMap<usize, Reading>) -> Copies {
-    let is_part = |node: usize| world.system().nodes[node].holds == Holds::Part;
-    let parts = all.iter().filter(|(node, _)| is_part(**node)).flat_map(|(_, reading)| reading.contents.clone());
-    let parts: Contents = parts.collect();
-    let copy = |(node, reading): (&usize, &Reading)| {
-        let mut copy = if is_part(*node) { parts.clone() } else { Contents::new() };
-        copy.extend(reading.contents.clone());
-        (*node, copy)
-    };
-    all.iter().map(copy).collect()
+/// Whether the clients' writes so far allow `key` to have `value`. An empty value stands for a missing key.
+pub fn is_allowed_value(world: &World<'_>, key: &str, value: &str) -> bool {
+    let contents = Contents::from([(key.to_owned(), value.to_owned())]);
+    let results = world.recorder().with_state(|ledger| ledger.judge(&contents, ""));
+    results.iter().any(|(checked_key, result)| checked_key == key && result.is_ok())
 }
 
-/// Asks one machine, and notes whether the question has reached it.
-fn read_machine(
+/// Returns every key that the clients' recorded operations used, or that existed before them.
+pub fn known_keys(world: &World<'_>) -> BTreeSet<String> {
+    world.recorder().with_state(|ledger| ledger.keys().into_iter().map(str::to_owned).collect())
+}
+
+/// Reads one node's keys into `progress`. If a client succeeds without ever contacting that node, the run's summary
+/// lists the node's replica as not checked.
+fn read_node(
     world: &mut World<'_>,
     node: usize,
-    question: &Question,
-    reading: &mut Reading,
-    asker: Asker,
+    method: &ReadMethod,
+    progress: &mut NodeProgress,
+    from: ReadFrom,
 ) -> Result<Result<(), ReadError>, Stop> {
-    let is_of_client = asker != Asker::Operator;
+    let is_from_client = from != ReadFrom::Operator;
     let machines = world.machines();
-    let host = if is_of_client { machines.client(0) } else { machines.operator() };
-    if is_of_client {
+    let host = if is_from_client { machines.client(0) } else { machines.operator() };
+    if is_from_client {
         world.cluster().wire.forget_contacts();
     }
-    let reply = match question {
-        Question::Dump => match dump_from(world, host, node)? {
+
+    let result = match method {
+        ReadMethod::Dump => match run_dump_from(world, host, node)? {
             Ok(output) => {
-                reading.contents = parse_dump(world, &output)?;
+                progress.contents = parse_dump(world, &output)?;
                 Ok(())
             }
             Err(error) => Err(ReadError::Dump(error)),
         },
-        Question::Read(_) if reading.keys.is_empty() => return Ok(Ok(())),
-        Question::Read(_) => read_keys(world, node, reading, asker)?,
+        ReadMethod::EachKey(_) if progress.keys_to_read.is_empty() => return Ok(Ok(())),
+        ReadMethod::EachKey(_) => read_each_key(world, node, progress, from)?,
     };
-    if !is_of_client {
-        return Ok(reply);
+
+    if is_from_client {
+        if result.is_ok() && !has_asked(world.core(), node) {
+            let node_name = world.name(node);
+            world.gap(Gap::CopyNotAsked.with(&[&node_name, method.command_name()]));
+        }
+        world.cluster().wire.forget_contacts();
     }
-    if reply.is_ok() && !has_asked(world.core(), node) {
-        let command = question.name();
-        let name = world.name(node);
-        world.gap(Gap::CopyNotAsked.with(&[&name, command]));
-    }
-    world.cluster().wire.forget_contacts();
-    Ok(reply)
+    Ok(result)
 }
 
-fn read_keys(
+/// Orders a client to read the remaining keys of `progress` through `node`, and stores their values there. The reads
+/// are not added to the history. Gives up after too many failures in a row.
+fn read_each_key(
     world: &mut World<'_>,
     node: usize,
-    reading: &mut Reading,
-    asker: Asker,
+    progress: &mut NodeProgress,
+    from: ReadFrom,
 ) -> Result<Result<(), ReadError>, Stop> {
-    let name = world.name(node);
+    let node_name = world.name(node);
+    let read_request = |key: &String| Request {
+        what: What::Key { kind: Kind::Read, key: key.clone(), value: None, old: None },
+        node: node_name.clone(),
+    };
+
     let mut failures = 0;
-    while !reading.keys.is_empty() {
-        let reader = match asker {
-            Asker::Client { is_late } => answering(world, Kind::Read, is_late && failures > 0)?,
-            Asker::Operator => keys(world).checker().filter(|it| !world.clients().get(client_id(*it)).is_gone()),
+    while !progress.keys_to_read.is_empty() {
+        let client = match from {
+            ReadFrom::Client { restarts_on_failure } => {
+                query_client(world, Kind::Read, restarts_on_failure && failures > 0)?
+            }
+            ReadFrom::Operator => {
+                key_clients(world).check_reader().filter(|client| !world.clients().get(client_id(*client)).is_gone())
+            }
         };
-        let Some(reader) = reader else { return Ok(Err(ReadError::NoReader)) };
-        keys_mut(world).record(reader, false);
-        let read = |key: &String| Request {
-            what: What::Key { kind: Kind::Read, key: key.clone(), value: None, old: None },
-            node: name.clone(),
-        };
-        for reply in request(world, client_id(reader), reading.keys.iter().map(read).collect())? {
-            match reply.map(|value| plain(&text(&value))) {
+        let Some(client) = client else { return Ok(Err(ReadError::NoReader)) };
+
+        key_clients_mut(world).set_recorded(client, false);
+        let requests = progress.keys_to_read.iter().map(read_request).collect();
+        // The replies are in the order of the keys, and end at the first failure.
+        for reply in request(world, client_id(client), requests)? {
+            match reply {
                 Ok(value) => {
-                    let Some(key) = reading.keys.pop_first() else { break };
+                    let Some(key) = progress.keys_to_read.pop_first() else { break };
                     failures = 0;
+                    let value = plain(&text(&value));
                     if value.is_empty() {
-                        reading.contents.remove(&key)
+                        progress.contents.remove(&key);
                     } else {
-                        reading.contents.insert(key, value)
-                    };
+                        progress.contents.insert(key, value);
+                    }
                 }
-                Err(error) if failures == FAILURES_MAX => return Ok(Err(ReadError::Operation(error))),
+                Err(error) if failures == READ_RETRIES_MAX => return Ok(Err(ReadError::Operation(error))),
                 Err(_) => failures += 1,
             }
         }
-        let is_of_file = reader < world.system().client.count as usize;
-        keys_mut(world).record(reader, is_of_file);
+        let is_configured_client = client < world.system().client.count as usize;
+        key_clients_mut(world).set_recorded(client, is_configured_client);
     }
     Ok(Ok(()))
 }
 
-/// The output of `dump` for a machine.
-pub fn dump(world: &mut World<'_>, node: usize) -> Result<Result<String, CommandError>, Stop> {
-    dump_from(world, world.machines().client(0), node)
+/// Runs the user's `dump` command for `node` on the first client machine, and returns its output.
+pub fn run_dump(world: &mut World<'_>, node: usize) -> Result<Result<String, CommandError>, Stop> {
+    run_dump_from(world, world.machines().client(0), node)
 }
 
-/// The output of `dump` for `node`. The command runs on the machine `host`.
-pub fn dump_from(world: &mut World<'_>, host: usize, node: usize) -> Result<Result<String, CommandError>, Stop> {
+/// Runs the user's `dump` command for `node` on the simulated machine `host`, and returns its output.
+pub fn run_dump_from(world: &mut World<'_>, host: usize, node: usize) -> Result<Result<String, CommandError>, Stop> {
     let command = world.system().client.dump.as_ref().expect("the system file has the command");
     let mut program = of_client(world.machines(), command, 0);
     program.environment.push(("NODE".to_owned(), world.name(node)));
     world.ask(host, &program, ANSWER_MAX)
 }
 
-/// The keys and values in the output of `dump`.
+/// Parses the output of `dump`, in which each line is either `KEY VALUE` or a JSON object. Keys with an empty value
+/// count as missing. Stops the run if a client wrote a value with a line break, and the output is not all JSON.
 pub fn parse_dump(world: &World<'_>, output: &str) -> Result<Contents, Stop> {
     world.recorder().with_state(|ledger| {
-        let known = ledger.keys();
-        let key_len_max = known.iter().map(|key| key.len()).max().unwrap_or(0);
+        let known_keys = ledger.keys();
+        let key_len_max = known_keys.iter().map(|key| key.len()).max().unwrap_or(0);
         let lines = || output.lines().filter(|line| !line.trim().is_empty());
-        if ledger.has_long_value() && lines().any(|line| json_entry(line).is_none()) {
+        if ledger.has_long_value() && lines().any(|line| parse_json_entry(line).is_none()) {
             let remedy = r#"let `dump` print lines `{"key": …, "value": …}`"#;
             return fail("client-works", format!("a line `KEY VALUE` cannot hold a value with a line break; {remedy}"));
         }
+
         let mut contents = Contents::new();
         for line in lines() {
-            let (key, value) = json_entry(line).unwrap_or_else(|| text_entry(line, &known, key_len_max));
-            // A key with two values has none that a client has written.
+            let (key, value) =
+                parse_json_entry(line).unwrap_or_else(|| split_text_entry(line, &known_keys, key_len_max));
             let value = plain(&value);
-            match contents.get_mut(&key) {
-                Some(first) if *first != value => *first = format!("{first}, and also {value}"),
-                _ if value.is_empty() => {}
-                _ => drop(contents.insert(key, value)),
+            if let Some(earlier) = contents.get_mut(&key)
+                && *earlier != value
+            {
+                // The key appears with two values. No client wrote their combination, so the checker reports it.
+                *earlier = format!("{earlier}, and also {value}");
+            } else if !value.is_empty() {
+                contents.insert(key, value);
             }
         }
         Ok(contents)
     })
 }
 
-fn json_entry(line: &str) -> Option<(String, String)> {
-    let entry: Value = line.trim_start().starts_with('{').then(|| line.parse().ok())??;
+/// Parses a `dump` line of the form `{"key": …, "value": …}`. Returns `None` for any other line.
+fn parse_json_entry(line: &str) -> Option<(String, String)> {
+    if !line.trim_start().starts_with('{') {
+        return None;
+    }
+    let entry: Value = line.parse().ok()?;
     Some((text(entry.get("key")?), text(entry.get("value")?)))
 }
 
-/// Splits a line after the longest known key, because a key may have spaces, or else at its first space.
+/// Splits a `dump` line of the form `KEY VALUE`. A key may contain spaces, so the split comes after the longest of the
+/// `known_keys` that the line starts with, or else at the first space or tab. The value keeps that separator.
 ///
-/// Values can be long, so it searches only the first `key_len_max` bytes for a known key.
-fn text_entry(line: &str, known: &BTreeSet<&str>, key_len_max: usize) -> (String, String) {
-    let ends_word = |at: usize| matches!(line.as_bytes().get(at), None | Some(b' ' | b'\t'));
-    let known_key_end = (0..=key_len_max.min(line.len())).rfind(|at| ends_word(*at) && known.contains(&line[..*at]));
-    let end = known_key_end.or_else(|| line.find([' ', '\t'])).unwrap_or(line.len());
-    (line[..end].to_owned(), line[end..].to_owned())
+/// Values can be long, so only the first `key_len_max` bytes are searched for a known key.
+fn split_text_entry(line: &str, known_keys: &BTreeSet<&str>, key_len_max: usize) -> (String, String) {
+    let is_word_end = |at: usize| matches!(line.as_bytes().get(at), None | Some(b' ' | b'\t'));
+    let known_key_end =
+        (0..=key_len_max.min(line.len())).rfind(|at| is_word_end(*at) && known_keys.contains(&line[..*at]));
+    let key_end = known_key_end.or_else(|| line.find([' ', '\t'])).unwrap_or(line.len());
+    (line[..key_end].to_owned(), line[key_end..].to_owned())
 }
 
 #[cfg(test)]
@@ -364,7 +446,7 @@ mod tests {
 
     #[test]
     fn a_line_is_split_after_the_longest_known_key() {
-        let known = BTreeSet::from(["a", "a b", "é"]);
+        let known_keys = BTreeSet::from(["a", "a b", "é"]);
         for (line, key, value) in [
             ("a b c d", "a b", " c d"),
             ("a bc", "a", " bc"),
@@ -373,7 +455,7 @@ mod tests {
             ("unknown key x", "unknown", " key x"),
             ("ééé", "ééé", ""),
         ] {
-            assert_eq!(text_entry(line, &known, 3), (key.to_owned(), value.to_owned()), "{line}");
+            assert_eq!(split_text_entry(line, &known_keys, 3), (key.to_owned(), value.to_owned()), "{line}");
         }
     }
 }

@@ -1,66 +1,78 @@
-//! The last calls of the operations on keys that the last write has not needed.
+//! Checks that the key operations that the final write did not exercise still work after the faults.
+//!
+//! These calls come after all other checks, so they cannot disturb the data that those checks look at.
 
 use harness::plan::Nanos;
 
 use super::{
-    bursts::key,
-    client_id, keys, keys_mut,
-    requests::{answering, request_of_any},
+    bursts::key_name,
+    key_clients,
+    requests::{query_client, request_cas, request_on_any_node},
 };
 use crate::{
-    client::orders::{Kind, What},
+    client::orders::Kind,
     run::{
         core::Stop,
         parts::clients::OperationError,
-        script::{
-            last_calls::{Failed, demand},
-            requests::request_one,
-        },
+        script::last_calls::{Failed, demand},
         world::World,
     },
 };
 
-/// Demands the operations on keys that the last write has not needed.
-pub fn call_keys(world: &mut World<'_>) -> Result<(), Stop> {
-    // The last write was read.
-    let needs_read = !keys(world).can(Kind::Write) && world.system().client.dump.is_some();
-    for kind in [Kind::Remove, Kind::Cas].into_iter().chain(needs_read.then_some(Kind::Read)) {
-        if keys(world).can(kind) {
-            demand(world, kind.as_str(), Nanos::ZERO, |world, is_late| operate(world, kind, is_late))?;
+/// Checks that `remove` and `cas` succeed after the faults, if the clients support them, and `read` too if nothing else
+/// exercised it. Reports a violation if one of them keeps failing for the recovery time.
+pub fn check_remaining_operations(world: &mut World<'_>) -> Result<(), Stop> {
+    let mut kinds = vec![Kind::Remove, Kind::Cas];
+    // The run already used `read` if it read the final write back, or if it has no `dump` for the final reads.
+    if !key_clients(world).any_supports(Kind::Write) && world.system().client.dump.is_some() {
+        kinds.push(Kind::Read);
+    }
+
+    for kind in kinds {
+        if key_clients(world).any_supports(kind) {
+            demand(world, kind.as_str(), Nanos::ZERO, |world, is_late| attempt_operation(world, kind, is_late))?;
         }
     }
     Ok(())
 }
 
-/// Writes a key if the client can, and makes an operation of this kind on it.
-fn operate(world: &mut World<'_>, kind: Kind, is_late: bool) -> Result<Result<(), Failed<OperationError>>, Stop> {
-    let client = answering(world, kind, is_late)?.filter(|client| keys(world).has(*client, kind));
-    let Some(client) = client else { return Ok(Err(Failed::Before)) };
-    let key = key(0);
-    let mut old = None;
-    if keys(world).has(client, Kind::Write) {
-        let Ok(value) = request_of_any(world, client, Kind::Write, &key)? else { return Ok(Err(Failed::Before)) };
-        old = Some(value);
+/// Makes one attempt at an operation on key 0, after writing that key if the client can. Returns [`Failed::Before`] if
+/// no client is available or that write fails, because the operation itself is then not to blame.
+fn attempt_operation(
+    world: &mut World<'_>,
+    kind: Kind,
+    wants_new_connections: bool,
+) -> Result<Result<(), Failed<OperationError>>, Stop> {
+    let client = query_client(world, kind, wants_new_connections)?;
+    let Some(client) = client.filter(|client| key_clients(world).supports(*client, kind)) else {
+        return Ok(Err(Failed::Before));
+    };
+
+    let key = key_name(0);
+    let mut written = None;
+    if key_clients(world).supports(client, Kind::Write) {
+        let Ok(value) = request_on_any_node(world, client, Kind::Write, &key)? else { return Ok(Err(Failed::Before)) };
+        written = Some(value);
     }
+
     let reply = match kind {
-        Kind::Cas => replace(world, client, &key, old)?,
-        _ => request_of_any(world, client, kind, &key)?.map(drop),
+        Kind::Cas => cas_on_any_node(world, client, &key, written)?,
+        _ => request_on_any_node(world, client, kind, &key)?.map(drop),
     };
     Ok(reply.map_err(Failed::Itself))
 }
 
-/// Asks one node with data after the other, until a `cas` has replaced this value.
-fn replace(
+/// Tries a compare-and-set of `key` from `expected` to a new value on each node that stores data, until one succeeds.
+/// Otherwise returns the last node's error.
+fn cas_on_any_node(
     world: &mut World<'_>,
     client: usize,
     key: &str,
-    old: Option<String>,
+    expected: Option<String>,
 ) -> Result<Result<(), OperationError>, Stop> {
     let mut reply = Ok(());
     for node in world.machines().holders() {
-        let value = Some(keys_mut(world).bursts().value(client));
-        let what = What::Key { kind: Kind::Cas, key: key.to_owned(), value, old: old.clone() };
-        reply = request_one(world, client_id(client), what, node)?.map(drop);
+        reply = request_cas(world, client, key, expected.clone(), node)?;
         if reply.is_ok() {
             break;
         }

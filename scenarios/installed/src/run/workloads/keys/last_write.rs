@@ -1,17 +1,18 @@
-//! The last operations on keys. A system that only returns its old data has not recovered.
+//! Checks that the system accepts a write after the faults end. A system that only returns its old data has not
+//! recovered.
 
 use super::{
-    bursts::key,
+    bursts::key_name,
     client_id,
-    contents::{ReadError, dump, parse_dump},
-    keys, keys_mut,
-    programs::operations,
-    proof::has_writes,
-    requests::{answering, request_key, request_of_any},
-    state::{Keys, counts},
+    contents::{ReadError, is_allowed_value, parse_dump, run_dump},
+    key_clients, key_clients_mut,
+    programs::client_program,
+    requests::{query_client, request_on_any_node, request_on_node},
+    state::{KeyClients, operation_counts},
+    sufficiency::has_acknowledged_write,
 };
 use crate::{
-    check::ledger::{Contents, plain, quoted},
+    check::ledger::{plain, quoted},
     client::orders::{Kind, What},
     facts::{
         Fact, Function,
@@ -34,6 +35,7 @@ use crate::{
 enum LastWriteError {
     #[error(transparent)]
     Write(OperationError),
+    /// The write was acknowledged, but reading it back fails.
     #[error(transparent)]
     Read(ReadError),
     /// The write was acknowledged, but reads return other values.
@@ -51,129 +53,153 @@ impl FrozenText for LastWriteError {
     }
 }
 
-/// Demands that a write succeeds, if the clients make any.
-pub fn write_again(world: &mut World<'_>) -> Result<(), Stop> {
-    let reply = if keys(world).can(Kind::Write) {
-        write_and_read(world)?
-    } else if has_writes(world) {
-        run_program_again(world)?.map_err(LastWriteError::Write)
+/// Reports a violation unless a write succeeds within the recovery time after the faults. Does nothing if the clients
+/// never write. With `linearizable = true`, it then also tests that `cas` rejects a wrong value.
+pub fn check_final_write(world: &mut World<'_>) -> Result<(), Stop> {
+    let result = if key_clients(world).any_supports(Kind::Write) {
+        write_and_read_back(world)?
+    } else if has_acknowledged_write(world) {
+        rerun_program_until_write(world)?.map_err(LastWriteError::Write)
     } else {
         return Ok(());
     };
-    let first = world.machines().holders()[0];
-    match reply {
-        Ok(()) => world.fact(first, Fact::Ready {}),
-        Err(why) => {
-            let frozen = NoRecovery::write_fails(why.frozen_text());
-            silent(world, first, format!("no write works although all faults have ended: {why}"), &frozen)?
-        }
+
+    let first_node = world.machines().holders()[0];
+    if let Err(error) = result {
+        let frozen = NoRecovery::write_fails(error.frozen_text());
+        return silent(world, first_node, format!("no write works although all faults have ended: {error}"), &frozen);
     }
-    if world.system().client.is_linearizable { try_wrong_cas(world) } else { Ok(()) }
+    world.fact(first_node, Fact::Ready {});
+
+    if world.system().client.is_linearizable {
+        try_mismatching_cas(world)?;
+    }
+    Ok(())
 }
 
-/// Writes a value, and reads it.
-fn write_and_read(world: &mut World<'_>) -> Result<Result<(), LastWriteError>, Stop> {
-    let key = key(0);
+/// Writes a new value to key 0, and waits until some node returns it. Each of the two parts is retried for the recovery
+/// time. The write is added to the history, but the reads are not.
+fn write_and_read_back(world: &mut World<'_>) -> Result<Result<(), LastWriteError>, Stop> {
+    let key = key_name(0);
     let write = |world: &mut World<'_>, is_late| {
-        let writer = answering(world, Kind::Write, is_late)?.expect("a client can write");
-        keys_mut(world).record(writer, true);
-        request_of_any(world, writer, Kind::Write, &key)
+        let writer = query_client(world, Kind::Write, is_late)?.expect("a client can write");
+        key_clients_mut(world).set_recorded(writer, true);
+        request_on_any_node(world, writer, Kind::Write, &key)
     };
-    let mut values = match world.persist(write)? {
+    let mut written_values = match world.persist(write)? {
         Ok(value) => vec![value],
         Err(error) => return Ok(Err(LastWriteError::Write(error))),
     };
-    let can_read = answering(world, Kind::Read, false)?.is_some();
+
+    let can_read = query_client(world, Kind::Read, false)?.is_some();
     world.persist(|world, is_late| {
-        let reader = if can_read { answering(world, Kind::Read, is_late)? } else { None };
-        reader.into_iter().for_each(|reader| keys_mut(world).record(reader, false));
-        let mut last_error = None;
-        let mut may_be_replaced = false;
-        for node in world.machines().holders() {
-            let error = match value_on(world, reader, &key, node)?.map(|found| plain(&found)) {
-                Ok(found) if values.contains(&found) => return Ok(Ok(())),
-                Ok(found) => {
-                    let found = Contents::from([(key.clone(), found)]);
-                    let judged = world.recorder().with_state(|ledger| ledger.judge(&found, ""));
-                    may_be_replaced |= judged.iter().any(|(known, judged)| *known == key && judged.is_ok());
-                    LastWriteError::NotVisible { value: values[0].clone() }
-                }
-                Err(error) => LastWriteError::Read(error),
-            };
-            last_error = Some(error);
+        let reader = if can_read { query_client(world, Kind::Read, is_late)? } else { None };
+        if let Some(reader) = reader {
+            key_clients_mut(world).set_recorded(reader, false);
         }
-        // An earlier write without an answer may have come last. It cannot do so twice.
-        if may_be_replaced {
-            values.extend(write(world, is_late)?);
+
+        let mut last_error = None;
+        let mut may_be_overwritten = false;
+        for node in world.machines().holders() {
+            match read_value(world, reader, &key, node)?.map(|value| plain(&value)) {
+                Ok(value) if written_values.contains(&value) => return Ok(Ok(())),
+                Ok(value) => {
+                    may_be_overwritten |= is_allowed_value(world, &key, &value);
+                    last_error = Some(LastWriteError::NotVisible { value: written_values[0].clone() });
+                }
+                Err(error) => last_error = Some(LastWriteError::Read(error)),
+            }
+        }
+
+        // An earlier write that got no response may have taken effect after this one. It cannot do so twice, so write
+        // again.
+        if may_be_overwritten && let Ok(value) = write(world, is_late)? {
+            written_values.push(value);
         }
         Ok(Err(last_error.expect("a machine has data")))
     })
 }
 
-/// The value of a key on a node. Without a client that reads, `dump` shows it.
-fn value_on(
+/// Reads `key` from `node` with the client `reader`, or with the `dump` command if there is no such client. A missing
+/// key gives an empty string.
+fn read_value(
     world: &mut World<'_>,
     reader: Option<usize>,
     key: &str,
     node: usize,
 ) -> Result<Result<String, ReadError>, Stop> {
     match reader {
-        Some(reader) => Ok(request_key(world, reader, Kind::Read, key, node)?.map_err(ReadError::Operation)),
-        None => match dump(world, node)? {
+        Some(reader) => Ok(request_on_node(world, reader, Kind::Read, key, node)?.map_err(ReadError::Operation)),
+        None => match run_dump(world, node)? {
             Ok(output) => Ok(Ok(parse_dump(world, &output)?.remove(key).unwrap_or_default())),
             Err(error) => Ok(Err(ReadError::Dump(error))),
         },
     }
 }
 
-/// Makes a `cas` with an old value that no client has written. Most other `cas` operations expect the last value, and
-/// so would succeed without any comparison. The system works again, so a refusal shows that it has compared.
-fn try_wrong_cas(world: &mut World<'_>) -> Result<(), Stop> {
-    let Some(client) = answering(world, Kind::Cas, false)? else { return Ok(()) };
-    keys_mut(world).record(client, true);
+/// Sends each node a `cas` that expects a value that no client wrote, to test that `cas` really compares.
+///
+/// Most generated `cas` operations expect the latest value, so they would also succeed without a comparison. The system
+/// has recovered at this point, so a rejection is evidence of a comparison, and not the effect of a fault.
+fn try_mismatching_cas(world: &mut World<'_>) -> Result<(), Stop> {
+    let Some(client) = query_client(world, Kind::Cas, false)? else { return Ok(()) };
+    key_clients_mut(world).set_recorded(client, true);
     world.witness().declare(Sort::Comparison.named(""));
-    let refusals = |world: &World<'_>| {
-        counts(world.clients()).find(|(it, _)| *it == Function::Cas).map(|(_, counts)| counts.failed)
-    };
-    let before = refusals(world);
+
+    let rejections_before = failed_cas_count(world);
     for node in world.machines().holders() {
-        let [value, old] = [(); 2].map(|()| Some(keys_mut(world).bursts().value(client)));
-        // The answer goes into the history, where the checker sees it.
-        drop(request_one(world, client_id(client), What::Key { kind: Kind::Cas, key: key(0), value, old }, node)?);
+        let generator = key_clients_mut(world).generator();
+        let value = Some(generator.unique_value(client));
+        let never_written = Some(generator.unique_value(client));
+        let what = What::Key { kind: Kind::Cas, key: key_name(0), value, old: never_written };
+        // The response is added to the history, where the checker sees it.
+        let _ = request_one(world, client_id(client), what, node)?;
     }
-    if refusals(world) > before {
+    if failed_cas_count(world) > rejections_before {
         world.witness().meet(Sort::Comparison.named(""));
     }
     Ok(())
 }
 
-/// Starts a program that chooses its own operations again, until it has written something. These operations are
-/// no part of the history, because the program may assume that it is the first one.
-fn run_program_again(world: &mut World<'_>) -> Result<Result<(), OperationError>, Stop> {
+/// The number of `cas` operations in the history that definitely failed, or `None` if the history contains no `cas`.
+fn failed_cas_count(world: &World<'_>) -> Option<u64> {
+    let (_, counts) = operation_counts(world.clients()).find(|(function, _)| *function == Function::Cas)?;
+    Some(counts.failed)
+}
+
+/// Gets a final write from a client program that chooses its own operations, by restarting it with new seeds until one
+/// of its writes succeeds or the recovery time is over.
+///
+/// These operations are not added to the history, because the program may assume that it starts with an empty system.
+/// If it never completes a write, even a failed one, the run stops without a verdict.
+fn rerun_program_until_write(world: &mut World<'_>) -> Result<Result<(), OperationError>, Stop> {
     let mut attempts = 0;
-    let mut has_tried = false;
-    let reply = world.persist(|world, _| {
+    let mut has_tried_to_write = false;
+    let result = world.persist(|world, _| {
         attempts += 1;
-        let mut program = operations(world.machines(), 0);
+        let mut program = client_program(world.machines(), 0);
         let seed = world.plan().seed.wrapping_add(attempts).to_string();
         program.environment.extend([("SECONDS_TO_RUN".to_owned(), "2".to_owned()), ("SEED".to_owned(), seed)]);
-        let (state, mut around) = world.lend::<Keys>();
-        let client = state.start(&mut around, 0, program)?;
+        let (state, mut context) = world.lend::<KeyClients>();
+        let client = state.start(&mut context, 0, program)?;
         let id = client_id(client);
+
         let until_ns = world.after(ANSWER_MAX);
         world.go_on(until_ns, &|world| {
-            world.clients().get(id).is_gone() || keys(world).last_write(client).is_some_and(Result::is_ok)
+            world.clients().get(id).is_gone() || key_clients(world).write_result(client).is_some_and(Result::is_ok)
         })?;
-        has_tried |= keys(world).last_write(client).is_some();
-        let reply =
-            keys(world).last_write(client).cloned().unwrap_or_else(|| Err(world.clients().get(id).trouble().into()));
+
+        let write_result = key_clients(world).write_result(client).cloned();
+        has_tried_to_write |= write_result.is_some();
+        let result = write_result.unwrap_or_else(|| Err(world.clients().get(id).trouble().into()));
         dismiss(world, id);
-        Ok(reply)
+        Ok(result)
     })?;
-    match reply {
-        Err(why) if !has_tried => {
-            fail("client-works", format!("the client makes no write when it starts again at the end: {why}"))
+
+    match result {
+        Err(error) if !has_tried_to_write => {
+            fail("client-works", format!("the client makes no write when it starts again at the end: {error}"))
         }
-        reply => Ok(reply),
+        result => Ok(result),
     }
 }

@@ -1,8 +1,11 @@
-//! The programs that make the operations on keys.
+//! Builds the client programs of the key-value workload from the `[client]` table.
+//!
+//! A client is either the user's `command`, or Reenact's built-in client, which runs one of the user's shell commands
+//! for each operation.
 
 use machine::Program;
 
-use super::bursts::Bursts;
+use super::bursts::BurstGenerator;
 use crate::{
     client::{
         Commands,
@@ -12,35 +15,41 @@ use crate::{
     spec::machines::Machines,
 };
 
-/// The program that makes the operations on keys of a client.
-pub fn operations(machines: &Machines<'_>, number: usize) -> Program {
+/// Returns the program for the key-value client with this `$CLIENT` number: the user's `command` if there is one, and
+/// otherwise the built-in client that runs the user's shell commands.
+pub fn client_program(machines: &Machines<'_>, number: usize) -> Program {
     match &machines.system.client.command {
         Some(command) => of_client(machines, command, number),
-        None => with_commands(machines, number, Vec::new()),
+        None => shell_command_client(machines, number, Vec::new()),
     }
 }
 
-/// The program that makes the operations on keys of a client on the real kernel, where no run gives orders.
+// RENAME operations_without_a_run -> standalone_client_program
+/// Returns the program for a key-value client that `bench` runs on the real kernel. No simulated run sends orders
+/// there, so the built-in client receives all of its operations up front.
 pub fn operations_without_a_run(machines: &Machines<'_>, number: usize) -> Program {
     if machines.system.client.command.is_some() {
-        return operations(machines, number);
+        return client_program(machines, number);
     }
-    let kinds: Vec<Kind> = commands(machines).into_iter().map(|(kind, _)| kind).collect();
-    with_commands(machines, number, Bursts::new(machines.plan).whole(machines, number, &kinds))
+    let kinds: Vec<Kind> = shell_commands(machines).into_iter().map(|(kind, _)| kind).collect();
+    let orders = BurstGenerator::new(machines.plan).orders_for_whole_run(machines, number, &kinds);
+    shell_command_client(machines, number, orders)
 }
 
-/// The client that runs the commands `write`, `read`, `remove` and `cas`.
-pub fn with_commands(machines: &Machines<'_>, number: usize, orders: Vec<Order>) -> Program {
-    own_client(machines, number, Commands::Keys(commands(machines)), Some(orders))
+/// Returns Reenact's built-in client, which performs key operations by running the `write`, `read`, `remove` and `cas`
+/// commands of `[client]`. `orders` are built into the program, and are empty if the run sends the orders.
+pub fn shell_command_client(machines: &Machines<'_>, number: usize, orders: Vec<Order>) -> Program {
+    own_client(machines, number, Commands::Keys(shell_commands(machines)), Some(orders))
 }
 
-fn commands(machines: &Machines<'_>) -> Vec<(Kind, String)> {
-    let client = &machines.system.client;
-    let all = [
-        (Kind::Write, &client.write),
-        (Kind::Read, &client.read),
-        (Kind::Remove, &client.remove),
-        (Kind::Cas, &client.cas),
+/// Returns each kind of key operation for which `[client]` defines a shell command, with that command.
+fn shell_commands(machines: &Machines<'_>) -> Vec<(Kind, String)> {
+    let config = &machines.system.client;
+    let commands = [
+        (Kind::Write, &config.write),
+        (Kind::Read, &config.read),
+        (Kind::Remove, &config.remove),
+        (Kind::Cas, &config.cas),
     ];
-    all.into_iter().filter_map(|(kind, command)| Some((kind, command.clone()?))).collect()
+    commands.into_iter().filter_map(|(kind, command)| Some((kind, command.clone()?))).collect()
 }

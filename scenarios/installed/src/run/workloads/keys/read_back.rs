@@ -1,12 +1,12 @@
-//! Reads the keys through the client at the end, if machines hold only parts.
+//! Checks that a client can read every key of a sharded system after the faults.
 //!
-//! `dump` shows that some part has a key. It does not show that the key is on the machine where the client looks for
-//! it.
+//! The final reads use `dump`, which shows that some shard stores a key. It does not show that the key is on the
+//! machine where a client looks for it.
 
 use super::{
-    contents::{Asker, Question, Readings},
-    keys,
-    requests::{answering, request_key},
+    contents::{ReadFrom, ReadMethod, ReplicaReader, is_allowed_value},
+    key_clients,
+    requests::{query_client, request_on_node},
 };
 use crate::{
     check::ledger::{Contents, entries, plain},
@@ -19,84 +19,102 @@ use crate::{
     spec::{settings::Holds, terms::Gap},
 };
 
-/// Lets the checkers see each key that the client still reads wrongly after the time of recovery.
-pub fn read_back(world: &mut World<'_>) -> Result<(), Stop> {
-    let is_part = |node: &usize| world.system().nodes[*node].holds == Holds::Part;
-    let parts: Vec<usize> = world.machines().holders().into_iter().filter(is_part).collect();
-    // Without `dump`, the recovery has read all keys.
-    if parts.is_empty() || world.system().client.dump.is_none() || !keys(world).has_history() {
+/// Reads each key of a sharded system through a client, retrying wrong and failed reads for the recovery time, and
+/// passes the last values to the checkers. Reports a violation if a read still fails.
+///
+/// Does nothing for a system without shards, or without `dump`, where the final reads already went through a client.
+pub fn check_sharded_reads(world: &mut World<'_>) -> Result<(), Stop> {
+    let is_shard = |node: &usize| world.system().nodes[*node].holds == Holds::Part;
+    let shards: Vec<usize> = world.machines().holders().into_iter().filter(is_shard).collect();
+    if shards.is_empty() || world.system().client.dump.is_none() || !key_clients(world).has_history() {
         return Ok(());
     }
-    let reader = answering(world, Kind::Read, false)?.filter(|reader| keys(world).has(*reader, Kind::Read));
-    let right = if reader.is_some() { right_keys(world)? } else { None };
-    let Some(mut left) = right else {
+
+    let reader = query_client(world, Kind::Read, false)?;
+    let can_read = reader.is_some_and(|reader| key_clients(world).supports(reader, Kind::Read));
+    let keys = if can_read { keys_correct_in_dumps(world)? } else { None };
+    let Some(mut remaining_keys) = keys else {
         world.gap(Gap::ReadBack);
         return Ok(());
     };
-    let mut found = Contents::new();
-    let mut error = None;
-    // The checker gets the values that are left, so the result does not matter here.
+
+    let mut values = Contents::new();
+    let mut last_error = None;
+    // The checker reports the values that stay wrong, so it does not matter here whether the retries succeed.
     let _ = world.persist(|world, is_late| {
-        let reader = answering(world, Kind::Read, is_late)?.expect("a client can read");
-        error = None;
-        for key in std::mem::take(&mut left) {
-            let reply = read(world, reader, &key, &parts)?;
-            left.extend((!reply.as_ref().is_ok_and(|value| is_right(world, &key, value))).then(|| key.clone()));
-            match reply {
-                Ok(value) => drop(found.insert(key, value)),
-                Err(why) => error = Some(why),
+        let reader = query_client(world, Kind::Read, is_late)?.expect("a client can read");
+        last_error = None;
+        for key in std::mem::take(&mut remaining_keys) {
+            match read_through_each_shard(world, reader, &key, &shards)? {
+                Ok(value) => {
+                    if !is_allowed_value(world, &key, &value) {
+                        remaining_keys.push(key.clone());
+                    }
+                    values.insert(key, value);
+                }
+                Err(error) => {
+                    remaining_keys.push(key);
+                    last_error = Some(error);
+                }
             }
         }
-        Ok(if left.is_empty() { Ok(()) } else { Err(()) })
+        Ok(if remaining_keys.is_empty() { Ok(()) } else { Err(()) })
     })?;
-    world.fact(world.machines().client(0), Fact::ReadBack { entries: entries(&found) });
-    match error {
-        _ if world.recorder().has_violation() => Err(Stop::Violated),
-        Some(why) => {
-            let frozen = NoRecovery::read_fails("read", why.frozen_text());
-            silent(world, parts[0], format!("`read` fails although all faults have ended: {why}"), &frozen)
-        }
-        None => Ok(()),
+
+    world.fact(world.machines().client(0), Fact::ReadBack { entries: entries(&values) });
+    if world.recorder().has_violation() {
+        return Err(Stop::Violated);
     }
+    if let Some(error) = last_error {
+        let frozen = NoRecovery::read_fails("read", error.frozen_text());
+        return silent(world, shards[0], format!("`read` fails although all faults have ended: {error}"), &frozen);
+    }
+    Ok(())
 }
 
-/// The keys that are right in the dumps. `verify` and the ends and starts of clients may have changed the others.
-fn right_keys(world: &mut World<'_>) -> Result<Option<Vec<String>>, Stop> {
-    let mut readings = Readings::new(&Question::Dump, world.machines().holders());
-    if readings.ask(world, &Question::Dump, Asker::Client { is_late: false })?.is_err() {
+/// Dumps all nodes again, and returns the keys whose values still match the clients' writes, or `None` if a dump fails.
+/// The other keys cannot be checked: `verify`, or a client that exited or started, may have changed them since the
+/// final reads.
+fn keys_correct_in_dumps(world: &mut World<'_>) -> Result<Option<Vec<String>>, Stop> {
+    let mut reader = ReplicaReader::new(&ReadMethod::Dump, world.machines().holders());
+    if reader.read(world, &ReadMethod::Dump, ReadFrom::Client { restarts_on_failure: false })?.is_err() {
         return Ok(None);
     }
-    let (copies, _) = readings.compare(world, &Question::Dump);
-    Ok(Some(world.recorder().with_state(|ledger| {
+    let (replicas, _) = reader.compare(world, &ReadMethod::Dump);
+
+    let correct_keys = world.recorder().with_state(|ledger| {
         let mut keys = ledger.keys();
-        for (key, _) in copies.iter().flat_map(|(_, copy)| ledger.judge(copy, "")).filter(|(_, it)| it.is_err()) {
-            keys.remove(&key[..]);
+        for (_, contents) in &replicas {
+            for (key, result) in ledger.judge(contents, "") {
+                if result.is_err() {
+                    keys.remove(key.as_str());
+                }
+            }
         }
         keys.into_iter().map(str::to_owned).collect()
-    })))
+    });
+    Ok(Some(correct_keys))
 }
 
-/// Reads a key with each part as `$NODE`. A part may lack the key or refuse it, but must give no wrong value.
-fn read(
+/// Reads `key` once with each shard as `$NODE`, and returns the most significant reply.
+///
+/// A shard may lack the key or refuse the read, but must not return a wrong value. So a wrong value outranks a correct
+/// one, which outranks a missing key, which outranks an error.
+fn read_through_each_shard(
     world: &mut World<'_>,
     reader: usize,
     key: &str,
-    parts: &[usize],
+    shards: &[usize],
 ) -> Result<Result<String, OperationError>, Stop> {
     let mut replies = Vec::new();
-    for part in parts {
-        replies.push(request_key(world, reader, Kind::Read, key, *part)?.map(|value| plain(&value)));
+    for &shard in shards {
+        replies.push(request_on_node(world, reader, Kind::Read, key, shard)?.map(|value| plain(&value)));
     }
-    let weight = |reply: &Result<String, OperationError>| match reply {
-        Ok(value) if !value.is_empty() => 2 + u8::from(!is_right(world, key, value)),
-        Ok(_) => 1,
+    let rank = |reply: &Result<String, OperationError>| match reply {
         Err(_) => 0,
+        Ok(value) if value.is_empty() => 1,
+        Ok(value) if is_allowed_value(world, key, value) => 2,
+        Ok(_) => 3,
     };
-    Ok(replies.into_iter().max_by_key(weight).expect("there is a part"))
-}
-
-fn is_right(world: &World<'_>, key: &str, value: &str) -> bool {
-    let found = Contents::from([(key.to_owned(), value.to_owned())]);
-    let judged = world.recorder().with_state(|ledger| ledger.judge(&found, ""));
-    judged.iter().any(|(known, judged)| known == key && judged.is_ok())
+    Ok(replies.into_iter().max_by_key(rank).expect("there is a part"))
 }

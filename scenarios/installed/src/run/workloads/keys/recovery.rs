@@ -1,14 +1,15 @@
-//! The end of the work of the clients, the final reads of all keys, and the command `verify`.
+//! The stages of the key-value workload after the faults: it waits for the clients, reads every machine's keys for the
+//! checkers, shuts the clients down, and runs the user's `verify` command.
 
 use harness::plan::Nanos;
 
 use super::{
-    bursts::key,
+    bursts::key_name,
     client_id,
-    contents::{Question, read_all, tell_differences},
-    keys,
-    requests::answering,
-    state::Keys,
+    contents::{ReadMethod, known_keys, read_until_converged, record_differences},
+    key_clients,
+    requests::query_client,
+    state::KeyClients,
 };
 use crate::{
     check::ledger,
@@ -32,10 +33,11 @@ use crate::{
     spec::obligations::Sort,
 };
 
-/// The most keys that are read at the end although no operation had them.
-const UNUSED_KEYS_MAX: u64 = 8;
+/// The number of highest-numbered keys that the final reads include even if no operation used them, when there is no
+/// `dump`. A value in an unused key was not written by any client.
+const UNUSED_KEYS_TO_READ: usize = 8;
 
-/// A failure of the `verify` command, which counts as a violation.
+/// A failure of the user's `verify` command, which counts as a violation.
 #[derive(Debug, thiserror::Error)]
 #[error("`verify` fails: {0}")]
 struct VerifyError(#[source] CommandError);
@@ -46,67 +48,87 @@ impl FrozenText for VerifyError {
     }
 }
 
-/// Waits until the clients have done their work. A client that goes on for too long ends the run without a verdict.
+/// Waits until every key-value client has exited or finished its orders. If one is still busy after the client timeout
+/// plus the recovery time, stops the run without a verdict.
 pub fn wait_for_clients(world: &mut World<'_>) -> Result<(), Stop> {
-    // If the run ends early, the last orders of the clients may still last until the planned end.
-    let ends_ns = world.now_ns().max(world.core().began_ns().saturating_add(world.core().time().0));
-    let until_ns =
-        ends_ns.saturating_add(world.system().client.timeout.0).saturating_add(world.system().limits.recovery.0);
-    world.go_on(until_ns, &|world| keys(world).are_idle(world.clients()))?;
-    let Some(client) = keys(world).all().find(|client| !world.clients().get(client_id(*client)).is_idle()) else {
+    let system = world.system();
+    // If the fault phase ended early, the clients' last orders may still last until its planned end.
+    let planned_end_ns = world.core().began_ns().saturating_add(world.core().time().0);
+    let end_ns = world.now_ns().max(planned_end_ns);
+    let until_ns = end_ns.saturating_add(system.client.timeout.0).saturating_add(system.limits.recovery.0);
+    world.go_on(until_ns, &|world| key_clients(world).are_all_idle(world.clients()))?;
+
+    let state = key_clients(world);
+    let Some(busy_client) = state.indices().find(|client| !world.clients().get(client_id(*client)).is_idle()) else {
         return Ok(());
     };
-    let remedy = match (!keys(world).has_open_operation(client), keys(world).takes_orders(client)) {
-        (false, _) => "an operation never ends; give its connection a timeout",
-        (true, true) => "it must end when `reenact.run` returns",
-        (true, false) => "it must end by itself after `$SECONDS_TO_RUN`",
+    let remedy = if state.has_pending_operation(busy_client) {
+        "an operation never ends; give its connection a timeout"
+    } else if state.takes_orders(busy_client) {
+        "it must end when `reenact.run` returns"
+    } else {
+        "it must end by itself after `$SECONDS_TO_RUN`"
     };
-    let name = world.name(world.clients().get(client_id(client)).host());
-    let time = world.system().limits.time;
+    let name = world.name(world.clients().get(client_id(busy_client)).host());
+    let time = system.limits.time;
     fail("client-ends", format!("`{name}` still runs long after the {time} of the run; {remedy}"))
 }
 
-/// Lets the checkers see all that each machine has.
-pub fn judge_contents(world: &mut World<'_>) -> Result<(), Stop> {
-    let question = match world.system().client.dump.is_some() {
-        true if !world.system().client.has_program() => return Ok(()),
-        true => Question::Dump,
-        false if !keys(world).has_history() || answering(world, Kind::Read, false)?.is_none() => return Ok(()),
-        false => {
-            let used =
-                world.recorder().with_state(|ledger| ledger.keys().into_iter().map(str::to_owned).collect::<Vec<_>>());
-            let has_own_keys = !keys(world).takes_orders(0);
-            let numbers = (0..world.system().client.keys).rev().take_while(|_| !has_own_keys);
-            Question::Read(numbers.take(UNUSED_KEYS_MAX as usize).map(key).chain(used).collect())
-        }
-    };
-    let name = question.name();
-    match read_all(world, &question)? {
-        Ok(copies) => {
-            if matches!(question, Question::Dump) && keys(world).has_history() {
+/// Makes the final reads: reads all keys from each machine that stores data, and passes them to the checkers. Reports a
+/// violation if a machine does not respond within the recovery time, unless a step damaged its files.
+pub fn check_final_contents(world: &mut World<'_>) -> Result<(), Stop> {
+    let Some(method) = final_read_method(world)? else { return Ok(()) };
+    match read_until_converged(world, &method)? {
+        Ok(replicas) => {
+            if matches!(method, ReadMethod::Dump) && key_clients(world).has_history() {
                 world.witness().meet(Sort::Dump.named(""));
             }
-            tell_differences(world, &copies);
-            for (node, contents) in copies {
+            record_differences(world, &replicas);
+            for (node, contents) in replicas {
                 world.fact(node, Fact::Contents { machine: world.name(node), entries: ledger::entries(&contents) });
             }
+            // This stops the run if a checker reported a violation.
             world.pause(Nanos::ZERO)
         }
-        Err(QueryError { node, .. }) if lose_if_damaged(world, node)? => judge_contents(world),
         Err(QueryError { node, error }) => {
-            let frozen = NoRecovery::read_fails(name, error.frozen_text());
-            silent(world, node, format!("`{name}` fails although all faults have ended: {error}"), &frozen)
+            if lose_if_damaged(world, node)? {
+                // The damaged node has left the system, so start over with the others.
+                return check_final_contents(world);
+            }
+            let command = method.command_name();
+            let frozen = NoRecovery::read_fails(command, error.frozen_text());
+            silent(world, node, format!("`{command}` fails although all faults have ended: {error}"), &frozen)
         }
     }
 }
 
-/// Ends the clients that take orders, and the history.
-pub fn finish(world: &mut World<'_>) -> Result<(), Stop> {
-    let (state, around) = world.lend::<Keys>();
-    for client in state.all().filter(|client| state.takes_orders(*client)) {
-        around.clients.order(client_id(client), None)?;
+/// Chooses between `dump` and one read per key for the final reads, and may start a client for the latter. Returns
+/// `None` if there are no keys to check, or no way to read them.
+fn final_read_method(world: &mut World<'_>) -> Result<Option<ReadMethod>, Stop> {
+    let config = &world.system().client;
+    if config.dump.is_some() {
+        return Ok(config.has_program().then_some(ReadMethod::Dump));
     }
-    // The bytes of the run's own questions do not count as talk.
+    if !key_clients(world).has_history() || query_client(world, Kind::Read, false)?.is_none() {
+        return Ok(None);
+    }
+
+    let mut keys = known_keys(world);
+    // A program that chooses its own operations also has its own key names.
+    if key_clients(world).takes_orders(0) {
+        keys.extend((0..config.keys).rev().take(UNUSED_KEYS_TO_READ).map(key_name));
+    }
+    Ok(Some(ReadMethod::EachKey(keys)))
+}
+
+/// Tells the key-value clients that take orders to exit, and waits for them. With `linearizable = true`, it then tells
+/// the checker that the history is complete.
+pub fn shut_down_clients(world: &mut World<'_>) -> Result<(), Stop> {
+    let (state, context) = world.lend::<KeyClients>();
+    for client in state.indices().filter(|client| state.takes_orders(*client)) {
+        context.clients.order(client_id(client), None)?;
+    }
+    // The run's own queries must not count as evidence that a client contacted the system.
     world.cluster().wire.forget_contacts();
     wait_for_clients(world)?;
     if world.system().client.is_linearizable {
@@ -115,13 +137,16 @@ pub fn finish(world: &mut World<'_>) -> Result<(), Stop> {
     Ok(())
 }
 
-/// Runs the command `verify`, and records its verdict.
+/// Runs the user's `verify` command on the first client machine, if `[client]` has one, and passes its result to the
+/// checkers.
 pub fn verify(world: &mut World<'_>) -> Result<(), Stop> {
-    let Some(verify) = &world.system().client.verify else { return Ok(()) };
-    let program = of_client(world.machines(), verify, 0);
-    let verdict = world.ask(world.machines().client(0), &program, ANSWER_MAX)?.map(drop).map_err(VerifyError);
-    world.witness().meet(Sort::Verify.named(""));
-    world.note_test(world.machines().nodes().any(|node| has_asked(world.core(), node)));
+    let Some(command) = &world.system().client.verify else { return Ok(()) };
     let host = world.machines().client(0);
+    let program = of_client(world.machines(), command, 0);
+    let verdict = world.ask(host, &program, ANSWER_MAX)?.map(drop).map_err(VerifyError);
+
+    world.witness().meet(Sort::Verify.named(""));
+    let has_contacted_node = world.machines().nodes().any(|node| has_asked(world.core(), node));
+    world.note_test(has_contacted_node);
     world.record_verdict(host, verdict)
 }

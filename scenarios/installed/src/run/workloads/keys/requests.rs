@@ -1,8 +1,10 @@
-//! The run's own operations on keys.
+//! Performs single key operations for the run itself, such as those of the trial and the final write.
+//!
+//! Unlike the random operations of the fault phase, each of these lets simulated time pass until the client responds.
 
 use super::{
-    client_id, keys_mut,
-    state::{Answering, Keys},
+    client_id, key_clients_mut,
+    state::{KeyClients, QueryClient},
 };
 use crate::{
     client::orders::{Kind, What},
@@ -15,48 +17,67 @@ use crate::{
     },
 };
 
-/// Lets a client make one operation on a key for a node, and returns the result. A write gets a new value, and returns
-/// it.
-pub fn request_key(
+/// Orders a client to read, write or remove `key` through `node`, and waits for the result. A write stores a new unique
+/// value, and returns that value.
+pub fn request_on_node(
     world: &mut World<'_>,
     client: usize,
     kind: Kind,
     key: &str,
     node: usize,
 ) -> Result<Result<String, OperationError>, Stop> {
-    let value = (kind == Kind::Write).then(|| keys_mut(world).bursts().value(client));
+    let value = if kind == Kind::Write { Some(key_clients_mut(world).generator().unique_value(client)) } else { None };
     let what = What::Key { kind, key: key.to_owned(), value, old: None };
-    Ok(request_one(world, client_id(client), what, node)?.map(|value| text(&value)))
+    let reply = request_one(world, client_id(client), what, node)?;
+    Ok(reply.map(|value| text(&value)))
 }
 
-/// Asks one node with data after the other, until an operation on a key succeeds. Replicas may refuse it.
-pub fn request_of_any(
+/// Tries a read, write or removal of `key` on each node that stores data, until one succeeds, because replicas may
+/// refuse it. Returns the value that was read or written, or the first node's error.
+pub fn request_on_any_node(
     world: &mut World<'_>,
     client: usize,
     kind: Kind,
     key: &str,
 ) -> Result<Result<String, OperationError>, Stop> {
-    let mut first = None;
+    let mut first_error = None;
     for node in world.machines().holders() {
-        match request_key(world, client, kind, key, node)? {
+        match request_on_node(world, client, kind, key, node)? {
             Ok(value) => return Ok(Ok(value)),
-            Err(why) => first = first.or(Some(why)),
+            Err(error) => first_error = first_error.or(Some(error)),
         }
     }
-    Ok(Err(first.expect("a machine has data")))
+    Ok(Err(first_error.expect("a machine has data")))
 }
 
-/// A client of keys that can answer questions with this kind of operation, if there is one. With `is_fresh`, it has new
-/// connections.
-pub fn answering(world: &mut World<'_>, kind: Kind, is_fresh: bool) -> Result<Option<usize>, Stop> {
-    let (state, mut around) = world.lend::<Keys>();
-    match state.answering(&mut around, kind, is_fresh)? {
-        Some(Answering::New(client)) => {
+/// Orders a client to compare-and-set `key` through `node`, from the value `expected` to a new unique value, and waits
+/// for the result.
+pub fn request_cas(
+    world: &mut World<'_>,
+    client: usize,
+    key: &str,
+    expected: Option<String>,
+    node: usize,
+) -> Result<Result<(), OperationError>, Stop> {
+    let value = Some(key_clients_mut(world).generator().unique_value(client));
+    let what = What::Key { kind: Kind::Cas, key: key.to_owned(), value, old: expected };
+    let reply = request_one(world, client_id(client), what, node)?;
+    Ok(reply.map(drop))
+}
+
+/// Returns the index of a client that can perform this kind of operation for the run itself, or `None` if no client
+/// program supports it. If a client has to be started, waits a limited time for it to take orders.
+///
+/// `wants_new_connections` restarts the user's program, in case faults broke its connections.
+pub fn query_client(world: &mut World<'_>, kind: Kind, wants_new_connections: bool) -> Result<Option<usize>, Stop> {
+    let (state, mut context) = world.lend::<KeyClients>();
+    match state.find_or_start_query_client(&mut context, kind, wants_new_connections)? {
+        Some(QueryClient::Starting(client)) => {
             let until_ns = world.after(ANSWER_MAX);
             world.go_on(until_ns, &|world| world.clients().get(client_id(client)).is_idle())?;
             Ok(Some(client))
         }
-        Some(Answering::Ready(client)) => Ok(Some(client)),
+        Some(QueryClient::Ready(client)) => Ok(Some(client)),
         None => Ok(None),
     }
 }

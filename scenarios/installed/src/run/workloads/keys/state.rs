@@ -1,20 +1,30 @@
-//! The workload of keys: the orders of its clients, and the operations that they print.
+//! Tracks the client processes of the key-value workload, sends them orders, and records the operations they print.
 //!
-//! A client has one of three forms. Commands and the module for Python take orders. Another program prints the
-//! operations that it chooses itself. The last form prints none, and its exit status is its verdict.
+//! There are three forms of client:
+//!
+//! * Shell commands and programs that use the Python module *take orders*: the run tells them which operations to do.
+//! * Another program may choose its own operations, and print them.
+//! * A program that prints no operations does its own checks, and its exit status is its verdict.
+//!
+//! The operations that the checkers see form the *history*. The run also uses clients for its own queries, such as the
+//! final reads, and keeps most of those out of the history.
 
 use std::{collections::BTreeMap, ops::Range, process::ExitStatus};
 
 use harness::Plan;
 use machine::Program;
-use serde::Deserialize;
 use serde_json::Value;
 
-use super::{bursts::Bursts, client_id, programs};
+use super::{
+    bursts::{BurstGenerator, FaultPhase, RoundClient},
+    client_id,
+    event_line::{self, Line, to_history_json},
+    programs,
+};
 use crate::{
     check::evidence::KEYS,
     client::orders::{Kind, Notice, Start},
-    facts::{Answer, Function, OTHER_VALUE, Operation, frozen::MISMATCH, text},
+    facts::{Answer, Function, OTHER_VALUE, Operation, text},
     last_words::shown,
     run::{
         core::{Core, Phase, Stop, fail},
@@ -24,322 +34,325 @@ use crate::{
             successes::Call,
             traffic,
         },
-        world::workload::Around,
+        world::workload::{Around, Printed},
     },
     spec::{Installed, obligations::Sort, steps},
 };
 
-/// The program that makes the run's own requests to the system, such as the final reads.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Asker {
-    /// The key `read`, in a file whose other operations are those of a program.
-    ReadCommand,
-    /// The client that makes all operations.
-    Client,
+/// The number of unfinished orders that a client is topped up to. With a second one queued, it never waits for work.
+const QUEUED_ORDERS: u32 = 2;
+
+/// The state of the key-value workload during a run: its client processes, and the generator of their operations.
+///
+/// Methods identify a client by its index, which is the order in which it was started.
+pub struct KeyClients {
+    /// Every client that was started: first those of the system file, then any that the run added.
+    clients: Vec<KeyClient>,
+    generator: BurstGenerator,
+    /// The number of operations in the history so far.
+    recorded_operations: u64,
+    /// For each kind of program, the latest client that was started only to perform the run's own queries.
+    query_clients: BTreeMap<QueryProgram, usize>,
+    /// The client that reads keys for `check` steps. It runs on the operator's machine, which those steps do not pause.
+    check_reader: Option<usize>,
+    /// Whether any client reported a `cas` that failed because the key did not have the expected value.
+    has_cas_mismatch: bool,
 }
 
-/// The clients of keys.
-pub struct Keys {
-    /// First those of the system file, then the programs that the run starts for its questions.
-    all: Vec<Client>,
-    bursts: Bursts,
-    /// The number of operations in the history.
-    operations: u64,
-    /// The clients that were started to answer the run's questions.
-    answering: BTreeMap<Asker, usize>,
-    /// The client that reads for the step `check`, on the machine of the operator.
-    checker: Option<usize>,
-    has_mismatch: bool,
-}
-
+/// The workload's record of one client process.
 #[derive(Default)]
-struct Client {
-    /// The kinds of operations that the client has, if it takes orders.
-    can: Option<Vec<Kind>>,
-    /// The open operation of each of the client's processes.
-    open: BTreeMap<String, Open>,
-    /// The result of the client's last write, or that of its first write that has succeeded.
-    last_write: Option<Result<(), OperationError>>,
-    /// Whether the client's operations are a part of the history.
+struct KeyClient {
+    /// The kinds of operations that the client announced it can perform. `None` unless it takes orders.
+    supported_kinds: Option<Vec<Kind>>,
+    /// The operations in flight, by the `process` field of their events.
+    pending: BTreeMap<String, PendingOperation>,
+    /// `Ok` once a write succeeded, and until then the error of the latest write. Only writes that end outside the
+    /// fault phase count.
+    write_result: Option<Result<(), OperationError>>,
+    /// Whether the operations that the client starts are added to the history.
     is_recorded: bool,
+    /// Whether the client printed any operation, recorded or not.
     has_operations: bool,
-    /// Whether the client does the work of the system file, so that its exit status is a verdict.
-    is_judge: bool,
-    /// Whether the knob `crowd` has added the client. It may reject its `$CLIENT`, so it counts only after it takes
-    /// orders.
-    is_further: bool,
+    /// Whether the client generates load for the system file, as opposed to serving the run's own queries. Only such a
+    /// client receives random operations, and only its exit status is a verdict.
+    is_workload_client: bool,
+    /// Whether the `crowd` knob added the client. The program may reject the higher `$CLIENT` number, so it becomes a
+    /// workload client only when it announces that it takes orders.
+    is_extra: bool,
 }
 
-/// An operation that has begun.
-struct Open {
-    /// The number of the operation, if it is a part of the history.
+/// A key operation whose start a client printed, but not yet its end.
+struct PendingOperation {
+    /// The operation's number in the history, or `None` if it is not recorded.
     number: Option<u64>,
     function: Function,
+    /// Whether the operation is a write of `null`, which removes the key.
     is_removal: bool,
-    at_ns: u64,
+    began_ns: u64,
+    /// Whether the operation began while no fault was active, so that it is expected to succeed.
     is_calm: bool,
 }
 
-/// The kind of an event.
-#[derive(Clone, Copy, Deserialize)]
-#[serde(rename_all = "lowercase")]
-enum Type {
-    Invoke,
-    Ok,
-    Fail,
-    Info,
+/// The program that performs the run's own queries, such as the final reads.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum QueryProgram {
+    /// The `read` shell command, for a `[client]` table that also sets `command`.
+    ReadCommand,
+    /// The same program that the workload clients run.
+    WorkloadClient,
 }
 
-/// An event as the client prints it.
-#[derive(Deserialize)]
-struct Line {
-    #[serde(default)]
-    process: Value,
-    #[serde(rename = "type")]
-    kind: Type,
-    f: Function,
-    #[serde(default)]
-    key: Value,
-    #[serde(default, deserialize_with = "present")]
-    value: Option<Value>,
-    #[serde(default)]
-    error: Value,
-    /// `true` if a `cas` has failed because it has found another value.
-    #[serde(default)]
-    mismatch: Value,
-}
-
-impl Line {
-    /// Whether this is the end of a `cas` that has found another value. Reenact's own clients say so in their error.
-    fn is_mismatch(&self) -> bool {
-        let has_words = self.error.as_str().is_some_and(|error| error.trim_start_matches("Refused: ") == MISMATCH);
-        matches!((self.kind, self.f), (Type::Fail, Function::Cas)) && (self.mismatch == true || has_words)
-    }
-}
-
-/// Tells `null` from a missing field.
-fn present<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Option<Value>, D::Error> {
-    Value::deserialize(from).map(Some)
-}
-
-/// The position of the client that makes a request of the run itself.
-pub enum Answering {
+/// The index of a client that will perform one of the run's own queries.
+pub enum QueryClient {
+    /// The client is idle, and takes orders.
     Ready(usize),
-    /// The client has just been started, so it may not take orders yet.
-    New(usize),
+    /// The client was just started, so the caller must wait until it takes orders.
+    Starting(usize),
 }
 
-impl Keys {
+impl KeyClients {
     pub fn new(plan: &Plan<Installed>) -> Self {
         Self {
-            all: Vec::new(),
-            bursts: Bursts::new(plan),
-            operations: 0,
-            answering: BTreeMap::new(),
-            checker: None,
-            has_mismatch: false,
+            clients: Vec::new(),
+            generator: BurstGenerator::new(plan),
+            recorded_operations: 0,
+            query_clients: BTreeMap::new(),
+            check_reader: None,
+            has_cas_mismatch: false,
         }
     }
 
-    /// The positions of all clients.
-    pub fn all(&self) -> Range<usize> {
-        0..self.all.len()
+    /// The indices of all clients that were started, including those that exited.
+    pub fn indices(&self) -> Range<usize> {
+        0..self.clients.len()
     }
 
-    /// The positions of the clients that do the work of the system file. Their exit status is a verdict.
-    pub fn judges(&self) -> impl Iterator<Item = usize> {
-        self.all().filter(|client| self.all[*client].is_judge)
+    /// Whether every client that generates load lets the run choose its operations. True if there is no such client.
+    pub fn do_workload_clients_take_orders(&self) -> bool {
+        self.clients.iter().all(|client| !client.is_workload_client || client.supported_kinds.is_some())
     }
 
-    pub fn checker(&self) -> Option<usize> {
-        self.checker
+    /// The index of the client that reads keys for the plan's `check` steps, if one was started.
+    pub fn check_reader(&self) -> Option<usize> {
+        self.check_reader
     }
 
-    pub fn bursts(&mut self) -> &mut Bursts {
-        &mut self.bursts
+    pub fn generator(&mut self) -> &mut BurstGenerator {
+        &mut self.generator
     }
 
-    /// Whether the history has an operation.
+    /// Whether at least one key operation was recorded for the checkers.
     pub fn has_history(&self) -> bool {
-        self.operations > 0
+        self.recorded_operations > 0
     }
 
-    /// Whether a client has said that a `cas` has found another value.
-    pub fn has_mismatch(&self) -> bool {
-        self.has_mismatch
+    /// Whether any client reported a `cas` that failed because the key did not have the expected value.
+    pub fn has_cas_mismatch(&self) -> bool {
+        self.has_cas_mismatch
     }
 
-    /// The kinds of operations of a client, if it takes orders.
-    pub fn kinds(&self, client: usize) -> Option<&[Kind]> {
-        self.all[client].can.as_deref()
+    /// The kinds of operations that a client can be ordered to perform. `None` unless it takes orders.
+    pub fn supported_kinds(&self, client: usize) -> Option<&[Kind]> {
+        self.clients[client].supported_kinds.as_deref()
     }
 
+    /// Whether a client announced that it performs the operations that the run sends it, instead of choosing its own.
     pub fn takes_orders(&self, client: usize) -> bool {
-        self.kinds(client).is_some()
+        self.supported_kinds(client).is_some()
     }
 
-    pub fn has(&self, client: usize, kind: Kind) -> bool {
-        self.kinds(client).is_some_and(|kinds| kinds.contains(&kind))
+    /// Whether the run can order a client to perform this kind of operation.
+    pub fn supports(&self, client: usize, kind: Kind) -> bool {
+        self.supported_kinds(client).is_some_and(|kinds| kinds.contains(&kind))
     }
 
-    /// Whether any client takes orders of a kind.
-    pub fn can(&self, kind: Kind) -> bool {
-        self.all().any(|client| self.has(client, kind))
+    /// Whether any client, running or not, announced that it takes orders for this kind of operation.
+    pub fn any_supports(&self, kind: Kind) -> bool {
+        self.indices().any(|client| self.supports(client, kind))
     }
 
+    /// Whether a client printed the start of any operation.
     pub fn has_operations(&self, client: usize) -> bool {
-        self.all[client].has_operations
+        self.clients[client].has_operations
     }
 
-    pub fn has_open_operation(&self, client: usize) -> bool {
-        !self.all[client].open.is_empty()
+    /// Whether a client printed the start of an operation, but not its end.
+    pub fn has_pending_operation(&self, client: usize) -> bool {
+        !self.clients[client].pending.is_empty()
     }
 
-    pub fn last_write(&self, client: usize) -> Option<&Result<(), OperationError>> {
-        self.all[client].last_write.as_ref()
+    /// Returns `Ok` if any write of a client succeeded outside the fault phase, and otherwise the error of its latest
+    /// write there. Returns `None` if it completed no such write.
+    pub fn write_result(&self, client: usize) -> Option<&Result<(), OperationError>> {
+        self.clients[client].write_result.as_ref()
     }
 
-    /// Makes the next operations of a client a part of the history, or not.
-    pub fn record(&mut self, client: usize, is_recorded: bool) {
-        self.all[client].is_recorded = is_recorded;
+    /// Sets whether the operations that a client starts from here on are added to the history that the checkers see.
+    pub fn set_recorded(&mut self, client: usize, is_recorded: bool) {
+        self.clients[client].is_recorded = is_recorded;
     }
 
-    pub fn are_idle(&self, clients: &Clients) -> bool {
-        self.all().all(|client| clients.get(client_id(client)).is_idle())
+    /// Whether every client has either exited or is waiting for an order.
+    pub fn are_all_idle(&self, clients: &Clients) -> bool {
+        self.indices().all(|client| clients.get(client_id(client)).is_idle())
     }
 
-    /// Whether all clients have ended without any operation.
-    pub fn have_ended_silently(&self, clients: &Clients) -> bool {
-        !self.all.is_empty() && !self.has_history() && self.all().all(|client| clients.get(client_id(client)).is_gone())
+    /// Whether clients were started, and all of them exited without adding an operation to the history.
+    pub fn have_all_exited_without_operations(&self, clients: &Clients) -> bool {
+        !self.clients.is_empty()
+            && !self.has_history()
+            && self.indices().all(|client| clients.get(client_id(client)).is_gone())
     }
 
-    /// The first error in the log of a client.
-    pub fn reason(&self, clients: &Clients) -> Option<String> {
-        self.all().find_map(|client| clients.get(client_id(client)).reason())
+    /// Returns a log line that may explain why the clients do not work: an error, or else the last line, from the first
+    /// client that has one.
+    pub fn first_log_tail(&self, clients: &Clients) -> Option<String> {
+        self.indices().find_map(|client| clients.get(client_id(client)).reason())
     }
 
-    /// Starts the clients of the system file.
-    pub fn start_all(&mut self, around: &mut Around<'_, '_>) -> Result<(), Stop> {
-        around.core.cluster.wire.forget_contacts();
-        for number in 0..around.core.system.client.count as usize {
-            self.start(around, number, programs::operations(&around.core.machines, number))?;
-            (self.all[number].is_judge, self.all[number].is_recorded) = (true, true);
+    /// Starts the `count` clients that `[client]` asks for, one on each client machine.
+    pub fn start_workload_clients(&mut self, context: &mut Around<'_, '_>) -> Result<(), Stop> {
+        context.core.cluster.wire.forget_contacts();
+        for number in 0..context.core.system.client.count as usize {
+            self.start(context, number, programs::client_program(&context.core.machines, number))?;
+            self.clients[number].is_workload_client = true;
+            self.clients[number].is_recorded = true;
         }
         Ok(())
     }
 
-    /// Starts the further programs that the plan needs, if the clients take orders. A program may do more at its start
-    /// than to connect, so this comes before the first write.
-    pub fn start_more(&mut self, around: &mut Around<'_, '_>) -> Result<(), Stop> {
-        let file = &around.core.system.client;
-        let count = file.count as usize;
-        if !self.judges().all(|client| self.takes_orders(client)) {
+    /// Starts the additional clients that the plan needs: those of the `crowd` knob, and a reader for `check` steps.
+    /// Does nothing unless the workload clients take orders.
+    ///
+    /// Call this before the first write, because a program may do more than connect when it starts.
+    pub fn start_extra_clients(&mut self, context: &mut Around<'_, '_>) -> Result<(), Stop> {
+        if !self.do_workload_clients_take_orders() {
             return Ok(());
         }
-        for number in count..count * self.bursts.crowd() {
-            let at = self.start(around, number % count, programs::operations(&around.core.machines, number))?;
-            self.all[at].is_further = true;
+        let config = &context.core.system.client;
+        let count = config.count as usize;
+        for number in count..count * self.generator.processes_per_client() {
+            let program = programs::client_program(&context.core.machines, number);
+            let client = self.start(context, number % count, program)?;
+            self.clients[client].is_extra = true;
         }
-        if steps::has_check(around.core.plan)
-            && around.core.machines.has_operator()
-            && file.dump.is_none()
-            && (file.read.is_some() || self.can(Kind::Read))
+
+        if steps::has_check(context.core.plan)
+            && context.core.machines.has_operator()
+            && config.dump.is_none()
+            && (config.read.is_some() || self.any_supports(Kind::Read))
         {
-            let program = match file.read {
-                Some(_) => programs::with_commands(&around.core.machines, 0, Vec::new()),
-                None => programs::operations(&around.core.machines, 0),
+            let program = match config.read {
+                Some(_) => programs::shell_command_client(&context.core.machines, 0, Vec::new()),
+                None => programs::client_program(&context.core.machines, 0),
             };
-            self.checker = Some(self.start(around, count, program)?);
+            // The operator's machine comes right after the last client machine.
+            self.check_reader = Some(self.start(context, count, program)?);
         }
         Ok(())
     }
 
-    /// Starts a program on the machine of the client with this number. Returns its position.
-    pub fn start(&mut self, around: &mut Around<'_, '_>, number: usize, program: Program) -> Result<usize, Stop> {
-        let position = self.all.len();
-        let host = around.core.machines.client(number);
-        around.clients.start(around.core, around.programs, (client_id(position), host), program, None)?;
-        self.all.push(Client::default());
-        Ok(position)
+    /// Starts `program` as a new client on the client machine with the number `machine`, and returns its index. Its
+    /// operations are not recorded yet.
+    pub fn start(&mut self, context: &mut Around<'_, '_>, machine: usize, program: Program) -> Result<usize, Stop> {
+        let client = self.clients.len();
+        let host = context.core.machines.client(machine);
+        context.clients.start(context.core, context.programs, (client_id(client), host), program, None)?;
+        self.clients.push(KeyClient::default());
+        Ok(client)
     }
 
-    /// A client that can answer the run's questions with this kind of operation, if there is one.
+    /// Finds or starts a client that can perform this kind of operation for the run itself, such as a final read.
+    /// Returns `None` if no client program supports it.
     ///
-    /// With `is_fresh`, a program starts anew: the connections of the old one may be dead, which is no fault of the
-    /// system. A new start is the second choice, because a program may do more at its start than to connect.
-    pub fn answering(
+    /// An idle client is preferred, because a program may do more than connect when it starts. `wants_new_connections`
+    /// forces a new start of the user's program: the old one's connections may be dead, which is not the system's
+    /// fault.
+    pub fn find_or_start_query_client(
         &mut self,
-        around: &mut Around<'_, '_>,
+        context: &mut Around<'_, '_>,
         kind: Kind,
-        is_fresh: bool,
-    ) -> Result<Option<Answering>, Stop> {
-        let file = &around.core.system.client;
-        let asker = match (kind, &file.read, &file.command) {
-            (Kind::Read, Some(_), Some(_)) => Asker::ReadCommand,
-            _ => Asker::Client,
+        wants_new_connections: bool,
+    ) -> Result<Option<QueryClient>, Stop> {
+        let config = &context.core.system.client;
+        let query_program = match (kind, &config.read, &config.command) {
+            (Kind::Read, Some(_), Some(_)) => QueryProgram::ReadCommand,
+            _ => QueryProgram::WorkloadClient,
         };
-        let can_answer = |client: &usize| self.all[*client].is_judge && self.has(*client, kind);
-        let Some(first) = self.all().find(|client| asker == Asker::ReadCommand || can_answer(client)) else {
-            return Ok(None);
+        let is_capable = |client: &usize| match query_program {
+            QueryProgram::ReadCommand => true,
+            QueryProgram::WorkloadClient => self.clients[*client].is_workload_client && self.supports(*client, kind),
         };
-        let started = self.answering.get(&asker).copied();
-        let reusable = match asker {
-            Asker::ReadCommand => started,
-            // Only a program keeps connections. Commands make a new one for each operation.
-            Asker::Client if is_fresh && file.command.is_some() => None,
-            Asker::Client => started.or(Some(first)),
+        let Some(first_capable) = self.indices().find(is_capable) else { return Ok(None) };
+
+        let previous = self.query_clients.get(&query_program).copied();
+        let reusable = match query_program {
+            QueryProgram::ReadCommand => previous,
+            // Only a program keeps connections. Shell commands open a new one for each operation.
+            QueryProgram::WorkloadClient if wants_new_connections && config.command.is_some() => None,
+            QueryProgram::WorkloadClient => previous.or(Some(first_capable)),
         };
-        let is_fit = |known: &usize| {
-            let client = around.clients.get(client_id(*known));
-            !client.is_gone() && self.has(*known, kind) && client.is_idle()
-        };
-        if let Some(known) = reusable.filter(is_fit) {
-            return Ok(Some(Answering::Ready(known)));
+        if let Some(client) = reusable {
+            let process = context.clients.get(client_id(client));
+            if !process.is_gone() && self.supports(client, kind) && process.is_idle() {
+                return Ok(Some(QueryClient::Ready(client)));
+            }
         }
-        if let Some(old) = started {
-            around.clients.dismiss(around.core, client_id(old));
+
+        if let Some(previous) = previous {
+            context.clients.dismiss(context.core, client_id(previous));
         }
-        let program = match asker {
-            Asker::ReadCommand => programs::with_commands(&around.core.machines, first, Vec::new()),
-            Asker::Client => programs::operations(&around.core.machines, first),
+        let machines = &context.core.machines;
+        let program = match query_program {
+            QueryProgram::ReadCommand => programs::shell_command_client(machines, first_capable, Vec::new()),
+            QueryProgram::WorkloadClient => programs::client_program(machines, first_capable),
         };
-        let new = self.start(around, first, program)?;
-        self.answering.insert(asker, new);
-        Ok(Some(Answering::New(new)))
+        let client = self.start(context, first_capable, program)?;
+        self.query_clients.insert(query_program, client);
+        Ok(Some(QueryClient::Starting(client)))
     }
 
-    /// Gives a client operations to make. It always has a second order, so that it never waits for one.
-    pub fn give_work(&mut self, core: &mut Core<'_>, clients: &mut Clients, client: usize) -> Result<(), Stop> {
+    /// Tops up a client's queue of random operations, so that it never has to wait for the run. Does nothing outside
+    /// the fault phase, or unless the client is a workload client that takes orders.
+    pub fn send_orders(&mut self, core: &mut Core<'_>, clients: &mut Clients, client: usize) -> Result<(), Stop> {
         let id = client_id(client);
         let now_ns = core.now_ns();
-        let known = &self.all[client];
-        let is_time = core.phase() == Phase::Work && now_ns - core.began_ns() < core.time().0;
-        let Some(kinds) = known.can.as_ref().filter(|kinds| is_time && known.is_judge && !kinds.is_empty()) else {
-            return Ok(());
-        };
-        let span = (core.began_ns(), core.time());
-        if self.bursts.are_together() {
-            let nodes = traffic::reached(core, clients.get(id).host());
-            let nodes = core.machines.names_of(nodes);
-            while let Some(orders) =
-                self.bursts.round(&core.machines, (client, kinds, &nodes), span, now_ns, clients.get(id).unfinished())
-            {
-                orders.iter().try_for_each(|order| clients.order(id, Some(order)))?;
-            }
+        let is_fault_phase = core.phase() == Phase::Work && now_ns - core.began_ns() < core.time().0;
+        let state = &self.clients[client];
+        let Some(kinds) = state.supported_kinds.as_deref() else { return Ok(()) };
+        if !is_fault_phase || !state.is_workload_client || kinds.is_empty() {
             return Ok(());
         }
-        while clients.get(id).unfinished() < 2 {
-            let mut order = self.bursts.burst(&core.machines, client, kinds, span, now_ns);
-            if clients.get(id).unfinished() == 0 {
-                order.start = Start::Pause(0.0);
+
+        let phase = FaultPhase { began_ns: core.began_ns(), length: core.time() };
+        if self.generator.uses_rounds() {
+            let reachable = traffic::reached(core, clients.get(id).host());
+            let reachable_nodes = &core.machines.names_of(reachable);
+            loop {
+                let unfinished_orders = clients.get(id).unfinished();
+                let recipient = RoundClient { index: client, kinds, reachable_nodes, unfinished_orders };
+                let Some(orders) = self.generator.next_round(&core.machines, recipient, phase, now_ns) else { break };
+                for order in &orders {
+                    clients.order(id, Some(order))?;
+                }
             }
-            clients.order(id, Some(&order))?;
+        } else {
+            while clients.get(id).unfinished() < QUEUED_ORDERS {
+                let mut order = self.generator.next_burst(&core.machines, client, kinds, phase, now_ns);
+                if clients.get(id).unfinished() == 0 {
+                    order.start = Start::Pause(0.0);
+                }
+                clients.order(id, Some(&order))?;
+            }
         }
         Ok(())
     }
 
-    /// Handles the exit of a client's program that the run has not killed.
-    pub fn ended(
+    /// Handles the exit of a client that the run did not kill.
+    ///
+    /// If the client is the user's own program, its exit status is recorded as its verdict about the system. A client
+    /// that fails without ever having worked points to a setup mistake, and stops the run without a verdict.
+    pub fn handle_exit(
         &self,
         core: &mut Core<'_>,
         clients: &mut Clients,
@@ -347,149 +360,183 @@ impl Keys {
         status: ExitStatus,
     ) -> Result<(), Stop> {
         let has_talked = clients.has_talked(core);
-        let has_worked = counts(clients).any(|(_, counts)| counts.succeeded > 0);
-        if !self.all[client].is_judge {
+        let has_succeeded = operation_counts(clients).any(|(_, counts)| counts.succeeded > 0);
+        if !self.clients[client].is_workload_client {
             return Ok(());
         }
-        let known = clients.get(client_id(client));
-        let end = known.trouble();
-        let has_command = core.system.client.command.is_some();
-        if is_not_found(status) && !has_worked {
-            return not_found("`command` of the client", &end.to_string());
+        let process = clients.get(client_id(client));
+        let exit = process.trouble();
+        if is_not_found(status) && !has_succeeded {
+            return not_found("`command` of the client", &exit.to_string());
         }
-        // A client that never got to work has no opinion about the system.
-        let never_worked = !has_talked || (known.has_imported() || self.has_operations(client)) && !has_worked;
-        match status.success() {
-            false if never_worked || !has_command => fail("client-works", end.to_string()),
-            _ if !has_command => Ok(()),
-            has_succeeded => judged(core, known.host(), if has_succeeded { Ok(()) } else { Err(end) }),
+
+        let is_user_program = core.system.client.command.is_some();
+        let should_print_operations = process.has_imported() || self.has_operations(client);
+        let never_worked = !has_talked || (should_print_operations && !has_succeeded);
+        if !status.success() && (never_worked || !is_user_program) {
+            return fail("client-works", exit.to_string());
         }
+        if !is_user_program {
+            return Ok(());
+        }
+        let verdict = if status.success() { Ok(()) } else { Err(exit) };
+        judged(core, process.host(), verdict)
     }
 
-    /// A client has printed a line. Returns false if the line belongs to its log.
-    pub fn printed(
+    /// Handles a line of a client's output, which may report an operation or be a message of the order protocol.
+    /// Returns false if it is ordinary output that belongs in the log.
+    pub fn handle_line(
         &mut self,
         core: &mut Core<'_>,
         clients: &mut Clients,
         client: usize,
-        (line, at_ns): (&str, u64),
-        is_calm: bool,
+        printed: &Printed<'_>,
     ) -> Result<bool, Stop> {
-        let Some(event) = parse_event(line)? else {
-            match clients.hear(client_id(client), line, at_ns) {
-                None => return Ok(line.is_empty()),
-                Some(Notice::Can { .. }) if self.takes_orders(client) => {
-                    return fail("client-events", "the client calls `reenact.run` twice");
-                }
-                Some(Notice::Can { kinds }) => {
-                    let known = &mut self.all[client];
-                    known.can = Some(kinds);
-                    known.is_judge |= known.is_further;
-                    known.is_recorded |= known.is_further;
-                }
-                Some(_) => {}
-            }
-            return self.give_work(core, clients, client).map(|()| true);
+        let Some(event) = event_line::parse(printed.line)? else {
+            return self.handle_notice(core, clients, client, printed);
         };
-        let operation = match event.kind {
-            Type::Invoke => {
-                // The trial repeats its orders until they succeed. A program's own work may end before the faults.
-                let is_work = core.phase() == Phase::Work || core.phase() == Phase::Trial && !self.takes_orders(client);
-                self.begins(clients, client, event, (line, at_ns), is_work && is_calm)?
+        let operation = match event.answer() {
+            None => {
+                // In the trial, the run retries its orders until they succeed, so those must not lower the success
+                // rate. A program that chooses its own operations may finish before the faults, so its operations
+                // count.
+                let counts_for_success_rate =
+                    core.phase() == Phase::Work || (core.phase() == Phase::Trial && !self.takes_orders(client));
+                self.begin_operation(clients, client, event, printed, counts_for_success_rate && printed.is_calm)?
             }
-            Type::Ok => self.ends(core, clients, client, (Answer::Ok, event), (line, at_ns))?,
-            Type::Fail => self.ends(core, clients, client, (Answer::Fail, event), (line, at_ns))?,
-            Type::Info => self.ends(core, clients, client, (Answer::Info, event), (line, at_ns))?,
+            Some(answer) => self.end_operation(core, clients, client, answer, event, printed)?,
         };
-        operation
-            .into_iter()
-            .for_each(|operation| core.operation(clients.get(client_id(client)).host(), at_ns, operation));
+        if let Some(operation) = operation {
+            core.operation(clients.get(client_id(client)).host(), printed.at_ns, operation);
+        }
         Ok(true)
     }
 
-    /// Notes that an operation of a client begins. Returns the event for the history, if the operation is a part of it.
-    fn begins(
+    /// Handles a line of a client's output that does not report an operation. If it is a message of the order protocol,
+    /// the client may be ready for more orders. Returns false if it is ordinary output that belongs in the log.
+    fn handle_notice(
+        &mut self,
+        core: &mut Core<'_>,
+        clients: &mut Clients,
+        client: usize,
+        printed: &Printed<'_>,
+    ) -> Result<bool, Stop> {
+        let Some(notice) = clients.hear(client_id(client), printed.line, printed.at_ns) else {
+            return Ok(printed.line.is_empty());
+        };
+        if let Notice::Can { kinds } = notice {
+            if self.takes_orders(client) {
+                return fail("client-events", "the client calls `reenact.run` twice");
+            }
+            let state = &mut self.clients[client];
+            state.supported_kinds = Some(kinds);
+            if state.is_extra {
+                state.is_workload_client = true;
+                state.is_recorded = true;
+            }
+        }
+        self.send_orders(core, clients, client)?;
+        Ok(true)
+    }
+
+    /// Validates and tracks the start of a client's operation. Returns the event to add to the history, unless the
+    /// client is not being recorded. `is_calm` says whether the operation counts as running without faults.
+    fn begin_operation(
         &mut self,
         clients: &mut Clients,
         client: usize,
         event: Line,
-        (line, at_ns): (&str, u64),
+        &Printed { line, at_ns, .. }: &Printed<'_>,
         is_calm: bool,
     ) -> Result<Option<Operation>, Stop> {
-        let known = &mut self.all[client];
-        let function = event.f;
+        let function = event.function;
         if event.value.is_none() && function != Function::Read {
-            return wrong_line(line, "it has no `value`; a removal has `null`");
+            return event_line::reject(line, "it has no `value`; a removal has `null`");
         }
-        known.has_operations = true;
-        let number = known.is_recorded.then_some(self.operations + 1);
+
+        let state = &mut self.clients[client];
+        state.has_operations = true;
+        let number = state.is_recorded.then_some(self.recorded_operations + 1);
         let is_removal = function == Function::Write && event.value == Some(Value::Null);
-        if known.open.insert(event.process.to_string(), Open { number, function, is_removal, at_ns, is_calm }).is_some()
-        {
-            return wrong_line(line, "the last operation of this process has not ended");
+        let pending = PendingOperation { number, function, is_removal, began_ns: at_ns, is_calm };
+        if state.pending.insert(event.process.to_string(), pending).is_some() {
+            return event_line::reject(line, "the last operation of this process has not ended");
         }
+
         let Some(number) = number else { return Ok(None) };
-        self.operations = number;
-        clients.count_begin(counted(function), is_calm);
-        let key = json(event.key, Function::Read, line);
-        let value = json(event.value.unwrap_or_default(), function, line);
+        self.recorded_operations = number;
+        clients.count_begin(counter_key(function), is_calm);
+        let key = to_history_json(event.key, Function::Read, line);
+        let value = to_history_json(event.value.unwrap_or_default(), function, line);
         Ok(Some(Operation::Begins { number, function, key, value }))
     }
 
-    /// Notes that an operation of a client ends. Returns the event for the history, if the operation is a part of it.
-    fn ends(
+    /// Validates and counts the end of a client's operation, and saves its result if the run may be waiting for it.
+    /// Returns the event to add to the history, if the operation's start was recorded.
+    fn end_operation(
         &mut self,
         core: &mut Core<'_>,
         clients: &mut Clients,
         client: usize,
-        (answer, event): (Answer, Line),
-        (line, at_ns): (&str, u64),
+        answer: Answer,
+        event: Line,
+        &Printed { line, at_ns, .. }: &Printed<'_>,
     ) -> Result<Option<Operation>, Stop> {
-        let known = &mut self.all[client];
+        let state = &mut self.clients[client];
         let id = client_id(client);
-        let Some(open) = known.open.remove(&event.process.to_string()).filter(|open| open.function == event.f) else {
-            return wrong_line(line, "this operation has not begun");
+        let function = event.function;
+        let pending = state.pending.remove(&event.process.to_string());
+        let Some(pending) = pending.filter(|pending| pending.function == function) else {
+            return event_line::reject(line, "this operation has not begun");
         };
-        if event.value.is_none() && event.f == Function::Read && answer == Answer::Ok {
-            return wrong_line(line, "it has no `value`; a key that does not exist has `null`");
+        if event.value.is_none() && function == Function::Read && answer == Answer::Ok {
+            return event_line::reject(line, "it has no `value`; a key that does not exist has `null`");
         }
-        // The order of one client's lines is always right, but that of several clients needs true times.
-        if open.at_ns == at_ns && answer == Answer::Ok && core.system.client.count > 1 {
-            return wrong_line(line, "it came together with its `invoke`; flush the output after each line");
+        // One client's lines are always in the right order, but ordering those of several clients needs true times.
+        if pending.began_ns == at_ns && answer == Answer::Ok && core.system.client.count > 1 {
+            return event_line::reject(line, "it came together with its `invoke`; flush the output after each line");
         }
-        let is_mismatch = event.is_mismatch();
-        self.has_mismatch |= is_mismatch;
+
+        let is_mismatch = event.is_cas_mismatch();
+        self.has_cas_mismatch |= is_mismatch;
         let value = event.value.unwrap_or_default();
         let error = (answer != Answer::Ok && !event.error.is_null()).then(|| shown(&text(&event.error)));
-        if core.phase() != Phase::Work || self.checker == Some(client) {
-            let said = || {
-                error.clone().or(clients.get(id).reason()).map_or(OperationError::Unexplained, OperationError::Reported)
+
+        // During the fault phase, the run only waits for the reads of a `check` step.
+        let is_check_reader = self.check_reader == Some(client);
+        if core.phase() != Phase::Work || is_check_reader {
+            let reply = if answer == Answer::Ok {
+                Ok(value.clone())
+            } else {
+                let explanation = error.clone().or(clients.get(id).reason());
+                Err(explanation.map_or(OperationError::Unexplained, OperationError::Reported))
             };
-            let reply = if answer == Answer::Ok { Ok(value.clone()) } else { Err(said()) };
-            if open.function != Function::Read && !matches!(known.last_write, Some(Ok(()))) {
-                known.last_write = Some(reply.clone().map(drop));
+            if function != Function::Read && !matches!(state.write_result, Some(Ok(()))) {
+                state.write_result = Some(reply.clone().map(drop));
             }
             clients.reply(id, reply);
         }
         if let Some(error) = &error {
-            core.log(Some(clients.get(id).host()), || format!("<{} fails> {error}", event.f.as_str()));
+            core.log(Some(clients.get(id).host()), || format!("<{} fails> {error}", function.as_str()));
         }
-        // The reads of a check say nothing about the clients.
-        if self.checker != Some(client) {
-            let name = if open.is_removal { Kind::Remove.as_str() } else { open.function.as_str() };
-            let has_worked = counted(open.function).has_worked(answer);
-            let call = Call { began_ns: open.at_ns, is_calm: open.is_calm, has_worked };
+
+        // The reads of a `check` step say nothing about whether the workload clients still work.
+        if !is_check_reader {
+            let name = if pending.is_removal { Kind::Remove.as_str() } else { function.as_str() };
+            let has_worked = counter_key(function).has_worked(answer);
+            let call = Call { began_ns: pending.began_ns, is_calm: pending.is_calm, has_worked };
             clients.count_call(core, Sort::Function.of(name, KEYS), &call);
         }
-        let Some(number) = open.number else { return Ok(None) };
-        clients.count_end(counted(open.function), open.is_calm, answer, error);
-        let value = if is_mismatch { OTHER_VALUE.to_owned() } else { json(value, open.function, line) };
-        Ok(Some(Operation::Ends { number, answer, value, function: Some(open.function) }))
+
+        let Some(number) = pending.number else { return Ok(None) };
+        clients.count_end(counter_key(function), pending.is_calm, answer, error);
+        let value = if is_mismatch { OTHER_VALUE.to_owned() } else { to_history_json(value, function, line) };
+        Ok(Some(Operation::Ends { number, answer, value, function: Some(function) }))
     }
 }
 
-/// An operation as the clients of all workloads count it.
-fn counted(function: Function) -> clients::Function {
+/// Returns the key under which [`Clients`], which all workloads share, counts the calls of a key operation.
+fn counter_key(function: Function) -> clients::Function {
     clients::Function {
         workload: KEYS,
         position: function as u8,
@@ -499,49 +546,9 @@ fn counted(function: Function) -> clients::Function {
     }
 }
 
-/// The counts of each kind of operation that has begun.
-pub fn counts(clients: &Clients) -> impl Iterator<Item = (Function, &Counts)> {
+/// Returns how many operations began, succeeded and failed, for each kind of key operation that is in the history.
+pub fn operation_counts(clients: &Clients) -> impl Iterator<Item = (Function, &Counts)> {
     [Function::Read, Function::Write, Function::Cas, Function::Append]
         .into_iter()
-        .filter_map(|function| Some((function, clients.counts().get(&counted(function))?)))
-}
-
-/// Parses a line that a client printed. Returns `None` if the line is not meant as an event.
-fn parse_event(line: &str) -> Result<Option<Line>, Stop> {
-    // These lines are so frequent that the failed attempt to parse them would slow the run down.
-    if matches!(line, "" | r#"{"reenact": "done"}"# | r#"{"reenact":"done"}"#) {
-        return Ok(None);
-    }
-    match serde_json::from_str(line) {
-        Ok(event) => Ok(Some(event)),
-        Err(error) if is_meant_as_event(line) => wrong_line(line, &error.to_string()),
-        Err(_) => Ok(None),
-    }
-}
-
-/// Whether a line that is no event was meant as one. It may have begun in the middle of another line.
-fn is_meant_as_event(line: &str) -> bool {
-    let line = line.to_lowercase().replace('\'', "\"");
-    let has = |word: &&str| line.contains(&format!("\"{word}\""));
-    has(&"type") && ["invoke", "f"].iter().any(has)
-}
-
-fn wrong_line<T>(line: &str, problem: &str) -> Result<T, Stop> {
-    fail("client-events", format!("the client printed `{}`: {problem}", shown(line)))
-}
-
-/// A key or a value as JSON. Numbers become texts, because most systems return them so.
-fn json(value: Value, function: Function, line: &str) -> String {
-    let text = |value: Value| {
-        // Long numbers lose digits when they are parsed, so they come from the line.
-        let mut numbers = line.split(|c: char| !c.is_ascii_digit() && !"+-.eE".contains(c));
-        let digits = || numbers.find(|digits| digits.parse::<Value>().is_ok_and(|number| number == value));
-        value.is_number().then(digits).flatten().map_or_else(|| value.clone(), Value::from)
-    };
-    match (value, function) {
-        (Value::Array(pair), Function::Cas) => Value::from_iter(pair.into_iter().map(text)),
-        (value, Function::Append) => value,
-        (value, _) => text(value),
-    }
-    .to_string()
+        .filter_map(|function| Some((function, clients.counts().get(&counter_key(function))?)))
 }

@@ -1,193 +1,247 @@
-//! The trial: before the first fault, each kind of operation succeeds once.
+//! The trial of the key-value workload: before the first fault, each kind of operation must succeed once.
 //!
-//! An operation that never works shows a mistake of the set-up. Without the trial, it would pass for an effect of the
-//! faults, and the run would either test nothing or blame the system.
+//! If an operation never succeeds, the setup is wrong. Without the trial, that would look like an effect of the faults,
+//! and the run would either test nothing or blame the system. So a failure here stops the run without a verdict, and
+//! tells the user what to fix.
+//!
+//! The trial also records which keys exist before the first write.
 
 use harness::plan::Nanos;
 
 use super::{
-    bursts::key,
+    bursts::key_name,
     client_id,
-    contents::{Question, dump, parse_dump, read_all},
-    keys, keys_mut,
-    requests::{answering, request_of_any},
-    state::{Keys, counts},
+    contents::{ReadMethod, parse_dump, read_until_converged, run_dump},
+    key_clients, key_clients_mut,
+    requests::{query_client, request_cas, request_on_any_node},
+    state::{KeyClients, operation_counts},
 };
 use crate::{
     check::ledger::{self, Contents, plain, quoted},
-    client::orders::{Kind, What},
+    client::orders::Kind,
     facts::{Fact, Function},
     last_words::shown,
     run::{
         core::{LOOK, Stop, fail},
         parts::clients::Counts,
-        script::requests::{QueryError, request_one},
+        script::requests::QueryError,
         world::World,
     },
     spec::settings::Holds,
 };
 
-/// The longest time that the faults wait for the first operation of a program that chooses its own.
-const FIRST_OPERATION: Nanos = Nanos::secs(1);
+/// The longest time that the trial waits for the first operations of a client program that chooses its own.
+const FIRST_OPERATION_WAIT_MAX: Nanos = Nanos::secs(1);
 
-/// The longest time that the faults wait for the first operation after a client has talked to a machine. A client with
-/// its own checks may have little to do.
-const AFTER_TALK: Nanos = Nanos::millis(100);
+/// The longest time that the trial still waits for a first operation once a client has contacted a server. A program
+/// that only does its own checks prints none, and may be so short that the faults have to start soon.
+const WAIT_AFTER_CONTACT_MAX: Nanos = Nanos::millis(100);
 
-/// The most keys that the run reads before the first write. With more keys, it reads only one.
-const FIRST_KEYS_MAX: u64 = 1000;
+/// The largest `keys` setting for which the trial reads every key to see what `setup` wrote, when there is no `dump`.
+/// With more keys, it reads only one, and the initial contents stay unknown.
+const INITIAL_READS_MAX: u64 = 1000;
 
-/// Starts the clients, and returns when they have shown that they work.
-pub fn try_clients(world: &mut World<'_>) -> Result<(), Stop> {
+/// Records the initial keys, starts the key-value clients, and returns once each kind of operation has succeeded.
+pub fn run_trial(world: &mut World<'_>) -> Result<(), Stop> {
     let system = world.system();
     let has_setup = system.client.setup.is_some() || system.nodes.iter().any(|node| node.setup.is_some());
-    match system.client.dump.is_some() {
-        true => read_first_contents(world, Question::Dump)?,
-        false => note_first_contents(world, (!has_setup).then(Contents::new).as_ref()),
+    if system.client.dump.is_some() {
+        read_initial_contents(world, ReadMethod::Dump)?;
+    } else if has_setup {
+        record_initial_contents(world, None);
+    } else {
+        record_initial_contents(world, Some(&Contents::new()));
     }
-    let (state, mut around) = world.lend::<Keys>();
-    state.start_all(&mut around)?;
-    wait_for_first_lines(world)?;
-    let (ordered, free): (Vec<usize>, Vec<usize>) =
-        keys(world).all().partition(|client| keys(world).takes_orders(*client));
-    let before = keys(world).all();
-    let (state, mut around) = world.lend::<Keys>();
-    state.start_more(&mut around)?;
-    if keys(world).all() != before {
-        let until_ns = world.after(system.limits.recovery);
-        world.go_on(until_ns, &|world| keys(world).are_idle(world.clients()))?;
-    }
-    if system.client.dump.is_none() && !ordered.is_empty() && answering(world, Kind::Read, false)?.is_some() {
-        let is_read = has_setup && system.client.keys <= FIRST_KEYS_MAX;
-        read_first_contents(
-            world,
-            Question::Read((0..if is_read { system.client.keys } else { 1 }).map(key).collect()),
-        )?;
-        if has_setup && !is_read {
-            note_first_contents(world, None);
+
+    let (state, mut context) = world.lend::<KeyClients>();
+    state.start_workload_clients(&mut context)?;
+    wait_until_client_forms_are_known(world)?;
+    let state = key_clients(world);
+    let (taking_orders, self_driven): (Vec<usize>, Vec<usize>) =
+        state.indices().partition(|client| state.takes_orders(*client));
+    start_extra_clients_and_wait(world)?;
+
+    if system.client.dump.is_none() && !taking_orders.is_empty() && query_client(world, Kind::Read, false)?.is_some() {
+        let reads_all_keys = has_setup && system.client.keys <= INITIAL_READS_MAX;
+        let key_count = if reads_all_keys { system.client.keys } else { 1 };
+        read_initial_contents(world, ReadMethod::EachKey((0..key_count).map(key_name).collect()))?;
+        if has_setup && !reads_all_keys {
+            record_initial_contents(world, None);
         }
     }
-    ordered.iter().try_for_each(|client| try_orders(world, *client))?;
-    if free.iter().any(|client| keys(world).has_operations(*client)) {
-        try_program(world)?;
+
+    for client in taking_orders {
+        try_each_operation(world, client)?;
+    }
+    if self_driven.iter().any(|client| key_clients(world).has_operations(*client)) {
+        wait_for_self_driven_operations(world)?;
     }
     Ok(())
 }
 
-fn note_first_contents(world: &mut World<'_>, contents: Option<&Contents>) {
+/// Starts the clients that the plan needs beyond those of the system file. If there are any, waits at most the recovery
+/// time until all clients take orders or have exited.
+fn start_extra_clients_and_wait(world: &mut World<'_>) -> Result<(), Stop> {
+    let (state, mut context) = world.lend::<KeyClients>();
+    let count_before = state.indices().len();
+    state.start_extra_clients(&mut context)?;
+    if state.indices().len() != count_before {
+        let until_ns = world.after(world.system().limits.recovery);
+        world.go_on(until_ns, &|world| key_clients(world).are_all_idle(world.clients()))?;
+    }
+    Ok(())
+}
+
+/// Tells the checkers which keys exist before the first write. `None` means that they are unknown. A later call
+/// replaces an earlier one.
+fn record_initial_contents(world: &mut World<'_>, contents: Option<&Contents>) {
     let entries = contents.map(ledger::entries);
     let are_reads_fresh = world.system().client.are_reads_fresh;
     world.fact(0, Fact::FirstContents { entries, are_reads_fresh });
 }
 
-/// Asks every machine with data what it has before the first write.
-fn read_first_contents(world: &mut World<'_>, question: Question) -> Result<(), Stop> {
-    let is_known_empty = world.recorder().with_state(|ledger| ledger.first().is_some());
-    let name = question.name();
-    let what = "although no fault occurred";
-    let remedy = "if a machine stores only part of the data or none, say so with `stores`";
-    let copies = match read_all(world, &question)? {
-        Ok(copies) => copies,
+/// Reads the keys of each node that stores data before the first write, and records them for the checkers.
+///
+/// Stops the run without a verdict if a read fails, if the nodes differ, or if `read` returns a value although the
+/// system must be empty.
+fn read_initial_contents(world: &mut World<'_>, method: ReadMethod) -> Result<(), Stop> {
+    // The only contents that can be recorded at this point are the empty ones of a system without `setup`.
+    let must_be_empty = world.recorder().with_state(|ledger| ledger.first().is_some());
+    let command = method.command_name();
+    let without_faults = "although no fault occurred";
+    let stores_hint = "if a machine stores only part of the data or none, say so with `stores`";
+    let replicas = match read_until_converged(world, &method)? {
+        Ok(replicas) => replicas,
         Err(QueryError { node, error }) => {
-            let remedy = if world.system().nodes.len() > 1 { format!("; {remedy}") } else { String::new() };
-            return fail("client-works", format!("`{name}` fails for `{}`, {what}: {error}{remedy}", world.name(node)));
+            let hint = if world.system().nodes.len() > 1 { format!("; {stores_hint}") } else { String::new() };
+            let message = format!("`{command}` fails for `{}`, {without_faults}: {error}{hint}", world.name(node));
+            return fail("client-works", message);
         }
     };
-    let first = &copies[0].1;
-    if let Some((other, _)) = copies.iter().find(|(_, contents)| contents != first) {
-        let one = world.name(copies[0].0);
-        let other = world.name(*other);
-        return fail("client-works", format!("`{name}` differs for `{one}` and `{other}`, {what}; {remedy}"));
+
+    let (first_node, initial) = &replicas[0];
+    if let Some((other_node, _)) = replicas.iter().find(|(_, contents)| contents != initial) {
+        let first = world.name(*first_node);
+        let other = world.name(*other_node);
+        let message = format!("`{command}` differs for `{first}` and `{other}`, {without_faults}; {stores_hint}");
+        return fail("client-works", message);
     }
-    if let Some((key, value)) = first.first_key_value().filter(|_| is_known_empty) {
+    if must_be_empty && let Some((key, value)) = initial.first_key_value() {
         let key = quoted(key);
         let value = shown(&quoted(value));
         let remedy = "for a key that does not exist, it must print nothing, or return `None`";
         return fail("client-works", format!("`read` gives {value} for {key} before any write; {remedy}"));
     }
-    note_first_contents(world, Some(first));
+    record_initial_contents(world, Some(initial));
     Ok(())
 }
 
-/// Waits until each client has shown its form: it takes orders, prints an operation, or does neither for a while.
-fn wait_for_first_lines(world: &mut World<'_>) -> Result<(), Stop> {
-    let limits = &world.system().limits;
-    let mut quiet_ns = world.after(Nanos(FIRST_OPERATION.0.min(limits.time.0 / 4)));
-    let until_ns = world.after(limits.recovery);
+/// Returns how long the trial waits for the first operations of a client program that chooses its own: a second, but at
+/// most a quarter of the fault phase.
+fn first_operation_wait(world: &World<'_>) -> Nanos {
+    Nanos(FIRST_OPERATION_WAIT_MAX.0.min(world.system().limits.time.0 / 4))
+}
+
+/// Waits until it is clear how each client works: it asks for orders, prints an operation of its own, exits, or does
+/// none of these for a while, which suggests a program that only does its own checks.
+fn wait_until_client_forms_are_known(world: &mut World<'_>) -> Result<(), Stop> {
+    let uses_shell_commands = world.system().client.command.is_none();
+    let mut operation_deadline_ns = world.after(first_operation_wait(world));
+    let orders_deadline_ns = world.after(world.system().limits.recovery);
     loop {
         if world.have_clients_talked() {
-            quiet_ns = quiet_ns.min(world.after(AFTER_TALK));
+            operation_deadline_ns = operation_deadline_ns.min(world.after(WAIT_AFTER_CONTACT_MAX));
         }
         let now_ns = world.now_ns();
-        // A program that has imported the module may wait for the system before it calls `run`.
-        let is_silent = |takes_orders| now_ns >= if takes_orders { until_ns } else { quiet_ns };
-        let has_commands = world.system().client.command.is_none();
-        let has_form = |client: usize| {
-            let known = world.clients().get(client_id(client));
-            known.is_idle() || keys(world).has_operations(client) || is_silent(known.has_imported() || has_commands)
+        let is_form_known = |client: usize| {
+            let process = world.clients().get(client_id(client));
+            // A program that imported the Python module may wait for the system before it calls `reenact.run`.
+            let will_take_orders = process.has_imported() || uses_shell_commands;
+            let deadline_ns = if will_take_orders { orders_deadline_ns } else { operation_deadline_ns };
+            process.is_idle() || key_clients(world).has_operations(client) || now_ns >= deadline_ns
         };
-        if keys(world).all().all(has_form) {
+        if key_clients(world).indices().all(is_form_known) {
             return Ok(());
         }
         world.pause(LOOK)?;
     }
 }
 
-/// Lets a client that takes orders make each of its operations.
-fn try_orders(world: &mut World<'_>, client: usize) -> Result<(), Stop> {
-    let has = |world: &World<'_>, kind| keys(world).has(client, kind);
-    if keys(world).kinds(client).is_some_and(<[Kind]>::is_empty) {
+/// Orders a client to perform each kind of operation that it supports, and checks that `read` and `dump` print values
+/// in the expected format. Stops the run without a verdict if any of that fails.
+fn try_each_operation(world: &mut World<'_>, client: usize) -> Result<(), Stop> {
+    let supports = |world: &World<'_>, kind| key_clients(world).supports(client, kind);
+    if key_clients(world).supported_kinds(client).is_some_and(<[Kind]>::is_empty) {
         return fail("client-works", "`reenact.run` has no function; give it `write` and `read`");
     }
-    demand_final_read(world, has(world, Kind::Write))?;
-    if has(world, Kind::Cas) {
+    let can_write = supports(world, Kind::Write);
+    require_way_to_read(world, can_write)?;
+
+    if supports(world, Kind::Cas) {
         try_cas(world, client)?;
     }
-    if has(world, Kind::Remove) {
-        if has(world, Kind::Write) {
-            try_once(world, client, Kind::Write, &key(0))?;
+    if supports(world, Kind::Remove) {
+        if can_write {
+            require_success(world, client, Kind::Write, &key_name(0))?;
         }
-        try_once(world, client, Kind::Remove, &key(0))?;
+        require_success(world, client, Kind::Remove, &key_name(0))?;
     }
-    // This write stays, so that even a fault at the very beginning has something to lose.
-    let key = if client == 0 { keys_mut(world).bursts().unused_key() } else { None }.unwrap_or_else(|| key(0));
-    let written = if has(world, Kind::Write) { Some(try_once(world, client, Kind::Write, &key)?) } else { None };
-    if has(world, Kind::Read) {
-        keys_mut(world).record(client, false);
-        let found = plain(&try_once(world, client, Kind::Read, &key)?);
-        keys_mut(world).record(client, true);
-        if let Some(written) = written.as_ref().filter(|written| found.contains(*written) && found != **written) {
-            let found = shown(&quoted(&found));
-            let written = quoted(written);
-            return fail(
-                "client-works",
-                format!("`read` gives {found} for the value {written}; it must give the value alone"),
-            );
-        }
+
+    // The first client's write is never overwritten, so that even a fault at the very start has something to lose.
+    let write_once_key = if client == 0 { key_clients_mut(world).generator().take_write_once_key() } else { None };
+    let key = write_once_key.unwrap_or_else(|| key_name(0));
+    let written = if can_write { Some(require_success(world, client, Kind::Write, &key)?) } else { None };
+    if supports(world, Kind::Read) {
+        try_read(world, client, &key, written.as_deref())?;
     }
-    written.filter(|_| client == 0).map_or(Ok(()), |value| try_dump(world, &key, &value))
+    if client == 0
+        && let Some(value) = written
+    {
+        try_dump(world, &key, &value)?;
+    }
+    Ok(())
 }
 
-/// Repeats an operation until it succeeds on one of the machines. Returns its result.
-fn try_once(world: &mut World<'_>, client: usize, kind: Kind, key: &str) -> Result<String, Stop> {
-    let reply = world.persist(|world, _| request_of_any(world, client, kind, key))?;
-    reply.or_else(|why| {
-        fail("client-works", format!("no {} succeeded, although no fault occurred: {why}", kind.as_str()))
+/// Retries an operation on `key` until it succeeds on some node, and returns the value that was read or written. Stops
+/// the run without a verdict if it still fails after the recovery time.
+fn require_success(world: &mut World<'_>, client: usize, kind: Kind, key: &str) -> Result<String, Stop> {
+    let reply = world.persist(|world, _| request_on_any_node(world, client, kind, key))?;
+    reply.or_else(|error| {
+        fail("client-works", format!("no {} succeeded, although no fault occurred: {error}", kind.as_str()))
     })
 }
 
-/// Makes sure that a `cas` with the right old value succeeds. A `cas` that never stores its value would otherwise pass
-/// for one that always finds another value.
+/// Checks that a client can read `key`, and that it does not surround the `written` value with other text. The read is
+/// not added to the history, so that such text does not count as a violation.
+fn try_read(world: &mut World<'_>, client: usize, key: &str, written: Option<&str>) -> Result<(), Stop> {
+    key_clients_mut(world).set_recorded(client, false);
+    let found = plain(&require_success(world, client, Kind::Read, key)?);
+    key_clients_mut(world).set_recorded(client, true);
+
+    if let Some(written) = written
+        && found.contains(written)
+        && found != written
+    {
+        let found = shown(&quoted(&found));
+        let written = quoted(written);
+        let message = format!("`read` gives {found} for the value {written}; it must give the value alone");
+        return fail("client-works", message);
+    }
+    Ok(())
+}
+
+/// Checks that a `cas` that expects the current value succeeds on some node. Otherwise, a `cas` that never stores
+/// anything would look like one that always finds a different value.
 fn try_cas(world: &mut World<'_>, client: usize) -> Result<(), Stop> {
-    if !keys(world).has(client, Kind::Write) {
+    if !key_clients(world).supports(client, Kind::Write) {
         return fail("client-works", "the client has `cas`, but no `write` that gives a key its first value");
     }
+    let key = key_name(0);
     let mut last_error = None;
     for node in world.machines().holders() {
-        let old = Some(try_once(world, client, Kind::Write, &key(0))?);
-        let value = Some(keys_mut(world).bursts().value(client));
-        match request_one(world, client_id(client), What::Key { kind: Kind::Cas, key: key(0), value, old }, node)? {
-            Ok(_) => return Ok(()),
+        let current = require_success(world, client, Kind::Write, &key)?;
+        match request_cas(world, client, &key, Some(current), node)? {
+            Ok(()) => return Ok(()),
             Err(error) => last_error = Some(error),
         }
     }
@@ -195,19 +249,24 @@ fn try_cas(world: &mut World<'_>, client: usize) -> Result<(), Stop> {
     fail("client-works", format!("no cas succeeded, although it expected the last value: {error}"))
 }
 
-/// Checks that `dump` prints a new key in a form that the run understands, and nothing that changes with it.
+/// After a write of `value` to `key`, checks that the user's `dump` command prints that entry in a format that the run
+/// can parse, and prints no unknown key along with it. Does nothing if there is no `dump`, or if it fails.
 fn try_dump(world: &mut World<'_>, key: &str, value: &str) -> Result<(), Stop> {
     if world.system().client.dump.is_none() {
         return Ok(());
     }
-    let Ok(output) = dump(world, world.machines().holders()[0])? else { return Ok(()) };
-    let found = parse_dump(world, &output)?;
-    let is_wrong = world.recorder().with_state(|ledger| {
-        let known = ledger.keys();
-        found.keys().any(|key| !known.contains(&key[..]))
+    let Ok(output) = run_dump(world, world.machines().holders()[0])? else { return Ok(()) };
+    let dumped = parse_dump(world, &output)?;
+
+    let has_unknown_key = world.recorder().with_state(|ledger| {
+        let known_keys = ledger.keys();
+        dumped.keys().any(|key| !known_keys.contains(key.as_str()))
     });
-    let has_key_alone = output.lines().any(|line| line.trim() == key);
-    if has_key_alone || output.contains(value) && (is_wrong || found.get(key).is_none_or(|found| found != value)) {
+    let has_key_without_value = output.lines().any(|line| line.trim() == key);
+    let has_entry = dumped.get(key).is_some_and(|dumped_value| dumped_value == value);
+    // If the value is missing from the output, the replica may just be lagging.
+    let is_misparsed = output.contains(value) && (has_unknown_key || !has_entry);
+    if has_key_without_value || is_misparsed {
         let remedy =
             r#"it must print only lines `KEY VALUE`, or `{"key": …, "value": …}`, with the keys as `write` got them"#;
         let key = quoted(key);
@@ -215,73 +274,106 @@ fn try_dump(world: &mut World<'_>, key: &str, value: &str) -> Result<(), Stop> {
         let output = shown(&quoted(output.trim()));
         return fail("client-works", format!("after a write of {value} to {key}, `dump` prints {output}; {remedy}"));
     }
-    let is_whole = world.system().nodes[world.machines().holders()[0]].holds == Holds::All;
-    if is_whole && !found.contains_key(key) { demand_key_in_dump(world, key) } else { Ok(()) }
-}
 
-/// Ends the run if `dump` omits the key `lacking`, which was just written. A copy may lag, and a system may lose all
-/// writes. But a `dump` that goes on to lack the key, and shows a later write of another one, omits keys.
-fn demand_key_in_dump(world: &mut World<'_>, lacking: &str) -> Result<(), Stop> {
-    let node = world.machines().holders()[0];
-    let ask =
-        |world: &mut World<'_>| dump(world, node)?.map_or(Ok(Contents::new()), |output| parse_dump(world, &output));
-    if world.persist(|world, _| Ok(ask(world)?.get(lacking).map(drop).ok_or(())))?.is_ok() || lacking == key(0) {
-        return Ok(());
-    }
-    let value = try_once(world, 0, Kind::Write, &key(0))?;
-    match world
-        .persist(|world, _| Ok(Some(ask(world)?).filter(|found| found.get(&key(0)) == Some(&value)).ok_or(())))?
-    {
-        Ok(found) if !found.contains_key(lacking) => {
-            let shown = quoted(&key(0));
-            let lacking = quoted(lacking);
-            fail(
-                "client-works",
-                format!(
-                    "`dump` shows a write of {shown}, but never the earlier one of {lacking}, although no fault occurred; it must print every key"
-                ),
-            )
-        }
-        _ => Ok(()),
-    }
-}
-
-/// Waits until a program that chooses its own operations has had a success with each kind.
-fn try_program(world: &mut World<'_>) -> Result<(), Stop> {
-    let limits = &world.system().limits;
-    let has_ended = |world: &World<'_>| keys(world).are_idle(world.clients());
-    let until_ns = world.after(Nanos(FIRST_OPERATION.0.min(limits.time.0 / 4)));
-    let has = |world: &World<'_>, function| {
-        counts(world.clients()).any(|(known, counts)| known == function && counts.succeeded > 0)
-    };
-    world.go_on(until_ns, &|world| has_ended(world) || has(world, Function::Write) && has(world, Function::Read))?;
-    let until_ns = world.after(limits.recovery);
-    world.go_on(until_ns, &|world| has_ended(world) || never_worked(world).is_none())?;
-    if let Some(problem) = never_worked(world) {
-        return fail("client-works", format!("although no fault occurred, {problem}"));
-    }
-    let first = world.recorder().with_state(|ledger| ledger.keys().first().map(|key| (*key).to_owned()));
-    if let Some(key) = first.filter(|_| world.system().client.dump.is_none())
-        && let Some(reader) = answering(world, Kind::Read, false)?
-    {
-        try_once(world, reader, Kind::Read, &key)?;
+    let stores_all_keys = world.system().nodes[world.machines().holders()[0]].holds == Holds::All;
+    if stores_all_keys && !dumped.contains_key(key) {
+        check_dump_omits_no_keys(world, key)?;
     }
     Ok(())
 }
 
-/// Describes a kind of operation that has begun, but never worked.
-pub fn never_worked(world: &World<'_>) -> Option<String> {
-    let has_worked = |function, counts: &Counts| counts.succeeded > 0 || function == Function::Cas && counts.failed > 0;
-    let (function, counts) = counts(world.clients()).find(|(function, counts)| !has_worked(*function, counts))?;
-    let words = counts.error.clone().or_else(|| keys(world).reason(world.clients()));
-    let words = words.map_or_else(|| "the client names no error".to_owned(), |words| shown(&words));
-    Some(format!("no {} succeeded: {words}", function.as_str()))
+/// Finds out why `missing_key`, which was just written, is not in the output of `dump`. Stops the run without a verdict
+/// if the command is to blame.
+///
+/// The replica may lag, or the system may lose all writes. But if the key stays missing while a later write to another
+/// key shows up, then `dump` omits keys.
+fn check_dump_omits_no_keys(world: &mut World<'_>, missing_key: &str) -> Result<(), Stop> {
+    let node = world.machines().holders()[0];
+    let other_key = key_name(0);
+    let has_appeared = retry_dump_until(world, node, |dumped| dumped.contains_key(missing_key))?.is_some();
+    if has_appeared || missing_key == other_key {
+        return Ok(());
+    }
+
+    let other_value = require_success(world, 0, Kind::Write, &other_key)?;
+    let dumped = retry_dump_until(world, node, |dumped| dumped.get(&other_key) == Some(&other_value))?;
+    if dumped.is_some_and(|dumped| !dumped.contains_key(missing_key)) {
+        let later = quoted(&other_key);
+        let earlier = quoted(missing_key);
+        let message = format!(
+            "`dump` shows a write of {later}, but never the earlier one of {earlier}, although no fault occurred; it \
+             must print every key"
+        );
+        return fail("client-works", message);
+    }
+    Ok(())
 }
 
-/// Ends the run if the client writes, but no command can read at the end. Those writes would never be checked.
-pub fn demand_final_read(world: &World<'_>, has_writes: bool) -> Result<(), Stop> {
-    let file = &world.system().client;
-    if has_writes && file.dump.is_none() && file.read.is_none() && !keys(world).can(Kind::Read) {
+/// Runs `dump` for `node` until its contents satisfy `is_wanted`, and returns them. Returns `None` if that does not
+/// happen within the recovery time. A failed dump counts as an empty one.
+fn retry_dump_until(
+    world: &mut World<'_>,
+    node: usize,
+    is_wanted: impl Fn(&Contents) -> bool,
+) -> Result<Option<Contents>, Stop> {
+    let result = world.persist(|world, _| {
+        let dumped = match run_dump(world, node)? {
+            Ok(output) => parse_dump(world, &output)?,
+            Err(_) => Contents::new(),
+        };
+        Ok(if is_wanted(&dumped) { Ok(dumped) } else { Err(()) })
+    })?;
+    Ok(result.ok())
+}
+
+/// The trial of a client program that chooses its own operations: waits until each kind of operation that it attempts
+/// has worked once. Without `dump`, it also tries the `read` that the final reads will use. Stops the run without a
+/// verdict if either fails.
+fn wait_for_self_driven_operations(world: &mut World<'_>) -> Result<(), Stop> {
+    let are_clients_done = |world: &World<'_>| key_clients(world).are_all_idle(world.clients());
+    let has_succeeded = |world: &World<'_>, wanted| {
+        operation_counts(world.clients()).any(|(function, counts)| function == wanted && counts.succeeded > 0)
+    };
+
+    // Give the program a short time to attempt both a write and a read.
+    let until_ns = world.after(first_operation_wait(world));
+    world.go_on(until_ns, &|world| {
+        are_clients_done(world) || (has_succeeded(world, Function::Write) && has_succeeded(world, Function::Read))
+    })?;
+
+    let until_ns = world.after(world.system().limits.recovery);
+    world.go_on(until_ns, &|world| are_clients_done(world) || describe_failing_operation(world).is_none())?;
+    if let Some(problem) = describe_failing_operation(world) {
+        return fail("client-works", format!("although no fault occurred, {problem}"));
+    }
+
+    let first_key = world.recorder().with_state(|ledger| ledger.keys().first().map(|key| (*key).to_owned()));
+    if let Some(key) = first_key
+        && world.system().client.dump.is_none()
+        && let Some(reader) = query_client(world, Kind::Read, false)?
+    {
+        require_success(world, reader, Kind::Read, &key)?;
+    }
+    Ok(())
+}
+
+/// Returns a message about the first kind of key operation that was attempted but never worked, with the client's
+/// error. A rejected `cas` counts as working.
+pub fn describe_failing_operation(world: &World<'_>) -> Option<String> {
+    let has_worked =
+        |function, counts: &Counts| counts.succeeded > 0 || (function == Function::Cas && counts.failed > 0);
+    let (function, counts) =
+        operation_counts(world.clients()).find(|(function, counts)| !has_worked(*function, counts))?;
+    let error = counts.error.clone().or_else(|| key_clients(world).first_log_tail(world.clients()));
+    let error = error.map_or_else(|| "the client names no error".to_owned(), |error| shown(&error));
+    Some(format!("no {} succeeded: {error}", function.as_str()))
+}
+
+/// Stops the run without a verdict if `has_writes` is true, but there is neither `read` nor `dump` for the final reads.
+/// Those writes would never be checked.
+pub fn require_way_to_read(world: &World<'_>, has_writes: bool) -> Result<(), Stop> {
+    let config = &world.system().client;
+    if has_writes && config.dump.is_none() && config.read.is_none() && !key_clients(world).any_supports(Kind::Read) {
         let remedy = "add `read` or `dump` to [client], or give `reenact.run` a function `read`";
         return fail("data-judged", format!("the client writes, but no key can be read at the end; {remedy}"));
     }

@@ -1,4 +1,8 @@
-//! Reads the invariants with `survives` until they are right, and reports the lines that stay wrong.
+//! Reads the output of a `survives` invariant until it is correct, and reports the lines that stay wrong.
+//!
+//! A *reading* runs the invariant's command once for each node. It is correct if each node's lines match one of the
+//! allowed states, and if the replicas agree where `equal-at-rest` requires that. An `invariant` parameter is an index
+//! into `operator.states`.
 
 use std::collections::BTreeSet;
 
@@ -9,12 +13,12 @@ use harness::{
 };
 
 use super::{
-    settler::{Activity, FIRST_PAUSE, Grade, Next, Observation, STILL, Settler},
-    state::{Answers, Copies, Expected},
-    survival, survival_mut,
+    reread::{Activity, Decision, FIRST_PAUSE, Grade, GradedReading, RereadPolicy, SETTLE_TIME},
+    state::{AllowedStates, NodeOutputs, ReplicaLines},
+    tracker, tracker_mut,
 };
 use crate::{
-    check::state::{Difference, Leeway, Lines, listing},
+    check::state::{Difference, Leeway, Lines, listing, other_groups},
     facts::{Change, Fact, excuse::Excused},
     run::{
         core::{CommandError, Core, Phase, Stop, Task, fail},
@@ -31,34 +35,38 @@ use crate::{
     },
 };
 
-/// The time that one answer may take. A state is far longer than the answer to another invariant.
-const ANSWER_MAX: Nanos = Nanos::secs(60);
+/// The time after which the command of a `survives` invariant is killed. It is longer than for other invariants,
+/// because a state is far larger than their output.
+const STATE_COMMAND_TIMEOUT: Nanos = Nanos::secs(60);
 
-/// A line may vanish this long before its deadline, because clocks drift.
-const EARLY: Nanos = Nanos::millis(100);
+/// A state line with an expiry time may disappear this much too early, because clocks drift.
+const EXPIRY_TOLERANCE: Nanos = Nanos::millis(100);
 
-/// The answers of all nodes to one invariant.
-pub struct Read {
-    pub answers: Answers,
-    pub copies: Copies,
-    /// The time at which the last answer came, in seconds of Unix.
-    now: f64,
+/// The result of running one `survives` invariant's command for every node.
+pub struct InvariantReading {
+    pub outputs: NodeOutputs,
+    pub replicas: ReplicaLines,
+    /// The latest Unix time, in seconds, that any node's clock could show when the last command ended. Lines that
+    /// expire by then may be missing.
+    unix_time: f64,
 }
 
-/// Wrong lines of a node, and the words for what they were compared with.
-struct Finding {
+/// The state lines in which one node differs from the allowed states, or from another replica.
+struct Mismatch {
     node: usize,
-    /// If the lines are those of all parts together, the node that had the first wrong one.
-    holder: Option<usize>,
-    against: String,
+    /// If the lines are the union of all shards, the shard that has or had the first wrong line.
+    shard: Option<usize>,
+    /// Names the other side of the comparison for the failure message, as in "the copy on db-1".
+    compared_with: String,
     differences: Vec<Difference>,
 }
 
-/// Reads each state before the first fault, to see whether its command works.
-pub fn try_out(world: &mut World<'_>) -> Result<(), Stop> {
+/// Reads and saves the state of each `survives` invariant before the first fault. If a command keeps failing, the setup
+/// is wrong, and the run stops without a verdict.
+pub fn read_initial_states(world: &mut World<'_>) -> Result<(), Stop> {
     for state in &world.system().operator.states {
-        match world.persist(|world, _| read(world, state))? {
-            Ok(read) => survival_mut(world).note_first(read.copies),
+        match world.persist(|world, _| read_once(world, state))? {
+            Ok(reading) => tracker_mut(world).push_initial_state(reading.replicas),
             Err(QueryError { node, error }) => {
                 let name = &state.invariant.name;
                 let machine = world.name(node);
@@ -70,288 +78,393 @@ pub fn try_out(world: &mut World<'_>) -> Result<(), Stop> {
     Ok(())
 }
 
-/// Reads the state at this position until it is right, or until the time is over. It is right if its copies agree where
-/// they must, and if it is as `expected`. Without `expected`, it must have come to rest.
-pub fn settle(world: &mut World<'_>, number: usize, expected: Option<&Expected>) -> Result<Read, Stop> {
-    let state = &world.system().operator.states[number];
-    let mut settler = Settler::new(world.system().limits.recovery);
-    let mut first_wrong_at = None;
+/// Reads a `survives` invariant until its lines are correct, or until the recovery time has passed without a fault.
+/// Returns the last reading, which may be wrong; [`check_reading`] reports that.
+///
+/// The lines must match `allowed`, and the replicas must agree if the invariant requires that. Without `allowed`, lines
+/// that a request in flight or a lagging replica could still change must instead stay the same for a while.
+pub fn read_until_settled(
+    world: &mut World<'_>,
+    invariant: usize,
+    allowed: Option<&AllowedStates>,
+) -> Result<InvariantReading, Stop> {
+    let state = &world.system().operator.states[invariant];
+    let mut policy = RereadPolicy::new(world.system().limits.recovery);
+    let mut wrong_since = None;
     loop {
-        await_calm(world)?;
-        let activity = Activity { disturbances: disturbances(world), events: events(world) };
-        settler.begin_reading(world.now_ns(), activity);
-        let pause = match read(world, state)? {
-            Err(failure) => match settler.after_silence(disturbances(world)) {
-                Some(pause) => pause,
-                None => return give_up(world, state, &failure).and_then(|()| settle(world, number, expected)),
-            },
-            Ok(read) => {
-                let lines = grade(world, number, &read, expected, &mut first_wrong_at);
-                let must_rest = expected.is_none() && may_move(world, state, &read);
-                let observation = Observation { copies: &read.copies, now: read.now, lines, must_rest };
-                match settler.next(disturbances(world), &observation) {
-                    Next::Wait(pause) => pause,
-                    Next::Right | Next::Wrong => return Ok(read),
-                    Next::NeverRests(changes) => return never_rests(state, &changes),
+        wait_until_undisturbed(world)?;
+        let activity = Activity { disturbances: disturbance_count(world), total: activity_count(world) };
+        policy.begin_reading(world.now_ns(), activity);
+
+        let pause = match read_once(world, state)? {
+            Ok(reading) => {
+                let grade = grade_reading(world, invariant, &reading, allowed, &mut wrong_since);
+                let must_settle = allowed.is_none() && may_still_change(world, state, &reading);
+                let graded =
+                    GradedReading { replicas: &reading.replicas, unix_time: reading.unix_time, grade, must_settle };
+                match policy.decide(disturbance_count(world), &graded) {
+                    Decision::ReadAgain(pause) => pause,
+                    Decision::Accept | Decision::TimedOut => return Ok(reading),
+                    Decision::NeverSettles(changes) => return fail_unstable_state(state, &changes),
                 }
             }
+            Err(failure) => match policy.pause_after_failure(disturbance_count(world)) {
+                Some(pause) => pause,
+                None => {
+                    handle_unreadable_node(world, state, &failure)?;
+                    // The node was damaged and has left the system, so start over with the others.
+                    return read_until_settled(world, invariant, allowed);
+                }
+            },
         };
         world.pause(pause)?;
     }
 }
 
-/// Says whether the lines of a reading are right. `first_wrong_at` is the time since which they have been wrong. If
-/// they are right only because deadlines have passed since then, the run notes that it could not check them.
-fn grade(
+/// Decides whether a reading of a state is correct, differs only in known ways, or is wrong.
+///
+/// `wrong_since` carries, from call to call, the Unix time since which the readings have been wrong. If a reading is
+/// only correct because the wrong lines expired in the meantime, the summary lists them as not checked.
+fn grade_reading(
     world: &mut World<'_>,
-    number: usize,
-    read: &Read,
-    expected: Option<&Expected>,
-    first_wrong_at: &mut Option<f64>,
+    invariant: usize,
+    reading: &InvariantReading,
+    allowed: Option<&AllowedStates>,
+    wrong_since: &mut Option<f64>,
 ) -> Grade {
-    let state = &world.system().operator.states[number];
-    let wrong = findings(world, number, (&read.copies, read.now), expected);
-    if !wrong.is_empty() {
-        first_wrong_at.get_or_insert(read.now);
-        return if are_known(world.core(), state, &wrong) { Grade::Known } else { Grade::Wrong };
+    let state = &world.system().operator.states[invariant];
+    let mismatches = find_mismatches(world, invariant, &reading.replicas, reading.unix_time, allowed);
+    if !mismatches.is_empty() {
+        wrong_since.get_or_insert(reading.unix_time);
+        return if may_all_be_known(world.core(), state, &mismatches) {
+            Grade::OnlyKnownDifferences
+        } else {
+            Grade::Wrong
+        };
     }
-    if first_wrong_at.take().is_some_and(|then| !findings(world, number, (&read.copies, then), expected).is_empty()) {
+
+    if let Some(earlier_time) = wrong_since.take()
+        && !find_mismatches(world, invariant, &reading.replicas, earlier_time, allowed).is_empty()
+    {
         world.gap(Gap::ExpiredLines.with(&[&state.invariant.name]));
     }
-    Grade::Right
+    Grade::Correct
 }
 
-/// Reports the wrong lines in the result of [`settle`]. The run goes on if all differences are known.
-pub fn judge(world: &mut World<'_>, number: usize, read: &Read, expected: Option<&Expected>) -> Result<(), Stop> {
-    let state = &world.system().operator.states[number];
+/// Reports a violation if a final reading from [`read_until_settled`] has wrong lines, and otherwise records what it
+/// tested. Differences that the system file lists in `known` do not stop the run, and their lines are ignored from then
+/// on.
+pub fn check_reading(
+    world: &mut World<'_>,
+    invariant: usize,
+    reading: &InvariantReading,
+    allowed: Option<&AllowedStates>,
+) -> Result<(), Stop> {
+    let state = &world.system().operator.states[invariant];
+    let has_same_fingerprint = |one: &Difference, other: &Difference| one.kind == other.kind && one.how == other.how;
+    // Ignoring some lines can uncover further differences, so compare again until none is left.
     loop {
-        let all = findings(world, number, (&read.copies, read.now), expected);
-        if all.is_empty() {
-            note_success(world, number, read, expected);
+        let mismatches = find_mismatches(world, invariant, &reading.replicas, reading.unix_time, allowed);
+        if mismatches.is_empty() {
+            record_passed_check(world, invariant, reading, allowed);
             return Ok(());
         }
-        for finding in &all {
-            for alike in finding.differences.chunk_by(|one, other| (&one.kind, one.how) == (&other.kind, other.how)) {
-                report(world, state, finding, alike)?;
-                let keys = alike.iter().map(|difference| difference.key.clone());
-                survival_mut(world).skip_keys(number, keys);
+        for mismatch in &mismatches {
+            for group in mismatch.differences.chunk_by(has_same_fingerprint) {
+                report_differences(world, state, mismatch, group)?;
+                tracker_mut(world).skip_keys(invariant, group.iter().map(|difference| difference.key.clone()));
             }
         }
     }
 }
 
-/// The number of faults, starts and admin tables so far.
-pub fn events(world: &World<'_>) -> u64 {
+/// The number of faults, admin tasks and program starts so far. While it stays the same, nothing has happened that a
+/// state would have to survive.
+pub fn activity_count(world: &World<'_>) -> u64 {
     let starts: u64 = world.machines().nodes().map(|node| u64::from(world.core().starts(node))).sum();
-    disturbances(world) + starts
+    disturbance_count(world) + starts
 }
 
-/// The number of faults and admin tables so far.
-fn disturbances(world: &World<'_>) -> u64 {
-    world.faults().count() + survival(world).admins()
+/// The number of faults that were injected and of admin tasks that were started so far.
+fn disturbance_count(world: &World<'_>) -> u64 {
+    world.faults().count() + tracker(world).admin_count()
 }
 
-/// Whether a node has the state before an operation in one invariant, and that after it in another one.
-pub fn is_mixed(world: &World<'_>, reads: &[Read], expected: &Expected) -> bool {
-    let wrong_nodes = |at: usize| -> BTreeSet<usize> {
-        let one = expected.only(at);
-        let mut all = Vec::new();
-        for (number, read) in reads.iter().enumerate() {
-            all.extend(findings(world, number, (&read.copies, read.now), Some(&one)));
+/// After a fault interrupted an operation, checks whether some node shows the state before it in one invariant, and the
+/// state after it in another. `readings` has one entry for each `survives` invariant.
+pub fn has_node_in_mixed_state(world: &World<'_>, readings: &[InvariantReading], allowed: &AllowedStates) -> bool {
+    if readings.len() < 2 || allowed.alternatives.len() < 2 {
+        return false;
+    }
+    let nodes_differing_from = |alternative: usize| {
+        let allowed = allowed.with_only_alternative(alternative);
+        let mut nodes = BTreeSet::new();
+        for (invariant, reading) in readings.iter().enumerate() {
+            let mismatches = find_mismatches(world, invariant, &reading.replicas, reading.unix_time, Some(&allowed));
+            nodes.extend(mismatches.iter().map(|mismatch| mismatch.node));
         }
-        all.iter().map(|finding| finding.node).collect()
+        nodes
     };
-    reads.len() > 1 && expected.allowed.len() > 1 && !wrong_nodes(0).is_disjoint(&wrong_nodes(1))
+    let not_in_old_state = nodes_differing_from(AllowedStates::BEFORE_OPERATION);
+    let not_in_new_state = nodes_differing_from(AllowedStates::AFTER_OPERATION);
+    !not_in_old_state.is_disjoint(&not_in_new_state)
 }
 
-fn is_part(core: &Core<'_>, node: usize) -> bool {
+/// Whether a node has `stores = "part"`, so that it stores only some of the data.
+fn is_shard(core: &Core<'_>, node: usize) -> bool {
     core.system.nodes[node].holds == Holds::Part
 }
 
-/// Returns the node under which the parts of a sharded system count as one copy. Lines may move among the parts. If
-/// all machines must give the same answer, the state is not sharded.
-fn union_of_parts(core: &Core<'_>, state: &State) -> Option<usize> {
-    core.machines.nodes().find(|node| is_part(core, *node)).filter(|_| !state.has_equal_copies())
+/// Returns the node under which the lines of all shards are merged into one replica, because a line may move between
+/// shards. Returns `None` if there are no shards, or if all machines must print the same lines for this invariant.
+fn merged_shards_node(core: &Core<'_>, state: &State) -> Option<usize> {
+    if state.has_equal_copies() { None } else { core.machines.nodes().find(|node| is_shard(core, *node)) }
 }
 
-/// Reads the answers to an invariant.
-pub fn parse(world: &mut World<'_>, state: &State, answers: &Answers) -> Copies {
-    let union = union_of_parts(world.core(), state);
-    let mut copies = Copies::new();
-    for (node, text) in answers {
-        let (lines, ignored) = Lines::parse(text, &state.ignore);
-        for kind in &ignored {
+/// Parses each node's output of a `survives` invariant into lines, and merges those of the shards. Lines that match
+/// `ignore` are dropped, and counted for the summary.
+pub fn parse_outputs(world: &mut World<'_>, state: &State, outputs: &NodeOutputs) -> ReplicaLines {
+    let merged_node = merged_shards_node(world.core(), state);
+    let mut replicas = ReplicaLines::new();
+    for (&node, output) in outputs {
+        let (lines, ignored_kinds) = Lines::parse(output, &state.ignore);
+        for kind in &ignored_kinds {
             world.count_excuse(Relaxed::IgnoredLines.with(&[&state.invariant.name, kind]));
         }
-        if text.contains(char::REPLACEMENT_CHARACTER) {
+        if output.contains(char::REPLACEMENT_CHARACTER) {
             world.gap(Gap::NoText.with(&[&state.invariant.name]));
         }
-        match union.filter(|_| is_part(world.core(), *node)) {
-            Some(key) => copies.entry(key).or_default().add_part(*node, lines),
-            None => drop(copies.insert(*node, lines)),
+        if let Some(merged_node) = merged_node
+            && is_shard(world.core(), node)
+        {
+            replicas.entry(merged_node).or_default().add_part(node, lines);
+        } else {
+            replicas.insert(node, lines);
         }
     }
-    // The other parts would seem to have lost the lines of one that does not answer.
-    if nodes_to_ask(world.machines(), &state.invariant)
-        .iter()
-        .any(|node| is_part(world.core(), *node) && !answers.contains_key(node))
-    {
-        copies.retain(|node, _| Some(*node) != union);
+
+    // If a shard did not respond, its lines would seem lost, so the shards cannot be compared.
+    let queried_nodes = nodes_to_ask(world.machines(), &state.invariant);
+    let lacks_shard = queried_nodes.iter().any(|node| is_shard(world.core(), *node) && !outputs.contains_key(node));
+    if lacks_shard && let Some(merged_node) = merged_node {
+        replicas.remove(&merged_node);
     }
-    copies
+    replicas
 }
 
-/// Waits until no fault lasts and no command runs. Programs that faults have stopped then run, and most of them listen.
-fn await_calm(world: &mut World<'_>) -> Result<(), Stop> {
-    let is_calm = |world: &World<'_>| {
-        let is_down = world.core().tasks().any(|(_, task)| matches!(task, Task::Start(_)));
-        let has_fault = world.phase() == Phase::Work && (world.faults().lasts() || is_down);
+/// Waits until no fault is active, no server is stopping or due to restart, and no admin command is running. It then
+/// gives the running servers up to a second to open their ports.
+fn wait_until_undisturbed(world: &mut World<'_>) -> Result<(), Stop> {
+    let is_undisturbed = |world: &World<'_>| {
+        let is_restart_pending = world.core().tasks().any(|(_, task)| matches!(task, Task::Start(_)));
+        let has_fault = world.phase() == Phase::Work && (world.faults().lasts() || is_restart_pending);
         !(has_fault || world.servers().is_any_stopping() || world.operator().has_commands())
     };
-    // A program in a crash loop always has a start to come.
-    world.go_on(u64::MAX, &|world| is_calm(world) || world.servers().crash_loop().is_some())?;
-    let until_ns = world.after(STILL);
+    // A program in a crash loop always has a restart pending.
+    world.go_on(u64::MAX, &|world| is_undisturbed(world) || world.servers().crash_loop().is_some())?;
+
+    let until_ns = world.after(SETTLE_TIME);
     let is_starting = |world: &mut World<'_>, node| world.servers().is_up(node) && world.is_listening(node).is_err();
-    while world.now_ns() < until_ns && world.machines().members().into_iter().any(|it| is_starting(world, it)) {
+    while world.now_ns() < until_ns && world.machines().members().into_iter().any(|node| is_starting(world, node)) {
         world.pause(FIRST_PAUSE)?;
     }
     Ok(())
 }
 
-/// Asks each node once. A damaged node need not answer.
-fn read(world: &mut World<'_>, state: &State) -> Result<Result<Read, QueryError<CommandError>>, Stop> {
-    let mut answers = Answers::new();
+/// Runs the command of a `survives` invariant once for each node, and stops at the first failure.
+///
+/// During the fault phase, a node whose files were damaged may fail, and is left out. Once the steps have begun, exit
+/// status 99 reports a violation.
+fn read_once(world: &mut World<'_>, state: &State) -> Result<Result<InvariantReading, QueryError<CommandError>>, Stop> {
+    let mut outputs = NodeOutputs::new();
     for node in nodes_to_ask(world.machines(), &state.invariant) {
-        let reply = match world.start_command(&state.invariant.command, node)? {
-            Ok(program) => match world.wait_for(program, ANSWER_MAX)? {
-                Err(why) if world.programs().status(program) == Some(OBJECTION) && world.phase() >= Phase::Work => {
-                    return world.fail_invariant(&state.invariant, node, &why);
+        let result = match world.start_command(&state.invariant.command, node)? {
+            Ok(program) => {
+                let result = world.wait_for(program, STATE_COMMAND_TIMEOUT)?;
+                if let Err(error) = &result
+                    && world.programs().status(program) == Some(OBJECTION)
+                    && world.phase() >= Phase::Work
+                {
+                    return world.fail_invariant(&state.invariant, node, error);
                 }
-                reply => reply,
-            },
-            Err(why) => Err(why),
+                result
+            }
+            Err(error) => Err(error),
         };
-        match reply {
-            Ok(text) => drop(answers.insert(node, text)),
+        match result {
+            Ok(output) => {
+                outputs.insert(node, output);
+            }
             Err(_) if world.core().is_excused(node, Excused::Silence) && world.phase() == Phase::Work => {}
             Err(error) => return Ok(Err(QueryError { node, error })),
         }
     }
-    let copies = parse(world, state, &answers);
-    Ok(Ok(Read { answers, copies, now: latest_clock(world) }))
+    let replicas = parse_outputs(world, state, &outputs);
+    Ok(Ok(InvariantReading { outputs, replicas, unix_time: latest_node_clock(world) }))
 }
 
-/// The time of Unix that no clock of a node has passed, in seconds.
-fn latest_clock(world: &mut World<'_>) -> f64 {
+/// Returns an upper bound for the clocks of all nodes, as a Unix time in seconds. It includes every forward jump and
+/// drift that a `clock` step has caused so far.
+fn latest_node_clock(world: &mut World<'_>) -> f64 {
     let now_ns = world.now_ns();
     let core = world.core();
-    let mut ahead_ns = EARLY.0 as f64;
+    let mut ahead_ns = EXPIRY_TOLERANCE.0 as f64;
     for (position, step) in core.plan.steps.iter().enumerate() {
-        if let (Action::Clock { by, drift, .. }, true) = (&step.action, core.has_had_effect(position)) {
-            ahead_ns += by.0.max(0) as f64 + now_ns as f64 * (*drift).max(0) as f64 / 1e6;
+        if let Action::Clock { by: jump, drift: drift_ppm, .. } = &step.action
+            && core.has_had_effect(position)
+        {
+            ahead_ns += jump.0.max(0) as f64 + now_ns as f64 * (*drift_ppm).max(0) as f64 / 1e6;
         }
     }
     (core.system.date_ns as f64 + now_ns as f64 + ahead_ns) / 1e9
 }
 
-/// Whether a request of a client may be under way, or a copy may lag without that being a difference.
-fn may_move(world: &World<'_>, state: &State, read: &Read) -> bool {
-    let agree = || read.copies.values().zip(read.copies.values().skip(1)).all(|(one, other)| one.has_lines_of(other));
-    let are_at_work = world.has_clients() && survival(world).holds_clients();
-    are_at_work || !state.has_equal_copies() && world.phase() == Phase::Work && !agree()
+/// Whether a state could still change after this reading: a paused client may have a request in flight, or the replicas
+/// differ during the fault phase, which this invariant allows, and one of them may be catching up.
+fn may_still_change(world: &World<'_>, state: &State, reading: &InvariantReading) -> bool {
+    if world.has_clients() && tracker(world).are_clients_paused() {
+        return true;
+    }
+    let mut neighbours = reading.replicas.values().zip(reading.replicas.values().skip(1));
+    !state.has_equal_copies() && world.phase() == Phase::Work && neighbours.any(|(one, next)| !one.has_lines_of(next))
 }
 
-fn never_rests<T>(state: &State, changes: &str) -> Result<T, Stop> {
+/// Stops the run without a verdict, because an invariant prints lines that keep changing while the clients are paused.
+/// `changes` is a diff of those lines.
+fn fail_unstable_state<T>(state: &State, changes: &str) -> Result<T, Stop> {
     let name = &state.invariant.name;
     let remedy = "leave such lines out, or name them in `ignore`";
     fail("invariant-works", format!("`{name}` keeps changing while the clients stand still; {remedy}:{changes}"))
 }
 
-/// Reports that a node gives no state, unless damage excuses that. A program that does not come back is the better
-/// explanation, so that check comes first.
-fn give_up(world: &mut World<'_>, state: &State, failure: &QueryError<CommandError>) -> Result<(), Stop> {
+/// Handles a node for which an invariant's command still fails after the recovery time. If a step damaged the node's
+/// files, removes it from the system and returns `Ok`. Otherwise reports a violation.
+fn handle_unreadable_node(
+    world: &mut World<'_>,
+    state: &State,
+    failure: &QueryError<CommandError>,
+) -> Result<(), Stop> {
     if lose_if_damaged(world, failure.node)? {
         return Ok(());
     }
+    // A server that does not come back is the better explanation, so check that first.
     await_programs(world)?;
     world.fail_invariant(&state.invariant, failure.node, &failure.error)
 }
 
-/// Compares each copy with what it must be, and then the copies with each other. Deadlines up to `now` have passed.
-fn findings(
+/// Compares each replica's lines with the `allowed` states, if there are any, and then the replicas with each other, if
+/// the invariant requires them to agree. Lines that expire by `unix_time` may be missing.
+fn find_mismatches(
     world: &World<'_>,
-    number: usize,
-    (copies, now): (&Copies, f64),
-    expected: Option<&Expected>,
-) -> Vec<Finding> {
-    let state = &world.system().operator.states[number];
-    let none = BTreeSet::new();
-    let leeway = Leeway { now, keys: survival(world).known_keys(number).unwrap_or(&none) };
-    let mut all = Vec::new();
-    for ((node, lines), expected) in copies.iter().filter_map(|copy| Some((copy, expected?))) {
-        let mut allowed = expected.of(number, *node, state.has_equal_copies()).unwrap_or_default();
-        let adapted = expected
-            .varying
-            .get(&(number, *node))
-            .zip(allowed.last())
-            .map(|(varying, last)| varying.adapt(last, lines));
-        if let Some((last, adapted)) = allowed.last_mut().zip(adapted.as_ref()) {
-            *last = adapted;
-        }
-        let mut differences = lines.differences(&allowed, leeway);
-        differences.iter_mut().filter(|_| expected.has_part).for_each(|it| it.how = Change::HalfDone);
-        let holder =
-            differences.first().and_then(|first| allowed.iter().chain([&lines]).find_map(|it| it.holder(first)));
-        all.push(Finding { node: *node, holder, against: expected.origin.clone(), differences });
-    }
-    let reference = survival(world).reference().and_then(|node| copies.get_key_value(&node));
-    if let Some((first, own)) = reference.or(copies.first_key_value()).filter(|_| state.has_equal_copies()) {
-        for (node, lines) in copies.iter().filter(|(node, _)| *node != first) {
-            let against = format!("the copy on {}", world.name(*first));
-            all.push(Finding { node: *node, holder: None, against, differences: lines.differences(&[own], leeway) });
+    invariant: usize,
+    replicas: &ReplicaLines,
+    unix_time: f64,
+    allowed: Option<&AllowedStates>,
+) -> Vec<Mismatch> {
+    let must_replicas_agree = world.system().operator.states[invariant].has_equal_copies();
+    let no_keys = BTreeSet::new();
+    let leeway = Leeway { now: unix_time, keys: tracker(world).skipped_keys(invariant).unwrap_or(&no_keys) };
+
+    let mut mismatches = Vec::new();
+    if let Some(allowed) = allowed {
+        for (&node, lines) in replicas {
+            mismatches.push(compare_with_allowed(allowed, invariant, node, lines, must_replicas_agree, leeway));
         }
     }
-    all.retain(|finding| !finding.differences.is_empty());
-    all
+
+    let reference = tracker(world).reference_node().and_then(|node| replicas.get_key_value(&node));
+    if must_replicas_agree && let Some((&reference_node, reference_lines)) = reference.or(replicas.first_key_value()) {
+        for (&node, lines) in replicas.iter().filter(|(node, _)| **node != reference_node) {
+            let compared_with = format!("the copy on {}", world.name(reference_node));
+            let differences = lines.differences(&[reference_lines], leeway);
+            mismatches.push(Mismatch { node, shard: None, compared_with, differences });
+        }
+    }
+
+    mismatches.retain(|mismatch| !mismatch.differences.is_empty());
+    mismatches
 }
 
-fn are_known(core: &Core<'_>, state: &State, findings: &[Finding]) -> bool {
-    let all = findings.iter().flat_map(|finding| &finding.differences);
-    let fingerprints: BTreeSet<String> = all.map(|it| it.fingerprint(&state.invariant.name)).collect();
+/// Compares the `lines` that one node printed for an invariant with the states that it may be in. The result has no
+/// differences if they match one of those, or if nothing is known about the node.
+fn compare_with_allowed(
+    allowed: &AllowedStates,
+    invariant: usize,
+    node: usize,
+    lines: &Lines,
+    must_replicas_agree: bool,
+    leeway: Leeway<'_>,
+) -> Mismatch {
+    // If the state after an interrupted operation has random words, accept the values that this node has for them.
+    let adapted;
+    let mut alternatives = allowed.lines_for_node(invariant, node, must_replicas_agree).unwrap_or_default();
+    if let Some(varying) = allowed.varying_words.get(&(invariant, node))
+        && let Some(after_operation) = alternatives.last_mut()
+    {
+        adapted = varying.adapt(after_operation, lines);
+        *after_operation = &adapted;
+    }
+
+    let mut differences = lines.differences(&alternatives, leeway);
+    if allowed.is_partly_applied {
+        for difference in &mut differences {
+            difference.how = Change::HalfDone;
+        }
+    }
+    let shard = differences
+        .first()
+        .and_then(|first| alternatives.iter().chain([&lines]).find_map(|candidate| candidate.holder(first)));
+    Mismatch { node, shard, compared_with: allowed.description.clone(), differences }
+}
+
+/// Whether the system file has a `known` entry that may accept each of these differences in an invariant's lines.
+fn may_all_be_known(core: &Core<'_>, state: &State, mismatches: &[Mismatch]) -> bool {
+    let differences = mismatches.iter().flat_map(|mismatch| &mismatch.differences);
+    let fingerprints: BTreeSet<String> =
+        differences.map(|difference| difference.fingerprint(&state.invariant.name)).collect();
     fingerprints.iter().all(|fingerprint| may_accept(&core.system.known, fingerprint))
 }
 
-/// Ends the run with differences that have one fingerprint, unless that is known. Only the whole run shows whether an
-/// entry with a cause matches, so such a difference waits for the end.
-fn report(world: &mut World<'_>, state: &State, finding: &Finding, alike: &[Difference]) -> Result<(), Stop> {
-    let (name, Difference { kind, how, .. }) = (&state.invariant.name, &alike[0]);
-    let fingerprint = alike[0].fingerprint(name);
-    let known = &world.system().known;
-    let node = finding.holder.unwrap_or(finding.node);
-    let machine = match finding.holder {
+/// Reports a `group` of wrong state lines that share one fingerprint as a violation, and stops the run.
+///
+/// The run continues if the system file lists the fingerprint in `known`. If that entry also names a cause, only the
+/// whole run shows whether it matches, so the report is postponed to the end.
+fn report_differences(
+    world: &mut World<'_>,
+    state: &State,
+    mismatch: &Mismatch,
+    group: &[Difference],
+) -> Result<(), Stop> {
+    let name = &state.invariant.name;
+    let first = &group[0];
+    let node = mismatch.shard.unwrap_or(mismatch.node);
+    let machine = match mismatch.shard {
         Some(_) => format!("all parts together, first on {},", world.name(node)),
         None => world.name(node),
     };
-    let against = &finding.against;
-    let detail = match how {
-        Change::HalfDone => format!("`{name}` of {machine} has only a part of an operation; compared with {against}"),
-        _ => format!("`{name}` of {machine} differs from {against}"),
+    let compared_with = &mismatch.compared_with;
+    let summary = match first.how {
+        Change::HalfDone => {
+            format!("`{name}` of {machine} has only a part of an operation; compared with {compared_with}")
+        }
+        _ => format!("`{name}` of {machine} differs from {compared_with}"),
     };
-    let lines = listing(alike);
-    let detail = format!("{detail}:{lines}");
-    let others = crate::check::state::other_groups(&finding.differences, &alike[0]);
+    let lines = listing(group);
     let fact = Fact::StateDiffers {
         name: Text::from(&name[..]),
-        kind: Text::from(&kind[..]),
-        how: *how,
-        detail,
+        kind: Text::from(&first.kind[..]),
+        how: first.how,
+        detail: format!("{summary}:{lines}"),
         lines,
-        others,
+        others: other_groups(&mismatch.differences, first),
     };
+
+    let fingerprint = first.fingerprint(name);
+    let known = &world.system().known;
     if always_accepts(known, &fingerprint) {
-        survival_mut(world).note_known(fingerprint);
+        tracker_mut(world).record_tolerated(fingerprint);
     } else if may_accept(known, &fingerprint) {
-        survival_mut(world).defer(fingerprint, node, fact);
+        tracker_mut(world).defer_difference(fingerprint, node, fact);
     } else {
         world.fact(node, fact);
         return Err(Stop::Violated);
@@ -359,28 +472,47 @@ fn report(world: &mut World<'_>, state: &State, finding: &Finding, alike: &[Diff
     Ok(())
 }
 
-/// Records the comparisons that have succeeded. One of empty states meets no obligation.
-fn note_success(world: &mut World<'_>, number: usize, read: &Read, expected: Option<&Expected>) {
-    let state = &world.system().operator.states[number];
+/// Records what a correct reading of a state has tested, for the summary and for later regression checks.
+///
+/// It only counts as a test of `survives` if a fault, an admin task or a restart happened since the allowed states were
+/// read. An empty state does not count as a test of any property.
+fn record_passed_check(
+    world: &mut World<'_>,
+    invariant: usize,
+    reading: &InvariantReading,
+    allowed: Option<&AllowedStates>,
+) {
+    let state = &world.system().operator.states[invariant];
     let name = &state.invariant.name;
-    let has_copies = state.has_equal_copies() && read.copies.len() > 1;
-    let is_tested = expected.is_some_and(|expected| expected.events != Some(events(world)));
-    survival_mut(world).note_reading(number, &read.copies);
-    for (node, lines) in &read.copies {
-        let is_known = expected.map(|expected| expected.of(number, *node, state.has_equal_copies()).is_some());
-        if is_known == Some(false) {
+    let were_replicas_compared = state.has_equal_copies() && reading.replicas.len() > 1;
+    let was_disturbed = allowed.is_some_and(|allowed| allowed.activity_count != Some(activity_count(world)));
+    tracker_mut(world).record_whether_empty(invariant, &reading.replicas);
+
+    for (&node, lines) in &reading.replicas {
+        let alternatives =
+            allowed.and_then(|allowed| allowed.lines_for_node(invariant, node, state.has_equal_copies()));
+        if allowed.is_some() && alternatives.is_none() {
             world.gap(Gap::StateOfNewDisk.with(&[name]));
         }
-        let met = [(Property::Survives, is_tested && is_known == Some(true)), (Property::EqualAtRest, has_copies)];
-        for (property, _) in met.into_iter().filter(|(_, is_met)| *is_met && lines.has_any_after(read.now)) {
-            world.witness().meet(Sort::Invariant.of(name, property.as_str()));
+
+        let has_lines = lines.has_any_after(reading.unix_time);
+        if was_disturbed && let Some(alternatives) = &alternatives {
+            if has_lines {
+                world.witness().meet(Sort::Invariant.of(name, Property::Survives.as_str()));
+            }
+            // After an interrupted operation, the comparison looked for the lines of both alternatives.
+            let kinds = alternatives.iter().flat_map(|lines| lines.kinds(reading.unix_time));
+            tracker_mut(world).record_compared_kinds(invariant, kinds);
         }
-        // After an interrupted operation, the lines of both allowed states were looked for.
-        let allowed = expected.filter(|_| is_tested).and_then(|it| it.of(number, *node, state.has_equal_copies()));
-        let compared = allowed.into_iter().flatten().chain(has_copies.then_some(lines));
-        survival_mut(world).note_compared(number, compared.flat_map(|lines| lines.kinds(read.now)));
-        if is_known == Some(true) || has_copies {
-            world.fact(*node, Fact::StateSurvived { name: Text::from(&name[..]), lines: lines.count() });
+        if were_replicas_compared {
+            if has_lines {
+                world.witness().meet(Sort::Invariant.of(name, Property::EqualAtRest.as_str()));
+            }
+            tracker_mut(world).record_compared_kinds(invariant, lines.kinds(reading.unix_time));
+        }
+
+        if alternatives.is_some() || were_replicas_compared {
+            world.fact(node, Fact::StateSurvived { name: Text::from(&name[..]), lines: lines.count() });
         }
     }
 }

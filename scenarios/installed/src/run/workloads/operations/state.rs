@@ -1,4 +1,7 @@
-//! The states that must survive, and the counts of the operations without a model.
+//! Tracks the states that the system must return, and what the `operations` workload has tested so far.
+//!
+//! A *state* is the set of lines that an invariant with `property = "survives"` prints. A system file can have several
+//! such invariants. An `invariant` parameter is an index into that list, `operator.states`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,254 +18,321 @@ use crate::{
     spec::{obligations::Sort, operations, operator::Admin, terms::Relaxed},
 };
 
-/// The answer of each node to one invariant, as it was printed.
-pub type Answers = BTreeMap<usize, String>;
+/// The unparsed output of one `survives` invariant's command, by node.
+pub type NodeOutputs = BTreeMap<usize, String>;
 
-/// The answers to each invariant with `survives`, by its position.
-pub type Reading = Vec<Answers>;
+// RENAME Reading -> StateOutputs
+/// The unparsed output of every `survives` invariant on every node, in the order of the invariants.
+pub type Reading = Vec<NodeOutputs>;
 
-/// The lines of each node for one invariant.
-pub type Copies = BTreeMap<usize, Lines>;
+/// The parsed state lines of one `survives` invariant, by node. The shards of a sharded system share one entry.
+pub type ReplicaLines = BTreeMap<usize, Lines>;
 
-/// The results of the operations of the steps `begin`, which only controls can show.
+/// The words in the result of an interrupted operation that differ from run to run, such as random ids and timestamps,
+/// by the indices of the invariant and the node.
+pub type VaryingWords = BTreeMap<(usize, usize), Varying>;
+
+// RENAME Foresight -> ExpectedState
+/// The state that the operation of each `begin` step produces if no fault interrupts it.
+///
+/// A `begin` step starts an operation so that a fault can hit it halfway, and the system must then show all of its
+/// effect or none. Reenact has no model of that effect, so it first learns it from a control run: the same plan, with
+/// the faults ending at that step. This type passes those results to a run, and also tells a control run what to do.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Foresight {
-    /// The states after the operation of each step, by its position, if no fault interrupts it.
+    // RENAME results -> after_operation
+    /// The invariants' output after the uninterrupted operation, by the position of its `begin` step in the plan.
     pub results: BTreeMap<usize, Reading>,
-    /// The same in controls with other random numbers and other times, if the run has failed without them.
+    // RENAME others -> after_reseeded_operation
+    /// The invariants' output after each `begin` step in a second control run, with another seed and a later start.
+    /// Words that differ between the two controls may have any value. Empty unless the run failed without this.
     pub others: BTreeMap<usize, Reading>,
-    /// Whether this run is such a control, whose operation begins later.
+    // RENAME is_late -> delays_operation
+    /// Whether this run is a second control run, which starts its operation later so that timestamps differ.
     pub is_late: bool,
-    /// The position of the step whose result this run is to find. It then ends.
+    // RENAME wanted -> control_step
+    /// In a control run, the position of the `begin` step whose result it must find. The run stops after that step.
     pub wanted: Option<usize>,
 }
 
-/// The state of the workload.
+/// The state of the `operations` workload during a run: the lines that the `survives` invariants must print next, the
+/// known differences that the run tolerates, and evidence of what it has tested.
 #[derive(Default)]
-pub struct Survival {
-    /// The states that must survive, if they are known.
-    expected: Option<Expected>,
-    /// Whether the clients stand still for the sake of `expected`.
-    holds_clients: bool,
-    /// The node that has got the last operations. The other copies are compared with its own.
-    reference: Option<usize>,
-    /// For each invariant, the keys of the lines that have had a known difference. They count no longer.
-    known_keys: BTreeMap<usize, BTreeSet<String>>,
-    /// The fingerprints of the known differences that the run has passed over.
-    known: BTreeSet<String>,
-    /// The differences that are known only with some causes, and their nodes, by their fingerprints.
-    deferred: BTreeMap<String, (usize, Fact)>,
-    /// The states at the first start.
-    first: Vec<Copies>,
-    /// Whether a state has differed from the first one after operations.
-    has_changed: bool,
-    /// The number of operations that `apply` has carried out, and that of those with an unknown outcome.
-    applied: u64,
-    unknown: u64,
-    /// The last error of `apply` that no fault explains.
-    error: Option<String>,
-    foresight: Foresight,
-    /// The kinds of lines that were compared across a fault or among copies, each after the position of its invariant.
-    compared: BTreeSet<(usize, String)>,
-    /// The positions of the invariants that have ever printed a line.
-    with_lines: BTreeSet<usize>,
-    /// The number of admin tables that have begun.
-    admins: u64,
+pub struct StateTracker {
+    /// The states that the next comparison accepts. `None` while they are unknown, for example while clients run.
+    allowed: Option<AllowedStates>,
+    /// Whether this workload has paused the other workloads' clients, so that they cannot change the states.
+    are_clients_paused: bool,
+    /// The node that received the latest operations. The other replicas are compared with it.
+    reference_node: Option<usize>,
+    /// For each invariant, the keys (first two words) of lines that had a known difference. Comparisons skip them.
+    skipped_keys: BTreeMap<usize, BTreeSet<String>>,
+    /// The fingerprints of the differences that the run tolerated because the system file lists them in `known`.
+    tolerated_fingerprints: BTreeSet<String>,
+    /// Differences whose `known` entry accepts them only with a certain cause, by fingerprint, each with its node. The
+    /// cause is only clear at the end of the run, so they are reported then.
+    deferred_differences: BTreeMap<String, (usize, Fact)>,
+    /// The state of each invariant before the first fault and the first operation.
+    initial_states: Vec<ReplicaLines>,
+    /// Whether any state differed from the initial one after operations were applied.
+    has_state_changed: bool,
+    /// The number of operations that were passed to an `apply` command that succeeded.
+    applied_operations: u64,
+    /// The number of operations that were passed to an `apply` command that failed, so that their outcome is unknown.
+    unknown_operations: u64,
+    /// The latest reason why `apply` had no node to run for, or failed although no fault or restart came in between.
+    apply_error: Option<String>,
+    expected_state: Foresight,
+    /// The kinds of lines that were compared across a fault or between replicas, each with its invariant's index.
+    compared_kinds: BTreeSet<(usize, String)>,
+    /// The indices of the invariants that printed at least one line in a reading that passed its check.
+    invariants_with_lines: BTreeSet<usize>,
+    /// The number of admin commands and procedures that have started.
+    admin_count: u64,
 }
 
-/// The states that must survive.
-pub struct Expected {
-    /// The allowed states, each with the copies of all invariants. A crash in an operation allows those before it and
-    /// those after it, in this order.
-    pub allowed: Vec<Vec<Copies>>,
-    /// The words for these states in messages.
-    pub origin: String,
-    /// The number of faults, starts and admin tables before these states were read. `None` if they come from a
-    /// control, so that a comparison is always due.
-    pub events: Option<u64>,
-    /// The nodes that have lost their disks since.
-    pub emptied: BTreeSet<usize>,
-    /// Whether a part of an interrupted operation has shown, so that each difference is a missing part of it.
-    pub has_part: bool,
-    /// For each invariant and node, the words that may vary in the result of an interrupted operation.
-    pub varying: BTreeMap<(usize, usize), Varying>,
+/// The states that the system may be in at the next comparison, and how to compare with them.
+pub struct AllowedStates {
+    /// The alternatives, each with the lines of every invariant. There is usually one. After a fault interrupted an
+    /// operation, there are two: the state before the operation, and then the state after it.
+    pub alternatives: Vec<Vec<ReplicaLines>>,
+    /// Names these states in failure messages, as in "what it was at 22.373s".
+    pub description: String,
+    /// The number of faults, admin tasks and program starts when these states were read. If it is unchanged, there is
+    /// nothing to compare yet. `None` if the states come from a control run, so that a comparison is always due.
+    pub activity_count: Option<u64>,
+    /// The nodes whose disks were wiped since these states were read.
+    pub wiped_nodes: BTreeSet<usize>,
+    /// Whether part of an interrupted operation's effect was seen. Any difference is then reported as `half-done`.
+    pub is_partly_applied: bool,
+    pub varying_words: VaryingWords,
 }
 
-impl Survival {
-    pub fn new(foresight: Foresight) -> Self {
-        Self { foresight, ..Self::default() }
+impl StateTracker {
+    pub fn new(expected_state: Foresight) -> Self {
+        Self { expected_state, ..Self::default() }
     }
 
-    pub fn expected(&self) -> Option<&Expected> {
-        self.expected.as_ref()
+    /// The states that the next comparison accepts, or `None` if they are unknown.
+    pub fn allowed(&self) -> Option<&AllowedStates> {
+        self.allowed.as_ref()
     }
 
-    /// Replaces the states that must survive, and returns the earlier ones.
-    pub fn expect(&mut self, expected: Option<Expected>) -> Option<Expected> {
-        std::mem::replace(&mut self.expected, expected)
+    /// Sets the states that the next comparison accepts.
+    pub fn set_allowed(&mut self, allowed: AllowedStates) {
+        self.allowed = Some(allowed);
     }
 
-    pub fn holds_clients(&self) -> bool {
-        self.holds_clients
+    /// Removes and returns the states that the next comparison accepts. They are unknown until they are set again.
+    pub fn take_allowed(&mut self) -> Option<AllowedStates> {
+        self.allowed.take()
     }
 
-    /// Notes whether the clients stand still. Returns whether that is a change.
-    pub fn hold_clients(&mut self, stand: bool) -> bool {
-        std::mem::replace(&mut self.holds_clients, stand) != stand
+    /// Whether this workload has paused the other workloads' clients, so that they cannot change the states.
+    pub fn are_clients_paused(&self) -> bool {
+        self.are_clients_paused
     }
 
-    pub fn reference(&self) -> Option<usize> {
-        self.reference
+    pub fn set_clients_paused(&mut self, are_paused: bool) {
+        self.are_clients_paused = are_paused;
     }
 
-    pub fn note_target(&mut self, node: usize) {
-        self.reference = Some(node);
+    /// The node that received the latest operations, with which the other replicas are compared.
+    pub fn reference_node(&self) -> Option<usize> {
+        self.reference_node
     }
 
-    pub fn known_keys(&self, state: usize) -> Option<&BTreeSet<String>> {
-        self.known_keys.get(&state)
+    pub fn set_reference_node(&mut self, node: usize) {
+        self.reference_node = Some(node);
     }
 
-    /// Leaves these keys out of all further comparisons of the invariant at the position `state`.
-    pub fn skip_keys(&mut self, state: usize, keys: impl Iterator<Item = String>) {
-        self.known_keys.entry(state).or_default().extend(keys);
+    /// The keys (first two words) of an invariant's lines that comparisons ignore, because they had a known difference.
+    pub fn skipped_keys(&self, invariant: usize) -> Option<&BTreeSet<String>> {
+        self.skipped_keys.get(&invariant)
     }
 
-    pub fn note_known(&mut self, fingerprint: String) {
-        self.known.insert(fingerprint);
+    /// Excludes the lines with these keys (first two words) from all further comparisons of an invariant.
+    pub fn skip_keys(&mut self, invariant: usize, keys: impl Iterator<Item = String>) {
+        self.skipped_keys.entry(invariant).or_default().extend(keys);
     }
 
-    pub fn defer(&mut self, fingerprint: String, node: usize, difference: Fact) {
-        self.deferred.entry(fingerprint).or_insert((node, difference));
+    /// Records, for the summary, that the run continued after a difference that the system file lists in `known`.
+    pub fn record_tolerated(&mut self, fingerprint: String) {
+        self.tolerated_fingerprints.insert(fingerprint);
     }
 
-    /// A run has only one verdict. The seed picks it, so that no difference hides another one in all runs.
-    pub fn take_deferred(&mut self, seed: u64) -> Option<(usize, Fact)> {
-        let position = seed.checked_rem(self.deferred.len() as u64)?;
-        std::mem::take(&mut self.deferred).into_values().nth(position as usize)
+    /// Saves a difference to report at the end of the run, when it is clear whether its `known` entry applies. Only the
+    /// first difference with each fingerprint is kept.
+    pub fn defer_difference(&mut self, fingerprint: String, node: usize, difference: Fact) {
+        self.deferred_differences.entry(fingerprint).or_insert((node, difference));
     }
 
-    /// Adds the copies of the next invariant at the first start.
-    pub fn note_first(&mut self, copies: Copies) {
-        self.first.push(copies);
+    /// Takes one of the differences whose report was postponed to the end of the run, with its node, and drops the
+    /// others. A run has only one verdict, so the seed picks it. That way, no difference hides another in every run.
+    pub fn take_deferred_difference(&mut self, seed: u64) -> Option<(usize, Fact)> {
+        let index = seed.checked_rem(self.deferred_differences.len() as u64)?;
+        std::mem::take(&mut self.deferred_differences).into_values().nth(index as usize)
     }
 
-    /// Notes whether the expected states differ from the first ones, which shows that operations have an effect.
-    pub fn note_effect(&mut self, core: &mut Core<'_>) {
-        let last = self.expected.as_ref().and_then(|expected| expected.allowed.last());
-        if last.is_some_and(|states| !are_alike(states, &self.first)) {
-            self.has_changed = true;
+    /// Saves an invariant's lines from before the first fault. Call this once for each invariant, in order.
+    pub fn push_initial_state(&mut self, replicas: ReplicaLines) {
+        self.initial_states.push(replicas);
+    }
+
+    /// Checks whether the latest allowed state differs from the one before the first fault. If so, the applied
+    /// operations had an effect, which some run must show before the workload counts as tested.
+    pub fn check_operations_had_effect(&mut self, core: &mut Core<'_>) {
+        let latest = self.allowed.as_ref().and_then(|allowed| allowed.alternatives.last());
+        if latest.is_some_and(|states| !have_same_lines(states, &self.initial_states)) {
+            self.has_state_changed = true;
             core.witness.meet(Sort::Workload.named(operations::NAME));
         }
     }
 
-    /// Notes that lines of these kinds were compared for the invariant at the position `state`.
-    pub fn note_compared(&mut self, state: usize, kinds: impl Iterator<Item = String>) {
-        self.compared.extend(kinds.map(|kind| (state, kind)));
+    /// Whether any state differed from the one before the first fault after operations were applied.
+    pub fn has_state_changed(&self) -> bool {
+        self.has_state_changed
     }
 
-    pub fn compared(&self) -> &BTreeSet<(usize, String)> {
-        &self.compared
+    /// Records that an invariant's lines of these kinds (first words) were compared across a fault or between replicas.
+    pub fn record_compared_kinds(&mut self, invariant: usize, kinds: impl Iterator<Item = String>) {
+        self.compared_kinds.extend(kinds.map(|kind| (invariant, kind)));
     }
 
-    /// Notes the copies of the invariant at the position `state`.
-    pub fn note_reading(&mut self, state: usize, copies: &Copies) {
-        self.with_lines.extend(copies.values().any(|lines| lines.count() > 0).then_some(state));
+    /// The kinds (first words) of the lines that were compared, each with the index of its invariant.
+    pub fn compared_kinds(&self) -> &BTreeSet<(usize, String)> {
+        &self.compared_kinds
     }
 
-    pub fn has_had_lines(&self, state: usize) -> bool {
-        self.with_lines.contains(&state)
-    }
-
-    pub fn has_changed(&self) -> bool {
-        self.has_changed
-    }
-
-    /// Counts operations that `apply` has got.
-    pub fn count(&mut self, operations: u64, has_succeeded: bool) {
-        if has_succeeded {
-            self.applied += operations;
-        } else {
-            self.unknown += operations;
+    /// Remembers whether a reading of an invariant contained any line. An invariant that never prints one tests
+    /// nothing.
+    pub fn record_whether_empty(&mut self, invariant: usize, replicas: &ReplicaLines) {
+        if replicas.values().any(|lines| lines.count() > 0) {
+            self.invariants_with_lines.insert(invariant);
         }
     }
 
-    pub fn applied(&self) -> u64 {
-        self.applied
+    /// Whether an invariant printed at least one line in a reading that passed its check.
+    pub fn has_printed_lines(&self, invariant: usize) -> bool {
+        self.invariants_with_lines.contains(&invariant)
     }
 
-    pub fn note_error(&mut self, error: &impl Display) {
-        self.error = Some(error.to_string());
+    /// Counts the operations of one `apply` command: as applied if it succeeded, and otherwise as having an unknown
+    /// outcome.
+    pub fn count_operations(&mut self, operations: u64, has_succeeded: bool) {
+        if has_succeeded {
+            self.applied_operations += operations;
+        } else {
+            self.unknown_operations += operations;
+        }
     }
 
-    pub fn error(&self) -> Option<&str> {
-        self.error.as_deref()
+    /// The number of operations that were passed to an `apply` command that succeeded.
+    pub fn applied_operations(&self) -> u64 {
+        self.applied_operations
     }
 
-    pub fn foresight(&mut self) -> &mut Foresight {
-        &mut self.foresight
+    /// Saves the reason why `apply` failed, to show to the user if it never succeeds in this run.
+    pub fn set_apply_error(&mut self, error: &impl Display) {
+        self.apply_error = Some(error.to_string());
     }
 
-    /// Notes that an admin table begins.
-    pub fn note_admin(&mut self, core: &mut Core<'_>, admin: &Admin) {
-        self.admins += 1;
-        if admin.changes_state && self.expected.take().is_some() {
+    /// The latest reason why `apply` had no node to run for, or failed although no fault or restart came in between.
+    pub fn apply_error(&self) -> Option<&str> {
+        self.apply_error.as_deref()
+    }
+
+    /// The results that control runs found for the operations of the plan's `begin` steps.
+    pub fn expected_state(&mut self) -> &mut Foresight {
+        &mut self.expected_state
+    }
+
+    /// Counts the start of an admin command or procedure. If it has `changes-state = true`, the allowed states become
+    /// unknown, and the summary says that they were not compared.
+    pub fn record_admin_start(&mut self, core: &mut Core<'_>, admin: &Admin) {
+        self.admin_count += 1;
+        if admin.changes_state && self.allowed.is_some() {
+            self.allowed = None;
             core.relax(Relaxed::ChangedState.with(&[&admin.name]));
         }
     }
 
-    pub fn admins(&self) -> u64 {
-        self.admins
+    /// The number of admin commands and procedures that have started.
+    pub fn admin_count(&self) -> u64 {
+        self.admin_count
     }
 
-    /// Notes that a node has an empty disk.
-    pub fn note_empty_disk(&mut self, node: usize) {
-        if let Some(expected) = &mut self.expected {
-            expected.emptied.insert(node);
+    /// Records that a node's disk was wiped. It then no longer has to return its own earlier lines, but those that all
+    /// replicas had.
+    pub fn record_wiped_disk(&mut self, node: usize) {
+        if let Some(allowed) = &mut self.allowed {
+            allowed.wiped_nodes.insert(node);
         }
     }
 
-    /// Notes that a procedure may lose writes. The clients stand still, so a survivor or a backup has all of them.
-    pub fn allow_loss(&mut self, has_copy: bool) {
-        self.expected.take_if(|_| !has_copy);
+    /// Handles a procedure that may lose writes. The clients are paused, so a surviving replica or a backup contains
+    /// every write, and the state must still survive. Without either, it becomes unknown.
+    pub fn allow_loss(&mut self, has_replica_or_backup: bool) {
+        if !has_replica_or_backup {
+            self.allowed = None;
+        }
     }
 
-    /// The rows of this workload in the evidence of the run.
-    pub fn rows(&self) -> impl Iterator<Item = (Row, u64)> {
-        let counts = [(Ending::Succeeded, self.applied), (Ending::Unknown, self.unknown)];
-        let known = self.known.iter().map(|fingerprint| (Row::Known(fingerprint.clone()), 1));
-        counts.into_iter().map(|(ending, count)| (Row::Operations(ending), count)).chain(known)
-    }
-}
-
-impl Expected {
-    /// The same, with only the allowed states at this position.
-    pub fn only(&self, position: usize) -> Self {
-        let origin = self.origin.clone();
-        let emptied = self.emptied.clone();
-        Self { allowed: vec![self.allowed[position].clone()], origin, emptied, varying: self.varying.clone(), ..*self }
-    }
-
-    /// The allowed lines of a node for the invariant at this position. A node with a new disk must have what all copies
-    /// had. If those differed, nothing is known about it.
-    pub fn of(&self, state: usize, node: usize, are_equal: bool) -> Option<Vec<&Lines>> {
-        let own = |copies: &'_ Copies| copies.contains_key(&node) && !self.emptied.contains(&node);
-        let all = self.allowed.iter().map(|states| &states[state]);
-        all.map(|copies| {
-            let first = copies.values().next()?;
-            let is_own = own(copies);
-            let is_shared = || are_equal || copies.values().all(|other| other.has_lines_of(first));
-            if is_own { copies.get(&node) } else { is_shared().then_some(first) }
-        })
-        .collect()
+    /// Returns this workload's counts for the run's summary: its successful and unknown operations, and the known
+    /// failures that it tolerated.
+    pub fn evidence_rows(&self) -> Vec<(Row, u64)> {
+        let mut rows = vec![
+            (Row::Operations(Ending::Succeeded), self.applied_operations),
+            (Row::Operations(Ending::Unknown), self.unknown_operations),
+        ];
+        rows.extend(self.tolerated_fingerprints.iter().map(|fingerprint| (Row::Known(fingerprint.clone()), 1)));
+        rows
     }
 }
 
-/// Whether each node that both have has the same lines in them.
-pub fn are_alike(states: &[Copies], others: &[Copies]) -> bool {
-    let mut pairs = states
-        .iter()
-        .zip(others)
-        .flat_map(|(copies, others)| copies.iter().filter_map(|(node, lines)| Some((lines, others.get(node)?))));
-    pairs.all(|(lines, other)| lines.has_lines_of(other))
+impl AllowedStates {
+    /// The index in `alternatives` of the state before an interrupted operation.
+    pub const BEFORE_OPERATION: usize = 0;
+    /// The index in `alternatives` of the state after an interrupted operation.
+    pub const AFTER_OPERATION: usize = 1;
+
+    /// Returns a copy that allows only the alternative at `index`.
+    pub fn with_only_alternative(&self, index: usize) -> Self {
+        Self {
+            alternatives: vec![self.alternatives[index].clone()],
+            description: self.description.clone(),
+            activity_count: self.activity_count,
+            wiped_nodes: self.wiped_nodes.clone(),
+            is_partly_applied: self.is_partly_applied,
+            varying_words: self.varying_words.clone(),
+        }
+    }
+
+    /// Returns the lines that `node` may print for an invariant, one set for each alternative.
+    ///
+    /// A node that was not read before, or whose disk was wiped since, must have the lines that all replicas had. If
+    /// those differed although they were allowed to, nothing is known about the node, and the result is `None`.
+    pub fn lines_for_node(&self, invariant: usize, node: usize, must_replicas_agree: bool) -> Option<Vec<&Lines>> {
+        let mut allowed = Vec::new();
+        for states in &self.alternatives {
+            let replicas = &states[invariant];
+            let first = replicas.values().next()?;
+            match replicas.get(&node) {
+                Some(lines) if !self.wiped_nodes.contains(&node) => allowed.push(lines),
+                _ if must_replicas_agree || replicas.values().all(|lines| lines.has_lines_of(first)) => {
+                    allowed.push(first)
+                }
+                _ => return None,
+            }
+        }
+        Some(allowed)
+    }
+}
+
+/// Whether two readings of all invariants have the same lines on every node that appears in both. Expiry times are
+/// ignored.
+pub fn have_same_lines(states: &[ReplicaLines], other_states: &[ReplicaLines]) -> bool {
+    states.iter().zip(other_states).all(|(replicas, other_replicas)| {
+        replicas.iter().all(|(node, lines)| other_replicas.get(node).is_none_or(|other| lines.has_lines_of(other)))
+    })
 }

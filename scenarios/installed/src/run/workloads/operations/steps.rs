@@ -1,17 +1,18 @@
-//! The steps `read-state`, `compare-state`, `apply` and `begin`, and the last comparison of the states.
+//! Executes the plan steps `read-state`, `compare-state`, `apply` and `begin`, and compares the states once more after
+//! the faults.
 //!
-//! From a reading of the states until their comparison, the clients stand still. So nothing may change the states, and
-//! no model of the operations is needed.
+//! A *state* is the output of an invariant with `property = "survives"`. From the time the states are read until they
+//! are compared, the clients are paused. Nothing may then change the states, so no model of the operations is needed.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 use harness::plan::Nanos;
 use machine::cluster::ProgramId;
 
 use super::{
-    readings::{self, Read, events},
-    state::{Copies, Expected, Reading, Survival, are_alike},
-    survival, survival_mut,
+    readings::{self, InvariantReading, activity_count},
+    state::{AllowedStates, Reading, ReplicaLines, StateTracker, VaryingWords, have_same_lines},
+    tracker, tracker_mut,
 };
 use crate::{
     check::{evidence::Evidence::Against, state::Varying},
@@ -31,20 +32,24 @@ use crate::{
     },
 };
 
-/// The number of operations that the event of a step quotes.
-const QUOTED: usize = 3;
+/// The number of operations that the timeline quotes for an `apply` step.
+const QUOTED_OPERATIONS_MAX: usize = 3;
 
-/// A run proves nothing if so many operations have never changed a state. A few may well have no effect.
-const IDLE_MAX: u64 = 10;
+/// A run does not count as a pass if it applied at least this many operations and none changed a state. A few
+/// operations may well have no effect.
+const INEFFECTIVE_OPERATIONS_LIMIT: u64 = 10;
 
-/// A control has no faults for this time after its operation has begun.
-const CALM: Nanos = Nanos::secs(86_400);
+/// The time for which a control run suspends all faults once the operation of its `begin` step has started. It is meant
+/// to outlast the run.
+const CONTROL_FAULT_SUSPENSION: Nanos = Nanos::secs(86_400);
 
-/// The second control begins its operation this much later, so that times in seconds differ.
-const LATER: Nanos = Nanos::secs(2);
+/// The second control run for a `begin` step starts its operation this much later than the first, so that timestamps in
+/// whole seconds differ between them.
+const SECOND_CONTROL_DELAY: Nanos = Nanos::secs(2);
 
-/// Carries out the step at a position.
-pub fn carry_out(world: &mut World<'_>, position: usize) -> Result<(), Stop> {
+/// Executes the `read-state`, `compare-state`, `apply` or `begin` step at `position` in the plan. If the system was
+/// disturbed since the states were last read, they are compared first.
+pub fn execute_step(world: &mut World<'_>, position: usize) -> Result<(), Stop> {
     let action = &world.plan().steps[position].action;
     let unpausable = world.statuses().find_map(|status| status.unpausable);
     if let Some(programs) = unpausable {
@@ -52,282 +57,362 @@ pub fn carry_out(world: &mut World<'_>, position: usize) -> Result<(), Stop> {
         world.end_step(position, Err(NoEffect::ProgramsNotPausable { programs }));
         return Ok(());
     }
-    let was_expected = survival(world).expected().is_some();
-    if matches!(action, Action::CompareState {}) || is_due(world) {
-        compare(world)?;
+
+    let had_allowed_states = tracker(world).allowed().is_some();
+    if matches!(action, Action::CompareState {}) || is_comparison_due(world) {
+        compare_states(world)?;
     }
-    if matches!(action, Action::Begin { .. }) && survival(world).expected().is_none() {
-        read(world)?;
+    if matches!(action, Action::Begin { .. }) && tracker(world).allowed().is_none() {
+        capture_states(world)?;
     }
+
     begin_step(world, position);
     world.recorder().hide_step(position);
-    let done = match action {
-        Action::Apply { operations } => apply(world, position, &operations.0)?,
-        Action::Begin { operation } => return begin(world, position, operation),
-        Action::ReadState {} => read(world).map(Ok)?,
-        _ => release(world).map(|()| if was_expected { Ok(()) } else { Err(NoEffect::NoExpectedState) })?,
+    let outcome = match action {
+        Action::Apply { operations } => apply_operations(world, position, &operations.0)?,
+        Action::Begin { operation } => return apply_interruptible_operation(world, position, operation),
+        Action::ReadState {} => {
+            capture_states(world)?;
+            Ok(())
+        }
+        // This is `compare-state`, whose comparison happened above.
+        _ => {
+            resume_clients(world)?;
+            if had_allowed_states { Ok(()) } else { Err(NoEffect::NoExpectedState) }
+        }
     };
-    world.end_step(position, done.map(|()| None));
+    world.end_step(position, outcome.map(|()| None));
     Ok(())
 }
 
-/// Compares the states when all faults have ended, and lets the clients go on.
-pub fn end(world: &mut World<'_>) -> Result<(), Stop> {
-    if survival(world).expected().is_some() {
+/// Runs when the fault phase ends. If it is known which states the system must be in, waits for the servers and
+/// compares the states. Then resumes the clients.
+pub fn compare_after_faults(world: &mut World<'_>) -> Result<(), Stop> {
+    if tracker(world).allowed().is_some() {
         await_programs(world)?;
-        compare(world)?;
+        compare_states(world)?;
     }
-    release(world)
+    resume_clients(world)
 }
 
-/// Reads the states at rest, unless nothing has happened since their last comparison.
-pub fn look_at_rest(world: &mut World<'_>) -> Result<(), Stop> {
-    match survival(world).expected() {
-        Some(_) if is_due(world) => compare(world),
-        Some(_) => Ok(()),
-        None => read_all(world, None).map(drop),
+/// Checks the states once the clients have finished. If the earlier states are known, compares with them, unless
+/// nothing disturbed the system since the last comparison. Otherwise only checks that replicas agree where they must.
+pub fn check_at_rest(world: &mut World<'_>) -> Result<(), Stop> {
+    if tracker(world).allowed().is_none() {
+        read_and_check_states(world, None)?;
+    } else if is_comparison_due(world) {
+        compare_states(world)?;
     }
+    Ok(())
 }
 
-/// Compares the states once more, because a program may lose lines a while after its start. Then it reports a
-/// difference that has waited for the end of the run.
-pub fn look_last(world: &mut World<'_>) -> Result<(), Stop> {
+/// Compares the states a last time if any server restarted, because a program may lose data some time after it starts.
+/// Then reports one of the differences whose report was postponed to the end of the run, if there are any.
+pub fn check_at_end(world: &mut World<'_>) -> Result<(), Stop> {
     let has_restarted = world.machines().members().into_iter().any(|node| world.core().starts(node) > 1);
-    // A test may have changed the states since the last reading.
+    // The user's test may have changed the states since they were last read.
     if has_restarted && !world.statuses().any(|status| status.changes_data_at_rest) {
-        compare(world)?;
+        compare_states(world)?;
     }
+
     let seed = world.plan().seed;
-    let Some((node, fact)) = survival_mut(world).take_deferred(seed) else { return Ok(()) };
-    world.fact(node, fact);
+    let Some((node, difference)) = tracker_mut(world).take_deferred_difference(seed) else { return Ok(()) };
+    world.fact(node, difference);
     Err(Stop::Violated)
 }
 
-/// Ends a run whose operations have tested nothing.
-pub fn demand_proof(world: &mut World<'_>) -> Result<(), Stop> {
-    for (number, state) in world.system().operator.states.iter().enumerate() {
-        let was_compared = survival(world).compared().iter().any(|(own, _)| *own == number);
-        if survival(world).applied() > 0 && !survival(world).has_had_lines(number) && !was_compared {
+/// Stops the run without a pass if its operations tested nothing: `apply` never succeeded, or many operations never
+/// changed a state. Also flags each invariant that printed no line even after operations.
+pub fn check_sufficient(world: &mut World<'_>) -> Result<(), Stop> {
+    let applied = tracker(world).applied_operations();
+    for (invariant, state) in world.system().operator.states.iter().enumerate() {
+        let was_compared = tracker(world).compared_kinds().iter().any(|(compared, _)| *compared == invariant);
+        if applied > 0 && !tracker(world).has_printed_lines(invariant) && !was_compared {
             let obligation = Sort::Invariant.of(&state.invariant.name, Property::Survives.as_str());
             world.witness().show(obligation, Against(Why::NoLine.into()));
         }
     }
-    let survival = survival(world);
-    match survival.error() {
-        Some(why) if survival.applied() == 0 => fail("apply-works", format!("`apply` never succeeded: {why}")),
-        _ if survival.applied() >= IDLE_MAX && !survival.has_changed() => {
-            unarmed(format!("{} operations never changed a line of a state", survival.applied()))
-        }
-        _ => Ok(()),
+
+    if applied == 0
+        && let Some(error) = tracker(world).apply_error()
+    {
+        return fail("apply-works", format!("`apply` never succeeded: {error}"));
     }
+    if applied >= INEFFECTIVE_OPERATIONS_LIMIT && !tracker(world).has_state_changed() {
+        return unarmed(format!("{applied} operations never changed a line of a state"));
+    }
+    Ok(())
 }
 
-/// Whether something has happened since the states were read.
-fn is_due(world: &World<'_>) -> bool {
-    survival(world).expected().is_some_and(|expected| expected.events != Some(events(world)))
+/// Whether the allowed states are known, and either a fault, an admin task or a restart happened since they were read,
+/// or they come from a control run and were never compared.
+fn is_comparison_due(world: &World<'_>) -> bool {
+    tracker(world).allowed().is_some_and(|allowed| allowed.activity_count != Some(activity_count(world)))
 }
 
-fn hold(world: &mut World<'_>) -> Result<(), Stop> {
-    if world.has_clients() && survival_mut(world).hold_clients(true) {
+/// Pauses the clients of the other workloads, if there are any, so that they cannot change the states.
+fn pause_clients(world: &mut World<'_>) -> Result<(), Stop> {
+    if world.has_clients() && !tracker(world).are_clients_paused() {
+        tracker_mut(world).set_clients_paused(true);
         world.play(Stage::Interrupt)?;
         world.hold_clients(true);
     }
     Ok(())
 }
 
-fn note_effect(world: &mut World<'_>) {
-    let (survival, around) = world.lend::<Survival>();
-    survival.note_effect(around.core);
-}
-
-/// Lets the clients go on, so that the states are unknown from now on.
-fn release(world: &mut World<'_>) -> Result<(), Stop> {
-    if !survival_mut(world).hold_clients(false) {
+/// Resumes the clients if this workload paused them. They may then change the states, so the allowed states are
+/// forgotten.
+fn resume_clients(world: &mut World<'_>) -> Result<(), Stop> {
+    let tracker = tracker_mut(world);
+    if !tracker.are_clients_paused() {
         return Ok(());
     }
-    survival_mut(world).expect(None);
+    tracker.set_clients_paused(false);
+    tracker.take_allowed();
     world.hold_clients(false);
     world.play(Stage::Resume)
 }
 
-/// Reads and checks all states.
-fn read_all(world: &mut World<'_>, expected: Option<&Expected>) -> Result<Vec<Read>, Stop> {
-    let mut all = Vec::new();
-    for number in 0..world.system().operator.states.len() {
-        let read = readings::settle(world, number, expected)?;
-        readings::judge(world, number, &read, expected)?;
-        all.push(read);
-    }
-    Ok(all)
+/// Records whether the operations applied so far changed any state from what it was before the first fault.
+fn record_effect_of_operations(world: &mut World<'_>) {
+    let (tracker, context) = world.lend::<StateTracker>();
+    tracker.check_operations_had_effect(context.core);
 }
 
-/// Holds the clients, and reads the states that must survive from now on.
-fn read(world: &mut World<'_>) -> Result<(), Stop> {
-    hold(world)?;
-    let reads = read_all(world, None)?;
-    expect(world, reads.into_iter().map(|read| read.copies).collect());
+/// Reads each `survives` invariant until it settles, and reports a violation if it does not match `allowed`, or if
+/// replicas differ that must agree. Returns the final readings, in the order of the invariants.
+fn read_and_check_states(
+    world: &mut World<'_>,
+    allowed: Option<&AllowedStates>,
+) -> Result<Vec<InvariantReading>, Stop> {
+    let mut final_readings = Vec::new();
+    for invariant in 0..world.system().operator.states.len() {
+        let reading = readings::read_until_settled(world, invariant, allowed)?;
+        readings::check_reading(world, invariant, &reading, allowed)?;
+        final_readings.push(reading);
+    }
+    Ok(final_readings)
+}
+
+/// Pauses the clients, reads the current states, and makes them the ones that the system must keep.
+fn capture_states(world: &mut World<'_>) -> Result<(), Stop> {
+    pause_clients(world)?;
+    let current = read_and_check_states(world, None)?;
+    allow_only(world, current.into_iter().map(|reading| reading.replicas).collect());
     Ok(())
 }
 
-fn expect(world: &mut World<'_>, states: Vec<Copies>) {
-    let at = Nanos::millis((world.now_ns() - world.core().began_ns()) / 1_000_000);
-    let origin = format!("what it was at {at}");
-    let events = Some(events(world));
-    let expected = Expected {
-        allowed: vec![states],
-        origin,
-        events,
-        emptied: Default::default(),
-        has_part: false,
-        varying: BTreeMap::new(),
+/// Makes `states`, which were just read, the only ones that the next comparison accepts.
+fn allow_only(world: &mut World<'_>, states: Vec<ReplicaLines>) {
+    let read_at = Nanos::millis((world.now_ns() - world.core().began_ns()) / 1_000_000);
+    let allowed = AllowedStates {
+        alternatives: vec![states],
+        description: format!("what it was at {read_at}"),
+        activity_count: Some(activity_count(world)),
+        wiped_nodes: BTreeSet::new(),
+        is_partly_applied: false,
+        varying_words: VaryingWords::new(),
     };
-    survival_mut(world).expect(Some(expected));
+    tracker_mut(world).set_allowed(allowed);
 }
 
-/// Compares the states with the expected ones. Their deadlines may have moved, so the new ones take their place.
-fn compare(world: &mut World<'_>) -> Result<(), Stop> {
-    let Some(expected) = survival_mut(world).expect(None) else { return Ok(()) };
-    let mut reads = read_all(world, Some(&expected))?;
-    if readings::is_mixed(world, &reads, &expected) {
-        // The operation may have taken effect between two readings.
-        reads = read_all(world, Some(&Expected { has_part: true, ..expected.only(1) }))?;
+/// Reads the states, and reports a violation unless they match the allowed ones. Does nothing if those are unknown.
+///
+/// The new readings then become the allowed states, because the expiry times in their lines may have changed.
+fn compare_states(world: &mut World<'_>) -> Result<(), Stop> {
+    let Some(allowed) = tracker_mut(world).take_allowed() else { return Ok(()) };
+    let mut current = read_and_check_states(world, Some(&allowed))?;
+    if readings::has_node_in_mixed_state(world, &current, &allowed) {
+        // The interrupted operation may have taken effect between the readings of two invariants. In that case, all of
+        // them show its effect now.
+        let after_operation = allowed.with_only_alternative(AllowedStates::AFTER_OPERATION);
+        current = read_and_check_states(world, Some(&AllowedStates { is_partly_applied: true, ..after_operation }))?;
     }
-    let states: Vec<Copies> = reads.into_iter().map(|read| read.copies).collect();
-    if expected.allowed.len() > 1 && are_alike(&states, &expected.allowed[0]) {
-        // The interrupted operation may still take effect.
-        let events = Some(events(world));
-        survival_mut(world).expect(Some(Expected { events, ..expected }));
+
+    let states: Vec<ReplicaLines> = current.into_iter().map(|reading| reading.replicas).collect();
+    let was_interrupted = allowed.alternatives.len() > 1;
+    if was_interrupted && have_same_lines(&states, &allowed.alternatives[AllowedStates::BEFORE_OPERATION]) {
+        // The interrupted operation may still take effect, so both alternatives stay allowed.
+        let activity_count = Some(activity_count(world));
+        tracker_mut(world).set_allowed(AllowedStates { activity_count, ..allowed });
     } else {
-        expect(world, states);
+        allow_only(world, states);
     }
     Ok(())
 }
 
-fn table<'a>(world: &World<'a>) -> &'a Table {
+/// Returns the system file's `[workload.operations]` table. A plan with `apply` or `begin` steps always has one.
+fn operations_table<'a>(world: &World<'a>) -> &'a Table {
     world.system().operator.operations.as_ref().expect("the parser demands the table")
 }
 
-/// Applies operations, and reads the states after them.
-fn apply(world: &mut World<'_>, position: usize, operations: &[Line]) -> Result<Result<(), NoEffect>, Stop> {
-    let program = match start(world, position, operations)? {
+/// Executes an `apply` step: passes the operations to the user's `apply` command, and then reads the new states. If the
+/// command fails, the states are unknown until they are next read.
+fn apply_operations(world: &mut World<'_>, position: usize, operations: &[Line]) -> Result<Result<(), NoEffect>, Stop> {
+    let program = match start_apply_command(world, position, operations)? {
         Ok(program) => program,
-        Err(why) => return Ok(Err(why)),
+        Err(reason) => return Ok(Err(reason)),
     };
-    let before = events(world);
-    survival_mut(world).expect(None);
-    let reply = finish(world, program, operations.len(), &|_| false)?;
-    if reply.is_ok() {
-        read(world)?;
-        note_effect(world);
+    let activity_before = activity_count(world);
+    tracker_mut(world).take_allowed();
+    let outcome = wait_for_apply_command(world, program, operations.len(), &|_| false)?;
+
+    if outcome.is_ok() {
+        capture_states(world)?;
+        record_effect_of_operations(world);
     }
-    if reply.is_err() || events(world) != before {
+    // If a fault came before the new states were read, it may have lost some effects unnoticed.
+    if outcome.is_err() || activity_count(world) != activity_before {
         world.gap(Gap::FailedApply);
     }
-    Ok(reply)
+    Ok(outcome)
 }
 
-/// Begins an operation. If a fault interrupts it, the states before it and those after it are allowed.
-fn begin(world: &mut World<'_>, position: usize, operation: &Line) -> Result<(), Stop> {
-    let foresight = survival_mut(world).foresight();
-    if foresight.is_late && foresight.wanted == Some(position) {
-        world.pause(LATER)?;
+/// Executes a `begin` step: starts one operation, and ends the step at once, so that later steps can inject a fault
+/// while the operation runs. It then waits for the operation or the fault, and sets the allowed states accordingly.
+///
+/// If this is the control run for that step, it suspends the faults instead, saves the resulting states, and stops.
+fn apply_interruptible_operation(world: &mut World<'_>, position: usize, operation: &Line) -> Result<(), Stop> {
+    let expected_state = tracker_mut(world).expected_state();
+    let is_control = expected_state.wanted == Some(position);
+    if is_control && expected_state.is_late {
+        world.pause(SECOND_CONTROL_DELAY)?;
     }
-    let started = start(world, position, std::slice::from_ref(operation))?;
-    let node = survival(world).reference();
+
+    let started = start_apply_command(world, position, std::slice::from_ref(operation))?;
+    let node = tracker(world).reference_node();
     world.end_step(position, started.clone().map(|_| node));
     let Ok(program) = started else { return Ok(()) };
-    let is_control = survival_mut(world).foresight().wanted == Some(position);
     if is_control {
-        world.suspend_faults(CALM);
+        world.suspend_faults(CONTROL_FAULT_SUSPENSION);
     }
-    let faults = world.faults().count();
-    let before = survival_mut(world).expect(None);
-    let reply = finish(world, program, 1, &|world| world.faults().count() != faults)?;
+
+    let faults_before = world.faults().count();
+    let before = tracker_mut(world).take_allowed();
+    let outcome = wait_for_apply_command(world, program, 1, &|world| world.faults().count() != faults_before)?;
     if is_control {
-        return foresee(world, position, reply.is_ok());
+        return finish_control_run(world, position, outcome.is_ok());
     }
-    let Some((before, result)) = before.zip(survival_mut(world).foresight().results.remove(&position)) else {
-        world.gap(Gap::UnknownResult);
-        return Ok(());
-    };
-    let after = parsed(world, &result);
-    let other = survival_mut(world).foresight().others.remove(&position).filter(|_| reply.is_err());
-    let varying = other.map(|other| varying(&before, &after, &parsed(world, &other))).unwrap_or_default();
-    if !varying.is_empty() {
-        world.gap(Gap::VaryingWords);
-    }
-    let origin = format!("the state after `{}`", shown(&operation.0));
-    let allowed = match reply {
-        Ok(()) => vec![after],
-        Err(_) if table(world).is_atomic(&operation.0) => before.allowed.into_iter().chain([after]).collect(),
-        Err(_) => {
-            world.count_excuse(Relaxed::NotAtomic.into());
-            return Ok(());
-        }
-    };
-    // `after` comes from the control run, so compare it even if no fault follows.
-    survival_mut(world).expect(Some(Expected {
-        allowed,
-        origin,
-        events: None,
-        emptied: before.emptied,
-        has_part: false,
-        varying,
-    }));
-    note_effect(world);
+    allow_outcomes_of_operation(world, position, operation, before, outcome.is_ok());
     Ok(())
 }
 
-fn parsed(world: &mut World<'_>, reading: &Reading) -> Vec<Copies> {
-    let states = world.system().operator.states.iter().zip(reading);
-    states.map(|(state, answers)| readings::parse(world, state, answers)).collect()
-}
-
-/// Returns the words of an operation's result that differ between two controls, for each invariant and node.
-fn varying(before: &Expected, after: &[Copies], other: &[Copies]) -> BTreeMap<(usize, usize), Varying> {
-    let copies = after.iter().enumerate().flat_map(|(state, copies)| copies.iter().map(move |copy| (state, copy)));
-    let of_copy = |(state, (node, lines)): (usize, (&usize, _))| {
-        let varying = Varying::new(before.allowed.last()?[state].get(node)?, lines, other[state].get(node)?);
-        (!varying.is_empty()).then_some(((state, *node), varying))
+/// Sets the allowed states after the operation of the `begin` step at `position`.
+///
+/// If the operation succeeded, only the state that the control run found is allowed. If it did not, the state `before`
+/// it is allowed too. The states stay unknown if the control run found no result, or if the operation did not succeed
+/// and is listed in `not-atomic`.
+fn allow_outcomes_of_operation(
+    world: &mut World<'_>,
+    position: usize,
+    operation: &Line,
+    before: Option<AllowedStates>,
+    has_succeeded: bool,
+) {
+    let control_outputs = tracker_mut(world).expected_state().results.remove(&position);
+    let (Some(before), Some(control_outputs)) = (before, control_outputs) else {
+        world.gap(Gap::UnknownResult);
+        return;
     };
-    copies.filter_map(of_copy).collect()
+    let after = parse_states(world, &control_outputs);
+
+    // A server may finish an interrupted operation when it restarts, and then pick other random values.
+    let mut varying_words = VaryingWords::new();
+    let reseeded_outputs = tracker_mut(world).expected_state().others.remove(&position);
+    if !has_succeeded && let Some(reseeded_outputs) = reseeded_outputs {
+        varying_words = find_varying_words(&before, &after, &parse_states(world, &reseeded_outputs));
+    }
+    if !varying_words.is_empty() {
+        world.gap(Gap::VaryingWords);
+    }
+
+    let mut alternatives = if has_succeeded {
+        Vec::new()
+    } else if operations_table(world).is_atomic(&operation.0) {
+        before.alternatives
+    } else {
+        world.count_excuse(Relaxed::NotAtomic.into());
+        return;
+    };
+    alternatives.push(after);
+    tracker_mut(world).set_allowed(AllowedStates {
+        alternatives,
+        description: format!("the state after `{}`", shown(&operation.0)),
+        // `after` comes from the control run, so compare with it even if no fault follows.
+        activity_count: None,
+        wiped_nodes: before.wiped_nodes,
+        is_partly_applied: false,
+        varying_words,
+    });
+    record_effect_of_operations(world);
 }
 
-/// Ends a control with the states after its operation. The run itself reports their differences.
-fn foresee(world: &mut World<'_>, position: usize, has_succeeded: bool) -> Result<(), Stop> {
+/// Parses the output of all `survives` invariants that a control run saved.
+fn parse_states(world: &mut World<'_>, outputs: &Reading) -> Vec<ReplicaLines> {
+    let states = world.system().operator.states.iter().zip(outputs);
+    states.map(|(state, node_outputs)| readings::parse_outputs(world, state, node_outputs)).collect()
+}
+
+/// Finds the words in an operation's result that depend on random numbers or the time, by comparing the states after it
+/// in two control runs with different seeds.
+fn find_varying_words(before: &AllowedStates, after: &[ReplicaLines], after_reseeded: &[ReplicaLines]) -> VaryingWords {
+    let mut varying_words = VaryingWords::new();
+    let Some(before) = before.alternatives.last() else { return varying_words };
+    for (invariant, replicas) in after.iter().enumerate() {
+        for (&node, lines) in replicas {
+            let Some(lines_before) = before[invariant].get(&node) else { continue };
+            let Some(reseeded_lines) = after_reseeded[invariant].get(&node) else { continue };
+            let varying = Varying::new(lines_before, lines, reseeded_lines);
+            if !varying.is_empty() {
+                varying_words.insert((invariant, node), varying);
+            }
+        }
+    }
+    varying_words
+}
+
+/// Stops a control run for the `begin` step at `position`. If its operation succeeded, first saves the states after it
+/// as the control's result. They are not checked here, because the main run reports any differences.
+fn finish_control_run(world: &mut World<'_>, position: usize, has_succeeded: bool) -> Result<(), Stop> {
     if has_succeeded {
-        let numbers = 0..world.system().operator.states.len();
-        let result = numbers.map(|number| readings::settle(world, number, None).map(|read: Read| read.answers));
-        let result = result.collect::<Result<_, _>>()?;
-        survival_mut(world).foresight().results.insert(position, result);
+        let mut outputs = Vec::new();
+        for invariant in 0..world.system().operator.states.len() {
+            outputs.push(readings::read_until_settled(world, invariant, None)?.outputs);
+        }
+        tracker_mut(world).expected_state().results.insert(position, outputs);
     }
     Err(Stop::Observed)
 }
 
-/// Starts the command `apply` with these operations, once the system has recovered from earlier steps.
-fn start(world: &mut World<'_>, position: usize, operations: &[Line]) -> Result<Result<ProgramId, NoEffect>, Stop> {
-    // A reading waits for the system. It also shows that no request of a client is under way.
-    if survival(world).expected().is_none() && (world.has_clients() || world.faults().has_faulted()) {
-        read(world)?;
+/// Starts the user's `apply` command on the operator's machine, with the operations on its standard input, once the
+/// system has recovered from earlier steps. The inner error says why no node could be found to receive them.
+fn start_apply_command(
+    world: &mut World<'_>,
+    position: usize,
+    operations: &[Line],
+) -> Result<Result<ProgramId, NoEffect>, Stop> {
+    // Reading the states waits for the system, and also ensures that no client has a request in flight.
+    if tracker(world).allowed().is_none() && (world.has_clients() || world.faults().has_faulted()) {
+        capture_states(world)?;
     }
-    let table = table(world);
+
+    let table = operations_table(world);
     let machines = world.machines();
-    let first = machines.holders().into_iter().chain(machines.members()).next().unwrap_or(0);
-    let found = match &table.node {
+    let default_node = machines.holders().into_iter().chain(machines.members()).next().unwrap_or(0);
+    let node = match &table.node {
         Some(name) => world.persist(|world, _| target(world, position, name))?,
-        None => Ok(first),
+        None => Ok(default_node),
     };
-    let node = match found {
+    let node = match node {
         Ok(node) => node,
-        Err(why) => {
-            survival_mut(world).note_error(&why);
-            return Ok(Err(why));
+        Err(reason) => {
+            tracker_mut(world).set_apply_error(&reason);
+            return Ok(Err(reason));
         }
     };
-    survival_mut(world).note_target(node);
-    let quoted: Vec<String> = operations.iter().take(QUOTED).map(|line| format!("`{}`", shown(&line.0))).collect();
-    let first = quoted.join(", ") + if operations.len() > QUOTED { ", …" } else { "" };
-    world.fact(node, Fact::Applies { operations: operations.len() as u64, first });
+    tracker_mut(world).set_reference_node(node);
+    world.fact(node, Fact::Applies { operations: operations.len() as u64, first: quote_first_operations(operations) });
+
     let mut program = of_client(world.machines(), &table.apply, 0);
     program.input = operations.iter().flat_map(|line| [&line.0, "\n"]).collect();
     program.environment.push(("NODE".to_owned(), world.name(node)));
@@ -335,30 +420,41 @@ fn start(world: &mut World<'_>, position: usize, operations: &[Line]) -> Result<
     world.run(host, Owner::Harness, &program).map(Ok)
 }
 
-/// Waits for the command `apply`, and counts its operations. It is killed if `is_interrupted`, because a second attempt
-/// might have another result than that of the control.
-fn finish(
+/// Formats the first few operations of a step for the timeline, with an ellipsis if there are more.
+fn quote_first_operations(operations: &[Line]) -> String {
+    let quoted: Vec<String> =
+        operations.iter().take(QUOTED_OPERATIONS_MAX).map(|line| format!("`{}`", shown(&line.0))).collect();
+    let ellipsis = if operations.len() > QUOTED_OPERATIONS_MAX { ", …" } else { "" };
+    quoted.join(", ") + ellipsis
+}
+
+/// Waits for the user's `apply` command to exit, and counts its operations. Exit status 99 reports a violation.
+///
+/// The command is killed at its timeout, or as soon as `is_interrupted` returns true. It might otherwise retry the
+/// operation after a fault, with a different result than in the control run.
+fn wait_for_apply_command(
     world: &mut World<'_>,
     program: ProgramId,
-    count: usize,
+    operation_count: usize,
     is_interrupted: &dyn Fn(&World<'_>) -> bool,
 ) -> Result<Result<(), NoEffect>, Stop> {
-    let timeout = table(world).timeout;
-    let before = events(world);
+    let timeout = operations_table(world).timeout;
+    let activity_before = activity_count(world);
     let until_ns = world.after(timeout);
     world.go_on(until_ns, &|world| world.programs().has_ended(program) || is_interrupted(world))?;
-    let reply = world.result(program, timeout)?;
-    survival_mut(world).count(count as u64, reply.is_ok());
-    let Err(why) = reply else { return Ok(Ok(())) };
+    let result = world.result(program, timeout)?;
+    tracker_mut(world).count_operations(operation_count as u64, result.is_ok());
+    let Err(error) = result else { return Ok(Ok(())) };
+
     if world.programs().status(program) == Some(OBJECTION) && world.phase() >= Phase::Work {
-        let node = survival(world).reference().unwrap_or(0);
-        let site = format!("apply: {}", cause_with_files(&why.frozen_text()));
-        let why = format!("on {}: {why}", world.name(node)).into();
+        let node = tracker(world).reference_node().unwrap_or(0);
+        let site = format!("apply: {}", cause_with_files(&error.frozen_text()));
+        let why = format!("on {}: {error}", world.name(node)).into();
         world.fact(node, Fact::Objected { name: "apply".into(), why, site });
         return Err(Stop::Violated);
     }
-    if events(world) == before {
-        survival_mut(world).note_error(&why);
+    if activity_count(world) == activity_before {
+        tracker_mut(world).set_apply_error(&error);
     }
-    Ok(Err(NoEffect::ApplyFailed(why)))
+    Ok(Err(NoEffect::ApplyFailed(error)))
 }

@@ -1,16 +1,21 @@
-//! The end of the workload. A write must succeed after the last fault. Then each machine with data returns all that it
-//! has, until no copy lags or the time of recovery is over.
+//! Completes the history of a `[workload.KIND]` table after the faults, and has it checked.
+//!
+//! First, a write must succeed. Then a worker reads all data from each machine that stores any, until no replica lags
+//! or the recovery time is over. Some kinds of workload need a few more calls to reveal their typical failures.
 
-use harness::{plan::Nanos, run::Failure, verdict::Class};
-use histories::workload::Kind;
+use harness::{evidence::Term, plan::Nanos, run::Failure, verdict::Class};
+use histories::workload::{Kind, Report};
 
 use super::{
-    requests::{CallError, note_accounts, read_copy, start_worker, stop, use_function, wait_for_worker},
-    state::{Seat, Workers},
-    worker_id, workers,
+    pool,
+    requests::{
+        CallError, call_on_any_node, kill_all_workers, read_all_data, start_worker, update_accounts, wait_for_worker,
+    },
+    rounds::write_function,
+    state::{WorkerPool, WorkerRole},
+    worker_id,
 };
 use crate::{
-    check::judge::Judge,
     facts::frozen::{self, FrozenText, NoRecovery},
     run::{
         core::{Stop, fail},
@@ -53,231 +58,281 @@ impl FrozenText for FinalCallError {
     }
 }
 
-/// Waits for the last operations of the workers, and ends them. That frees their leases and their messages.
-pub fn end_rounds(world: &mut World<'_>) -> Result<(), Stop> {
-    let until_ns = world.after(world.system().client.timeout);
-    world.go_on(until_ns, &|world| world.state::<Workers>().open_function().is_none())?;
-    if let Some(function) = workers(world).open_function() {
-        world.gap(Gap::OpenCall.with(&[function.as_str()]));
-    }
-    stop(world);
-    Ok(())
+/// The reason why an attempt at the final write and the final reads has to be repeated.
+enum RetryReason {
+    /// The worker did not start, or a call failed. If it was a read, `unreadable_node` is the node that it went to.
+    CallFailed { error: FinalCallError, unreadable_node: Option<usize> },
+    /// All calls worked, but the reads lack an acknowledged write. If that does not change, the checker reports it.
+    WritesMissing,
 }
 
-/// Makes a write and the final reads with a new worker, and gives the whole history to the checker. Returns the failure
-/// of a run whose history proves too little.
-pub fn judge_workload(world: &mut World<'_>) -> Result<Option<Failure>, Stop> {
-    let table = workers(world).table();
-    if table.kind == Kind::Counter && workers(world).has_lost() {
-        demand_rise(world)?;
-    }
-    write_and_read_at_last(world)?;
-    // A message whose acknowledgement had no effect may come again long after the queue was empty.
-    // So may a job that a worker has done just before a fault.
-    let may_repeat_jobs = table.kind == Kind::Jobs
-        && world.faults().has_faulted()
-        && !workers(world).judge().is_some_and(Judge::lacks_something);
-    if table.kind == Kind::Queue && table.promise.is_once || may_repeat_jobs {
-        stop(world);
-        world.pause(world.system().limits.recovery)?;
-        write_and_read_at_last(world)?;
-    }
-    if table.kind == Kind::Lease {
-        contend(world)?;
-    }
-    stop(world);
-    let (workers, around) = world.lend::<Workers>();
-    let report = workers.conclude(around.core)?;
-    report.gaps.iter().for_each(|gap| world.gap(harness::evidence::Term::of_words(gap)));
-    if world.recorder().has_violation() {
-        return Err(Stop::Violated);
-    }
-    if report.judged == 0 {
-        return Ok(Some(Failure::harness(
-            "data-judged",
-            format!("the workload `{}` has no result to judge", table.kind.as_str()),
-        )));
-    }
-    let gap = histories::workload::EXCUSED;
-    let count = report.excused_messages;
-    let detail = format!("there are {gap} ({count}); add `acknowledge`, or refuse a `take` that has sent nothing");
-    Ok((count > 0).then_some(Failure { class: Class::Unarmed, check: "data-judged", detail }))
-}
-
-/// Demands that an `add` raises the sum of the counter. After a loss, excused additions that have survived can stand in
-/// for later ones that are lost, so the checker would miss those. The final reads report a system that does not answer.
-fn demand_rise(world: &mut World<'_>) -> Result<(), Stop> {
-    let added = world.persist(|world, _| {
-        let worker = start_worker(world, Seat::Client(0))?;
-        if wait_for_worker(world, worker)?.is_ok()
-            && let Some(before) = sums(world, worker)?
-            && use_function(world, worker, Function::Add)?.is_ok()
-        {
-            return Ok(Ok((worker, before)));
-        }
-        dismiss(world, worker_id(worker));
-        Ok(Err(()))
-    })?;
-    let mut has_risen = false;
-    let mut was_read = false;
-    if let Ok((worker, mut before)) = added {
-        let rise = world.persist(|world, _| {
-            let now = sums(world, worker)?;
-            was_read = now.is_some();
-            let Some(now) = now else { return Ok(Err(())) };
-            if now.highest > before.highest {
-                return Ok(Ok(()));
-            }
-            // A copy that lagged still had the sum from before the loss, so another `add` must raise the new one.
-            let has_caught_up = (before.lowest..before.highest).contains(&now.highest);
-            if has_caught_up && use_function(world, worker, Function::Add)?.is_ok() {
-                before = now;
-            }
-            Ok(Err(()))
-        })?;
-        has_risen = rise.is_ok();
-    }
-    if !was_read {
-        world.gap(Gap::CounterAfterLoss);
-    } else if !has_risen {
-        let first = world.machines().holders()[0];
-        let why = "an `add` was confirmed, but the sum does not rise";
-        let frozen = NoRecovery::workload_fails(frozen::COUNTER_STUCK.to_owned());
-        return silent(world, first, format!("although all faults have ended, {why}"), &frozen);
-    }
-    Ok(())
-}
-
-/// The sums of the counter on the machines with data.
-struct Sums {
+/// The lowest and the highest total that the nodes returned for the `counter` workload.
+struct CounterRange {
     lowest: i64,
     highest: i64,
 }
 
-/// Reads the counter on each machine with data. Returns `None` if one of them does not answer.
-fn sums(world: &mut World<'_>, worker: usize) -> Result<Option<Sums>, Stop> {
-    let mut all = Vec::new();
-    for node in world.machines().holders() {
-        let read = workers(world).rounds().read();
-        let Ok(sum) = request_one(world, worker_id(worker), read, node)? else { return Ok(None) };
-        all.push(sum.as_i64().unwrap_or(0));
+/// Waits, at most for the client timeout, for the calls that are in flight when the faults end. Then kills the workers,
+/// which frees their leases and their unacknowledged messages.
+pub fn finish_random_operations(world: &mut World<'_>) -> Result<(), Stop> {
+    let until_ns = world.after(world.system().client.timeout);
+    world.go_on(until_ns, &|world| world.state::<WorkerPool>().pending_function().is_none())?;
+    if let Some(function) = pool(world).pending_function() {
+        world.gap(Gap::OpenCall.with(&[function.as_str()]));
     }
-    Ok(all.iter().min().zip(all.iter().max()).map(|(&lowest, &highest)| Sums { lowest, highest }))
+    kill_all_workers(world);
+    Ok(())
 }
 
-/// Reads the whole log of a damaged node, outside of the history. Final reads that break off would lack entries.
-/// Returns false if the node fails to return its log.
-pub fn probe_log(world: &mut World<'_>, node: usize) -> Result<bool, Stop> {
-    if workers(world).table().kind != Kind::Log || !world.machines().holders().contains(&node) {
-        return Ok(true);
+/// Makes the final write and the final reads with a new worker, and then has the whole history checked. Stops the run
+/// on a violation. If the history is valid but too weak for a pass, returns the reason.
+pub fn complete_and_check_history(world: &mut World<'_>) -> Result<Option<Failure>, Stop> {
+    let table = pool(world).table();
+    if table.kind == Kind::Counter && pool(world).may_have_lost_writes() {
+        check_counter_increases(world)?;
     }
-    let probe = start_worker(world, Seat::Probe)?;
-    let has_failed = wait_for_worker(world, probe)?.is_ok() && read_copy(world, probe, node)?.is_err();
-    dismiss(world, worker_id(probe));
-    Ok(!has_failed)
+    make_final_write_and_reads(world)?;
+
+    // If an acknowledgement had no effect, its message may be delivered again long after the queue was empty. Likewise,
+    // a job that was done just before a fault may be done again. So wait, and look once more.
+    let must_watch_for_redelivery = table.kind == Kind::Queue && table.promise.is_once;
+    let must_watch_for_repeated_jobs =
+        table.kind == Kind::Jobs && world.faults().has_faulted() && !pool(world).are_final_reads_incomplete();
+    if must_watch_for_redelivery || must_watch_for_repeated_jobs {
+        kill_all_workers(world);
+        world.pause(world.system().limits.recovery)?;
+        make_final_write_and_reads(world)?;
+    }
+    if table.kind == Kind::Lease {
+        contend_for_lease(world)?;
+    }
+    kill_all_workers(world);
+
+    let (pool, context) = world.lend::<WorkerPool>();
+    let report = pool.end_history(context.core)?;
+    for gap in &report.gaps {
+        world.gap(Term::of_words(gap));
+    }
+    if world.recorder().has_violation() {
+        return Err(Stop::Violated);
+    }
+    Ok(inconclusive_reason(table.kind, &report))
 }
 
-/// Lets a second worker ask for the lease that the last worker holds. That may never have happened in the rounds.
-fn contend(world: &mut World<'_>) -> Result<(), Stop> {
-    let holder = workers(world).all().end - 1;
-    let rival = start_worker(world, Seat::Client(0))?;
-    if wait_for_worker(world, rival)?.is_ok() && use_function(world, holder, Function::Renew)?.is_ok() {
-        // The answer goes into the history, where the checker sees it.
-        drop(use_function(world, rival, Function::Acquire)?);
+/// Returns why a history without anomalies still does not count as a pass: none of its results could be checked, or
+/// messages are missing from a queue that a `take` without a response may have removed.
+fn inconclusive_reason(kind: Kind, report: &Report) -> Option<Failure> {
+    if report.judged == 0 {
+        let detail = format!("the workload `{}` has no result to judge", kind.as_str());
+        return Some(Failure::harness("data-judged", detail));
+    }
+    if report.excused_messages > 0 {
+        let gap = histories::workload::EXCUSED;
+        let count = report.excused_messages;
+        let detail = format!("there are {gap} ({count}); add `acknowledge`, or refuse a `take` that has sent nothing");
+        return Some(Failure { class: Class::Unarmed, check: "data-judged", detail });
+    }
+    None
+}
+
+/// After a procedure that may lose writes, reports a violation if an acknowledged `add` does not raise the counter.
+///
+/// The history's checker would miss that, because additions that were allowed to be lost but survived can make up for
+/// later ones that really are lost. If the system does not respond, this leaves it to the final reads to report that.
+fn check_counter_increases(world: &mut World<'_>) -> Result<(), Stop> {
+    let Ok((worker, mut before)) = world.persist(|world, _| read_counter_and_add(world))? else {
+        world.gap(Gap::CounterAfterLoss);
+        return Ok(());
+    };
+
+    let mut did_last_read_succeed = false;
+    let increase = world.persist(|world, _| {
+        let current = read_counter(world, worker)?;
+        did_last_read_succeed = current.is_some();
+        let Some(current) = current else { return Ok(Err(())) };
+        if current.highest > before.highest {
+            return Ok(Ok(()));
+        }
+        // If the highest total fell, it came from a lagging replica that still had the total from before the loss.
+        // Another `add` must then raise the new one.
+        let has_caught_up = (before.lowest..before.highest).contains(&current.highest);
+        if has_caught_up && call_on_any_node(world, worker, Function::Add)?.is_ok() {
+            before = current;
+        }
+        Ok(Err(()))
+    })?;
+
+    if !did_last_read_succeed {
+        world.gap(Gap::CounterAfterLoss);
+    } else if increase.is_err() {
+        let first_node = world.machines().holders()[0];
+        let problem = "an `add` was confirmed, but the sum does not rise";
+        let frozen = NoRecovery::workload_fails(frozen::COUNTER_STUCK.to_owned());
+        return silent(world, first_node, format!("although all faults have ended, {problem}"), &frozen);
     }
     Ok(())
 }
 
-fn write_and_read_at_last(world: &mut World<'_>) -> Result<(), Stop> {
-    let table = workers(world).table();
-    let mut has_written = false;
-    let mut unread = None;
-    // The run has killed the holder of the lease.
-    let time = Nanos(world.system().limits.recovery.0.saturating_add(table.promise.ttl_ns));
-    // The inner error says that the reads work, but lack something.
-    let last = world.persist_for(time, |world, is_late| {
-        let worker = workers(world).all().end - 1;
-        let worker = if world.clients().get(worker_id(worker)).is_gone() {
-            start_worker(world, Seat::Client(0))?
-        } else {
-            worker
-        };
-        let mut reply = wait_for_worker(world, worker)?.map_err(FinalCallError::WorkerDown);
-        unread = None;
-        if reply.is_ok() && !has_written {
-            reply = write_at_last(world, worker)?;
-            has_written = reply.is_ok();
-        }
-        if reply.is_ok() {
-            reply = read_at_last(world, worker)?.map_err(|QueryError { node, error }| {
-                unread = Some(node);
-                error
-            });
-        }
-        // The worker's connections may be dead. An attempt without an answer may also have left it the lease.
-        if reply.is_err() && (is_late || table.kind == Kind::Lease) {
-            dismiss(world, worker_id(worker));
-        }
-        let lacks_something = workers(world).judge().is_some_and(Judge::lacks_something);
-        Ok(reply.map_err(Some).and(if lacks_something { Err(None) } else { Ok(()) }))
-    })?;
-    match (last, unread) {
-        (Err(Some(_)), Some(node)) if lose_if_damaged(world, node)? => write_and_read_at_last(world),
-        (Err(Some(why)), _) => {
-            let frozen = NoRecovery::workload_fails(why.frozen_text());
-            silent(world, world.machines().holders()[0], format!("although all faults have ended, {why}"), &frozen)
-        }
-        _ => Ok(()),
+/// Starts a worker that reads the counter on every node, and then adds to it. Returns the worker and the totals from
+/// before the addition. If any of that fails, kills the worker and returns the inner error.
+fn read_counter_and_add(world: &mut World<'_>) -> Result<Result<(usize, CounterRange), ()>, Stop> {
+    let worker = start_worker(world, WorkerRole::Client(0))?;
+    if wait_for_worker(world, worker)?.is_ok()
+        && let Some(before) = read_counter(world, worker)?
+        && call_on_any_node(world, worker, Function::Add)?.is_ok()
+    {
+        return Ok(Ok((worker, before)));
     }
+    dismiss(world, worker_id(worker));
+    Ok(Err(()))
 }
 
-fn write_at_last(world: &mut World<'_>, worker: usize) -> Result<Result<(), FinalCallError>, Stop> {
-    let kind = workers(world).table().kind;
+/// Has a worker read the counter on each node that stores data. Returns `None` if any of those reads fails.
+fn read_counter(world: &mut World<'_>, worker: usize) -> Result<Option<CounterRange>, Stop> {
+    let mut totals = Vec::new();
+    for node in world.machines().holders() {
+        let read = pool(world).generator().read_operation();
+        let Ok(total) = request_one(world, worker_id(worker), read, node)? else { return Ok(None) };
+        totals.push(total.as_i64().unwrap_or(0));
+    }
+    let (Some(&lowest), Some(&highest)) = (totals.iter().min(), totals.iter().max()) else { return Ok(None) };
+    Ok(Some(CounterRange { lowest, highest }))
+}
+
+/// Tests whether a node whose files were damaged can return all entries of the `log` workload. Returns false only if
+/// such a read fails, and true for other workloads.
+///
+/// These reads are left out of the history, because final reads that break off would look as if entries were lost.
+pub fn can_read_whole_log(world: &mut World<'_>, node: usize) -> Result<bool, Stop> {
+    if pool(world).table().kind != Kind::Log || !world.machines().holders().contains(&node) {
+        return Ok(true);
+    }
+    let probe = start_worker(world, WorkerRole::Probe)?;
+    let has_read_failed = wait_for_worker(world, probe)?.is_ok() && read_all_data(world, probe, node)?.is_err();
+    dismiss(world, worker_id(probe));
+    Ok(!has_read_failed)
+}
+
+/// Has a second worker try to acquire the lease that the final write obtained, right after its holder renewed it. The
+/// random operations may never have tested that a held lease is refused.
+fn contend_for_lease(world: &mut World<'_>) -> Result<(), Stop> {
+    let holder = pool(world).newest_worker();
+    let rival = start_worker(world, WorkerRole::Client(0))?;
+    if wait_for_worker(world, rival)?.is_ok() && call_on_any_node(world, holder, Function::Renew)?.is_ok() {
+        // The response is added to the history, where the checker sees it.
+        let _ = call_on_any_node(world, rival, Function::Acquire)?;
+    }
+    Ok(())
+}
+
+/// Makes one write after the faults, and then reads all nodes until they return every acknowledged write. Reports a
+/// violation if the calls still fail after the recovery time. Writes that stay missing are left to the checker.
+fn make_final_write_and_reads(world: &mut World<'_>) -> Result<(), Stop> {
+    let table = pool(world).table();
+    // The run killed the holder of a lease, so the lease has to expire first.
+    let time_limit = Nanos(world.system().limits.recovery.0.saturating_add(table.promise.ttl_ns));
+    let mut has_written = false;
+    let result = world.persist_for(time_limit, |world, is_late| {
+        let mut worker = pool(world).newest_worker();
+        if world.clients().get(worker_id(worker)).is_gone() {
+            worker = start_worker(world, WorkerRole::Client(0))?;
+        }
+        let result = attempt_final_calls(world, worker, &mut has_written)?;
+        // Replace a failing worker once half the time is gone, because its connections may be dead. For a lease, do so
+        // at once, because an `acquire` without a response may have left it holding the lease.
+        let has_call_failed = matches!(result, Err(RetryReason::CallFailed { .. }));
+        if has_call_failed && (is_late || table.kind == Kind::Lease) {
+            dismiss(world, worker_id(worker));
+        }
+        Ok(result)
+    })?;
+
+    let Err(RetryReason::CallFailed { error, unreadable_node }) = result else { return Ok(()) };
+    if let Some(node) = unreadable_node
+        && lose_if_damaged(world, node)?
+    {
+        // The damaged node has left the system, so start over with the others.
+        return make_final_write_and_reads(world);
+    }
+    let frozen = NoRecovery::workload_fails(error.frozen_text());
+    silent(world, world.machines().holders()[0], format!("although all faults have ended, {error}"), &frozen)
+}
+
+/// Makes one attempt at the final write and the final reads with `worker`. `has_written` carries over between attempts,
+/// so that the write is skipped once it has succeeded.
+fn attempt_final_calls(
+    world: &mut World<'_>,
+    worker: usize,
+    has_written: &mut bool,
+) -> Result<Result<(), RetryReason>, Stop> {
+    let call_failed = |error, unreadable_node| Ok(Err(RetryReason::CallFailed { error, unreadable_node }));
+    if let Err(error) = wait_for_worker(world, worker)? {
+        return call_failed(FinalCallError::WorkerDown(error), None);
+    }
+    if !*has_written {
+        if let Err(error) = attempt_final_write(world, worker)? {
+            return call_failed(error, None);
+        }
+        *has_written = true;
+    }
+    if let Err(QueryError { node, error }) = attempt_final_reads(world, worker)? {
+        return call_failed(error, Some(node));
+    }
+    Ok(if pool(world).are_final_reads_incomplete() { Err(RetryReason::WritesMissing) } else { Ok(()) })
+}
+
+/// Has `worker` try the workload's write function on each node that stores data, until it succeeds. If it succeeds
+/// without contacting any server, the user's function is wrong, and the run stops without a verdict.
+fn attempt_final_write(world: &mut World<'_>, worker: usize) -> Result<Result<(), FinalCallError>, Stop> {
+    let kind = pool(world).table().kind;
+    // The transfer must come from an account that still has money.
     if kind == Kind::Bank
-        && let Ok(balances) = use_function(world, worker, Function::Read)?
-        && !note_accounts(world, &balances)
+        && let Ok(balances) = call_on_any_node(world, worker, Function::Read)?
+        && !update_accounts(world, &balances)
     {
         return Ok(Err(FinalCallError::NoMoney));
     }
-    let function = Function::of(kind)[0];
+
+    let function = write_function(kind);
     world.cluster().wire.forget_contacts();
-    let reply = use_function(world, worker, function)?;
-    let name = function.as_str();
-    if reply.is_ok() && !world.machines().nodes().any(|node| has_asked(world.core(), node)) {
-        return fail("client-works", format!("`{name}` succeeds, although it talks to no machine"));
+    if let Err(source) = call_on_any_node(world, worker, function)? {
+        return Ok(Err(FinalCallError::Write { function, source }));
     }
-    Ok(reply.map(drop).map_err(|source| FinalCallError::Write { function, source }))
+    if !world.machines().nodes().any(|node| has_asked(world.core(), node)) {
+        return fail("client-works", format!("`{}` succeeds, although it talks to no machine", function.as_str()));
+    }
+    Ok(Ok(()))
 }
 
-/// Makes the final reads on each machine with data. An error names the node that gives no data.
-fn read_at_last(world: &mut World<'_>, worker: usize) -> Result<Result<(), QueryError<FinalCallError>>, Stop> {
-    let kind = workers(world).table().kind;
-    let mut replies = Vec::new();
+/// Has `worker` read all of the workload's data from each node that stores it, and marks those calls as final reads in
+/// the history. Fails at the first node that cannot be read. For a queue, it only fails if no node can be read.
+fn attempt_final_reads(world: &mut World<'_>, worker: usize) -> Result<Result<(), QueryError<FinalCallError>>, Stop> {
+    let kind = pool(world).table().kind;
+    let mut has_read_any_node = false;
+    let mut first_drain_error = None;
     for node in world.machines().holders() {
-        // A queue has no copies that a client could read: one machine that empties it is enough.
-        let copy = if kind == Kind::Queue { String::new() } else { world.name(node) };
-        workers(world).read_copy(worker, copy);
+        let machine = world.name(node);
+        // A client cannot read the replicas of a queue separately, so it is enough if one machine empties it.
+        let replica_name = if kind == Kind::Queue { String::new() } else { machine.clone() };
+        pool(world).set_final_read_target(worker, replica_name);
         world.cluster().wire.forget_contacts();
-        let reply = read_copy(world, worker, node)?.map(drop).map_err(|source| {
-            let machine = world.name(node);
-            let error = match kind {
-                Kind::Queue => FinalCallError::Drain { machine, source },
-                _ => FinalCallError::Read { machine, source },
-            };
-            QueryError { node, error }
-        });
-        if reply.is_err() && kind != Kind::Queue {
-            return Ok(reply);
+
+        match read_all_data(world, worker, node)? {
+            Ok(_) => {
+                has_read_any_node = true;
+                if kind != Kind::Lease && !has_asked(world.core(), node) {
+                    world.gap(Gap::CopyWithoutWorkload.with(&[&machine, kind.as_str()]));
+                }
+            }
+            Err(source) if kind == Kind::Queue => {
+                world.gap(Gap::CopyWithoutTake.with(&[&machine]));
+                first_drain_error.get_or_insert(QueryError { node, error: FinalCallError::Drain { machine, source } });
+            }
+            Err(source) => return Ok(Err(QueryError { node, error: FinalCallError::Read { machine, source } })),
         }
-        if reply.is_err() {
-            world.gap(Gap::CopyWithoutTake.with(&[&world.name(node)]));
-        }
-        if reply.is_ok() && kind != Kind::Lease && !has_asked(world.core(), node) {
-            let name = kind.as_str();
-            let machine = world.name(node);
-            world.gap(Gap::CopyWithoutWorkload.with(&[&machine, name]));
-        }
-        replies.push(reply);
     }
-    Ok(replies.into_iter().reduce(|first, next| next.or(first)).unwrap_or(Ok(())))
+    match first_drain_error {
+        Some(error) if !has_read_any_node => Ok(Err(error)),
+        _ => Ok(Ok(())),
+    }
 }

@@ -1,11 +1,14 @@
-//! The last calls of a lease: the final reads neither renew nor release it.
+//! Checks that a lease can be renewed and released after the faults. The workload's final write only has to acquire it.
+//!
+//! These calls come after all other checks, and are not part of the history.
 
 use harness::plan::Nanos;
 
 use super::{
+    pool,
     requests::{CallError, start_worker, wait_for_worker},
-    state::Seat,
-    worker_id, workers,
+    state::WorkerRole,
+    worker_id,
 };
 use crate::{
     client::{orders::What, results::has_content},
@@ -21,60 +24,66 @@ use crate::{
     spec::workloads::Function,
 };
 
-/// A worker that has the lease, and the node that has granted it.
+/// A worker process that holds the lease, and the node that granted it.
 #[derive(Clone, Copy)]
-struct Holder {
+struct LeaseHolder {
     worker: ClientId,
     node: usize,
 }
 
-/// Demands that a lease with this time to live can be renewed and released.
-pub fn call_lease(world: &mut World<'_>, ttl: Nanos) -> Result<(), Stop> {
-    let mut holder = None;
-    // The run has killed the last holder. Each earlier attempt would only cost the start of a program.
+/// Reports a violation if the user's `renew` or `release` function keeps failing after the faults, although the lease
+/// can be acquired. Each may take the recovery time plus `ttl`, the time after which a lease expires.
+pub fn check_renew_and_release(world: &mut World<'_>, ttl: Nanos) -> Result<(), Stop> {
+    // The run killed the last holder. Until its lease expires, each attempt would only waste the start of a program.
     world.pause(ttl)?;
+    let mut holder = None;
     for function in [Function::Renew, Function::Release] {
-        demand(world, function.as_str(), ttl, |world, _| use_lease(world, &mut holder, function))?;
+        demand(world, function.as_str(), ttl, |world, _| attempt_call(world, &mut holder, function))?;
     }
     Ok(())
 }
 
-/// Lets a worker renew or release the lease, on the node that has granted it.
-fn use_lease(
+/// Makes one attempt to renew or release the lease, on the node that granted it. If there is no `holder`, a new worker
+/// acquires the lease first, and [`Failed::Before`] means that it could not.
+fn attempt_call(
     world: &mut World<'_>,
-    holder: &mut Option<Holder>,
+    holder: &mut Option<LeaseHolder>,
     function: Function,
 ) -> Result<Result<(), Failed<CallError>>, Stop> {
     if holder.is_none() {
-        *holder = acquire(world)?;
+        *holder = acquire_with_new_worker(world)?;
     }
-    let Some(Holder { worker, node }) = *holder else { return Ok(Err(Failed::Before)) };
-    let what = match function {
+    let Some(LeaseHolder { worker, node }) = *holder else { return Ok(Err(Failed::Before)) };
+
+    let operation = match function {
         Function::Release => What::Release { crashes: false },
-        _ => workers(world).rounds().write(),
+        _ => pool(world).generator().write_operation(),
     };
-    let reply = match request_one(world, worker, what, node)? {
+    let result = match request_one(world, worker, operation, node)? {
         Ok(result) if result == false => Err(CallError::HolderRefused),
         Ok(_) => Ok(()),
         Err(error) => Err(CallError::Operation(error)),
     };
-    // After a "no" or a release, the next request of the worker would call `acquire`.
-    if reply.is_err() || function == Function::Release {
+
+    // After a failure or a release, the worker's next request would call `acquire` instead.
+    if result.is_err() || function == Function::Release {
         dismiss(world, worker);
         *holder = None;
     }
-    Ok(reply.map_err(Failed::Itself))
+    Ok(result.map_err(Failed::Itself))
 }
 
-/// Lets a new worker acquire the lease. That fails until the lease of a killed holder has ended.
-fn acquire(world: &mut World<'_>) -> Result<Option<Holder>, Stop> {
-    let position = start_worker(world, Seat::Probe)?;
-    let worker = worker_id(position);
-    let has_begun = wait_for_worker(world, position)?.is_ok();
-    for node in world.machines().holders().into_iter().filter(|_| has_begun) {
-        let what = workers(world).rounds().write();
-        if request_one(world, worker, what, node)?.is_ok_and(|grant| has_content(&grant)) {
-            return Ok(Some(Holder { worker, node }));
+/// Starts a worker, and has it ask each node that stores data for the lease. If none grants it, for example because the
+/// lease of a killed holder has not expired, kills the worker and returns `None`.
+fn acquire_with_new_worker(world: &mut World<'_>) -> Result<Option<LeaseHolder>, Stop> {
+    let index = start_worker(world, WorkerRole::Probe)?;
+    let worker = worker_id(index);
+    if wait_for_worker(world, index)?.is_ok() {
+        for node in world.machines().holders() {
+            let acquire = pool(world).generator().write_operation();
+            if request_one(world, worker, acquire, node)?.is_ok_and(|grant| has_content(&grant)) {
+                return Ok(Some(LeaseHolder { worker, node }));
+            }
         }
     }
     dismiss(world, worker);

@@ -1,4 +1,8 @@
-//! Reads what a loss of writes must keep, and waits until the copies agree after it.
+//! Lets a `[workload.KIND]` table take part in a procedure that may lose writes, such as restoring a backup.
+//!
+//! Such a procedure must still keep whatever the backup or the surviving machine had. So before the loss, a worker
+//! reads the data on those machines, and the checker later requires every write that these reads saw. After the loss,
+//! the clients stay stopped until all replicas have dropped the lost writes.
 
 use std::collections::BTreeSet;
 
@@ -8,13 +12,12 @@ use machine::cluster::HostId;
 use serde_json::Value;
 
 use super::{
-    Table,
-    requests::{read_copy, start_worker, stop, wait_for_worker},
-    state::{Seat, Workers},
-    worker_id, workers,
+    TableWorkload, pool,
+    requests::{kill_all_workers, read_all_data, start_worker, wait_for_worker},
+    state::{WorkerPool, WorkerRole},
+    worker_id,
 };
 use crate::{
-    check::judge::Judge,
     client::results::has_content,
     facts::excuse::{Excused, Kept},
     run::{
@@ -25,165 +28,211 @@ use crate::{
     spec::terms::Gap,
 };
 
-/// The attempts to read the data of the workload, and the pause between two reads. Faults go on meanwhile.
-const ATTEMPTS: usize = 2;
+/// The number of attempts to read the data that a procedure must keep, before the run gives up on checking it. An
+/// attempt can fail, because faults continue in the meantime.
+const READ_ATTEMPTS: usize = 2;
 
-const AGAIN: Nanos = Nanos::millis(250);
+/// The pause before the data that a procedure must keep is read again.
+const REREAD_PAUSE: Nanos = Nanos::millis(250);
 
-/// A reader of a log that gets no entry for this time has all of the log.
-const QUIET: Nanos = Nanos::millis(1500);
+/// The pause between two checks of whether the replicas agree again after a procedure lost writes.
+const AGREEMENT_POLL_INTERVAL: Nanos = Nanos::millis(500);
 
-impl Data for Table {
+/// A machine's log counts as fully read once it has returned no new entry for this long.
+const LOG_IDLE_TIME: Nanos = Nanos::millis(1500);
+
+impl Data for TableWorkload {
     fn has_reads(&self, world: &World<'_>) -> bool {
-        readable(world).is_some()
+        readable_kind(world).is_some()
     }
 
-    fn read(&self, world: &mut World<'_>, table: &str, nodes: &[usize]) -> Result<Option<u64>, Stop> {
-        read_workload(world, table, nodes)
+    fn read(&self, world: &mut World<'_>, admin_name: &str, nodes: &[usize]) -> Result<Option<u64>, Stop> {
+        let Some(kind) = readable_kind(world) else { return Ok(None) };
+        // A reader would never reach the end of a log that keeps growing.
+        let must_stop_clients = kind == Kind::Log && pool(world).is_generating_load();
+        if must_stop_clients {
+            kill_all_workers(world);
+        }
+        let read_group = read_data_to_keep(world, kind, admin_name, nodes)?;
+        if must_stop_clients {
+            world.play(Stage::Resume)?;
+        }
+        Ok(read_group)
     }
 
-    fn excuse_loss(&self, world: &mut World<'_>, table: &str, kept: &Kept) -> Result<(), Stop> {
-        let Some(kind) = world.find_state::<Workers>().map(|workers| workers.table().kind) else { return Ok(()) };
+    fn excuse_loss(&self, world: &mut World<'_>, admin_name: &str, kept: &Kept) -> Result<(), Stop> {
+        let Some(kind) = world.find_state::<WorkerPool>().map(|pool| pool.table().kind) else { return Ok(()) };
         if kept.reads.is_empty() {
             let gap = if self.has_reads(world) { Gap::KeptWithoutReads } else { Gap::KeptUnreadable };
-            world.gap(gap.with(&[table, kind.as_str()]));
+            world.gap(gap.with(&[admin_name, kind.as_str()]));
         }
-        workers(world).allow_loss(&kept.reads)
+        pool(world).allow_loss(&kept.reads)
     }
 
-    /// The workers stopped at the earlier loss, so the run cannot check their workload in this step.
-    fn forbid_later_loss(&self, world: &mut World<'_>, table: &str) {
-        if world.find_state::<Workers>().is_some() {
-            world.gap(Gap::WorkloadInLaterSteps.with(&[table]));
+    /// Lists the workload as not checked in this step of a procedure, because its workers stopped at the earlier loss.
+    fn forbid_later_loss(&self, world: &mut World<'_>, admin_name: &str) {
+        if world.find_state::<WorkerPool>().is_some() {
+            world.gap(Gap::WorkloadInLaterSteps.with(&[admin_name]));
         }
     }
 
-    fn await_copies(&self, world: &mut World<'_>, name: &str, stale: &BTreeSet<usize>) -> Result<(), Stop> {
+    fn await_copies(&self, world: &mut World<'_>, admin_name: &str, stale: &BTreeSet<usize>) -> Result<(), Stop> {
         let began_ns = world.now_ns();
         let mut has_waited = false;
-        let is_asked = |world: &World<'_>, node: usize| !world.core().is_excused(node, Excused::Silence);
-        while readable(world).is_some() && world.machines().holders().iter().any(|node| stale.contains(node)) {
-            let probe = start_worker(world, Seat::Probe)?;
-            let mut copies = BTreeSet::from_iter(wait_for_worker(world, probe)?.is_err().then_some(None));
-            for node in world.machines().holders() {
-                if is_asked(world, node) && !copies.contains(&None) {
-                    copies.insert(read_copy(world, probe, node)?.ok().map(|results| parts(&results)));
-                }
-            }
+        while readable_kind(world).is_some() && world.machines().holders().iter().any(|node| stale.contains(node)) {
+            let probe = start_worker(world, WorkerRole::Probe)?;
+            let do_agree = wait_for_worker(world, probe)?.is_ok() && do_replicas_agree(world, probe)?;
             dismiss(world, worker_id(probe));
-            if copies.len() <= 1 && !copies.contains(&None) || !has_time(world, began_ns) {
+            if do_agree || !has_time(world, began_ns) {
                 break;
             }
-            world.pause(Nanos(2 * AGAIN.0))?;
+            world.pause(AGREEMENT_POLL_INTERVAL)?;
             has_waited = true;
         }
+        // If the wait outlasted the fault phase, the clients never resume.
         if has_waited && world.phase() == Phase::Healed {
-            world.gap(Gap::WorkloadAfterLoss.with(&[name]));
+            world.gap(Gap::WorkloadAfterLoss.with(&[admin_name]));
         }
         Ok(())
     }
 }
 
-/// The kind of the run's workload, if reads show its data. A read would empty a queue, and a lease has
-/// none.
-fn readable(world: &World<'_>) -> Option<Kind> {
-    world
-        .find_state::<Workers>()
-        .map(|workers| workers.table().kind)
-        .filter(|kind| !matches!(kind, Kind::Queue | Kind::Lease))
+/// Returns the kind of the run's `[workload.KIND]` table, if there is one and its data can be read without changing it.
+/// Reading would empty a queue, and a lease has no data.
+fn readable_kind(world: &World<'_>) -> Option<Kind> {
+    let kind = world.find_state::<WorkerPool>()?.table().kind;
+    if matches!(kind, Kind::Queue | Kind::Lease) { None } else { Some(kind) }
 }
 
-/// Reads the data of the workload on `nodes`. Returns the number of this group of reads, if they have
-/// shown what the nodes themselves have.
-fn read_workload(world: &mut World<'_>, name: &str, nodes: &[usize]) -> Result<Option<u64>, Stop> {
-    let Some(kind) = readable(world) else { return Ok(None) };
-    // A log that grows has no end.
-    let stands = kind == Kind::Log && workers(world).is_working();
-    if stands {
-        stop(world);
-    }
-    let mut attempts = 0;
-    let began_ns = world.now_ns();
-    let read = loop {
-        let number = workers(world).all().end as u64;
-        let reader = start_worker(world, Seat::Reader(number))?;
-        let mut is_read = wait_for_worker(world, reader)?.is_ok();
-        let mut shown = Vec::new();
-        for node in nodes {
-            is_read = is_read && read_node(world, (reader, *node), began_ns, &mut shown)?;
+/// Has the worker `probe` read the workload's data from each node that stores it, except damaged ones. Returns whether
+/// all reads succeeded and returned the same items.
+fn do_replicas_agree(world: &mut World<'_>, probe: usize) -> Result<bool, Stop> {
+    let mut distinct_replicas = BTreeSet::new();
+    for node in world.machines().holders() {
+        if world.core().is_excused(node, Excused::Silence) {
+            continue;
         }
-        if is_read && !shown.iter().any(|result| shows_write(kind, result)) {
-            let kind = kind.as_str();
-            world.gap(Gap::KeptNoWrite.with(&[name, kind]));
+        let Ok(results) = read_all_data(world, probe, node)? else { return Ok(false) };
+        distinct_replicas.insert(flatten_items(&results));
+    }
+    Ok(distinct_replicas.len() <= 1)
+}
+
+/// Reads the workload's data on `nodes` with a new worker, to find out which writes the procedure `admin_name` must not
+/// lose. Returns the number that identifies these reads in the history, or `None` if no attempt showed the data of
+/// exactly those nodes.
+fn read_data_to_keep(
+    world: &mut World<'_>,
+    kind: Kind,
+    admin_name: &str,
+    nodes: &[usize],
+) -> Result<Option<u64>, Stop> {
+    let began_ns = world.now_ns();
+    let mut attempts = 0;
+    loop {
+        // The reader's own index is a number that no other group of reads has.
+        let read_group = pool(world).indices().end as u64;
+        let reader = start_worker(world, WorkerRole::LossReader(read_group))?;
+        let mut has_succeeded = wait_for_worker(world, reader)?.is_ok();
+        let mut results = Vec::new();
+        for &node in nodes {
+            has_succeeded = has_succeeded && read_node_data(world, reader, node, began_ns, &mut results)?;
+        }
+        if has_succeeded && !results.iter().any(|result| contains_written_data(kind, result)) {
+            world.gap(Gap::KeptNoWrite.with(&[admin_name, kind.as_str()]));
         }
         dismiss(world, worker_id(reader));
-        attempts += 1;
-        if is_read || attempts >= ATTEMPTS && !must_go_on(world, began_ns) {
-            break is_read.then_some(number);
+        if has_succeeded {
+            return Ok(Some(read_group));
         }
-        world.pause(AGAIN)?;
-    };
-    if stands {
-        world.play(Stage::Resume)?;
+
+        attempts += 1;
+        if attempts >= READ_ATTEMPTS && !should_wait_for_missing_writes(world, began_ns) {
+            return Ok(None);
+        }
+        world.pause(REREAD_PAUSE)?;
     }
-    Ok(read)
 }
 
-/// Reads the data of the workload on one node, and adds the results to `shown`. Returns whether the reads have
-/// succeeded, and have asked no other copy.
-fn read_node(
+/// Has the worker `reader` read all of the workload's data on one node before a loss of writes, and appends the results
+/// to `all_results`. Returns false if a read fails, or if it may show the data of another replica.
+///
+/// `began_ns` is the start of the first attempt, from which the recovery time is measured.
+fn read_node_data(
     world: &mut World<'_>,
-    (reader, node): (usize, usize),
+    reader: usize,
+    node: usize,
     began_ns: u64,
-    shown: &mut Vec<Value>,
+    all_results: &mut Vec<Value>,
 ) -> Result<bool, Stop> {
-    // The questions of invariants come from the same machine.
+    // The commands of invariants run on the same machine, so their traffic would be mistaken for the reader's.
     world.go_on(u64::MAX, &|world| !world.questions().are_open())?;
     world.forget_contacts();
-    // The only copy must have every write, as at the end.
-    let is_only = world.machines().holders() == [node];
-    if is_only {
-        let (workers, around) = world.lend::<Workers>();
-        workers.read_copy(reader, around.core.name(node));
+
+    // If there is no other replica, this one must contain every acknowledged write, just as in the final reads.
+    let is_only_replica = world.machines().holders() == [node];
+    if is_only_replica {
+        let node_name = world.name(node);
+        pool(world).set_final_read_target(reader, node_name);
     }
-    let quiet = if readable(world) == Some(Kind::Log) && !is_only { QUIET } else { Nanos::ZERO };
-    let mut until_ns = None;
-    let mut asks_others = None;
+
+    let is_replicated_log = readable_kind(world) == Some(Kind::Log) && !is_only_replica;
+    let idle_time = if is_replicated_log { LOG_IDLE_TIME } else { Nanos::ZERO };
+    let mut is_first_read = true;
+    let mut idle_until_ns = 0;
     loop {
-        let Ok(results) = read_copy(world, reader, node)? else { return Ok(false) };
-        let machines = world.machines();
-        let wire = &world.core().cluster.wire;
-        let was_asked = |node: &usize| wire.have_talked(machines.operator() as HostId, *node as HostId);
-        if *asks_others.get_or_insert_with(|| !is_only && !machines.holders().into_iter().filter(was_asked).eq([node]))
-        {
+        let Ok(results) = read_all_data(world, reader, node)? else { return Ok(false) };
+        if is_first_read && !is_only_replica && !has_operator_contacted_only(world, node) {
             return Ok(false);
         }
-        until_ns = until_ns.filter(|_| quiet == Nanos::ZERO || results.is_empty()).or(Some(world.after(quiet)));
-        shown.extend(results);
-        if Some(world.now_ns()) >= until_ns && !must_go_on(world, began_ns) {
+        if is_first_read || !results.is_empty() {
+            idle_until_ns = world.after(idle_time);
+        }
+        is_first_read = false;
+        all_results.extend(results);
+
+        if world.now_ns() >= idle_until_ns && !should_wait_for_missing_writes(world, began_ns) {
             return Ok(true);
         }
-        world.pause(AGAIN)?;
+        world.pause(REREAD_PAUSE)?;
     }
 }
 
-/// Whether the reads of the only copy lack a write, and the copy still has time to show it.
-fn must_go_on(world: &mut World<'_>, began_ns: u64) -> bool {
-    has_time(world, began_ns) && workers(world).judge().is_some_and(Judge::lacks_something)
+/// Whether the operator's machine exchanged bytes with `node`, and with no other node that stores data, since the
+/// network's record of contacts was last cleared.
+fn has_operator_contacted_only(world: &World<'_>, node: usize) -> bool {
+    let machines = world.machines();
+    let wire = &world.core().cluster.wire;
+    let was_contacted = |other: &usize| wire.have_talked(machines.operator() as HostId, *other as HostId);
+    machines.holders().into_iter().filter(was_contacted).eq([node])
 }
 
-/// Whether a result has anything that a client has written.
-fn shows_write(kind: Kind, result: &Value) -> bool {
+/// Whether the reads of a system's only replica lack an acknowledged write, and the replica still has time to return
+/// it. That time lasts for the recovery time after both `began_ns` and the end of the faults.
+fn should_wait_for_missing_writes(world: &mut World<'_>, began_ns: u64) -> bool {
+    has_time(world, began_ns) && pool(world).are_final_reads_incomplete()
+}
+
+/// Whether the result of a read contains any data, as opposed to empty lists, a counter at 0, or a bank without
+/// accounts.
+fn contains_written_data(kind: Kind, result: &Value) -> bool {
     match kind {
+        // Each step is `[operation, key, list]`.
         Kind::Transactions => result.as_array().is_some_and(|steps| steps.iter().any(|step| has_content(&step[2]))),
         _ => has_content(result) && *result != 0 && result.as_object().is_none_or(|accounts| !accounts.is_empty()),
     }
 }
 
-/// The elements, entries or steps of some results, whatever their order and their pages.
-fn parts(results: &[Value]) -> BTreeSet<String> {
-    let of = |result: &Value| {
-        result.as_array().map_or_else(|| vec![result.to_string()], |all| all.iter().map(Value::to_string).collect())
-    };
-    results.iter().flat_map(of).collect()
+/// Collects the set elements, log entries or transaction steps in the results of some reads, as JSON. Two replicas can
+/// then be compared regardless of the order of their items, and of how those were split among the reads.
+fn flatten_items(results: &[Value]) -> BTreeSet<String> {
+    let mut items = BTreeSet::new();
+    for result in results {
+        if let Some(list) = result.as_array() {
+            items.extend(list.iter().map(Value::to_string));
+        } else {
+            items.insert(result.to_string());
+        }
+    }
+    items
 }

@@ -1,11 +1,18 @@
-//! Starts and ends workers, and lets them make the run's own calls.
+//! Starts and stops the workers of a `[workload.KIND]` table, and makes single calls for the run itself, such as those
+//! of the trial and the final reads.
+//!
+//! Unlike the random operations of the fault phase, each call lets simulated time pass until the worker responds.
+
+use std::cmp::Reverse;
 
 use histories::workload::Kind;
 use serde_json::Value;
 
 use super::{
-    state::{Seat, Workers, counted},
-    worker_id, workers,
+    pool,
+    rounds::write_function,
+    state::{WorkerPool, WorkerRole, counter_key},
+    worker_id,
 };
 use crate::{
     client::{
@@ -23,10 +30,10 @@ use crate::{
     spec::workloads::Function,
 };
 
-/// A log or a queue that gives this many more results than were written counts as endless.
-const SURPLUS_MAX: u64 = 1000;
+/// Reading a whole log or queue fails as endless once it has returned this many more results than there were writes.
+const EXCESS_RESULTS_MAX: u64 = 1000;
 
-/// The reason why a call to a function of the workload did not work.
+/// The reason why a call to one of the user's workload functions did not work.
 #[derive(Debug, thiserror::Error)]
 pub enum CallError {
     #[error(transparent)]
@@ -53,91 +60,112 @@ impl FrozenText for CallError {
     }
 }
 
-/// Starts a worker. Returns its position.
-pub fn start_worker(world: &mut World<'_>, seat: Seat) -> Result<usize, Stop> {
-    let (workers, mut around) = world.lend::<Workers>();
-    workers.start(&mut around, seat)
+/// Starts a process that calls the workload's functions, and returns its index. Use [`wait_for_worker`] before sending
+/// it a request.
+pub fn start_worker(world: &mut World<'_>, role: WorkerRole) -> Result<usize, Stop> {
+    let (pool, mut context) = world.lend::<WorkerPool>();
+    pool.start(&mut context, role)
 }
 
-/// Waits until a worker takes orders.
+/// Waits until a worker process is ready for an order. The inner error says why it is not: it exited, or the recovery
+/// time ran out.
 pub fn wait_for_worker(world: &mut World<'_>, worker: usize) -> Result<Result<(), ClientDown>, Stop> {
     let until_ns = world.after(world.system().limits.recovery);
     world.go_on(until_ns, &|world| world.clients().get(worker_id(worker)).is_idle())?;
-    let known = world.clients().get(worker_id(worker));
-    Ok(if known.is_idle() && !known.is_gone() { Ok(()) } else { Err(known.trouble()) })
+    let process = world.clients().get(worker_id(worker));
+    Ok(if process.is_idle() && !process.is_gone() { Ok(()) } else { Err(process.trouble()) })
 }
 
-/// Ends the workers.
-pub fn stop(world: &mut World<'_>) {
-    let (workers, mut around) = world.lend::<Workers>();
-    workers.stop(&mut around);
+/// Kills all of the workload's worker processes, and stops replacing them. Their calls in flight have unknown outcomes.
+pub fn kill_all_workers(world: &mut World<'_>) {
+    let (pool, mut context) = world.lend::<WorkerPool>();
+    pool.kill_all(&mut context);
 }
 
-/// Notes the accounts of a bank. Returns whether a transfer is possible.
-pub fn note_accounts(world: &mut World<'_>, balances: &Value) -> bool {
-    let mut all: Vec<_> = balances.as_object().into_iter().flatten().collect();
-    all.sort_by_key(|(_, balance)| std::cmp::Reverse(balance.as_i64()));
-    workers(world).rounds().accounts = all.iter().map(|(account, _)| position(&account.as_str().into())).collect();
-    all.len() >= 2 && all[0].1.as_i64() > Some(0)
+/// Takes the accounts for a bank's further transfers from `balances`, the result of its `read` function. Returns
+/// whether a transfer is possible, which takes two accounts and some money.
+pub fn update_accounts(world: &mut World<'_>, balances: &Value) -> bool {
+    let mut richest_first: Vec<(&String, &Value)> = balances.as_object().into_iter().flatten().collect();
+    richest_first.sort_by_key(|(_, balance)| Reverse(balance.as_i64()));
+    // JSON keys are strings, so this turns an account that is a number back into one.
+    let accounts = richest_first.iter().map(|(account, _)| position(&account.as_str().into())).collect();
+    pool(world).generator().set_accounts(accounts);
+
+    match richest_first[..] {
+        [(_, highest_balance), _, ..] => highest_balance.as_i64() > Some(0),
+        _ => false,
+    }
 }
 
-/// Asks one machine with data after the other, until a function succeeds and shows what it should.
-pub fn use_function(
+/// Orders a worker to call `function` on each node that stores data, until a call succeeds with a useful result, such
+/// as a read that is not empty. Returns that result, or the first node's error.
+pub fn call_on_any_node(
     world: &mut World<'_>,
     worker: usize,
     function: Function,
 ) -> Result<Result<Value, CallError>, Stop> {
-    let mut first = None;
+    let kind = pool(world).table().kind;
+    let mut first_error = None;
     for node in world.machines().holders() {
-        let workers = workers(world);
-        let what = match function {
-            Function::Read | Function::Completed | Function::Follow | Function::Take => workers.rounds().read(),
+        let generator = pool(world).generator();
+        let operation = match function {
+            Function::Read | Function::Completed | Function::Follow | Function::Take => generator.read_operation(),
             Function::Release => What::Release { crashes: false },
-            _ => workers.rounds().write(),
+            _ => generator.write_operation(),
         };
-        let is_set = workers.table().kind == Kind::Set;
-        let shows_nothing = |result: &Value| match function {
-            Function::Transact => result[1][2].as_array().is_none_or(|list| !list.contains(&result[0][2])),
-            Function::Completed | Function::Follow | Function::Take | Function::Acquire | Function::Renew => {
-                !has_content(result)
-            }
-            Function::Read => {
-                if is_set {
-                    !has_content(result)
-                } else {
-                    result.is_null() || *result == 0
-                }
-            }
-            _ => false,
+        let error = match request_one(world, worker_id(worker), operation, node)? {
+            Ok(result) if is_useful_result(kind, function, &result) => return Ok(Ok(result)),
+            Ok(result) => CallError::UselessResult { result: shown(&result.to_string()) },
+            Err(error) => CallError::Operation(error),
         };
-        match request_one(world, worker_id(worker), what, node)? {
-            Ok(result) if !shows_nothing(&result) => return Ok(Ok(result)),
-            Ok(result) => first = first.or(Some(CallError::UselessResult { result: shown(&result.to_string()) })),
-            Err(error) => first = first.or(Some(CallError::Operation(error))),
-        }
+        first_error.get_or_insert(error);
     }
-    Ok(Err(first.expect("a machine has data")))
+    Ok(Err(first_error.expect("a machine has data")))
 }
 
-/// Reads all that a node has. Returns the results, without the empty one at the end of a log or a queue.
-pub fn read_copy(world: &mut World<'_>, worker: usize, node: usize) -> Result<Result<Vec<Value>, CallError>, Stop> {
-    let write = counted(Function::of(workers(world).table().kind)[0]);
-    let most = world.clients().counts()[&write].begun + SURPLUS_MAX;
+/// Whether the result of a successful call shows that the function really works, given that a write came before it.
+/// Reads must return some data, and a lease must be granted.
+fn is_useful_result(kind: Kind, function: Function, result: &Value) -> bool {
+    match function {
+        // The transaction appends a value and then reads that list. Each step is `[operation, key, value]`.
+        Function::Transact => {
+            let appended = &result[0][2];
+            result[1][2].as_array().is_some_and(|list| list.contains(appended))
+        }
+        Function::Completed | Function::Follow | Function::Take | Function::Acquire | Function::Renew => {
+            has_content(result)
+        }
+        Function::Read if kind == Kind::Set => has_content(result),
+        Function::Read => !result.is_null() && *result != 0,
+        _ => true,
+    }
+}
+
+/// Orders a worker to read all of the workload's data through `node`, which empties a queue. Returns the result of each
+/// call, except for the empty one that marks the end of a log or a queue.
+pub fn read_all_data(world: &mut World<'_>, worker: usize, node: usize) -> Result<Result<Vec<Value>, CallError>, Stop> {
+    let writes = counter_key(write_function(pool(world).table().kind));
+    let results_max = world.clients().counts()[&writes].begun + EXCESS_RESULTS_MAX;
+
     let mut results = Vec::new();
-    for what in workers(world).rounds().final_reads() {
-        let is_repeated = !matches!(what, What::Call { .. });
+    for operation in pool(world).generator().full_read_operations() {
+        let repeats_until_empty = !matches!(operation, What::Call { .. });
         loop {
-            match request_one(world, worker_id(worker), what.clone(), node)? {
+            let result = match request_one(world, worker_id(worker), operation.clone(), node)? {
+                Ok(result) => result,
                 Err(error) => return Ok(Err(CallError::Operation(error))),
-                Ok(result) if is_repeated && !has_content(&result) => break,
-                Ok(_) if is_repeated && results.len() as u64 == most => {
-                    return Ok(Err(CallError::EndlessResults));
-                }
-                Ok(result) => results.push(result),
-            }
-            if !is_repeated {
+            };
+            if !repeats_until_empty {
+                results.push(result);
                 break;
             }
+            if !has_content(&result) {
+                break;
+            }
+            if results.len() as u64 == results_max {
+                return Ok(Err(CallError::EndlessResults));
+            }
+            results.push(result);
         }
     }
     Ok(Ok(results))

@@ -1,7 +1,7 @@
-//! The state of the workload that a run has drawn from the tables of the system file.
+//! Tracks the workers of a `[workload.KIND]` table, sends them orders, and records the operations they print.
 //!
-//! Its operations are made by *workers*: clients that call the user's functions. Each has one operation at a time, so
-//! the functions need no locks.
+//! A *worker* is a client process that calls the user's functions, such as `put` and `take`, as the run orders. Each
+//! runs one operation at a time, so the functions need no locks. Their operations form the *history* that is checked.
 
 use std::{ops::Range, process::ExitStatus, rc::Rc};
 
@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use super::{
     NAME,
-    rounds::{BURST, Rounds},
+    rounds::{BURST_LENGTH_MAX, RoundGenerator},
     worker_id,
 };
 use crate::{
@@ -33,7 +33,7 @@ use crate::{
             successes::Call,
             traffic,
         },
-        world::workload::Around,
+        world::workload::{Around, Printed},
     },
     spec::{
         Installed, knobs,
@@ -43,436 +43,521 @@ use crate::{
     },
 };
 
-/// The time after which workers start again, if all of them have failed to start.
-const RESTART: Nanos = Nanos::millis(500);
+/// The time after which workers are started again if all of them exited during startup, for example because of a fault.
+const RESTART_DELAY: Nanos = Nanos::millis(500);
 
-/// The operations of workers have the numbers from here on. Those of keys have the lower ones.
-const FIRST_NUMBER: u64 = 1_000_000;
+/// Added to the numbers of the workers' operations, so that they do not collide with those of key operations.
+const OPERATION_NUMBER_OFFSET: u64 = 1_000_000;
 
-/// The workload of a run.
-pub struct Workers {
+/// A worker with fewer unfinished orders than this receives its next round, however far away that round is.
+const QUEUED_ORDERS_MIN: u32 = 2;
+
+/// The state of a `[workload.KIND]` table during a run: the worker processes that call the user's functions, the
+/// generator of their operations, and a checker for their history.
+///
+/// Methods identify a worker by its index, which is the order in which it was started.
+pub struct WorkerPool {
     table: Rc<Table>,
-    rounds: Rounds,
-    /// The number of workers that take part in the rounds.
-    seats: u64,
-    /// The run's own checker of the history. It exists after the first worker has named its functions.
-    judge: Option<Judge>,
-    /// All workers that were started.
-    all: Vec<Worker>,
-    /// Whether the workers take part in the rounds.
-    is_working: bool,
-    /// Whether each function has succeeded before the first fault.
-    was_tried: bool,
-    /// Whether a loss of writes was excused.
-    has_lost: bool,
-    /// The first grant of the lease. No rival exists then.
+    generator: RoundGenerator,
+    /// The number of workers that perform random operations at the same time during the faults.
+    client_count: u64,
+    /// A second instance of the history's checker, which tells the run when its final reads are complete. It is created
+    /// once the first workers have announced their functions.
+    checker: Option<Judge>,
+    /// Every worker that was started, including those that exited or were killed.
+    workers: Vec<Worker>,
+    /// Whether the clients should be performing random operations, and be replaced when they exit.
+    is_generating_load: bool,
+    /// Whether each function succeeded once before the first fault.
+    has_passed_trial: bool,
+    /// Whether a procedure, such as a restore, was allowed to lose writes.
+    may_have_lost_writes: bool,
+    /// The result of the first `acquire` that got the lease. It had no rival, so it shows what a real grant looks like.
     first_grant: Option<Value>,
-    operations: u64,
-    /// The reason why the history proves too little. It counts only if the rest of the run finds no violation.
-    weakness: Option<Failure>,
+    /// The number of operations that the workers began.
+    operation_count: u64,
+    /// The reason why the history is too weak for a pass. It is only reported if the run finds no violation.
+    inconclusive: Option<Failure>,
 }
 
-/// The role of a worker: a client of the workload, or a reader for the run itself.
+/// The purpose for which a worker process was started.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Seat {
-    /// The worker is the workload's client with this number. A worker that replaces another gets the same number.
+pub enum WorkerRole {
+    /// The workload's client with this `$CLIENT` number. A worker that replaces another takes over its number.
     Client(usize),
-    /// The worker reads what a loss of writes must keep, on the machine of the operator. Its group of reads has this
-    /// number.
-    Reader(u64),
-    /// The worker reads copies that may be stale or damaged. Its reads are no part of the history.
+    /// Reads, from the operator's machine, the data that must survive a procedure that may lose writes. The number
+    /// identifies this group of reads in the history.
+    LossReader(u64),
+    /// Makes calls that are left out of the history, such as reads of replicas that may be stale or damaged.
     Probe,
 }
 
+/// The workload's record of one worker process.
 struct Worker {
-    seat: Seat,
+    role: WorkerRole,
+    /// The user's functions that the worker announced when it started.
     functions: Vec<Function>,
-    /// The first round for which the worker has no order.
-    round: usize,
-    /// The name of the machine whose copy the worker reads, if its next operations are final reads.
-    copy: Option<String>,
-    open: Option<Open>,
+    /// The first round for which the worker has not received an order.
+    next_round: usize,
+    /// If the worker's next operations are final reads, the name of the machine whose replica they read.
+    final_read_target: Option<String>,
+    pending: Option<PendingCall>,
 }
 
-struct Open {
+/// A call to one of the user's functions whose start a worker printed, but not yet its result.
+struct PendingCall {
+    /// The operation's number in the history.
     number: u64,
     function: Function,
     argument: Value,
-    at_ns: u64,
+    began_ns: u64,
+    /// Whether the call began in the fault phase while no fault was active, so that it is expected to succeed.
     is_calm: bool,
 }
 
-impl Workers {
-    /// Draws one of the workloads of the system file, if it has any.
-    pub fn new(plan: &Plan<Installed>) -> Option<Self> {
+impl WorkerPool {
+    /// Chooses the `[workload.KIND]` table for a plan, and creates its state. Returns `None` if the plan uses none.
+    pub fn for_plan(plan: &Plan<Installed>) -> Option<Self> {
         let mut stream = workloads::stream(plan);
         let table = workloads::draw(plan, &mut stream)?;
-        // The holder of a lease must renew it in time.
-        let is_lease = table.kind == Kind::Lease;
-        let pace = plan.knobs.get(knobs::PACE).max(1);
-        let crowd =
-            if table.clients > 1 && table.command.is_some() && !is_lease { plan.knobs.get(knobs::CROWD) } else { 1 };
-        let burst = if plan.knobs.get(knobs::PACE) > 0 { plan.knobs.get(knobs::BURST) } else { BURST };
-        let rounds =
-            Rounds::new(table.kind, (Nanos(table.every.0.saturating_mul(crowd).div_ceil(pace)), burst), stream);
+
+        // More processes make each one slower, but the holder of a lease must renew it in time.
+        let allows_extra_processes = table.clients > 1 && table.command.is_some() && table.kind != Kind::Lease;
+        let processes_per_client = if allows_extra_processes { plan.knobs.get(knobs::CROWD) } else { 1 };
+        let pace = plan.knobs.get(knobs::PACE);
+        let operation_interval = Nanos(table.every.0.saturating_mul(processes_per_client).div_ceil(pace.max(1)));
+        let burst_length = if pace > 0 { plan.knobs.get(knobs::BURST) } else { BURST_LENGTH_MAX };
         Some(Self {
             table: Rc::new(table.clone()),
-            rounds,
-            seats: table.clients * crowd,
-            judge: None,
-            all: Vec::new(),
-            is_working: false,
-            was_tried: false,
-            has_lost: false,
+            generator: RoundGenerator::new(table.kind, operation_interval, burst_length, stream),
+            client_count: table.clients * processes_per_client,
+            checker: None,
+            workers: Vec::new(),
+            is_generating_load: false,
+            has_passed_trial: false,
+            may_have_lost_writes: false,
             first_grant: None,
-            operations: 0,
-            weakness: None,
+            operation_count: 0,
+            inconclusive: None,
         })
     }
 
+    /// The `[workload.KIND]` table that this run uses. It is shared, so that callers can keep it while time passes.
     pub fn table(&self) -> Rc<Table> {
         Rc::clone(&self.table)
     }
 
-    pub fn rounds(&mut self) -> &mut Rounds {
-        &mut self.rounds
+    pub fn generator(&mut self) -> &mut RoundGenerator {
+        &mut self.generator
     }
 
-    pub fn judge(&self) -> Option<&Judge> {
-        self.judge.as_ref()
+    /// Whether the final reads so far lack an acknowledged write, so that the run should keep reading.
+    pub fn are_final_reads_incomplete(&self) -> bool {
+        self.checker.as_ref().is_some_and(Judge::lacks_something)
     }
 
-    /// The positions of all workers.
-    pub fn all(&self) -> Range<usize> {
-        0..self.all.len()
+    /// Whether the history's checker has checked the result of at least one operation.
+    pub fn has_checked_results(&self) -> bool {
+        self.checker.as_ref().is_some_and(|checker| checker.judged() > 0)
     }
 
-    pub fn seat(&self, worker: usize) -> Seat {
-        self.all[worker].seat
+    /// The indices of all workers that were started, including those that exited or were killed.
+    pub fn indices(&self) -> Range<usize> {
+        0..self.workers.len()
     }
 
-    /// The function of an operation that has not ended.
-    pub fn open_function(&self) -> Option<Function> {
-        self.all.iter().find_map(|worker| Some(worker.open.as_ref()?.function))
+    /// The index of the worker that was started last. At least one must have been started.
+    pub fn newest_worker(&self) -> usize {
+        self.workers.len() - 1
     }
 
-    pub fn note_tried(&mut self) {
-        self.was_tried = true;
+    /// Returns the function of some call that a worker began and has not finished, if there is one.
+    pub fn pending_function(&self) -> Option<Function> {
+        self.workers.iter().find_map(|worker| Some(worker.pending.as_ref()?.function))
     }
 
-    /// Whether the trial of the workload, in which each function must succeed before the first fault, has begun and not
-    /// ended.
+    /// Records that each function succeeded once before the first fault.
+    pub fn set_trial_passed(&mut self) {
+        self.has_passed_trial = true;
+    }
+
+    /// Whether the trial, in which each function must succeed before the first fault, has begun and not passed.
     pub fn is_in_trial(&self) -> bool {
-        !self.all.is_empty() && !self.was_tried
+        !self.workers.is_empty() && !self.has_passed_trial
     }
 
-    pub fn note_weakness(&mut self, weakness: Option<Failure>) {
-        self.weakness = weakness;
+    /// Saves the reason why the history is too weak for a pass, if any, until the run's other checks are done.
+    pub fn set_inconclusive(&mut self, failure: Option<Failure>) {
+        self.inconclusive = failure;
     }
 
-    pub fn take_weakness(&mut self) -> Option<Failure> {
-        self.weakness.take()
+    /// Takes the reason why the history is too weak for a pass, if the final check found one.
+    pub fn take_inconclusive(&mut self) -> Option<Failure> {
+        self.inconclusive.take()
     }
 
-    pub fn has_lost(&self) -> bool {
-        self.has_lost
+    /// Whether a procedure, such as a restore, was allowed to lose writes in this run.
+    pub fn may_have_lost_writes(&self) -> bool {
+        self.may_have_lost_writes
     }
 
-    pub fn is_working(&self) -> bool {
-        self.is_working
+    /// Whether the clients were told to perform random operations, and have not been stopped since.
+    pub fn is_generating_load(&self) -> bool {
+        self.is_generating_load
     }
 
-    /// The next operations of a worker are final reads of this copy.
-    pub fn read_copy(&mut self, worker: usize, copy: String) {
-        self.all[worker].copy = Some(copy);
+    /// Marks a worker's further operations, in the history, as final reads of the replica on the named machine.
+    pub fn set_final_read_target(&mut self, worker: usize, machine: String) {
+        self.workers[worker].final_read_target = Some(machine);
     }
 
-    /// Begins the history, once the workers have named their functions.
-    pub fn begin(&mut self, core: &mut Core<'_>) {
+    /// Starts the history, and tells the checkers which guarantees to check. Some of those depend on the user's
+    /// functions, so the first worker must have announced them.
+    pub fn begin_history(&mut self, core: &mut Core<'_>) {
         let kind = self.table.kind;
-        let mut promise = self.table.promise.clone();
-        promise.allows_lag = kind == Kind::Bank && core.machines.holders().len() > 1;
-        promise.has_acknowledgements = self.all[0].functions.contains(&Function::Acknowledge);
-        self.judge = Some(Judge::new(kind, &promise));
-        core.fact(core.machines.client(0), Fact::WorkloadBegan { name: kind.as_str().into(), promise });
+        let mut guarantees = self.table.promise.clone();
+        guarantees.allows_lag = kind == Kind::Bank && core.machines.holders().len() > 1;
+        guarantees.has_acknowledgements = self.workers[0].functions.contains(&Function::Acknowledge);
+        self.checker = Some(Judge::new(kind, &guarantees));
+        core.fact(core.machines.client(0), Fact::WorkloadBegan { name: kind.as_str().into(), promise: guarantees });
     }
 
-    /// Tells the run's own checker that a loss of writes is excused. The loss must keep what the groups of reads in
-    /// `kept` have shown.
-    pub fn allow_loss(&mut self, kept: &[u64]) -> Result<(), Stop> {
-        self.has_lost = true;
-        self.judge.as_mut().map_or(Ok(()), |judge| {
-            judge.allow_loss(kept).map(drop).or_else(|why| fail("client-works", why.to_string()))
-        })
+    /// Tells this pool's checker that a procedure may lose all writes, except those that were seen by the groups of
+    /// reads with the numbers in `kept_read_groups`.
+    pub fn allow_loss(&mut self, kept_read_groups: &[u64]) -> Result<(), Stop> {
+        self.may_have_lost_writes = true;
+        if let Some(checker) = &mut self.checker
+            && let Err(error) = checker.allow_loss(kept_read_groups)
+        {
+            return fail("client-works", error.to_string());
+        }
+        Ok(())
     }
 
-    /// Ends the history.
-    pub fn conclude(&mut self, core: &mut Core<'_>) -> Result<Report, Stop> {
-        let report = self
-            .judge
-            .as_mut()
-            .expect("the history has begun")
-            .conclude()
-            .or_else(|why| fail("client-works", why.to_string()))?;
+    /// Ends the history, which makes the checkers check it as a whole. Returns the report of this pool's checker.
+    pub fn end_history(&mut self, core: &mut Core<'_>) -> Result<Report, Stop> {
+        let checker = self.checker.as_mut().expect("the history has begun");
+        let report = checker.conclude().or_else(|error| fail("client-works", error.to_string()))?;
         core.fact(core.machines.client(0), Fact::WorkloadEnded {});
         Ok(report)
     }
 
-    /// Starts a worker. Returns its position.
+    /// Starts a worker, and returns its index. Clients are spread over the client machines. Other workers run on the
+    /// operator's machine, if the system file needs one.
     pub fn start(
         &mut self,
         Around { core, programs, clients, .. }: &mut Around<'_, '_>,
-        seat: Seat,
+        role: WorkerRole,
     ) -> Result<usize, Stop> {
-        let (number, host) = match seat {
-            Seat::Client(number) => (number, core.machines.client(number % core.system.client.count as usize)),
-            Seat::Reader(_) | Seat::Probe if core.system.operator.is_needed() => (0, core.machines.operator()),
-            Seat::Reader(_) | Seat::Probe => (0, core.machines.client(0)),
+        let (number, host) = match role {
+            WorkerRole::Client(number) => (number, core.machines.client(number % core.system.client.count as usize)),
+            _ if core.system.operator.is_needed() => (0, core.machines.operator()),
+            WorkerRole::LossReader(_) | WorkerRole::Probe => (0, core.machines.client(0)),
         };
-        let position = self.all.len();
-        let program = program(&core.machines, &self.table, number);
-        clients.start(core, programs, (worker_id(position), host), program, Some(self.table.kind.as_str()))?;
-        self.all.push(Worker { seat, functions: Vec::new(), round: 0, copy: None, open: None });
-        Ok(position)
+        let worker = self.workers.len();
+        let program = worker_program(&core.machines, &self.table, number);
+        clients.start(core, programs, (worker_id(worker), host), program, Some(self.table.kind.as_str()))?;
+        self.workers.push(Worker {
+            role,
+            functions: Vec::new(),
+            next_round: 0,
+            final_read_target: None,
+            pending: None,
+        });
+        Ok(worker)
     }
 
-    /// Lets the workers take part in the rounds, and starts those that are missing.
-    pub fn resume(&mut self, around: &mut Around<'_, '_>) -> Result<(), Stop> {
-        if self.is_working || around.core.phase() != Phase::Work {
+    /// Starts or resumes the random operations: sends orders to the running clients, and starts the missing ones. Does
+    /// nothing outside the fault phase.
+    pub fn resume(&mut self, context: &mut Around<'_, '_>) -> Result<(), Stop> {
+        if self.is_generating_load || context.core.phase() != Phase::Work {
             return Ok(());
         }
-        self.is_working = true;
-        self.all().try_for_each(|worker| self.give_rounds(around, worker))?;
-        self.fill_seats(around)
+        self.is_generating_load = true;
+        for worker in self.indices() {
+            self.send_orders(context, worker)?;
+        }
+        self.start_missing_clients(context)
     }
 
-    /// Ends the workers. If their next operations come after a loss, their connections would still have old data.
-    pub fn stop(&mut self, around: &mut Around<'_, '_>) {
-        self.is_working = false;
-        self.all().for_each(|worker| self.dismiss(around, worker));
+    /// Kills all workers, and starts no new clients until [`Self::resume`]. If a procedure loses writes in between, the
+    /// old workers' connections would still hold old data.
+    pub fn kill_all(&mut self, context: &mut Around<'_, '_>) {
+        self.is_generating_load = false;
+        for worker in self.indices() {
+            self.kill(context, worker);
+        }
     }
 
-    /// Starts the workers that are missing.
-    pub fn fill_seats(&mut self, around: &mut Around<'_, '_>) -> Result<(), Stop> {
-        for seat in (0..self.seats as usize).map(Seat::Client) {
-            let is_taken = self.all().any(|at| self.seat(at) == seat && !around.clients.get(worker_id(at)).is_gone());
-            if !is_taken && self.is_working && around.core.phase() == Phase::Work {
-                self.start(around, seat)?;
+    /// Starts a worker for each client number that has no running one, while random operations are being generated.
+    pub fn start_missing_clients(&mut self, context: &mut Around<'_, '_>) -> Result<(), Stop> {
+        if !self.is_generating_load || context.core.phase() != Phase::Work {
+            return Ok(());
+        }
+        for role in (0..self.client_count as usize).map(WorkerRole::Client) {
+            let is_running = self
+                .indices()
+                .any(|worker| self.workers[worker].role == role && !context.clients.get(worker_id(worker)).is_gone());
+            if !is_running {
+                self.start(context, role)?;
             }
         }
         Ok(())
     }
 
-    fn give_rounds(&mut self, Around { core, clients, .. }: &mut Around<'_, '_>, position: usize) -> Result<(), Stop> {
-        let began_ns = core.began_ns();
-        let time = core.time();
-        let id = worker_id(position);
+    /// Sends a client the random operations for its upcoming rounds, until it has enough queued. Rounds that are
+    /// already over are skipped. Does nothing for other workers, or while no random operations are being generated.
+    fn send_orders(&mut self, Around { core, clients, .. }: &mut Around<'_, '_>, worker: usize) -> Result<(), Stop> {
+        let id = worker_id(worker);
         let nodes = match core.plan.knobs.get(knobs::PACE) {
             0 => core.machines.holders(),
             _ => traffic::reached(core, clients.get(id).host()),
         };
-        let passed_ns = core.now_ns() - began_ns;
-        let nodes = core.machines.names_of(nodes);
+        let node_names = core.machines.names_of(nodes);
+        let state = &mut self.workers[worker];
+        if core.phase() != Phase::Work || !self.is_generating_load || !matches!(state.role, WorkerRole::Client(_)) {
+            return Ok(());
+        }
+
+        // Rounds are timed from the start of the fault phase, while orders state Unix times in seconds.
+        let began_ns = core.began_ns();
+        let phase_length_ns = core.time().0;
+        let elapsed_ns = core.now_ns() - began_ns;
         let date_ns = core.system.date_ns;
-        let wall = |ns: u64| date_ns as f64 / 1e9 + began_ns.saturating_add(ns) as f64 / 1e9;
-        let worker = &mut self.all[position];
-        let rounds = &mut self.rounds;
-        while core.phase() == Phase::Work && self.is_working && matches!(worker.seat, Seat::Client(_)) {
-            let at_ns = rounds.time_of(worker.round);
-            let client = clients.get(id);
-            let has_enough = client.unfinished() >= 2 && at_ns > passed_ns + AHEAD.0;
-            if at_ns >= time.0 || has_enough || client.is_gone() || !client.takes_orders() {
-                break;
+        let unix_time = |offset_ns: u64| date_ns as f64 / 1e9 + began_ns.saturating_add(offset_ns) as f64 / 1e9;
+
+        loop {
+            let round = state.next_round;
+            let start_ns = self.generator.round_start_ns(round);
+            let process = clients.get(id);
+            let has_enough = process.unfinished() >= QUEUED_ORDERS_MIN && start_ns > elapsed_ns + AHEAD.0;
+            if start_ns >= phase_length_ns || has_enough || process.is_gone() || !process.takes_orders() {
+                return Ok(());
             }
-            worker.round += 1;
-            let until_ns = time.0.min(at_ns.saturating_add(ROUND_MAX.0));
-            if until_ns > passed_ns {
-                let all = rounds.round(worker.round - 1).into_iter();
-                let requests = all
-                    .map(|what| Request { what, node: rounds.stream.pick(&nodes).cloned().unwrap_or_default() })
-                    .collect();
+            state.next_round += 1;
+
+            let end_ns = phase_length_ns.min(start_ns.saturating_add(ROUND_MAX.0));
+            if end_ns > elapsed_ns {
+                let operations = self.generator.operations_for_round(round);
+                let requests =
+                    operations.into_iter().map(|what| Request { what, node: self.generator.pick_node(&node_names) });
+                let start = Start::At(unix_time(start_ns));
                 clients
-                    .order(id, Some(&Order { start: Start::At(wall(at_ns)), until: Some(wall(until_ns)), requests }))?;
+                    .order(id, Some(&Order { start, until: Some(unix_time(end_ns)), requests: requests.collect() }))?;
             }
+        }
+    }
+
+    /// Kills a worker. If it has a call in flight, the history records that call's outcome as unknown.
+    pub fn kill(&mut self, Around { core, clients, .. }: &mut Around<'_, '_>, worker: usize) {
+        let id = worker_id(worker);
+        if !clients.get(id).is_gone() {
+            clients.dismiss(core, id);
+        }
+        if let Some(PendingCall { number, .. }) = self.workers[worker].pending.take() {
+            let value = Value::Null.to_string();
+            let operation = Operation::Returns { number, worker: process_number(worker), answer: Answer::Info, value };
+            let now_ns = core.now_ns();
+            // This cannot fail, because an unknown outcome has no result that could be malformed.
+            let _ = self.add_to_history(core, worker, clients.get(id).host(), now_ns, operation);
+        }
+    }
+
+    /// Handles the exit of a worker that the run did not kill.
+    ///
+    /// A worker that exits during startup may have been hit by a fault, and is replaced later. If it exits after it
+    /// asked for orders, or if its command does not exist, the run stops without a verdict.
+    pub fn handle_exit(
+        &self,
+        Around { core, clients, .. }: &mut Around<'_, '_>,
+        worker: usize,
+        status: ExitStatus,
+    ) -> Result<(), Stop> {
+        let name = self.table.kind.as_str();
+        let process = clients.get(worker_id(worker));
+        if is_not_found(status) && self.checker.is_none() {
+            return not_found(&format!("`command` of the workload `{name}`"), &process.trouble().to_string());
+        }
+        if process.takes_orders() {
+            return fail("client-works", format!("in the workload `{name}`, {}", process.trouble()));
+        }
+        // If another worker is still running, the missing ones are started when it finishes its next round.
+        if self.is_generating_load && self.indices().all(|other| clients.get(worker_id(other)).is_gone()) {
+            core.at(RESTART_DELAY, Task::Workload(NAME));
         }
         Ok(())
     }
 
-    /// Kills a worker. Its open operation stays without an answer.
-    pub fn dismiss(&mut self, Around { core, clients, .. }: &mut Around<'_, '_>, position: usize) {
-        let id = worker_id(position);
-        if !clients.get(id).is_gone() {
-            clients.dismiss(core, id);
-        }
-        if let Some(Open { number, .. }) = self.all[position].open.take() {
-            let worker = position as u64 + 1;
-            let value = Value::Null.to_string();
-            let now_ns = core.now_ns();
-            // An operation without an answer has no result that could be malformed.
-            let _ = self.record(
-                core,
-                (position, clients.get(id).host()),
-                now_ns,
-                Operation::Returns { number, worker, answer: Answer::Info, value },
-            );
-        }
-    }
-
-    /// Handles the exit of a worker that the run has not killed. A worker that fails to start while faults last is
-    /// started again later.
-    pub fn ended(
-        &self,
-        Around { core, clients, .. }: &mut Around<'_, '_>,
-        position: usize,
-        status: ExitStatus,
-    ) -> Result<(), Stop> {
-        let name = self.table.kind.as_str();
-        let worker = clients.get(worker_id(position));
-        if is_not_found(status) && self.judge.is_none() {
-            not_found(&format!("`command` of the workload `{name}`"), &worker.trouble().to_string())
-        } else if worker.takes_orders() {
-            fail("client-works", format!("in the workload `{name}`, {}", worker.trouble()))
-        } else {
-            // If another worker still runs, the end of its next round starts the missing ones.
-            if self.is_working && self.all().all(|other| clients.get(worker_id(other)).is_gone()) {
-                core.at(RESTART, Task::Workload(NAME));
-            }
-            Ok(())
-        }
-    }
-
-    /// A worker has printed a line. Returns false if the line belongs to its log.
-    pub fn printed(
+    /// Handles a line of a worker's output, which may report a call, its result, or a finished order. Returns false if
+    /// it is ordinary output that belongs in the log.
+    pub fn handle_line(
         &mut self,
-        around: &mut Around<'_, '_>,
-        position: usize,
-        (line, at_ns): (&str, u64),
-        is_calm: bool,
+        context: &mut Around<'_, '_>,
+        worker: usize,
+        printed: &Printed<'_>,
     ) -> Result<bool, Stop> {
-        let id = worker_id(position);
-        let Some(notice) = around.clients.hear(id, line, at_ns) else { return Ok(line.is_empty()) };
-        let host = around.clients.get(id).host();
-        let worker = &mut self.all[position];
+        let id = worker_id(worker);
+        let Some(notice) = context.clients.hear(id, printed.line, printed.at_ns) else {
+            return Ok(printed.line.is_empty());
+        };
+        if context.clients.get(id).is_gone() {
+            return Ok(true);
+        }
         match notice {
-            _ if around.clients.get(id).is_gone() => {}
             Notice::Imported | Notice::Can { .. } => {}
             Notice::Serves { functions } => {
-                worker.functions = functions;
-                self.give_rounds(around, position)?;
+                self.workers[worker].functions = functions;
+                self.send_orders(context, worker)?;
             }
-            Notice::Calls { f: function, value } => {
-                self.operations += 1;
-                let number = FIRST_NUMBER + self.operations;
-                let argument = results::position(&value);
-                let value = argument.to_string();
-                let is_calm = is_calm && around.core.phase() == Phase::Work;
-                let kept = if let Seat::Reader(number) = worker.seat { Some(number) } else { None };
-                worker.open = Some(Open { number, function, argument, at_ns, is_calm });
-                around.clients.count_begin(counted(function), is_calm);
-                let (worker, copy) = (position as u64 + 1, worker.copy.clone());
-                self.record(
-                    around.core,
-                    (position, host),
-                    at_ns,
-                    Operation::Calls { number, worker, function, value, copy, kept },
-                )?;
-            }
-            Notice::Returns { answer, value } => self.returns(around, position, (answer, &value), at_ns)?,
+            Notice::Calls { f: function, value } => self.begin_call(context, worker, function, &value, printed)?,
+            Notice::Returns { answer, value } => self.end_call(context, worker, answer, &value, printed.at_ns)?,
             Notice::Done => {
-                self.give_rounds(around, position)?;
-                self.fill_seats(around)?;
+                self.send_orders(context, worker)?;
+                self.start_missing_clients(context)?;
             }
             Notice::Crashes => {
-                around.core.log(Some(host), || format!("<client process {} crashes>", position + 1));
-                self.dismiss(around, position);
-                self.fill_seats(around)?;
+                let host = context.clients.get(id).host();
+                context.core.log(Some(host), || format!("<client process {} crashes>", process_number(worker)));
+                self.kill(context, worker);
+                self.start_missing_clients(context)?;
             }
         }
         Ok(true)
     }
 
-    fn returns(
+    /// Handles a worker's report that it is calling one of the user's functions: counts the call, and adds its start to
+    /// the history.
+    fn begin_call(
         &mut self,
         Around { core, clients, .. }: &mut Around<'_, '_>,
-        position: usize,
-        (answer, value): (Answer, &Value),
+        worker: usize,
+        function: Function,
+        argument: &Value,
+        printed: &Printed<'_>,
+    ) -> Result<(), Stop> {
+        self.operation_count += 1;
+        let number = OPERATION_NUMBER_OFFSET + self.operation_count;
+        let argument = results::position(argument);
+        let is_calm = printed.is_calm && core.phase() == Phase::Work;
+
+        let state = &mut self.workers[worker];
+        let operation = Operation::Calls {
+            number,
+            worker: process_number(worker),
+            function,
+            value: argument.to_string(),
+            copy: state.final_read_target.clone(),
+            kept: if let WorkerRole::LossReader(read_group) = state.role { Some(read_group) } else { None },
+        };
+        state.pending = Some(PendingCall { number, function, argument, began_ns: printed.at_ns, is_calm });
+        clients.count_begin(counter_key(function), is_calm);
+        self.add_to_history(core, worker, clients.get(worker_id(worker)).host(), printed.at_ns, operation)
+    }
+
+    /// Handles a worker's report that its call returned `value`, which is the error unless `answer` is `Ok`. Normalises
+    /// the result, counts it, adds it to the history, and saves it if the run may be waiting for it. Stops the run
+    /// without a verdict if the result has the wrong form for that function.
+    fn end_call(
+        &mut self,
+        Around { core, clients, .. }: &mut Around<'_, '_>,
+        worker: usize,
+        answer: Answer,
+        value: &Value,
         at_ns: u64,
     ) -> Result<(), Stop> {
-        let Some(Open { number, function, argument, at_ns: began_ns, is_calm }) = self.all[position].open.take() else {
-            return Ok(());
-        };
-        let reply = match answer {
-            Answer::Ok => Ok(results::shape(self.table.kind, function, &argument, value)
-                .or_else(|why| fail("client-works", why.to_string()))?),
-            _ => Err(shown(&text(value))),
+        let Some(call) = self.workers[worker].pending.take() else { return Ok(()) };
+        let PendingCall { number, function, argument, began_ns, is_calm } = call;
+        let reply = if answer == Answer::Ok {
+            let normalised = results::shape(self.table.kind, function, &argument, value);
+            Ok(normalised.or_else(|error| fail("client-works", error.to_string()))?)
+        } else {
+            Err(shown(&text(value)))
         };
         if let (Function::Acquire, Ok(grant)) = (function, &reply) {
-            self.refuse_doubtful_grant(value, grant)?;
+            self.reject_ambiguous_grant(value, grant)?;
         }
-        let id = worker_id(position);
-        if core.phase() != Phase::Work || !matches!(self.seat(position), Seat::Client(_)) {
+
+        // The run waits for every call except the random operations of the clients.
+        let id = worker_id(worker);
+        if core.phase() != Phase::Work || !matches!(self.workers[worker].role, WorkerRole::Client(_)) {
             clients.reply(id, reply.clone().map_err(OperationError::Reported));
         }
-        clients.count_end(counted(function), is_calm, answer, reply.clone().err());
-        let call = Call { began_ns, is_calm, has_worked: counted(function).has_worked(answer) };
+        clients.count_end(counter_key(function), is_calm, answer, reply.clone().err());
+        let call = Call { began_ns, is_calm, has_worked: counter_key(function).has_worked(answer) };
         clients.count_call(core, Sort::Function.of(function.as_str(), self.table.kind.as_str()), &call);
+
         let host = clients.get(id).host();
         if let Err(error) = &reply {
             core.log(Some(host), || format!("<{} fails> {error}", function.as_str()));
         }
-        let worker = position as u64 + 1;
         let value = reply.unwrap_or_default().to_string();
-        self.record(core, (position, host), at_ns, Operation::Returns { number, worker, answer, value })
+        let operation = Operation::Returns { number, worker: process_number(worker), answer, value };
+        self.add_to_history(core, worker, host, at_ns, operation)
     }
 
-    /// Ends the run if `acquire` returns a value such as 0 to refuse the lease. The module for Python takes every
-    /// result but `False` and `None` for a grant, so the worker would go on to release a lease that it does not have.
-    /// But 0 is a token if the first grant was 0.
-    fn refuse_doubtful_grant(&mut self, result: &Value, grant: &Value) -> Result<(), Stop> {
-        if !results::has_content(grant) || *self.first_grant.get_or_insert_with(|| grant.clone()) == 0 {
+    /// Stops the run without a verdict if the user's `acquire` seems to refuse the lease with a value such as 0.
+    /// `grant` is the normalised form of `raw_result`.
+    ///
+    /// The Python module treats every result except `False` and `None` as a grant, so the worker would later release a
+    /// lease that it does not hold. But if the very first grant was 0, then 0 is a valid fencing token.
+    fn reject_ambiguous_grant(&mut self, raw_result: &Value, grant: &Value) -> Result<(), Stop> {
+        if !results::has_content(grant) {
             return Ok(());
         }
-        if results::looks_like_no(result) {
+        let first_grant = self.first_grant.get_or_insert_with(|| grant.clone());
+        if *first_grant != 0 && results::looks_like_no(raw_result) {
             let remedy = "if another holder has the lease, it must return `False` or `None`";
-            return fail("client-works", format!("`acquire` gives {}; {remedy}", shown(&result.to_string())));
+            return fail("client-works", format!("`acquire` gives {}; {remedy}", shown(&raw_result.to_string())));
         }
         Ok(())
     }
 
-    fn record(
+    /// Passes the start or the end of a worker's call to this pool's checker, and records it as an event of the
+    /// simulated machine `host`. A probe's calls are left out. Stops the run without a verdict if the checker finds the
+    /// event malformed.
+    fn add_to_history(
         &mut self,
         core: &mut Core<'_>,
-        (position, host): (usize, usize),
+        worker: usize,
+        host: usize,
         time_ns: u64,
         operation: Operation,
     ) -> Result<(), Stop> {
-        if self.seat(position) == Seat::Probe {
+        if self.workers[worker].role == WorkerRole::Probe {
             return Ok(());
         }
-        if let Some(Err(why)) = self.judge.as_mut().map(|judge| judge.on(0, time_ns, &operation)) {
-            return fail("client-works", format!("in the workload `{}`, {why}", self.table.kind.as_str()));
+        if let Some(checker) = &mut self.checker
+            && let Err(error) = checker.on(0, time_ns, &operation)
+        {
+            return fail("client-works", format!("in the workload `{}`, {error}", self.table.kind.as_str()));
         }
         core.operation(host, time_ns, operation);
         Ok(())
     }
 }
 
-/// The program of the worker with this number.
-fn program(machines: &Machines<'_>, table: &Table, number: usize) -> Program {
+/// Converts a worker's index to the number by which histories and reports name it. Those numbers start at 1.
+const fn process_number(worker: usize) -> u64 {
+    worker as u64 + 1
+}
+
+/// Returns the program for the worker with this `$CLIENT` number: the table's `command` if it has one, and otherwise
+/// the built-in client, which runs one of the table's shell commands for each function.
+fn worker_program(machines: &Machines<'_>, table: &Table, number: usize) -> Program {
     match &table.command {
         Some(command) => of_client(machines, command, number),
         None => own_client(machines, number, Commands::Workload(table.commands.clone()), None),
     }
 }
 
-/// A function as the clients of all workloads count it.
-pub fn counted(function: Function) -> clients::Function {
+/// Returns the key under which [`clients::Clients`], which all workloads share, counts the calls of a table's function.
+pub fn counter_key(function: Function) -> clients::Function {
     clients::Function {
         workload: NAME,
         position: function as u8,
         name: function.as_str(),
         is_write: !matches!(function, Function::Read | Function::Completed | Function::Follow | Function::Take),
-        // A transfer may find too little money.
+        // A transfer is rightly refused if the account has too little money.
         may_refuse: function == Function::Transfer,
     }
 }

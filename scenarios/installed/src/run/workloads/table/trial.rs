@@ -1,12 +1,14 @@
-//! The trial of the workload: each function must succeed before the first fault.
+//! The trial of a `[workload.KIND]` table: before the first fault, each of the user's functions must succeed once.
+//!
+//! If a function never succeeds, the setup is wrong. So a failure here stops the run without a verdict.
 
 use histories::workload::Kind;
 use serde_json::Value;
 
 use super::{
-    requests::{note_accounts, start_worker, use_function, wait_for_worker},
-    state::{Seat, Workers},
-    workers,
+    pool,
+    requests::{call_on_any_node, start_worker, update_accounts, wait_for_worker},
+    state::{WorkerPool, WorkerRole},
 };
 use crate::{
     last_words::shown,
@@ -17,41 +19,47 @@ use crate::{
     spec::workloads::Function,
 };
 
-/// Starts the workers, and returns when each function has succeeded.
-pub fn try_workload(world: &mut World<'_>) -> Result<(), Stop> {
-    let table = workers(world).table();
-    let kind = table.kind;
-    let name = kind.as_str();
-    for seat in 0..table.clients as usize {
-        start_worker(world, Seat::Client(seat))?;
+/// Starts the workload's clients and its history, and returns once each of the user's functions has succeeded.
+pub fn run_trial(world: &mut World<'_>) -> Result<(), Stop> {
+    let table = pool(world).table();
+    let name = table.kind.as_str();
+    for number in 0..table.clients as usize {
+        start_worker(world, WorkerRole::Client(number))?;
     }
-    for worker in workers(world).all() {
-        if let Err(why) = wait_for_worker(world, worker)? {
+    for worker in pool(world).indices() {
+        if let Err(error) = wait_for_worker(world, worker)? {
             let remedy = format!("it must call `reenact.run_{name}`");
-            return fail("client-works", format!("the workload `{name}` does not begin: {why}; {remedy}"));
+            return fail("client-works", format!("the workload `{name}` does not begin: {error}; {remedy}"));
         }
     }
-    let (state, around) = world.lend::<Workers>();
-    state.begin(around.core);
-    if kind == Kind::Bank {
-        let balances = try_function(world, Function::Read)?;
-        if !note_accounts(world, &balances) {
+    let (state, context) = world.lend::<WorkerPool>();
+    state.begin_history(context.core);
+
+    // A transfer needs the names of the accounts.
+    if table.kind == Kind::Bank {
+        let balances = require_success(world, Function::Read)?;
+        if !update_accounts(world, &balances) {
             let remedy = "let `setup` of [client] open at least two accounts, with money in them";
             return fail("client-works", format!("`read` gives {}; {remedy}", shown(&balances.to_string())));
         }
     }
-    for function in Function::of(kind).iter().filter(|function| **function != Function::Acknowledge) {
-        let result = try_function(world, *function)?;
-        if *function == Function::Acquire && table.promise.has_tokens && !result.is_i64() {
+
+    // A worker calls `acknowledge` by itself, after each `take`.
+    for &function in Function::of(table.kind).iter().filter(|function| **function != Function::Acknowledge) {
+        let result = require_success(world, function)?;
+        if function == Function::Acquire && table.promise.has_tokens && !result.is_i64() {
             return fail("client-works", "the file has `tokens = true`, but `acquire` gives no number");
         }
     }
-    workers(world).note_tried();
+    pool(world).set_trial_passed();
     Ok(())
 }
 
-fn try_function(world: &mut World<'_>, function: Function) -> Result<Value, Stop> {
-    world.persist(|world, _| use_function(world, 0, function))?.or_else(|why| {
-        fail("client-works", format!("no `{}` succeeded, although no fault occurred: {why}", function.as_str()))
+/// Has the first worker retry one of the user's functions until it gives a useful result on some node, and returns that
+/// result. Stops the run without a verdict if it still fails after the recovery time.
+fn require_success(world: &mut World<'_>, function: Function) -> Result<Value, Stop> {
+    let result = world.persist(|world, _| call_on_any_node(world, 0, function))?;
+    result.or_else(|error| {
+        fail("client-works", format!("no `{}` succeeded, although no fault occurred: {error}", function.as_str()))
     })
 }

@@ -1,17 +1,15 @@
-//! Runs the commands of a test template of Antithesis, by the rules that the beginnings of their names stand for.
+//! Chooses one Antithesis test template for a run, starts its commands by the rules for their kinds, and passes their
+//! results to the checkers.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fs,
-    os::unix::{fs::PermissionsExt as _, process::ExitStatusExt as _},
-    path::Path,
-    process::ExitStatus,
-};
+use std::{collections::BTreeMap, os::unix::process::ExitStatusExt as _, process::ExitStatus};
 
 use harness::{Seed, Stream, event::Text, plan::Nanos};
-use machine::cluster::{HostId, ProgramId};
+use machine::cluster::ProgramId;
 
-use super::NAME;
+use super::{
+    NAME,
+    discovery::{CommandKind, TemplateCommand, find_templates},
+};
 use crate::{
     facts::{COMMAND, Fact},
     last_words::{LastWords, shown},
@@ -20,39 +18,10 @@ use crate::{
         parts::{commands::of_node, programs::Owner, servers::refuse_read_only},
         world::workload::Around,
     },
-    spec::{images::TEMPLATES, obligations::Sort, terms::Gap},
+    spec::{images::TEMPLATES, obligations::Sort},
 };
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
-    First,
-    Parallel,
-    Serial,
-    Singleton,
-    Anytime,
-    Eventually,
-    Finally,
-}
-
-const PREFIXES: [(&str, Kind); 7] = [
-    ("first_", Kind::First),
-    ("parallel_driver_", Kind::Parallel),
-    ("serial_driver_", Kind::Serial),
-    ("singleton_driver_", Kind::Singleton),
-    ("anytime_", Kind::Anytime),
-    ("eventually_", Kind::Eventually),
-    ("finally_", Kind::Finally),
-];
-
-#[derive(Clone)]
-pub struct Command {
-    pub node: usize,
-    pub kind: Kind,
-    /// The name of the command, as `TEMPLATE/FILE`.
-    pub name: String,
-}
-
-/// The way in which a command of the template failed.
+/// The way in which a command of a test template failed.
 #[derive(Debug, thiserror::Error)]
 pub enum TemplateCommandError {
     #[error("{status}{}", .log_tail.as_ref().map(|line| format!(": {line}")).unwrap_or_default())]
@@ -61,262 +30,260 @@ pub enum TemplateCommandError {
     TimedOut(Nanos),
 }
 
-struct Running {
-    command: Command,
-    /// The number of its machine's start in which the command began.
-    start: u32,
-    words: LastWords,
-}
-
-/// The template of a run.
-pub struct Template {
-    commands: Vec<Command>,
-    running: BTreeMap<ProgramId, Running>,
+/// Starts and tracks the commands of the Antithesis test template that a run chose.
+pub struct TemplateRunner {
+    /// The commands that this run may start. They include either one singleton driver, or the other drivers.
+    commands: Vec<TemplateCommand>,
+    running: BTreeMap<ProgramId, RunningCommand>,
     stream: Stream,
-    /// The most drivers at once.
+    /// The maximum number of parallel drivers that run at once. The same limit applies to `anytime_` commands.
     parallel_max: u64,
-    /// The mean time between two starts of drivers.
-    pause: Nanos,
-    has_driven: bool,
-    /// Whether a command was killed.
-    was_cut: bool,
+    /// The mean time between two attempts to start a driver, averaged over the batches.
+    driver_interval: Nanos,
+    has_started_driver: bool,
+    /// Whether any command was killed, or failed because its machine stopped. That rules out a `finally_` command.
+    was_any_interrupted: bool,
 }
 
-impl Template {
-    /// Draws one of the templates of the machines, if they have any.
-    pub fn choose(around: &mut Around<'_, '_>) -> Result<Option<Self>, Stop> {
-        let mut all = templates(around)?;
-        if let Some(wanted) = &around.core.system.template {
-            let names: Vec<&str> = all.keys().map(String::as_str).collect();
-            if !all.contains_key(wanted) {
-                return fail(
-                    "template",
-                    format!("no machine has the template `{wanted}`; there are: {}", names.join(", ")),
-                );
-            }
-            all.retain(|name, _| name == wanted);
+/// A template command that was started and has not exited.
+struct RunningCommand {
+    command: TemplateCommand,
+    /// The number of times that its node had started when the command began. A higher count shows a restart since.
+    node_starts: u32,
+    /// The end of its output, from which a failure message quotes.
+    log_tail: LastWords,
+}
+
+impl TemplateRunner {
+    /// Picks one of the test templates on the machines, and how hard to drive it. Returns `None` if there is none.
+    ///
+    /// It also declares that each command of each eligible template must succeed in some run.
+    pub fn for_random_template(context: &mut Around<'_, '_>) -> Result<Option<Self>, Stop> {
+        let templates = eligible_templates(context)?;
+        for command in templates.iter().flatten() {
+            context.assertions.property(COMMAND, &command.name, true);
+            context.core.witness.declare(Sort::Command.named(&command.name));
+            context.core.witness.declare(Sort::Template.named(""));
         }
-        let drives = |command: &Command| !matches!(command.kind, Kind::First | Kind::Eventually | Kind::Finally);
-        if let Some((name, _)) = all.iter().find(|(_, commands)| !commands.iter().any(drives)) {
-            let remedy = "add an executable file whose name begins with `parallel_driver_`";
-            return fail("template", format!("the template `{name}` has no driver; {remedy}"));
-        }
-        for command in all.values().flatten() {
-            around.assertions.property(COMMAND, &command.name, true);
-            around.core.witness.declare(Sort::Command.named(&command.name));
-            around.core.witness.declare(Sort::Template.named(""));
-        }
-        let mut stream = Seed::new(around.core.plan.seed).split("template").stream();
-        let Some(mut commands) = stream.pick(&Vec::from_iter(all.into_values())).cloned() else { return Ok(None) };
-        // A run has one singleton driver, or else a mixture of the others.
-        let is_driver = |command: &Command| matches!(command.kind, Kind::Parallel | Kind::Serial | Kind::Singleton);
-        let drivers: Vec<Command> = commands.iter().filter(|command| is_driver(command)).cloned().collect();
-        match stream.pick(&drivers).filter(|driver| driver.kind == Kind::Singleton) {
-            Some(single) => commands
-                .retain(|command| !is_driver(command) || (command.node, &command.name) == (single.node, &single.name)),
-            None => commands.retain(|command| command.kind != Kind::Singleton),
-        }
+
+        let mut stream = Seed::new(context.core.plan.seed).split("template").stream();
+        let Some(mut commands) = stream.pick(&templates).cloned() else { return Ok(None) };
+        choose_drivers(&mut commands, &mut stream);
         let parallel_max = 1 << stream.below(5);
-        let pause = Nanos::millis(200 << stream.below(3));
+        let driver_interval = Nanos::millis(200 << stream.below(3));
         Ok(Some(Self {
             commands,
             running: BTreeMap::new(),
             stream,
             parallel_max,
-            pause,
-            has_driven: false,
-            was_cut: false,
+            driver_interval,
+            has_started_driver: false,
+            was_any_interrupted: false,
         }))
     }
 
-    fn of(&self, kinds: &[Kind]) -> Vec<Command> {
+    /// Returns the template's commands that have one of these kinds.
+    fn commands_with_kinds(&self, kinds: &[CommandKind]) -> Vec<TemplateCommand> {
         self.commands.iter().filter(|command| kinds.contains(&command.kind)).cloned().collect()
     }
 
-    fn count(&self, kind: Kind) -> u64 {
+    /// The number of running template commands of one kind.
+    fn running_count(&self, kind: CommandKind) -> u64 {
         self.running.values().filter(|running| running.command.kind == kind).count() as u64
     }
 
-    /// Draws a command of these kinds. A `finally_` command may follow only drivers that have ended by themselves.
-    pub fn pick(&mut self, kinds: &[Kind]) -> Option<Command> {
-        let mut commands = self.of(kinds);
-        commands.retain(|command| !(self.was_cut && command.kind == Kind::Finally));
-        self.stream.pick(&commands).cloned()
+    /// Picks one of the template's commands with one of these kinds at random. `finally_` commands are left out if any
+    /// earlier command was interrupted.
+    pub fn pick_command(&mut self, kinds: &[CommandKind]) -> Option<TemplateCommand> {
+        let mut candidates = self.commands_with_kinds(kinds);
+        if self.was_any_interrupted {
+            candidates.retain(|command| command.kind != CommandKind::Finally);
+        }
+        self.stream.pick(&candidates).cloned()
     }
 
-    pub fn is_running(&self) -> bool {
+    /// Whether any of the template's commands was started and has not exited.
+    pub fn is_any_running(&self) -> bool {
         !self.running.is_empty()
     }
 
-    /// Whether the template is a single test: no command follows its singleton driver, or runs beside it.
-    pub fn is_one_test(&self) -> bool {
-        self.commands.iter().all(|command| matches!(command.kind, Kind::First | Kind::Singleton))
+    /// Whether the template amounts to a single test: a singleton driver, with no command beside it or after it.
+    pub fn is_single_test(&self) -> bool {
+        self.commands.iter().all(|command| matches!(command.kind, CommandKind::First | CommandKind::Singleton))
     }
 
-    /// Whether the template is a single test, and that test has ended.
-    pub fn is_over(&self) -> bool {
-        self.is_one_test() && self.has_driven && !self.is_running()
+    /// Whether the template's only test is a singleton driver, and that driver has exited. Later faults test nothing.
+    pub fn has_single_test_finished(&self) -> bool {
+        self.is_single_test() && self.has_started_driver && !self.is_any_running()
     }
 
-    pub fn has_singleton(&self) -> bool {
-        self.count(Kind::Singleton) > 0
+    /// Whether a `singleton_driver_` command was started and has not exited.
+    pub fn is_singleton_running(&self) -> bool {
+        self.running_count(CommandKind::Singleton) > 0
     }
 
-    /// Kills the commands that still run.
+    /// Kills the template's commands that are still running. They count as neither passed nor failed.
     pub fn kill_all(&mut self, core: &mut Core<'_>) {
-        std::mem::take(&mut self.running).into_keys().for_each(|program| core.cluster.kill_program(program));
+        for program in std::mem::take(&mut self.running).into_keys() {
+            core.cluster.kill_program(program);
+        }
     }
 
-    /// Starts some commands, and does so again after a while.
+    /// Tries to start a random number of drivers, and sometimes an `anytime_` command, and schedules the next batch.
+    /// Does nothing once the fault phase is over.
     ///
-    /// Work takes no simulated time, so commands overlap only if they start together.
-    pub fn drive(&mut self, around: &mut Around<'_, '_>) -> Result<(), Stop> {
-        if around.core.phase() != Phase::Work {
+    /// Computation takes no simulated time, so commands only overlap if they start together.
+    pub fn start_next_batch(&mut self, context: &mut Around<'_, '_>) -> Result<(), Stop> {
+        if context.core.phase() != Phase::Work {
             return Ok(());
         }
-        let burst = self.stream.range(1..=self.parallel_max);
-        let pause = Nanos(self.stream.range(1..=2 * burst * self.pause.0));
-        let has_anytime = self.stream.ratio(1, 2);
-        around.core.at(pause, Task::Workload(NAME));
-        let drivers = std::iter::repeat_n(&[Kind::Parallel, Kind::Serial, Kind::Singleton][..], burst as usize);
-        for kinds in drivers.chain(has_anytime.then_some(&[Kind::Anytime][..])) {
-            let mut commands = self.of(kinds);
-            commands.retain(|command| around.servers.is_up(command.node));
-            let Some(command) = self.stream.pick(&commands) else { continue };
-            let may_start = match command.kind {
-                Kind::Parallel => self.count(Kind::Serial) == 0 && self.count(Kind::Parallel) < self.parallel_max,
-                Kind::Serial => self.count(Kind::Serial) + self.count(Kind::Parallel) == 0,
-                Kind::Singleton => !self.has_driven,
-                _ => self.count(Kind::Anytime) < self.parallel_max,
-            };
-            if may_start {
-                self.has_driven |= command.kind != Kind::Anytime;
-                self.start(around, command.clone())?;
-            }
+        let batch_size = self.stream.range(1..=self.parallel_max);
+        let pause = Nanos(self.stream.range(1..=2 * batch_size * self.driver_interval.0));
+        let includes_anytime = self.stream.ratio(1, 2);
+        context.core.at(pause, Task::Workload(NAME));
+
+        for _ in 0..batch_size {
+            self.try_start_random(context, &CommandKind::DRIVERS)?;
+        }
+        if includes_anytime {
+            self.try_start_random(context, &[CommandKind::Anytime])?;
         }
         Ok(())
     }
 
-    pub fn start(&mut self, Around { core, programs, .. }: &mut Around<'_, '_>, command: Command) -> Result<(), Stop> {
-        let words = serde_json::to_string(&[format!("{TEMPLATES}/{}", command.name)]).expect("a list is plain data");
+    /// Picks a driver or an `anytime_` command with one of these kinds on a machine that is up. Starts it, unless the
+    /// rules for its kind forbid that, given the commands that are running.
+    fn try_start_random(&mut self, context: &mut Around<'_, '_>, kinds: &[CommandKind]) -> Result<(), Stop> {
+        let mut candidates = self.commands_with_kinds(kinds);
+        candidates.retain(|command| context.servers.is_up(command.node));
+        let Some(command) = self.stream.pick(&candidates) else { return Ok(()) };
+
+        let serial_count = self.running_count(CommandKind::Serial);
+        let parallel_count = self.running_count(CommandKind::Parallel);
+        let may_start = match command.kind {
+            CommandKind::Parallel => serial_count == 0 && parallel_count < self.parallel_max,
+            CommandKind::Serial => serial_count + parallel_count == 0,
+            CommandKind::Singleton => !self.has_started_driver,
+            _ => self.running_count(CommandKind::Anytime) < self.parallel_max,
+        };
+        if may_start {
+            self.has_started_driver |= command.kind.is_driver();
+            self.start(context, command.clone())?;
+        }
+        Ok(())
+    }
+
+    /// Starts a template command on its machine, without waiting for it.
+    pub fn start(
+        &mut self,
+        Around { core, programs, .. }: &mut Around<'_, '_>,
+        command: TemplateCommand,
+    ) -> Result<(), Stop> {
+        let argv = [format!("{TEMPLATES}/{}", command.name)];
+        let argv_json = serde_json::to_string(&argv).expect("a list is plain data");
         core.fact(command.node, Fact::CommandBegan { name: Text::from(&command.name[..]) });
-        let program = of_node(&core.machines, command.node, &words);
-        let program = programs.run(core, command.node, Owner::Workload(NAME), &program)?;
-        self.running
-            .insert(program, Running { start: core.starts(command.node), command, words: LastWords::default() });
+        let program = of_node(&core.machines, command.node, &argv_json);
+        let id = programs.run(core, command.node, Owner::Workload(NAME), &program)?;
+
+        let node_starts = core.starts(command.node);
+        self.running.insert(id, RunningCommand { command, node_starts, log_tail: LastWords::default() });
         Ok(())
     }
 
-    /// A command has printed a line.
-    pub fn printed(&mut self, program: ProgramId, line: &str, at_ns: u64) {
+    /// Remembers a line of a running command's output, in case its failure has to be explained.
+    pub fn record_output(&mut self, program: ProgramId, line: &str, at_ns: u64) {
         if let Some(running) = self.running.get_mut(&program) {
-            running.words.note(at_ns, line);
+            running.log_tail.note(at_ns, line);
         }
     }
 
-    /// Handles the exit of a command. A failure says nothing if a step has killed its machine, or has asked it to stop.
-    pub fn ended(&mut self, around: &mut Around<'_, '_>, program: ProgramId, status: ExitStatus) -> Result<(), Stop> {
-        let Some(Running { command, start, words }) = self.running.remove(&program) else { return Ok(()) };
-        let is_stopped = around.core.starts(command.node) != start || !around.servers.is_up(command.node);
-        if is_stopped && !status.success() || status.signal() == Some(libc::SIGKILL) {
-            self.was_cut = true;
+    /// Passes the exit status of a template command to the checkers. A failure is ignored if the command got SIGKILL,
+    /// or if its machine was stopped or restarted while it ran.
+    pub fn handle_exit(
+        &mut self,
+        context: &mut Around<'_, '_>,
+        program: ProgramId,
+        status: ExitStatus,
+    ) -> Result<(), Stop> {
+        let Some(RunningCommand { command, node_starts, log_tail }) = self.running.remove(&program) else {
             return Ok(());
-        }
+        };
         if status.success() {
-            judge(around, &command, Ok(()));
+            record_result(context, &command, Ok(()));
             return Ok(());
         }
 
-        let log_tail = words.reason().map(|line| shown(&line));
+        let was_node_stopped = context.core.starts(command.node) != node_starts || !context.servers.is_up(command.node);
+        if was_node_stopped || status.signal() == Some(libc::SIGKILL) {
+            self.was_any_interrupted = true;
+            return Ok(());
+        }
+
+        let log_tail = log_tail.reason().map(|line| shown(&line));
         let quoted = log_tail.as_ref().map(|line| format!(": {line}")).unwrap_or_default();
-        refuse_read_only(around.core, around.programs, command.node, &quoted)?;
-        judge(around, &command, Err(TemplateCommandError::Exited { status, log_tail }));
+        refuse_read_only(context.core, context.programs, command.node, &quoted)?;
+        record_result(context, &command, Err(TemplateCommandError::Exited { status, log_tail }));
         Ok(())
     }
 }
 
-/// Gives the result of a command to the checker.
-pub fn judge(
+/// Returns the commands of each test template that a run may choose: all templates on the machines, or only the one
+/// that the system file names. Stops the run without a verdict if that one is missing, or if a template has nothing to
+/// run during the faults.
+fn eligible_templates(context: &mut Around<'_, '_>) -> Result<Vec<Vec<TemplateCommand>>, Stop> {
+    let mut templates = find_templates(context)?;
+    if let Some(wanted) = &context.core.system.template {
+        if !templates.contains_key(wanted) {
+            let names: Vec<&str> = templates.keys().map(String::as_str).collect();
+            return fail(
+                "template",
+                format!("no machine has the template `{wanted}`; there are: {}", names.join(", ")),
+            );
+        }
+        templates.retain(|name, _| name == wanted);
+    }
+
+    let runs_during_faults =
+        |command: &TemplateCommand| command.kind.is_driver() || command.kind == CommandKind::Anytime;
+    if let Some((name, _)) = templates.iter().find(|(_, commands)| !commands.iter().any(runs_during_faults)) {
+        let remedy = "add an executable file whose name begins with `parallel_driver_`";
+        return fail("template", format!("the template `{name}` has no driver; {remedy}"));
+    }
+    Ok(templates.into_values().collect())
+}
+
+/// Removes drivers from a template's commands, so that a run has either one singleton driver, or a mix of the parallel
+/// and serial ones. A randomly picked driver decides which.
+fn choose_drivers(commands: &mut Vec<TemplateCommand>, stream: &mut Stream) {
+    let drivers: Vec<TemplateCommand> = commands.iter().filter(|command| command.kind.is_driver()).cloned().collect();
+    match stream.pick(&drivers) {
+        Some(picked) if picked.kind == CommandKind::Singleton => {
+            let is_picked = |command: &TemplateCommand| command.node == picked.node && command.name == picked.name;
+            commands.retain(|command| !command.kind.is_driver() || is_picked(command));
+        }
+        _ => commands.retain(|command| command.kind != CommandKind::Singleton),
+    }
+}
+
+/// Records the result of a template command as an assertion that held or failed. The checkers report the latter as a
+/// violation.
+pub fn record_result(
     Around { core, assertions, .. }: &mut Around<'_, '_>,
-    command: &Command,
+    command: &TemplateCommand,
     result: Result<(), TemplateCommandError>,
 ) {
     let property = assertions.property(COMMAND, &command.name, true);
-    if result.is_ok() {
-        property.held += 1;
-    } else {
-        property.failed += 1;
-    }
     let message = Text::from(&command.name[..]);
     let kind = Text::from(COMMAND);
     let fact = match result {
-        Ok(()) => Fact::AssertionHeld { message, kind },
-        Err(why) => {
-            Fact::AssertionFailed { message, kind, place: Text::from(""), details: Text::from(why.to_string()) }
+        Ok(()) => {
+            property.held += 1;
+            Fact::AssertionHeld { message, kind }
+        }
+        Err(error) => {
+            property.failed += 1;
+            Fact::AssertionFailed { message, kind, place: Text::from(""), details: Text::from(error.to_string()) }
         }
     };
     core.fact(command.node, fact);
-}
-
-/// The commands of all machines, by the name of their template.
-fn templates(
-    Around { core, programs, servers, .. }: &mut Around<'_, '_>,
-) -> Result<BTreeMap<String, Vec<Command>>, Stop> {
-    let names = |folder: &Path| -> BTreeSet<String> {
-        let entries = fs::read_dir(folder).into_iter().flatten().flatten();
-        entries
-            .filter_map(|entry| entry.file_name().into_string().ok())
-            .filter(|name| !name.starts_with("helper_"))
-            .collect()
-    };
-    let mut all = BTreeMap::<String, Vec<Command>>::new();
-    let mut ignored = Vec::new();
-    let mut orphans = Vec::new();
-    let has_started = |node: &usize| !core.machines.is_absent(*node) || servers.is_done(*node);
-    for node in core.machines.nodes().filter(|node| has_started(node) && programs.has_image(*node)) {
-        let real = |name: &str| {
-            core.cluster.follow_links(node as HostId, &Path::new(TEMPLATES).join(name)).unwrap_or_default()
-        };
-        let kind_of = |file: &str| PREFIXES.into_iter().find(|(prefix, _)| file.starts_with(prefix));
-        for template in names(&real("")) {
-            if kind_of(&template).is_some() && !real(&template).is_dir() {
-                let remedy = format!("move it into a folder, such as {TEMPLATES}/main");
-                return fail("template", format!("the command `{template}` is in no template; {remedy}"));
-            }
-            // Services may share an image, although only one of them mounts the target of its link.
-            ignored.extend((!real(&template).exists()).then(|| Gap::BrokenLink.with(&[&template, &core.name(node)])));
-            for file in names(&real(&template)) {
-                let name = format!("{template}/{file}");
-                // A link that leads nowhere counts as a command, so that its start reports it.
-                let found = fs::metadata(real(&name)).or_else(|_| fs::symlink_metadata(real(&template).join(&file)));
-                let found = found.ok().filter(|file| !file.is_dir());
-                match (kind_of(&file), found.map(|file| file.permissions().mode() & 0o111 != 0)) {
-                    (Some(_), Some(true)) if servers.is_done(node) => orphans.push((node, name)),
-                    _ if servers.is_done(node) => {}
-                    (Some((_, kind)), Some(true)) => {
-                        all.entry(template.clone()).or_default().push(Command { node, kind, name })
-                    }
-                    (Some(_), Some(false)) => {
-                        let problem = format!("the command `{name}` is not executable; use `chmod +x`");
-                        return fail("template", problem);
-                    }
-                    (None, Some(true)) => ignored.push(Gap::NoCommand.with(&[&name])),
-                    _ => {}
-                }
-            }
-        }
-    }
-    // A job may share its image with the machine that runs the commands.
-    if let Some((node, name)) =
-        orphans.iter().find(|(_, name)| all.values().flatten().all(|command| command.name != *name))
-    {
-        return fail("template", has_ended(core, *node, name));
-    }
-    ignored.into_iter().for_each(|gap| core.gap(gap));
-    Ok(all)
-}
-
-/// The message for a command whose machine has ended.
-pub fn has_ended(core: &Core<'_>, node: usize, command: &str) -> String {
-    format!("`{}` has ended before `{command}`; let it run `sleep infinity`", core.name(node))
 }

@@ -1,12 +1,15 @@
-//! The reasons why a test does not compile.
+//! The errors from compiling the user's Go or Rust test.
+//!
+//! `run/test/compile` builds the test on the host, before the run. The errors are defined here, and can be serialized,
+//! because the test workload reports them from inside the run's isolated process.
 
 use machine::MachineError;
 use serde::{Deserialize, Serialize};
 
 use crate::run::core::{IoError, MachineFailure};
 
-/// A test that could not be compiled on the host. The error is sent to the isolated process, which reports it when the
-/// run reaches the test.
+/// The user's test could not be compiled on the host. The error is sent to the run's isolated process, which reports it
+/// when the run reaches the test.
 #[derive(Clone, Debug, thiserror::Error, Serialize, Deserialize)]
 #[error("cannot compile the tests of `{command}`: {source}")]
 pub struct CompileError {
@@ -15,28 +18,31 @@ pub struct CompileError {
     pub source: BuildError,
 }
 
-/// The reason why the build of a test with Go or cargo failed.
+/// The reason why building the user's test with `go` or `cargo` failed.
 #[derive(Clone, Debug, thiserror::Error, Serialize, Deserialize)]
 pub enum BuildError {
     #[error(transparent)]
     Io(#[from] IoError),
-    /// The tool could not be run in its sandbox.
+    /// The build tool could not be run in its sandbox.
     #[error(transparent)]
     Sandbox(MachineFailure),
     /// The output of `cargo metadata`, or the stored result of an earlier build, is not the expected JSON.
     #[error("{message}")]
     InvalidJson { message: String },
+    /// The test command has an option with which the build produces no test binary to run in the simulation.
     #[error("`{option}` leaves no test program for the runs; remove it")]
     UnsupportedOption { option: String },
+    /// The build succeeded, but produced no test binary.
     #[error("it has no test program; name a package that has tests")]
     NoTestProgram,
-    /// The tool failed. `output` is the last lines that it printed.
+    /// The build tool exited with an error. `output` is the last lines that it printed.
     #[error("{output}")]
     ToolFailed { output: String },
     /// The build failed, and so did the download of its dependencies afterwards.
     #[error("{build_output}\n{download_output}")]
     DownloadFailed { build_output: String, download_output: String },
-    /// The recorder saved the call of a test program in the directory `record`, but not its environment.
+    /// The wrapper that records how the build tool starts each test binary saved such a call in the directory `record`,
+    /// but not its environment variables.
     #[error("{record} has no variables")]
     MissingVariables { record: String },
 }

@@ -1,7 +1,7 @@
-//! Guesses the failures of a test from its output, for a table `[test]` without the key `surroundings`.
+//! Guesses a test's failures from its output, for a `[test]` table without the `surroundings` key.
 //!
-//! The entries of `known` in such a file have the names that these guesses give, and its plans have the same
-//! fingerprints.
+//! Such a table may have been written for release 0.5.0 or earlier, which did not ask runners for results. Its `known`
+//! entries and the fingerprints in its saved plans use the names that these guesses produce, so they must not change.
 
 use std::collections::BTreeSet;
 
@@ -13,19 +13,21 @@ use crate::{
     runners::{ResultsError, excerpt, lost_failure, whole_site, without_colours},
 };
 
-/// The output of the test.
+/// Everything that a test printed, kept in order to guess its failed cases when the runner is not asked for results.
 #[derive(Default)]
-pub struct Output {
+pub struct RawOutput {
+    /// The lines, without colour codes, and with tabs replaced by spaces.
     lines: Vec<String>,
-    /// The reason to distrust exit status 0, if a line was the summary of a failed runner.
-    pub lost_failure: Option<ResultsError>,
+    /// The reason to distrust exit status 0, if some line was the summary of a runner that failed.
+    pub hidden_failure: Option<ResultsError>,
 }
 
-impl Output {
-    pub fn add(&mut self, line: &str) {
+impl RawOutput {
+    /// Appends a line of the test's output, and checks whether it is the summary of a runner that failed.
+    pub fn add_line(&mut self, line: &str) {
         let line = without_colours(line);
-        if self.lost_failure.is_none() {
-            self.lost_failure = lost_failure(&line);
+        if self.hidden_failure.is_none() {
+            self.hidden_failure = lost_failure(&line);
         }
         self.lines.push(line.replace('\t', "    "));
     }
@@ -34,38 +36,45 @@ impl Output {
         self.lines.iter().map(String::as_str).collect()
     }
 
-    /// The number of cases that have run, if the output says it.
-    pub fn count(&self) -> Option<u64> {
+    /// The number of test cases that ran, if the output says so.
+    pub fn case_count(&self) -> Option<u64> {
         cases_run(&self.lines())
     }
 
-    /// Returns the failures of a test that has ended in this way, or not at all.
-    pub fn failures(&self, ended: Option<Status>, timeout: Nanos) -> Vec<TestFailure> {
-        let (kind, how) = match ended.map(|status| status.code) {
+    /// Returns one failure for each case that the output names as failed, plus one for the test as a whole if those do
+    /// not explain how it ended. `exit_status` is `None` if the test timed out. Exit status 0 gives no failures.
+    pub fn guess_failures(&self, exit_status: Option<Status>, timeout: Nanos) -> Vec<TestFailure> {
+        // The first value is the start of the fingerprint's site, and the second is for the message.
+        let (site_prefix, outcome) = match exit_status.map(|status| status.code) {
             Some(Some(0)) => return Vec::new(),
             Some(Some(code)) => (frozen::TEST_EXIT, format!("exits with status {code}")),
             Some(None) => (frozen::TEST_SIGNAL, "is ended by a signal".to_owned()),
             None => (frozen::TEST_TIMEOUT, format!("has not ended after {timeout} of simulated time")),
         };
         let failure = |case, site, message| TestFailure { way: Way::Fails, case, site, message, text: String::new() };
-        let mut seen = BTreeSet::new();
-        let names =
-            failed_cases(&self.lines()).into_iter().map(|(name, _)| name).filter(|name| seen.insert(name.clone()));
-        let of_case =
-            |name: String| failure(Some(name.clone()), name.clone(), format!("`{name}` fails, and the test {how}"));
-        let mut all = Vec::from_iter(names.map(of_case));
-        // A failed case explains an exit status, but neither a hang nor a signal.
-        if all.is_empty() || kind != frozen::TEST_EXIT {
-            let site = if all.is_empty() { whole_site(kind, &self.lines) } else { kind.to_owned() };
-            all.push(failure(None, site, format!("the test {how}")));
+
+        let mut failures = Vec::new();
+        let mut seen_cases = BTreeSet::new();
+        for (name, _) in failed_cases(&self.lines()) {
+            if seen_cases.insert(name.clone()) {
+                let message = format!("`{name}` fails, and the test {outcome}");
+                failures.push(failure(Some(name.clone()), name, message));
+            }
         }
-        all
+
+        // A failed case explains an exit status, but neither a hang nor a signal.
+        let has_exit_code = exit_status.is_some_and(|status| status.code.is_some());
+        if failures.is_empty() || !has_exit_code {
+            let site = if failures.is_empty() { whole_site(site_prefix, &self.lines) } else { site_prefix.to_owned() };
+            failures.push(failure(None, site, format!("the test {outcome}")));
+        }
+        failures
     }
 
-    /// The lines that the report of a failure shows.
-    pub fn shown(&self, failure: &TestFailure) -> Vec<String> {
+    /// Returns the part of the output that the report of `failure` shows: the lines around its case, and the last ones.
+    pub fn excerpt_for(&self, failure: &TestFailure) -> Vec<String> {
         let lines = self.lines();
         let case = failed_cases(&lines).into_iter().find(|(name, _)| Some(name) == failure.case.as_ref());
-        excerpt(&lines, case.map(|(_, at)| at))
+        excerpt(&lines, case.map(|(_, line_index)| line_index))
     }
 }

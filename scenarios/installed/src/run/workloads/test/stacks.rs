@@ -1,84 +1,115 @@
-//! Shows where the threads of a test hang.
+//! Collects the thread stacks of a test that timed out, so that the report shows where it hangs.
 //!
-//! The harness reads the stacks of native code. Those of other runtimes would only show their interpreter or scheduler,
-//! so a signal asks them to print their own: Go and Java react to SIGQUIT, and the hook of Python to another one.
+//! The harness reads the stacks of native code itself. For Go, Java and Python, those would only show the scheduler or
+//! the interpreter, so a signal asks these runtimes to print their own. Go and Java react to SIGQUIT, and the hook that
+//! Reenact installs in Python reacts to [`STACKS_SIGNAL`].
 
 use std::{fs, path::Path};
 
 use harness::plan::Nanos;
 use machine::cluster::{HostId, Waiting};
 
-use super::{state::Test, surroundings::RESULTS};
+use super::{state::TestRun, surroundings::RESULTS_DIRECTORY};
 use crate::{
     run::{core::Stop, world::World},
     runners::{STACKS, STACKS_SIGNAL},
 };
 
-/// The time that a runtime has to print its stacks.
-const TIME: Nanos = Nanos::secs(1);
+/// The simulated time that a runtime has to print its thread stacks after a signal.
+const STACK_DUMP_TIME: Nanos = Nanos::secs(1);
 
-/// The most frames of a thread, and the most lines of all stacks.
+/// The maximum number of stack frames that a report shows for each thread of a hung test.
 const FRAMES_MAX: usize = 12;
+
+/// The maximum number of lines that a report shows for all thread stacks of a hung test together.
 const LINES_MAX: usize = 200;
 
-/// Adds the stacks to the notes of a test that has run out of time.
-pub fn add(world: &mut World<'_>, host: usize) -> Result<(), Stop> {
-    let (now_ns, id) = (world.now_ns(), host as HostId);
-    // Go has a handler for every signal.
-    let native = world.cluster().stacks(id, STACKS_SIGNAL);
-    let native = Vec::from_iter(native.iter().filter(|process| process.name != "java").flat_map(lines));
+/// The prefixes of the frames in a Go or Java stack dump that belong to the runtime, and not to the user's code.
+const RUNTIME_FRAME_PREFIXES: [&str; 5] = ["runtime.", "created by runtime.", "at java.lang.", "at jdk.", "os/signal."];
+
+/// Collects the thread stacks of the processes on the simulated machine `host`, where the test timed out, and saves
+/// them for the report. This lets some time pass, and the signals may end the test's programs.
+pub fn collect_stacks(world: &mut World<'_>, host: usize) -> Result<(), Stop> {
+    let hung_at_ns = world.now_ns();
+    let host = host as HostId;
+
+    // This skips the processes that handle Python's signal. That includes Go, which handles every signal.
+    let processes = world.cluster().stacks(host, STACKS_SIGNAL);
+    let native_processes = processes.iter().filter(|process| process.name != "java");
+    let native_stacks: Vec<String> = native_processes.flat_map(format_native_stacks).collect();
+
     for signal in [STACKS_SIGNAL, libc::SIGQUIT] {
-        world.cluster().signal_handlers(id, signal);
-        world.pause(TIME)?;
+        world.cluster().signal_handlers(host, signal);
+        world.pause(STACK_DUMP_TIME)?;
     }
     world.end_all_lines()?;
-    let file = world.cluster().real_path(id, &Path::new(RESULTS).join(STACKS));
-    let of_python = file.and_then(|file| fs::read_to_string(file).ok()).unwrap_or_default();
-    let test = world.state_mut::<Test>();
-    let of_python = of_python.split("\n\n").flat_map(|thread| thread.lines().take(FRAMES_MAX));
-    let mut all = Vec::from_iter(of_python.map(str::to_owned));
-    all.extend(without_runtime(&test.take_late_output()));
-    all.extend(native);
-    if all.len() > LINES_MAX {
-        all.splice(LINES_MAX.., [format!("[{} more lines]", all.len() - LINES_MAX)]);
+
+    // Python writes its stacks to a file, with an empty line after each thread. Go and Java print theirs.
+    let python_file = world.cluster().real_path(host, &Path::new(RESULTS_DIRECTORY).join(STACKS));
+    let python_dump = python_file.and_then(|file| fs::read_to_string(file).ok()).unwrap_or_default();
+    let python_stacks = python_dump.split("\n\n").flat_map(|thread| thread.lines().take(FRAMES_MAX));
+
+    let test_run = world.state_mut::<TestRun>();
+    let mut lines: Vec<String> = python_stacks.map(str::to_owned).collect();
+    lines.extend(user_thread_stacks(&test_run.take_late_output()));
+    lines.extend(native_stacks);
+    if lines.len() > LINES_MAX {
+        let omitted = lines.len() - LINES_MAX;
+        lines.truncate(LINES_MAX);
+        lines.push(format!("[{omitted} more lines]"));
     }
-    test.hangs(now_ns, &all);
+    test_run.record_hang(hung_at_ns, &lines);
     Ok(())
 }
 
-/// Returns the stacks of a process, and equal ones once. A process without any symbol has a single line.
-fn lines(Waiting { name, threads, .. }: &Waiting) -> Vec<String> {
+/// Formats the stacks of a native process for a report. Threads with the same system call and the same frames are
+/// listed once, with their count. The frames are left out if none of them has a symbol.
+fn format_native_stacks(Waiting { name, threads, .. }: &Waiting) -> Vec<String> {
+    // Each distinct pair of a system call and a stack, with its number of threads.
     let mut groups: Vec<(&(&str, Vec<String>), usize)> = Vec::new();
-    // A shell that waits for its child says nothing.
+    // A shell that waits for its child says nothing about the hang.
     for thread in threads.iter().filter(|(call, _)| name != "sh" || *call != "wait4") {
         match groups.iter_mut().find(|(first, _)| *first == thread) {
             Some((_, count)) => *count += 1,
             None => groups.push((thread, 1)),
         }
     }
+
     let mut lines = Vec::new();
     for ((call, frames), count) in groups {
-        let who = if count == 1 {
+        let subject = if count == 1 {
             format!("a thread of `{name}` waits")
         } else {
             format!("{count} threads of `{name}` wait")
         };
         let has_symbols = frames.iter().any(|frame| !frame.contains("+0x"));
-        lines.push(format!("{who} in `{call}`{}", if has_symbols { ":" } else { "" }));
-        lines.extend(frames.iter().filter(|_| has_symbols).take(FRAMES_MAX).map(|frame| format!("  {frame}")));
+        lines.push(format!("{subject} in `{call}`{}", if has_symbols { ":" } else { "" }));
+        if has_symbols {
+            lines.extend(frames.iter().take(FRAMES_MAX).map(|frame| format!("  {frame}")));
+        }
     }
     lines
 }
 
-/// Returns the dump of Go or Java without the threads of the runtime itself, which have no frame of other code.
-fn without_runtime(dump: &[String]) -> Vec<String> {
-    const OF_RUNTIME: [&str; 5] = ["runtime.", "created by runtime.", "at java.lang.", "at jdk.", "os/signal."];
-    let is_frame =
-        |line: &&String| line.starts_with("\tat ") || !line.starts_with(['\t', ' ', '"']) && line.ends_with(')');
-    let is_own = |line: &String| OF_RUNTIME.iter().any(|start| line.trim_start().starts_with(start));
-    let threads = dump.split(|line| line.trim().is_empty()).filter(|thread| {
-        let is_thread = thread.first().is_some_and(|first| first.starts_with("goroutine ") || first.starts_with('"'));
-        is_thread && thread.iter().filter(is_frame).any(|line| !is_own(line))
-    });
-    threads.flat_map(|thread| thread.iter().take(2 * FRAMES_MAX)).cloned().collect()
+/// Extracts, from the output of a Go or Java stack dump, the top of each stack that contains a frame of the user's
+/// code. The runtime's own threads and all other output are dropped.
+fn user_thread_stacks(dump: &[String]) -> Vec<String> {
+    let mut lines = Vec::new();
+    for block in dump.split(|line| line.trim().is_empty()) {
+        // Go starts each stack with `goroutine N`, and Java with the thread's name in quotes.
+        let is_stack = block.first().is_some_and(|header| header.starts_with("goroutine ") || header.starts_with('"'));
+        if is_stack && block.iter().any(|line| is_user_frame(line)) {
+            // Go prints two lines for each frame.
+            lines.extend(block.iter().take(2 * FRAMES_MAX).cloned());
+        }
+    }
+    lines
+}
+
+/// Whether a line of a Go or Java stack dump names a function outside the language's runtime.
+fn is_user_frame(line: &str) -> bool {
+    let is_java_frame = line.starts_with("\tat ");
+    let is_go_frame = !line.starts_with(['\t', ' ', '"']) && line.ends_with(')');
+    let is_runtime = RUNTIME_FRAME_PREFIXES.iter().any(|prefix| line.trim_start().starts_with(prefix));
+    (is_java_frame || is_go_frame) && !is_runtime
 }

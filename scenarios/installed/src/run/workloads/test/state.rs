@@ -1,10 +1,17 @@
-//! The test of the table `test` during a run: its programs, its output, and its failures.
+//! Collects the output and the results of the user's test during a run, and turns them into a verdict.
+//!
+//! A test consists of one or more programs, such as one binary per Go package. Its *runner*, such as pytest, reports
+//! the result of each case. This module also masks secrets in the output that goes into logs and reports.
 
-use std::{collections::BTreeSet, io, path::Path};
+use std::{
+    collections::BTreeSet,
+    io,
+    path::{Path, PathBuf},
+};
 
 use harness::{
     cases::{CaseOutcome, TestCase},
-    event::Text,
+    event::{Text, wildcard},
     plan::Nanos,
     system::{KnownEntry, always_accepts, may_accept},
 };
@@ -12,8 +19,8 @@ use machine::cluster::{HostId, ProgramId};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    released,
-    surroundings::{RESULTS, Surroundings},
+    released::RawOutput,
+    surroundings::{RESULTS_DIRECTORY, TestEnvironment},
 };
 use crate::{
     check::NO_CASE,
@@ -26,229 +33,288 @@ use crate::{
     spec::{SystemFile, secrets::Mask, test},
 };
 
-/// The state of the test.
-pub struct Test {
-    surroundings: Surroundings,
-    mask: Mask,
-    /// The program of each part that has started.
+/// One execution of the user's test in the simulation: its environment, its programs, and their results so far.
+pub struct TestRun {
+    environment: TestEnvironment,
+    /// Hides the values of secret environment variables in the test's output.
+    secrets: Mask,
+    /// The test's programs that were started, in the order of the parts in its [`Commands`].
     programs: Vec<ProgramId>,
-    stage: Stage,
-    /// The first exit status other than 0, or else the last one. `None` while a program runs.
-    ended: Option<Status>,
-    /// The fingerprints of the known failures that have not ended the run.
-    known: Vec<String>,
+    results: ResultState,
+    /// The exit status of the test as a whole: that of its first program that failed, or else 0. `None` until the
+    /// results are collected, and if a program was still running then.
+    exit_status: Option<Status>,
+    /// The fingerprints of the failures that did not stop the run, because the system file lists them in `known`.
+    tolerated_fingerprints: Vec<String>,
     notes: Notes,
 }
 
-enum Stage {
-    /// The runner is not asked for results.
-    Guessing(released::Output),
-    Asking(Results),
-    /// The test has its results. The lines are those that it has printed since.
-    Concluded(Report, Vec<String>),
+/// The source of a test's results, and how far their collection has come.
+enum ResultState {
+    /// The runner is not asked for results, so failures are guessed from this output. A `[test]` table without the
+    /// `surroundings` key stays in this state, and any other leaves it before the test starts.
+    Guessing(RawOutput),
+    /// The test is running, and its runner reports each case.
+    Collecting(Results),
+    /// The test exited or timed out, and its results are final. `late_output` is what it printed since, such as the
+    /// thread stacks of a hung test.
+    Collected { report: Report, late_output: Vec<String> },
 }
 
-/// The facts about a failed test that commands need later.
+// RENAME Notes -> TestNotes
+/// Details about a failed test that reports and later commands need to explain the failure. They are serialized with
+/// the run's result, so the field names must not change.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Notes {
-    /// The lines of the test's output that a report shows.
+    /// The excerpt of the test's output that a report shows.
     pub lines: Vec<String>,
-    /// The system calls that the test has made, and that the machine does not have.
+    /// The system calls that the test made, but that the simulated machine does not support.
     pub missing: BTreeSet<String>,
-    /// The errors that its isolation may have caused, and the ports at which it has found no server of its own.
+    /// Signs that the test's isolation from the host may have broken it: the error numbers that this may have caused,
+    /// and the ports on which the test looked for a server that it had not started.
     pub barriers: (Vec<i32>, Vec<u16>),
-    /// The time of its last output.
+    /// The simulated time of the test's last output before it exited or timed out.
     pub printed_ns: u64,
-    /// The time at which it hangs, and the stacks of its threads.
+    /// If the test timed out, the simulated time of that, and the lines of its thread stacks.
     pub hang: Option<(u64, Vec<String>)>,
 }
 
-impl Test {
+impl TestRun {
+    /// Prepares to run the system file's test. `commands` are its compiled programs, if they are available. Call this
+    /// before the machines are created, because it opens the project on the host.
     pub fn new(system: &SystemFile, commands: Option<&Commands>) -> io::Result<Self> {
-        let test = system.test.as_ref().expect("the system file has a test");
-        let lines = Vec::from_iter(commands.iter().flat_map(|commands| &commands.parts).map(|part| &*part.line));
+        let config = system.test.as_ref().expect("the system file has a test");
+        let parts = commands.iter().flat_map(|commands| &commands.parts);
+        let command_lines: Vec<&str> = parts.map(|part| part.line.as_str()).collect();
         Ok(Self {
-            surroundings: Surroundings::open(system, test, &lines)?,
-            mask: Mask::of(system),
+            environment: TestEnvironment::open(system, config, &command_lines)?,
+            secrets: Mask::of(system),
             programs: Vec::new(),
-            stage: Stage::Guessing(released::Output::default()),
-            ended: None,
-            known: Vec::new(),
+            results: ResultState::Guessing(RawOutput::default()),
+            exit_status: None,
+            tolerated_fingerprints: Vec::new(),
             notes: Notes::default(),
         })
     }
 
-    pub fn surroundings(&self) -> &Surroundings {
-        &self.surroundings
+    pub fn environment(&self) -> &TestEnvironment {
+        &self.environment
     }
 
-    /// Prepares the machine of the test.
-    pub fn begin(&mut self, core: &mut Core<'_>, host: usize, commands: &Commands) -> Result<(), Stop> {
-        self.surroundings.lay_out(core, host)?;
-        let Some(test) = core.system.test.as_ref().filter(|test| test.surroundings != test::Surroundings::Released)
-        else {
-            return Ok(());
-        };
-        self.stage = Stage::Asking(Results::new(test, commands));
-        let directory = core.cluster.real_path(host as HostId, Path::new(RESULTS)).expect("it is on the disk");
-        runners::prepare(&directory).or_else(|error| fail("files", format!("cannot prepare the results: {error}")))
+    /// Copies the project to the simulated machine `host`. Unless the `[test]` table lacks the `surroundings` key, it
+    /// also sets up the directory in which the runner reports its results.
+    pub fn prepare_machine(&mut self, core: &mut Core<'_>, host: usize, commands: &Commands) -> Result<(), Stop> {
+        self.environment.install(core, host)?;
+        if let Some(config) = &core.system.test
+            && config.surroundings != test::Surroundings::Released
+        {
+            self.results = ResultState::Collecting(Results::new(config, commands));
+            runners::prepare(&results_directory(core, host))
+                .or_else(|error| fail("files", format!("cannot prepare the results: {error}")))?;
+        }
+        Ok(())
     }
 
-    pub fn asks_for_results(&self) -> bool {
-        !matches!(self.stage, Stage::Guessing(_))
+    /// Whether the test's results come from its runner, instead of being guessed from its output. This is only known
+    /// after [`Self::prepare_machine`].
+    pub fn uses_runner_results(&self) -> bool {
+        !matches!(self.results, ResultState::Guessing(_))
     }
 
-    /// The next part has started.
-    pub fn started(&mut self, program: ProgramId) {
-        if let Stage::Asking(results) = &mut self.stage {
+    /// Records that the test's next program was started. Programs must start in the order of their parts.
+    pub fn record_start(&mut self, program: ProgramId) {
+        if let ResultState::Collecting(results) = &mut self.results {
             results.start(self.programs.len());
         }
         self.programs.push(program);
     }
 
-    /// Takes a line of a program. Returns the lines for the log.
-    pub fn printed(&mut self, program: ProgramId, line: &str) -> Vec<String> {
-        let part = self.programs.iter().position(|own| *own == program).expect("the test has started it");
-        match &mut self.stage {
-            Stage::Guessing(output) => output.add(line),
-            Stage::Asking(results) => {
-                return results.printed(part, line).iter().map(|line| self.mask.hide(line)).collect();
-            }
-            Stage::Concluded(_, late) => late.push(line.to_owned()),
-        }
-        vec![self.mask.hide(line)]
-    }
-
-    pub fn note_output(&mut self, at_ns: u64) {
-        if !matches!(self.stage, Stage::Concluded(..)) {
+    /// Handles a line that one of the test's programs printed at the simulated time `at_ns`. Returns the lines to add
+    /// to the machine's log, with secrets masked. They can differ from `line` if it is part of the runner's reporting.
+    pub fn handle_line(&mut self, program: ProgramId, line: &str, at_ns: u64) -> Vec<String> {
+        if !matches!(self.results, ResultState::Collected { .. }) {
             self.notes.printed_ns = at_ns;
         }
-    }
-
-    /// A program on a machine has made a call that the machine does not have.
-    pub fn misses(&mut self, host: usize, call: &str) {
-        self.notes.missing.extend((self.surroundings.host() == Some(host)).then(|| call.to_owned()));
-    }
-
-    /// Collects the results, when all programs have ended or the time is over.
-    pub fn conclude(&mut self, core: &mut Core<'_>, programs: &Programs, host: usize) {
-        let statuses = Vec::from_iter(self.programs.iter().map(|id| programs.exit_status(*id).map(Status::from)));
-        let all = statuses.iter().copied().collect::<Option<Vec<Status>>>();
-        self.ended = all.map(|all| {
-            all.iter().copied().find(|it| it.code != Some(0)).unwrap_or(Status { code: Some(0), signal: None })
-        });
-        self.notes.barriers = core.cluster.barriers();
-        let timeout = core.system.test.as_ref().map_or(Nanos::ZERO, |test| test.timeout);
-        self.stage = match std::mem::replace(&mut self.stage, Stage::Concluded(Report::default(), Vec::new())) {
-            Stage::Asking(mut results) => {
-                statuses
-                    .iter()
-                    .enumerate()
-                    .for_each(|(part, status)| _ = status.map(|status| results.end(part, status)));
-                let directory = core.cluster.real_path(host as HostId, Path::new(RESULTS)).expect("it is on the disk");
-                let files = runners::read_directory(&directory);
-                Stage::Concluded(results.conclude(&files, &format!("{timeout} of simulated time")), Vec::new())
+        let part = self.programs.iter().position(|started| *started == program).expect("the test has started it");
+        match &mut self.results {
+            ResultState::Guessing(output) => output.add_line(line),
+            ResultState::Collecting(results) => {
+                return results.printed(part, line).iter().map(|line| self.secrets.hide(line)).collect();
             }
-            other => other,
+            ResultState::Collected { late_output, .. } => late_output.push(line.to_owned()),
+        }
+        vec![self.secrets.hide(line)]
+    }
+
+    /// Records that a program made a system call that the simulation does not support, if it runs on the same simulated
+    /// machine as the test. That may explain a failure.
+    pub fn record_unsupported_call(&mut self, host: usize, call: &str) {
+        if self.environment.host() == Some(host) {
+            self.notes.missing.insert(call.to_owned());
+        }
+    }
+
+    /// Gathers the test's exit status and the runner's result files from the simulated machine `host`. Call this once
+    /// all of the test's programs have exited, or its timeout has passed.
+    pub fn collect_results(&mut self, core: &mut Core<'_>, programs: &Programs, host: usize) {
+        let statuses: Vec<Option<Status>> =
+            self.programs.iter().map(|program| programs.exit_status(*program).map(Status::from)).collect();
+        self.exit_status = combined_status(&statuses);
+        self.notes.barriers = core.cluster.barriers();
+
+        let placeholder = ResultState::Guessing(RawOutput::default());
+        self.results = match std::mem::replace(&mut self.results, placeholder) {
+            ResultState::Collecting(mut results) => {
+                for (part, status) in statuses.into_iter().enumerate() {
+                    if let Some(status) = status {
+                        results.end(part, status);
+                    }
+                }
+                let files = runners::read_directory(&results_directory(core, host));
+                let timeout = core.system.test.as_ref().map_or(Nanos::ZERO, |config| config.timeout);
+                let report = results.conclude(&files, &format!("{timeout} of simulated time"));
+                ResultState::Collected { report, late_output: Vec::new() }
+            }
+            unchanged => unchanged,
         };
     }
 
-    /// Takes the lines that the test has printed since its time was over.
+    /// Takes the lines that the test printed after its results were collected, such as the thread stacks that a hung
+    /// runtime prints on a signal.
     pub fn take_late_output(&mut self) -> Vec<String> {
-        if let Stage::Concluded(_, late) = &mut self.stage { std::mem::take(late) } else { Vec::new() }
+        match &mut self.results {
+            ResultState::Collected { late_output, .. } => std::mem::take(late_output),
+            ResultState::Guessing(_) | ResultState::Collecting(_) => Vec::new(),
+        }
     }
 
-    pub fn hangs(&mut self, at_ns: u64, stacks: &[String]) {
-        self.notes.hang = Some((at_ns, stacks.iter().map(|line| self.mask.hide(&plain(line))).collect()));
+    /// Saves, for the report, the simulated time at which the test timed out, and the lines of its thread stacks.
+    pub fn record_hang(&mut self, at_ns: u64, stacks: &[String]) {
+        let stacks = stacks.iter().map(|line| self.secrets.hide(&plain(line))).collect();
+        self.notes.hang = Some((at_ns, stacks));
     }
 
-    /// Returns the fact that ends the test.
-    pub fn verdict(&mut self, test: &test::Test, known: &[KnownEntry]) -> Result<Fact, Stop> {
-        if let Some(problem) = self.results_problem(test) {
+    /// Builds the event that tells the checkers whether the test passed, and lists its failures. The first of them
+    /// becomes the run's verdict. Stops the run without a verdict if the results are incomplete, or if no case ran.
+    pub fn verdict(&mut self, config: &test::Test, known: &[KnownEntry]) -> Result<Fact, Stop> {
+        if let Some(problem) = self.results_problem(config) {
             return fail("test-results", format!("the results of the test are incomplete, because {problem}"));
         }
-        let mut failures = match &self.stage {
-            Stage::Concluded(report, _) => report.failures.clone(),
-            Stage::Guessing(output) => output.failures(self.ended, test.timeout),
-            Stage::Asking(_) => unreachable!("the test has concluded"),
+        let mut failures = match &self.results {
+            ResultState::Collected { report, .. } => report.failures.clone(),
+            ResultState::Guessing(output) => output.guess_failures(self.exit_status, config.timeout),
+            ResultState::Collecting(_) => unreachable!("the test has concluded"),
         };
-        if failures.is_empty() && self.count() == Some(0) {
-            let remedy = if test.results.is_some() { "correct its filter, or `results`" } else { "correct its filter" };
+        if failures.is_empty() && self.case_count() == Some(0) {
+            let remedy =
+                if config.results.is_some() { "correct its filter, or `results`" } else { "correct its filter" };
             return fail(NO_CASE, format!("the test has run no case, so it proves nothing; {remedy}"));
         }
-        failures.retain(|failure| {
-            !test.differences.iter().any(|it| harness::event::wildcard::matches(it, &failure.fingerprint()))
-        });
-        // A known case must not hide a new one.
+
+        // The run without the simulation showed that these failures are differences from Linux, not the test's fault.
+        let is_caused_by_simulation = |failure: &TestFailure| {
+            config.differences.iter().any(|pattern| wildcard::matches(pattern, &failure.fingerprint()))
+        };
+        failures.retain(|failure| !is_caused_by_simulation(failure));
+        // New failures come first, so that a known one cannot hide them.
         failures.sort_by_key(|failure| may_accept(known, &failure.fingerprint()));
-        self.pass_over_known(&mut failures, known);
+        self.remove_known_failures(&mut failures, known);
+
+        let status = self.exit_status.unwrap_or_default();
         let Some(first) = failures.first() else {
-            let status = self.ended.unwrap_or_default();
             return Ok(Fact::TestEnded { failure: Text::from(""), site: String::new(), status, failures });
         };
-        let lines = match &self.stage {
-            Stage::Concluded(report, _) => report.lines(first),
-            Stage::Guessing(output) => output.shown(first),
-            Stage::Asking(_) => Vec::new(),
+        self.notes.lines = self.output_excerpt(first);
+        for failure in &mut failures {
+            failure.message = self.secrets.hide(&failure.message);
+            failure.text = self.secrets.hide(&failure.text);
+            failure.site = self.secrets.hide(&failure.site);
+        }
+        let first = &failures[0];
+        Ok(Fact::TestEnded { failure: Text::from(&first.message[..]), site: first.site.clone(), status, failures })
+    }
+
+    /// Returns the lines of the test's output that the report of `failure` shows, with secrets masked.
+    fn output_excerpt(&self, failure: &TestFailure) -> Vec<String> {
+        let lines = match &self.results {
+            ResultState::Collected { report, .. } => report.lines(failure),
+            ResultState::Guessing(output) => output.excerpt_for(failure),
+            ResultState::Collecting(_) => Vec::new(),
         };
-        self.notes.lines = lines.iter().map(|line| self.mask.hide(line)).collect();
-        for TestFailure { message, text, site, .. } in &mut failures {
-            [message, text, site].into_iter().for_each(|text| *text = self.mask.hide(text));
-        }
-        let (failure, site) = (Text::from(&failures[0].message[..]), failures[0].site.clone());
-        Ok(Fact::TestEnded { failure, site, status: self.ended.unwrap_or_default(), failures })
+        lines.iter().map(|line| self.secrets.hide(line)).collect()
     }
 
-    /// Returns the reason why the results of a test that exited cannot be trusted.
-    fn results_problem(&self, test: &test::Test) -> Option<&ResultsError> {
-        let status = self.ended?;
-        match &self.stage {
-            Stage::Concluded(report, _) => report.problem.as_ref(),
-            Stage::Guessing(output) if status.code == Some(0) && Runner::of(test).0.is_script() => {
-                output.lost_failure.as_ref()
+    /// Returns the reason why the results of a test that exited cannot be trusted, such as an unreadable report, or a
+    /// script that exits with 0 although its runner printed a failure.
+    fn results_problem(&self, config: &test::Test) -> Option<&ResultsError> {
+        let status = self.exit_status?;
+        match &self.results {
+            ResultState::Collected { report, .. } => report.problem.as_ref(),
+            ResultState::Guessing(output) if status.code == Some(0) && Runner::of(config).0.is_script() => {
+                output.hidden_failure.as_ref()
             }
-            Stage::Guessing(_) | Stage::Asking(_) => None,
+            ResultState::Guessing(_) | ResultState::Collecting(_) => None,
         }
     }
 
-    /// Removes the known cases, if the runner has gone on after them and other cases have passed. Otherwise a known
-    /// failure ends the run, which then proves nothing.
-    fn pass_over_known(&mut self, failures: &mut Vec<TestFailure>, known: &[KnownEntry]) {
-        let Stage::Concluded(report, _) = &self.stage else { return };
-        let has_passed = report.cases.iter().flatten().any(|case| case.outcome == CaseOutcome::Passed);
-        if has_passed && !report.is_cut_short {
-            // An entry with a cause matches only some runs, and only the harness knows which.
-            let passed_over = failures.extract_if(.., |failure| always_accepts(known, &failure.fingerprint()));
-            self.known = passed_over.map(|failure| failure.fingerprint()).collect();
+    /// Removes the failures that the system file lists in `known`, so that the run can still pass. This requires that
+    /// some case passed, and that no failure stopped the runner early. Otherwise a known failure ends the run, which
+    /// then proves nothing.
+    fn remove_known_failures(&mut self, failures: &mut Vec<TestFailure>, known: &[KnownEntry]) {
+        let ResultState::Collected { report, .. } = &self.results else { return };
+        let has_passed_case = report.cases.iter().flatten().any(|case| case.outcome == CaseOutcome::Passed);
+        if has_passed_case && !report.is_cut_short {
+            // An entry that names a cause only matches some runs, and only the harness knows which, so it stays.
+            let tolerated = failures.extract_if(.., |failure| always_accepts(known, &failure.fingerprint()));
+            self.tolerated_fingerprints = tolerated.map(|failure| failure.fingerprint()).collect();
         }
     }
 
-    /// The cases that have passed only on a retry.
-    pub fn retried(&self) -> Vec<String> {
-        let Stage::Concluded(report, _) = &self.stage else { return Vec::new() };
-        report.retried.iter().map(|name| self.mask.hide(name)).collect()
+    /// The names of the test cases that only passed when the runner retried them.
+    pub fn retried_cases(&self) -> Vec<String> {
+        let ResultState::Collected { report, .. } = &self.results else { return Vec::new() };
+        report.retried.iter().map(|name| self.secrets.hide(name)).collect()
     }
 
-    pub fn known(&self) -> &[String] {
-        &self.known
+    /// The fingerprints of the test failures that did not stop the run, because the system file lists them in `known`.
+    pub fn tolerated_fingerprints(&self) -> &[String] {
+        &self.tolerated_fingerprints
     }
 
-    /// The number of cases that have run, if it is known.
-    pub fn count(&self) -> Option<u64> {
-        match &self.stage {
-            Stage::Guessing(output) => output.count(),
-            Stage::Asking(_) => None,
-            Stage::Concluded(report, _) => report.count().map(|count| count as u64),
+    /// The number of test cases that ran, or `None` if neither the runner nor the output says so.
+    pub fn case_count(&self) -> Option<u64> {
+        match &self.results {
+            ResultState::Guessing(output) => output.case_count(),
+            ResultState::Collecting(_) => None,
+            ResultState::Collected { report, .. } => report.count().map(|count| count as u64),
         }
     }
 
+    /// The test cases with their outcomes, once the results are collected and if the runner reported any.
     pub fn cases(&self) -> Option<Vec<TestCase>> {
-        if let Stage::Concluded(report, _) = &self.stage { report.cases.clone() } else { None }
+        let ResultState::Collected { report, .. } = &self.results else { return None };
+        report.cases.clone()
     }
 
-    /// The notes, if the test has begun.
+    /// The details that reports need to explain a failure of the test, or `None` if the run never got to the test.
     pub fn notes(&self) -> Option<Notes> {
-        self.surroundings.host().map(|_| self.notes.clone())
+        self.environment.host().map(|_| self.notes.clone())
     }
+}
+
+/// Combines the exit statuses of a test's programs into one: the first that is not 0, or else 0. Returns `None` if any
+/// program is still running.
+fn combined_status(statuses: &[Option<Status>]) -> Option<Status> {
+    if statuses.contains(&None) {
+        return None;
+    }
+    let first_failure = statuses.iter().flatten().find(|status| status.code != Some(0));
+    Some(first_failure.copied().unwrap_or(Status { code: Some(0), signal: None }))
+}
+
+/// Returns the path at which the harness can access the directory for the runner's results on the simulated machine
+/// `host`.
+fn results_directory(core: &Core<'_>, host: usize) -> PathBuf {
+    core.cluster.real_path(host as HostId, Path::new(RESULTS_DIRECTORY)).expect("it is on the disk")
 }

@@ -1,0 +1,100 @@
+//! Decides whether the key-value clients tested enough for a pass to count, and lists what they could not check.
+
+use super::{
+    key_clients,
+    state::operation_counts,
+    trial::{describe_failing_operation, require_way_to_read},
+};
+use crate::{
+    check::evidence::KEYS,
+    client::orders::Kind,
+    facts::Function,
+    last_words::shown,
+    run::{
+        core::{Stop, fail},
+        script::{evidence, proof::unarmed},
+        world::World,
+    },
+    spec::terms::{Gap, Why},
+};
+
+/// Stops the run without a pass if the key-value clients tested too little: they never contacted a server, their writes
+/// cannot be read, `linearizable` has no operations to check, or some kind of operation never worked.
+pub fn check_sufficient(world: &mut World<'_>) -> Result<(), Stop> {
+    let config = &world.system().client;
+    let has_client = config.count > 0 && !world.system().has_only_operations();
+    if has_client && !world.have_clients_talked() {
+        let log_tail = key_clients(world).first_log_tail(world.clients());
+        let quote = log_tail.map(|line| format!("; it printed `{}`", shown(&line))).unwrap_or_default();
+        let problem = "the client never talked to a machine, so the run proves nothing";
+        return fail("client-works", format!("{problem}{quote}"));
+    }
+
+    require_way_to_read(world, has_acknowledged_write(world))?;
+    let state = key_clients(world);
+    if config.is_linearizable && !state.has_history() {
+        return fail("data-judged", "the file asks for `linearizable`, but the client prints no operations");
+    }
+
+    // For clients that take orders, the trial already showed that each operation works.
+    let mut configured_clients = state.indices().take(config.count as usize);
+    if configured_clients.any(|client| !state.takes_orders(client))
+        && let Some(problem) = describe_failing_operation(world)
+    {
+        return unarmed(problem);
+    }
+    Ok(())
+}
+
+/// Adds to the run's summary each guarantee that could not be checked with this `[client]` table, such as the absence
+/// of stale reads.
+pub fn record_gaps(world: &mut World<'_>) {
+    let config = &world.system().client;
+    let state = key_clients(world);
+    let was_used = |wanted| operation_counts(world.clients()).any(|(function, _)| function == wanted);
+    let has_operations = state.has_history();
+    let has_writes = has_acknowledged_write(world);
+    let has_reads = was_used(Function::Read) || state.any_supports(Kind::Read);
+    let has_failed_cas =
+        operation_counts(world.clients()).any(|(function, counts)| function == Function::Cas && counts.failed > 0);
+    let has_only_verify = config.verify.is_some() && world.system().workload_tables.is_empty();
+
+    let gaps = [
+        ((config.has_program() || has_only_verify) && !has_operations, Gap::NoOperations),
+        (has_operations && !has_writes, Gap::NoWrites),
+        (has_operations && config.dump.is_none(), Gap::UnknownKeys),
+        (has_reads && !config.is_linearizable && !config.are_reads_fresh, Gap::StaleReads),
+        (config.command.is_some() && (config.write.is_some() || config.remove.is_some()), Gap::ReplacedCommands),
+        (has_failed_cas && config.is_linearizable && !state.has_cas_mismatch(), Gap::FailedCas),
+        (was_used(Function::Append) && !config.is_linearizable, Gap::Appends),
+        (has_operations && world.recorder().with_state(|ledger| ledger.first().is_none()), Gap::FirstValue),
+        (has_writes && !state.any_supports(Kind::Write), Gap::LastWrite),
+    ];
+    for (applies, gap) in gaps {
+        if applies {
+            world.gap(gap);
+        }
+    }
+}
+
+/// Records, for each key operation that the clients support, whether it kept working after the trial. A campaign passes
+/// only if some run shows that. `is_complete_run` says whether the run got through all of its phases.
+pub fn add_evidence(world: &mut World<'_>, is_complete_run: bool) {
+    for kind in [Kind::Write, Kind::Read, Kind::Remove, Kind::Cas] {
+        if key_clients(world).any_supports(kind) {
+            world.witness().declare_operation(kind.as_str());
+        }
+    }
+    evidence::functions(world, KEYS, is_complete_run);
+
+    // A program that only does its own checks must still have been working after the first fault.
+    let is_only_writer = world.statuses().filter(|status| status.changes_data).count() == 1;
+    if is_complete_run && world.system().client.has_program() && is_only_writer {
+        evidence::own_test(world, Why::TestEndsEarly);
+    }
+}
+
+/// Whether the history contains a successful write, removal, `cas` or append of a key.
+pub fn has_acknowledged_write(world: &World<'_>) -> bool {
+    operation_counts(world.clients()).any(|(function, counts)| function != Function::Read && counts.succeeded > 0)
+}
