@@ -1,52 +1,52 @@
-//! The course of a run: its phases, and the sequences of requests and waits in them.
+//! The script, which takes a run through its phases: startup, trial, faults, recovery and the final checks.
 //!
-//! It knows no workload. Each one does its part when the script calls `World::play` with a stage.
+//! It knows no specific workload. At each stage, it calls `World::run_stage`, and every workload does its share.
 //!
 //! | module | contents |
 //! |---|---|
-//! | `start` | first phase: starts the system |
-//! | `work` | lets faults and admin steps happen, after the trial of the workloads |
-//! | `waits` | the steps `check`, `work` and `idle` |
-//! | `load` | limits the operations while the step `work` waits |
-//! | `aims` | says which pairs the run has had |
-//! | `patience` | ends the faults early if a procedure is stuck |
-//! | `procedures` | carries out the steps of a procedure |
-//! | `loss` | finds what a procedure must keep, and excuses the rest |
-//! | `rest` | ends the faults early if nothing more can happen |
-//! | `comeback` | waits until all programs are ready and stay up |
-//! | `recovery` | last phase: reads all data |
-//! | `last_calls` | demands that a function still works after the faults |
-//! | `last_start` | gives the last start of each program the time to fail |
-//! | `loops` | reports a server in an endless loop |
-//! | `sweep` | checks power losses at earlier moments, after all else has passed |
-//! | `proof` | decides whether a run has proved anything |
-//! | `evidence` | gathers the evidence for obligations that no event has |
-//! | `releases` | finds out whether the servers of two different releases have run |
-//! | `requests` | the run's own questions to the clients of any workload |
-//! | `invariants` | asks the invariants while no fault lasts |
-//! | `costs` | counts the messages, the disk calls and the system calls |
+//! | `start` | starts the system for the first time, and checks whether a server is ready |
+//! | `fault_phase` | runs the fault phase, and executes its `admin` steps |
+//! | `waiting_steps` | the `check`, `work` and `idle` steps |
+//! | `load_limit` | limits the client operations while a `work` step waits |
+//! | `procedures` | executes admin procedures |
+//! | `loss` | decides which writes a procedure may lose |
+//! | `stuck_procedure` | ends the fault phase early if a procedure is stuck |
+//! | `early_end` | ends the fault phase early if the plan has nothing left to do |
+//! | `recovery` | runs the checks after the faults |
+//! | `server_recovery` | waits until all servers are ready and stay up |
+//! | `last_calls` | requires a client function to work after the faults |
+//! | `last_start` | watches each server for a while after its last start |
+//! | `endless_loops` | reports a server that is stuck in an endless loop |
+//! | `sweep` | tests power losses at earlier crash points, after all other checks have passed |
+//! | `sufficiency` | decides whether a run tested enough to count as a pass |
+//! | `evidence` | determines which obligations a run met, where its events do not show that |
+//! | `releases` | verifies that the servers of the requested releases really ran |
+//! | `search_coverage` | reports which of the search's targets a run reached |
+//! | `requests` | sends the script's own requests, such as final reads, to a client |
+//! | `invariants` | queries the invariants while no fault is active |
+//! | `costs` | counts messages, disk calls and system calls |
 
 pub mod aims;
 pub mod comeback;
 mod costs;
+mod early_end;
 pub mod evidence;
+mod fault_phase;
 mod invariants;
 pub mod last_calls;
 mod last_start;
-mod load;
+mod load_limit;
 pub mod loops;
 pub mod loss;
-mod patience;
 mod procedures;
 pub mod proof;
 pub mod recovery;
 mod releases;
 pub mod requests;
-mod rest;
 mod start;
+mod stuck_procedure;
 pub mod sweep;
-mod waits;
-mod work;
+mod waiting_steps;
 
 use harness::plan::Nanos;
 
@@ -57,45 +57,51 @@ use super::{
 };
 
 pub use self::{
-    rest::finale,
+    early_end::finale,
     start::{MODULE, SETUP_MAX, start_all},
 };
 
-/// The inputs of a run's script other than the plan.
+// RENAME Props -> ScriptInputs
+/// The inputs of a run that are not part of its plan.
 #[derive(Clone, Copy)]
 pub struct Props<'a> {
-    /// The disks that `once` has made.
+    /// The initial disks that the nodes' `once` commands prepared.
     pub disks: &'a Disks,
-    /// The time at which a debugger wants to look at the machines.
+    /// When to freeze the run so that a debugger can attach, measured from the start of the fault phase.
     pub halt: Option<Nanos>,
 }
 
-/// Runs all phases of a plan.
-pub fn play(world: &mut World<'_>, props: Props<'_>) -> Result<(), Stop> {
+// RENAME play -> run_all_phases
+/// Runs a plan from the first start of the servers to the final checks. Without servers, it only runs the user's test.
+pub fn play(world: &mut World<'_>, inputs: Props<'_>) -> Result<(), Stop> {
     if !world.system().has_servers() {
-        world.begin_lone_test(props.halt);
+        world.begin_standalone_test(inputs.halt);
         return world.play(Stage::Alone);
     }
-    play_faults(world, props)?;
-    recovery::recover(world, props.disks)?;
-    last_start::watch(world)?;
+    play_faults(world, inputs)?;
+    recovery::verify_recovery(world, inputs.disks)?;
+    last_start::watch_servers(world)?;
     world.play(Stage::LastLook)
 }
 
-/// Runs a plan up to the end of its faults and its procedures.
-pub fn play_faults(world: &mut World<'_>, props: Props<'_>) -> Result<(), Stop> {
+// RENAME play_faults -> run_through_fault_phase
+/// Runs a plan until its faults and admin procedures have ended, without the recovery and the final checks. Does
+/// nothing if the system has no servers.
+pub fn play_faults(world: &mut World<'_>, inputs: Props<'_>) -> Result<(), Stop> {
     if !world.system().has_servers() {
         return Ok(());
     }
-    start_all(world, props.disks)?;
+    start_all(world, inputs.disks)?;
     world.play(Stage::SetUp)?;
+
     world.play(Stage::Trial)?;
-    start::try_roles(world)?;
-    invariants::ask_at_rest(world)?;
+    start::require_roles(world)?;
+    invariants::check_at_rest(world)?;
     world.play(Stage::BeforeFaults)?;
-    work::begin(world, props.halt)?;
-    let before = costs::costs(world);
-    work::work(world, props.disks)?;
-    costs::report_costs(world, before);
+
+    fault_phase::begin(world, inputs.halt)?;
+    let costs_before = costs::current_totals(world);
+    fault_phase::run_to_end(world, inputs.disks)?;
+    costs::record_since(world, costs_before);
     Ok(())
 }

@@ -1,24 +1,27 @@
-//! The core of a run with its parts, and the loop that lets their time go on.
+//! The [`World`], which owns all the state of a run, and the event loop that advances its simulated time.
+//!
+//! The parts (servers, clients, faults, logs and others) keep private state, and never advance time. The world connects
+//! them, and is the only interface through which the script and the workloads reach them.
 //!
 //! | module | contents |
 //! |---|---|
-//! | `access` | what the script and the workloads may see |
-//! | `actions` | the changes that they can make |
-//! | `phases` | begins the phases of a run, and changes its scheduled tasks |
-//! | `records` | records their results for the checkers and the report |
+//! | `access` | accessors for the script and the workloads |
+//! | `actions` | the changes that they can make, such as starting or killing a server |
+//! | `phases` | phase transitions, and changes to the scheduled tasks |
+//! | `records` | records results for the checkers and the report |
 //! | `workload` | the trait through which a workload takes part in a run |
-//! | `data` | the ways to read the data of a workload before the end |
-//! | `news` | passes what programs have done to the parts that it concerns |
-//! | `steps` | carries out the steps of the plan |
-//! | `targets` | finds the machines that steps name |
-//! | `damage` | damages a file of a stopped machine |
-//! | `visit` | runs the commands of a user |
+//! | `data` | the traits for reading a workload's data before the final reads |
+//! | `dispatch` | forwards output, exits, file operations and messages to the parts and the workloads |
+//! | `steps` | executes the plan's steps |
+//! | `targets` | resolves the machine that a step targets |
+//! | `damage` | the `damage` step, which corrupts a file |
+//! | `enter` | runs the user's commands for `reenact enter` |
 
 mod access;
 mod actions;
 pub mod damage;
 pub mod data;
-mod news;
+mod dispatch;
 mod phases;
 mod records;
 pub mod steps;
@@ -26,7 +29,7 @@ pub mod targets;
 pub mod visit;
 pub mod workload;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use harness::{RunOptions, Seed, plan::Nanos, recorder::halt::halt};
 use machine::{
@@ -34,7 +37,7 @@ use machine::{
     cluster::{Cluster, HostId, ProgramId},
 };
 
-use self::{news::News, workload::States};
+use self::workload::States;
 use super::{
     core::{CommandError, Core, LOOK, Phase, Stop, Task, fail},
     parts::{
@@ -55,9 +58,29 @@ use super::{
         traffic::Traffic,
     },
 };
-use crate::spec::{defects::SYNCS_DO_NOTHING, files, kernel, machines::Machines, names};
+use crate::spec::{SystemFile, defects::SYNCS_DO_NOTHING, files, kernel, machines::Machines, names};
 
-/// A run.
+/// The longest simulated time between two polls of the cluster, if nothing requires a shorter interval.
+const IDLE_POLL_INTERVAL: Nanos = Nanos::secs(1);
+
+/// The delay after the first failed attempt in [`World::retry_for`].
+const FIRST_RETRY_DELAY: Nanos = Nanos::millis(250);
+
+/// [`World::retry_for`] doubles its delay until it reaches the timeout divided by this number.
+const RETRY_DELAY_DIVISOR: u64 = 6;
+
+/// The preemption intervals from which the seed picks one for a system with servers. With the value `n`, one system
+/// call in `n` switches to another thread. 0 disables preemption.
+const SERVER_PREEMPTION_INTERVALS: [u64; 4] = [0, 0, 64, 512];
+
+/// The preemption intervals for a test without servers, in system calls per forced thread switch. They are short,
+/// because a test makes few calls, and its seeds can vary nothing but the order of its threads.
+const TEST_PREEMPTION_INTERVALS: [u64; 4] = [0, 2, 8, 64];
+
+/// The entire state of one run: the simulated cluster, the parts that manage servers, clients, faults and logs, and the
+/// states of the workloads.
+///
+/// A `host` parameter is the index of any simulated machine. A `node` is the index of a machine that runs a server.
 pub struct World<'a> {
     core: Core<'a>,
     programs: Programs,
@@ -65,40 +88,50 @@ pub struct World<'a> {
     faults: Faults,
     delays: Delays,
     sweep: Sweep,
-    entries: Entries,
+    function_entries: Entries,
     calls: Calls,
     pairs: Pairs,
     servers: Servers,
     clients: Clients,
     operator: Operator,
-    questions: Questions,
+    invariant_queries: Questions,
     assertions: Assertions,
     traffic: Traffic,
-    visit: Option<visit::Visit>,
-    news: News,
+    /// The connection to the user, if this run is a replay for `reenact enter`.
+    enter_session: Option<visit::Visit>,
+    /// The number of network messages recorded for the failure report so far. It also serves as the last message's ID.
+    reported_messages: u64,
     states: States,
 }
 
 impl<'a> World<'a> {
-    /// Creates the machines and the parts of a run. `states` has what the workloads were given from outside.
+    /// Creates the simulated machines and the parts of a run, without starting any program. `states` holds inputs that
+    /// were computed for the workloads outside of the run, such as a compiled test.
     pub fn new(mut machines: Machines<'a>, options: &RunOptions, mut states: States) -> Result<Self, Stop> {
-        let opened = Opened::new(machines.system).or_else(|error| fail("images", error.to_string()))?;
-        machines.system.workloads.iter().try_for_each(|workload| workload.prepare(machines.plan, &mut states))?;
-        let mut cluster = cluster(&machines)?;
-        let (containers, gaps) = opened
+        let images = Opened::new(machines.system).or_else(|error| fail("images", error.to_string()))?;
+        for workload in &machines.system.workloads {
+            workload.prepare(machines.plan, &mut states)?;
+        }
+
+        let mut cluster = create_cluster(&machines)?;
+        let (containers, gaps) = images
             .install(machines.names(), machines.system, &mut cluster)
             .or_else(|error| fail("images", error.to_string()))?;
         if names::are_served(machines.plan) {
-            serve_names(&mut machines, &mut cluster)?;
+            enable_name_server(&mut machines, &mut cluster)?;
         }
         cluster.limits.space = Some(machines.system.limits.disk_space.0);
+
         let mut core = Core::new(machines, cluster, options)?;
         core.show_phase();
-        gaps.into_iter().for_each(|gap| core.gap(gap));
+        for gap in gaps {
+            core.gap(gap);
+        }
+
         Ok(Self {
             programs: Programs::new(containers),
             servers: Servers::new(core.system.nodes.len()),
-            entries: Entries::new(&mut core),
+            function_entries: Entries::new(&mut core),
             calls: Calls::new(&core),
             pairs: Pairs::default(),
             delays: Delays::new(&mut core),
@@ -107,51 +140,60 @@ impl<'a> World<'a> {
             faults: Faults::default(),
             clients: Clients::default(),
             operator: Operator::default(),
-            questions: Questions::default(),
+            invariant_queries: Questions::default(),
             assertions: Assertions::default(),
             traffic: Traffic::default(),
-            news: News::default(),
-            visit: None,
+            reported_messages: 0,
+            enter_session: None,
             states,
             core,
         })
     }
 
-    /// Goes on until a time, or until `is_done`.
+    // RENAME go_on -> run_until
+    /// Runs the simulation until the time `until_ns`, or until `is_done` returns true. This is the event loop of a run:
+    /// it executes scheduled tasks, lets the programs run, and dispatches what they did.
+    ///
+    /// It returns [`Stop::Violated`] as soon as a checker has reported a violation, even if `until_ns` has passed.
     pub fn go_on(&mut self, until_ns: u64, is_done: &dyn Fn(&Self) -> bool) -> Result<(), Stop> {
         loop {
             while let Some(task) = self.core.take_due() {
-                self.carry_out(task)?;
+                self.execute_task(task)?;
             }
-            if self.core.recorder.has_violation() && self.visit.as_ref().is_none_or(|visit| !visit.is_after_the_end) {
+
+            // The user of `reenact enter` may keep working on the machines after the run has failed.
+            if self.core.recorder.has_violation()
+                && self.enter_session.as_ref().is_none_or(|session| !session.has_run_ended)
+            {
                 return Err(Stop::Violated);
             }
-            if self
-                .core
-                .observer
-                .as_ref()
-                .map(|observer| observer.calls_max)
-                .is_some_and(|most| self.core.stamp().step > most)
+            if let Some(calls_max) = self.core.observer.as_ref().map(|observer| observer.calls_max)
+                && self.core.stamp().step > calls_max
             {
                 return Err(Stop::Observed);
             }
             if self.core.now_ns() >= until_ns || is_done(self) {
                 return Ok(());
             }
-            let visit_ns = visit::serve(self);
-            let due_ns = self.core.tasks().next().map_or(until_ns, |(at_ns, _)| at_ns).min(visit_ns);
-            let look = if self.has_silent_work() { LOOK } else { Nanos::secs(1) };
-            news::watch(&mut self.core);
-            self.entries.watch(&mut self.core);
+
+            let session_due_ns = visit::poll(self);
+            let next_task_ns = self.core.tasks().next().map_or(until_ns, |(at_ns, _)| at_ns);
+            let poll_interval = if self.needs_frequent_polling() { LOOK } else { IDLE_POLL_INTERVAL };
+
+            dispatch::subscribe(&mut self.core);
+            self.function_entries.watch(&mut self.core);
             self.calls.watch(&mut self.core);
-            let look_ns = self.core.after(look);
-            self.core.cluster.go_on(due_ns.min(until_ns).min(look_ns))?;
-            news::take(self)?;
+
+            let next_poll_ns = self.core.after(poll_interval);
+            let wake_ns = until_ns.min(next_task_ns).min(session_due_ns).min(next_poll_ns);
+            self.core.cluster.go_on(wake_ns)?;
+            dispatch::dispatch_all(self)?;
         }
     }
 
-    /// Whether something may happen that causes no event.
-    fn has_silent_work(&mut self) -> bool {
+    /// Whether the event loop must poll at short intervals, because it could miss a change that does not wake it.
+    /// Examples are a new line in a log file, a newly opened port, and the exit of a background process.
+    fn needs_frequent_polling(&mut self) -> bool {
         let now_ns = self.core.now_ns();
         let system = self.core.system;
         let awaits_ready = !system.operator.invariants.is_empty() || self.core.recorder.is_waiting_for("ready", now_ns);
@@ -161,40 +203,47 @@ impl<'a> World<'a> {
             || self.servers.have_silent_work(awaits_ready)
     }
 
-    fn carry_out(&mut self, task: Task) -> Result<(), Stop> {
+    /// Executes a scheduled task that has become due, such as a plan step or a server restart.
+    fn execute_task(&mut self, task: Task) -> Result<(), Stop> {
         match task {
-            Task::Step(position) => steps::step(self, position)?,
-            Task::GiveUp(position) => steps::give_up(&self.core, position),
+            Task::Step(position) => steps::execute(self, position)?,
+            Task::GiveUp(position) => steps::time_out_await(&self.core, position),
             Task::End(position) => self.faults.end(&mut self.core, position),
             Task::Start(node) => {
-                self.start(node)?;
+                self.start_server(node)?;
                 self.note_activity(Activity::Return);
             }
             Task::Kill(node, start) => {
-                let (servers, mut around) = self.for_servers();
-                servers.end_stop(&mut around, node, start)?;
+                let (servers, mut context) = self.servers_with_context();
+                servers.end_stop(&mut context, node, start)?;
             }
-            Task::Ask(number) => {
-                self.core.at(self.core.system.operator.invariants[number].every, task);
-                let (questions, mut around) = self.for_questions();
-                questions.ask(&mut around, number, None)?;
+            Task::Ask(invariant) => {
+                // The task is periodic, so schedule its next occurrence.
+                self.core.at(self.core.system.operator.invariants[invariant].every, task);
+                let (queries, mut context) = self.queries_with_context();
+                queries.ask(&mut context, invariant, None)?;
             }
             Task::Resume => self.hold_clients(self.operator.holds_clients()),
             Task::Workload(name) => self.workload(name).wake(self)?,
-            Task::Heal => steps::heal(self)?,
+            Task::Heal => steps::end_fault_phase(self)?,
             Task::Halt => halt(self.core.now_ns() - self.core.began_ns()),
         }
         Ok(())
     }
 
-    /// Lets time pass.
-    pub fn pause(&mut self, time: Nanos) -> Result<(), Stop> {
-        let until_ns = self.core.after(time);
+    // RENAME pause -> run_for
+    /// Runs the simulation for `duration`. With a duration of zero, it only executes the tasks that are due, and stops
+    /// the run if a checker has reported a violation.
+    pub fn pause(&mut self, duration: Nanos) -> Result<(), Stop> {
+        let until_ns = self.core.after(duration);
         self.go_on(until_ns, &|_| false)
     }
 
-    /// Makes attempts, with growing pauses, until one succeeds or the time of recovery is over. The attempt learns
-    /// whether half of this time has passed.
+    // RENAME persist -> retry
+    /// Calls `attempt` with exponential backoff until it succeeds, or until the system file's `recovery` timeout
+    /// expires. Returns the result of the last attempt.
+    ///
+    /// The second argument of `attempt` says whether at least half of the timeout has passed.
     pub fn persist<T, E>(
         &mut self,
         attempt: impl FnMut(&mut Self, bool) -> Result<Result<T, E>, Stop>,
@@ -202,100 +251,112 @@ impl<'a> World<'a> {
         self.persist_for(self.core.system.limits.recovery, attempt)
     }
 
-    /// Makes attempts, with growing pauses, until one succeeds or the time `recovery` is over. The attempt learns
-    /// whether half of this time has passed.
+    // RENAME persist_for -> retry_for
+    /// Calls `attempt` with exponential backoff until it succeeds, or until `timeout` expires. Returns the result of
+    /// the last attempt.
+    ///
+    /// The second argument of `attempt` says whether at least half of the timeout has passed. This never gives up
+    /// before one such late attempt was made, even if an early attempt used up all the time.
     pub fn persist_for<T, E>(
         &mut self,
-        recovery: Nanos,
+        timeout: Nanos,
         mut attempt: impl FnMut(&mut Self, bool) -> Result<Result<T, E>, Stop>,
     ) -> Result<Result<T, E>, Stop> {
-        let until_ns = self.core.after(recovery);
-        let mut pause_ns = Nanos::millis(250).0;
+        let deadline_ns = self.core.after(timeout);
+        let delay_max_ns = FIRST_RETRY_DELAY.0.max(timeout.0 / RETRY_DELAY_DIVISOR);
+        let mut delay_ns = FIRST_RETRY_DELAY.0;
         loop {
-            let is_late = self.core.after(Nanos(recovery.0 / 2)) >= until_ns;
+            let is_late = self.core.after(Nanos(timeout.0 / 2)) >= deadline_ns;
             let result = attempt(self, is_late)?;
-            let left_ns = until_ns.saturating_sub(self.core.now_ns());
-            if result.is_ok() || left_ns == 0 && is_late {
+            let remaining_ns = deadline_ns.saturating_sub(self.core.now_ns());
+            if result.is_ok() || (remaining_ns == 0 && is_late) {
                 return Ok(result);
             }
-            self.pause(Nanos(pause_ns.min(left_ns)))?;
-            pause_ns = (2 * pause_ns).min(pause_ns.max(recovery.0 / 6));
+
+            self.pause(Nanos(delay_ns.min(remaining_ns)))?;
+            delay_ns = (2 * delay_ns).min(delay_max_ns);
         }
     }
 
-    /// Runs a command to its end, at most for a time. Returns its output.
-    pub fn ask(&mut self, host: usize, program: &Program, time: Nanos) -> Result<Result<String, CommandError>, Stop> {
+    // RENAME ask -> run_command
+    /// Runs a command on a machine, and returns its standard output. The command is killed after `timeout`.
+    pub fn ask(
+        &mut self,
+        host: usize,
+        program: &Program,
+        timeout: Nanos,
+    ) -> Result<Result<String, CommandError>, Stop> {
         let id = self.programs.run(&mut self.core, host, Owner::Harness, program)?;
-        self.wait_for(id, time)
+        self.wait_for(id, timeout)
     }
 
-    /// Waits for the end of a program of the harness, at most for a time. Returns its output.
-    pub fn wait_for(&mut self, id: ProgramId, time: Nanos) -> Result<Result<String, CommandError>, Stop> {
-        let until_ns = self.core.after(time);
-        self.go_on(until_ns, &|world| world.programs.has_ended(id))?;
-        self.result(id, time)
+    // RENAME wait_for -> wait_for_command
+    /// Waits for a command that was started with [`Owner::Harness`] to exit, and returns its standard output. The
+    /// command is killed after `timeout`.
+    pub fn wait_for(&mut self, id: ProgramId, timeout: Nanos) -> Result<Result<String, CommandError>, Stop> {
+        let deadline_ns = self.core.after(timeout);
+        self.go_on(deadline_ns, &|world| world.programs.has_ended(id))?;
+        self.result(id, timeout)
     }
 
-    /// A program has sent a line through an SDK.
-    pub fn noted(&mut self, host: usize, line: &str) -> Result<(), Stop> {
+    /// Handles a line that a program sent through an assertion SDK, such as that of Antithesis.
+    fn handle_sdk_line(&mut self, host: usize, line: &str) -> Result<(), Stop> {
         self.assertions.noted(&mut self.core, (&self.logs, &mut self.faults), host, line)
     }
 
-    /// Takes the unfinished lines of all programs and log files, because the run is over and no line gets longer.
+    // RENAME end_all_lines -> flush_partial_lines
+    /// Processes the last line of every program's output and log file, even if it lacks a newline. Call this at the end
+    /// of a run, when no more output will follow.
     pub fn end_all_lines(&mut self) -> Result<(), Stop> {
-        self.programs.all().into_iter().try_for_each(|program| news::end_lines(self, program))?;
+        for program in self.programs.all() {
+            dispatch::flush_output(self, program)?;
+        }
         self.logs.follow_files(&mut self.core, true)
     }
 
-    /// Whether no fault lasts, no procedure runs, and all programs serve.
+    /// Whether the system is undisturbed: no fault is active, no procedure is running, and every server is serving.
     fn is_calm(&self) -> bool {
-        let are_up = || self.core.machines.members().into_iter().all(|node| self.servers.is_serving(node));
-        !self.faults.lasts() && !self.operator.is_busy() && are_up()
+        !self.faults.lasts()
+            && !self.operator.is_busy()
+            && self.core.machines.members().into_iter().all(|node| self.servers.is_serving(node))
     }
 
-    fn for_servers(&mut self) -> (&mut Servers, servers::Around<'_, 'a>) {
+    /// Borrows the servers together with the other parts that their methods need.
+    fn servers_with_context(&mut self) -> (&mut Servers, servers::Around<'_, 'a>) {
         let Self { core, programs, logs, faults, servers, .. } = self;
         (servers, servers::Around { core, programs, logs, faults })
     }
 
-    fn for_questions(&mut self) -> (&mut Questions, invariants::Around<'_, 'a>) {
-        let Self { core, programs, servers, operator, questions, .. } = self;
-        (questions, invariants::Around { core, programs, servers, operator })
+    /// Borrows the background queries of invariants together with the other parts that their methods need.
+    fn queries_with_context(&mut self) -> (&mut Questions, invariants::Around<'_, 'a>) {
+        let Self { core, programs, servers, operator, invariant_queries, .. } = self;
+        (invariant_queries, invariants::Around { core, programs, servers, operator })
     }
 }
 
-/// The machines of a plan, without programs.
-fn cluster(machines: &Machines<'_>) -> Result<Cluster, Stop> {
+/// Creates the simulated machines of a plan, with the scheduler options that its seed picks. No program runs yet.
+fn create_cluster(machines: &Machines<'_>) -> Result<Cluster, Stop> {
     let plan = machines.plan;
-    let folder = Path::new(&plan.setup.folder);
-    // A test that has the surroundings of a shell gets its project as a whole.
-    let here = if plan.setup.has_servers() || plan.setup.shell().is_none() { plan.setup.here() } else { Vec::new() };
-    let refused = |problem: &str| fail("folder", format!("{} {problem}", folder.display()));
-    if !folder.is_dir() {
-        return refused(
-            "is not a directory; run the command where the system file was, or correct `folder` in the plan",
-        );
-    }
-    if here.len() > files::ENTRIES_MAX {
-        let most = files::ENTRIES_MAX;
-        return refused(&format!("has {most} entries or more; give the system file a folder of its own"));
-    }
+    let project_entries = project_entries(&plan.setup)?;
+
     let seed = Seed::new(plan.seed).split("machines");
     let stream = &mut seed.split("order").stream();
-    // A test is short, and other orders of its threads are all that its seeds can offer.
-    let preempts = if machines.system.has_servers() { [0, 0, 64, 512] } else { [0, 2, 8, 64] };
+    let intervals = if machines.system.has_servers() { SERVER_PREEMPTION_INTERVALS } else { TEST_PREEMPTION_INTERVALS };
     let options = BootOptions {
         seed: seed.value(),
-        preempt: *stream.pick(&preempts).expect("the list is not empty"),
+        preempt: *stream.pick(&intervals).expect("the list is not empty"),
         starve: stream.ratio(1, 3),
         ..BootOptions::default()
     };
-    let mut cluster = Cluster::new(options, &here)?;
+
+    let mut cluster = Cluster::new(options, &project_entries)?;
     cluster.set_kernel_version(kernel::version(&plan.knobs));
     if kernel::has_epoll_wakes(&plan.knobs) {
         cluster.wake_at_epoll_ctl();
     }
-    machines.system.workloads.iter().for_each(|workload| workload.tune(machines.system, &mut cluster));
+    for workload in &machines.system.workloads {
+        workload.tune(machines.system, &mut cluster);
+    }
     cluster.set_date(machines.system.date_ns);
     for name in machines.names() {
         cluster.host(name)?;
@@ -304,8 +365,29 @@ fn cluster(machines: &Machines<'_>) -> Result<Cluster, Stop> {
     Ok(cluster)
 }
 
-/// Gives the machines their name server, and their commands the variables with addresses.
-fn serve_names(machines: &mut Machines<'_>, cluster: &mut Cluster) -> Result<(), Stop> {
+/// Lists the user's files that the machines see in `/here`. Fails if the system file's directory is missing, or has too
+/// many entries.
+fn project_entries(system: &SystemFile) -> Result<Vec<PathBuf>, Stop> {
+    let directory = Path::new(&system.folder);
+    // A test without servers that runs in the user's shell environment receives its whole project instead.
+    let entries = if system.has_servers() || system.shell().is_none() { system.here() } else { Vec::new() };
+
+    let reject = |problem: &str| fail("folder", format!("{} {problem}", directory.display()));
+    if !directory.is_dir() {
+        return reject(
+            "is not a directory; run the command where the system file was, or correct `folder` in the plan",
+        );
+    }
+    if entries.len() > files::ENTRIES_MAX {
+        let limit = files::ENTRIES_MAX;
+        return reject(&format!("has {limit} entries or more; give the system file a folder of its own"));
+    }
+    Ok(entries)
+}
+
+/// Starts the simulated DNS server, with the nodes' service records. It also stores the nodes' IP addresses in
+/// `machines`, so that commands receive them as environment variables.
+fn enable_name_server(machines: &mut Machines<'_>, cluster: &mut Cluster) -> Result<(), Stop> {
     let mut services = Vec::new();
     for (host, node) in (0..).zip(&machines.system.nodes) {
         services.extend(node.services.iter().map(|(name, port)| (name.clone(), host, *port)));

@@ -1,105 +1,119 @@
-//! Waits until all programs are ready and stay up, once all faults have ended.
+//! Waits until all servers are ready and stay up, after the faults have ended.
 //!
-//! A program with the key `restart` may fail in the same way at each start. Further starts then only cost time, so the
-//! run leaves them out. But the program may be waiting for a lock or a session to expire. So it gets one last start at
-//! the end of the time of recovery, and that start decides.
+//! A server with the `restart` key may fail in the same way at every start. More restarts would then only cost time, so
+//! the run skips them. But the server may be waiting for a lock or a session to expire. It is therefore started one
+//! last time when the `recovery` timeout expires, and that start decides.
+// RENAME-FILE server_recovery
 
 use harness::plan::Nanos;
 
-use super::{recovery::silent, start::wait_until_ready_unless};
+use super::{recovery::silent, start::wait_until_ready_or_abort};
 use crate::{
     facts::{Fact, frozen::NoRecovery},
     run::{core::Stop, parts::servers::NotReady, world::World},
 };
 
-/// A program must stay up for this much longer than it did before any of its failures.
-pub const MARGIN: Nanos = Nanos::secs(2);
+/// A server that exited earlier must outlive its longest previous run by this margin to count as staying up.
+pub const UPTIME_MARGIN: Nanos = Nanos::secs(2);
 
-/// A program that has not come back.
-struct Absence {
+/// A server that did not become ready, or did not stay up, after the faults ended.
+struct UnrecoveredServer {
     node: usize,
-    /// The sentence for the report.
-    why: String,
-    /// The description for the fingerprint.
+    /// The message for the report.
+    message: String,
+    /// The same failure in the fixed wording that fingerprints use.
     frozen: NoRecovery,
-    /// The end of the time that the program had.
-    until_ns: u64,
+    /// The time at which the server's `recovery` timeout expires.
+    deadline_ns: u64,
 }
 
-/// Reports the first program that does not come back.
+// RENAME await_programs -> await_servers
+/// Waits until every server is ready and stays up. Reports the first one that does not as a violation, and stops the
+/// run.
 pub fn await_programs(world: &mut World<'_>) -> Result<(), Stop> {
-    let mut absence = first_absence(world)?;
-    if let Some(Absence { node, until_ns, .. }) = absence
+    let mut unrecovered = find_unrecovered(world)?;
+
+    // Skip the remaining restarts of a crash loop, and try once more at the deadline.
+    if let Some(UnrecoveredServer { node, deadline_ns, .. }) = unrecovered
         && world.servers().crash_loop() == Some(node)
-        && world.now_ns() < until_ns
+        && world.now_ns() < deadline_ns
     {
         world.cancel_start(node);
-        world.go_on(until_ns, &|_| false)?;
-        world.start(node)?;
-        absence = first_absence(world)?;
+        world.go_on(deadline_ns, &|_| false)?;
+        world.start_server(node)?;
+        unrecovered = find_unrecovered(world)?;
     }
-    absence.map_or(Ok(()), |Absence { node, why, frozen, .. }| silent(world, node, why, &frozen))
+
+    match unrecovered {
+        Some(UnrecoveredServer { node, message, frozen, .. }) => silent(world, node, message, &frozen),
+        None => Ok(()),
+    }
 }
 
-/// Waits for each program, at most for the time of recovery. A crash loop of any program ends the wait.
-fn first_absence(world: &mut World<'_>) -> Result<Option<Absence>, Stop> {
+/// Waits for each server to become ready within the `recovery` timeout, and then to stay up. Returns the first one that
+/// fails to. A crash loop of any server cuts the wait for readiness short.
+fn find_unrecovered(world: &mut World<'_>) -> Result<Option<UnrecoveredServer>, Stop> {
     let recovery = world.system().limits.recovery;
-    let until_ns = world.after(recovery);
-    let has_loop = |world: &World<'_>| world.servers().crash_loop().is_some();
+    let deadline_ns = world.after(recovery);
+    let has_crash_loop = |world: &World<'_>| world.servers().crash_loop().is_some();
     for node in world.machines().members() {
-        if let Err(why) = wait_until_ready_unless(world, node, until_ns, &has_loop)? {
-            // The awaited program may need the one that fails.
-            let (node, why) = match world.servers().crash_loop() {
-                Some(failing) => (failing, world.logs().with_last_words(failing, NotReady::Exited)),
-                None => (node, why),
+        if let Err(reason) = wait_until_ready_or_abort(world, node, deadline_ns, &has_crash_loop)? {
+            // Blame the server in the crash loop, because the awaited one may depend on it.
+            let (node, reason) = match world.servers().crash_loop() {
+                Some(crashing) => (crashing, world.logs().with_last_words(crashing, NotReady::Exited)),
+                None => (node, reason),
             };
-            let frozen = NoRecovery::not_ready(recovery, why.error.frozen_summary());
-            let why = format!("{recovery} after all faults had ended: {why}");
-            return Ok(Some(Absence { node, why, frozen, until_ns }));
+            let frozen = NoRecovery::not_ready(recovery, reason.error.frozen_summary());
+            let message = format!("{recovery} after all faults had ended: {reason}");
+            return Ok(Some(UnrecoveredServer { node, message, frozen, deadline_ns }));
         }
         world.witness().serves(node);
         world.fact(node, Fact::Ready {});
     }
+
     for node in world.machines().nodes() {
-        let until_ns = world.after(recovery);
+        let deadline_ns = world.after(recovery);
         if !stays_up(world, node)? {
-            let (why, frozen) = describe_crash_loop(world, node);
-            return Ok(Some(Absence { node, why, frozen, until_ns }));
+            let (message, frozen) = describe_crash_loop(world, node);
+            return Ok(Some(UnrecoveredServer { node, message, frozen, deadline_ns }));
         }
     }
     Ok(None)
 }
 
-/// Reports a program that never stays up.
-pub fn report_loop(world: &mut World<'_>, node: usize) -> Result<(), Stop> {
-    let (why, frozen) = describe_crash_loop(world, node);
-    silent(world, node, why, &frozen)
+/// Reports a server that exits after every restart as a violation, and stops the run.
+pub fn report_crash_loop(world: &mut World<'_>, node: usize) -> Result<(), Stop> {
+    let (message, frozen) = describe_crash_loop(world, node);
+    silent(world, node, message, &frozen)
 }
 
-/// Returns the message for a program that never stays up, and the description for its fingerprint.
+/// Describes a server that exits after every restart. Returns the report's message, and the fixed wording for the
+/// fingerprint.
 fn describe_crash_loop(world: &World<'_>, node: usize) -> (String, NoRecovery) {
     let message = world.logs().with_last_words(node, "it ends again and again, although all faults have ended");
     (message.to_string(), NoRecovery::crash_loop(message.log_tail.as_deref()))
 }
 
-/// Whether the program of a node stays up. If it has exited with a failure, as `restart` allows, it must now run for
-/// longer than it did then.
+/// Checks that a server which failed earlier, as its `restart` key allows, keeps running for longer than it did before
+/// any of those failures. It has until the `recovery` timeout to do so. A server without failures passes immediately.
 fn stays_up(world: &mut World<'_>, node: usize) -> Result<bool, Stop> {
-    let (failures, longest_life) = world.servers().failures(node);
+    let (failures, longest_uptime) = world.servers().failures(node);
     if failures == 0 || world.machines().is_absent(node) {
         return Ok(true);
     }
-    let life = Nanos(longest_life.0 + MARGIN.0).min(world.system().limits.recovery);
-    let has_loop = |world: &World<'_>| world.servers().crash_loop() == Some(node);
-    let stays = world.persist(|world, _| {
-        let failures = world.servers().failures(node).0;
-        let until_ns = world.after(life);
-        world.go_on(until_ns, &has_loop)?;
-        Ok(match () {
-            () if has_loop(world) => Ok(false),
-            () if world.servers().failures(node).0 == failures => Ok(true),
-            () => Err(()),
-        })
+
+    let required_uptime = Nanos(longest_uptime.0 + UPTIME_MARGIN.0).min(world.system().limits.recovery);
+    let is_in_crash_loop = |world: &World<'_>| world.servers().crash_loop() == Some(node);
+    // An attempt returns `Ok` with the final answer, or `Err` if the server failed again but may still recover.
+    let outcome = world.persist(|world, _| {
+        let (failures_before, _) = world.servers().failures(node);
+        let until_ns = world.after(required_uptime);
+        world.go_on(until_ns, &is_in_crash_loop)?;
+        if is_in_crash_loop(world) {
+            return Ok(Ok(false));
+        }
+        let (failures_after, _) = world.servers().failures(node);
+        Ok(if failures_after == failures_before { Ok(true) } else { Err(()) })
     })?;
-    Ok(stays == Ok(true))
+    Ok(outcome == Ok(true))
 }

@@ -1,4 +1,7 @@
-//! Gathers the evidence for obligations that no event has: it comes from the disks, and from the programs that ran.
+//! Determines at the end of a run which obligations it met, where its events do not show that.
+//!
+//! An obligation is something in the system file, such as an admin table, that at least one run must exercise. The
+//! evidence here comes from the disks, from the programs that ran, and from the counters of the parts.
 
 use harness::evidence::Row;
 use machine::cluster::HostId;
@@ -14,88 +17,110 @@ use crate::{
 
 pub use super::releases::Releases;
 
-/// The rows of all obligations, at the end of a run. `is_whole` says whether it has got through all phases.
-pub fn rows(world: &mut World<'_>, releases: &Releases, is_whole: bool) -> Vec<(Row, u64)> {
-    // The failure of the set-up says enough.
-    let has_begun = world.phase() >= Phase::Work;
-    if has_begun {
-        gather(world, releases, is_whole);
+/// Returns the summary rows that say which obligations this run met, together with the workloads' own rows. Call this
+/// at the end of a run. `is_complete` says whether the run got through all phases.
+pub fn rows(world: &mut World<'_>, releases: &Releases, is_complete: bool) -> Vec<(Row, u64)> {
+    // If the setup failed, its error says enough, and a list of unmet obligations would add nothing.
+    let has_reached_faults = world.phase() >= Phase::Work;
+    if has_reached_faults {
+        record_from_final_state(world, releases, is_complete);
     }
-    let mut rows: Vec<_> = world.workloads().flat_map(|workload| workload.evidence(world, is_whole)).collect();
-    rows.extend(world.witness().rows().filter(|_| has_begun));
+
+    let mut rows: Vec<_> = world.workloads().flat_map(|workload| workload.evidence(world, is_complete)).collect();
+    if has_reached_faults {
+        rows.extend(world.witness().rows());
+    }
     rows
 }
 
-/// Adds the evidence that no event has. `is_whole` says whether the run has got through all phases, because only such a
-/// run shows that an obligation cannot be met.
-fn gather(world: &mut World<'_>, releases: &Releases, is_whole: bool) {
+/// Records which admin tables, log files, releases, fault kinds and `damage` patterns the run exercised.
+///
+/// `is_complete` says whether the run got through all phases. Only such a run can show that an obligation is impossible
+/// to meet.
+fn record_from_final_state(world: &mut World<'_>, releases: &Releases, is_complete: bool) {
     let system = world.system();
-    for (number, admin) in system.operator.admins.iter().enumerate() {
-        if world.operator().has_worked(number, admin.moves.len() as u64, None) {
-            world.witness().meet(Sort::Admin.named(&admin.name));
+    for (table_index, table) in system.operator.admins.iter().enumerate() {
+        let last_step = table.moves.len() as u64;
+        if world.operator().has_worked(table_index, last_step, None) {
+            world.witness().meet(Sort::Admin.named(&table.name));
         }
     }
     for (node, pattern) in world.logs().found().clone() {
         world.witness().meet(Sort::Logs.of(&pattern, &system.nodes[node].kind));
     }
-    releases.show(world, is_whole);
-    let injected: Vec<_> = world.faults().kinds().collect();
-    kinds_of_faults(world, &injected);
-    if is_whole {
-        patterns(world);
+
+    releases.record_evidence(world, is_complete);
+    record_inapplicable_faults(world);
+    record_injected_faults(world);
+    if is_complete {
+        record_damage_patterns(world);
     }
 }
 
-/// Adds the evidence for the functions of the clients of the workload `of`.
-pub fn functions(world: &mut World<'_>, of: &str, is_whole: bool) {
-    let all: Vec<_> = world.clients().successes().evidence().filter(|(it, _)| it.of == of).collect();
-    // A failure of the system may have ended the run, and the operations before it.
-    for (function, evidence) in all.into_iter().filter(|(_, evidence)| is_whole || *evidence == Met) {
-        world.witness().show(function, evidence);
+// RENAME functions -> record_client_functions
+/// Records, for each client function of the named workload, whether it kept working after the initial trial.
+pub fn functions(world: &mut World<'_>, workload: &str, is_complete: bool) {
+    let results: Vec<_> = world.clients().successes().evidence().collect();
+    for (function, evidence) in results {
+        // In an incomplete run, the failure that ended it may also have broken the operations, so only successes count.
+        if function.of == workload && (is_complete || evidence == Met) {
+            world.witness().show(function, evidence);
+        }
     }
 }
 
-/// Adds the obligation that a test of the user goes on after a fault, if no history checks the system. `why` is the
-/// reason against it.
-pub fn own_test(world: &mut World<'_>, why: Why) {
+// RENAME own_test -> record_test_under_faults
+/// Records whether the user's own checks were still active after the first fault. This is required only if a fault
+/// occurred, and no workload records a history. If they were not active, the summary shows `reason_if_unmet`.
+pub fn own_test(world: &mut World<'_>, reason_if_unmet: Why) {
     if world.faults().has_faulted() && !world.statuses().any(|status| status.has_history) {
-        let evidence = if world.faults().has_met_test() { Met } else { Against(why.into()) };
+        let evidence = if world.faults().has_met_test() { Met } else { Against(reason_if_unmet.into()) };
         world.witness().declare(Sort::Test.named(""));
         world.witness().show(Sort::Test.named(""), evidence);
     }
 }
 
-fn kinds_of_faults(world: &mut World<'_>, injected: &[&str]) {
+/// Records why each kind of fault that does not apply to this system could not be injected: a key is missing from the
+/// system file, or there are too few machines.
+fn record_inapplicable_faults(world: &mut World<'_>) {
     let system = world.system();
-    let suitable = faults::suitable(system);
-    let has_patterns = system.nodes.iter().any(|node| !node.damage.is_empty());
-    for kind in steps::Kind::ALL.iter().filter(|kind| !suitable.contains(kind)) {
+    let applicable = faults::suitable(system);
+    let has_damage_patterns = system.nodes.iter().any(|node| !node.damage.is_empty());
+    for kind in steps::Kind::ALL.iter().filter(|kind| !applicable.contains(kind)) {
         let evidence = match kind {
             steps::Kind::Upgrade => Against(Why::NoKey.with(&["upgrade"])),
-            steps::Kind::Damage if !has_patterns => Against(Why::NoKey.with(&["damage"])),
-            // Another run may draw more machines.
+            steps::Kind::Damage if !has_damage_patterns => Against(Why::NoKey.with(&["damage"])),
+            // Another run may pick a larger cluster.
             _ => Lacking(Why::FewMachines.into()),
         };
         world.witness().show(Sort::Fault.named(kind.as_str()), evidence);
     }
-    let has_failed = world.machines().nodes().any(|node| world.cluster().disk_error_ns(node as HostId).is_some());
-    for kind in injected.iter().copied() {
-        let is_of_disk = [steps::Kind::DiskFault, steps::Kind::DiskFull].iter().any(|of_disk| of_disk.as_str() == kind);
-        let evidence = if is_of_disk && !has_failed { Lacking(Why::NoFailedCall.into()) } else { Met };
+}
+
+/// Records each kind of fault that took effect as tested. A disk fault counts only if a disk call really failed.
+fn record_injected_faults(world: &mut World<'_>) {
+    let injected: Vec<_> = world.faults().kinds().collect();
+    let has_disk_error = world.machines().nodes().any(|node| world.cluster().disk_error_ns(node as HostId).is_some());
+    for kind in injected {
+        let is_disk_fault = kind == steps::Kind::DiskFault.as_str() || kind == steps::Kind::DiskFull.as_str();
+        let evidence = if is_disk_fault && !has_disk_error { Lacking(Why::NoFailedCall.into()) } else { Met };
         world.witness().show(Sort::Fault.named(kind), evidence);
     }
 }
 
-/// Adds the evidence for the patterns of `damage`. A pattern that matches nothing is probably misspelt.
-fn patterns(world: &mut World<'_>) {
+/// Records whether each pattern in a node's `damage` key matches a file with data. A pattern that matches nothing is
+/// probably misspelled.
+fn record_damage_patterns(world: &mut World<'_>) {
     for node in world.machines().members() {
-        let own = &world.system().nodes[node];
-        for pattern in &own.damage {
-            let evidence =
-                if damage::files(world.core(), node, pattern).is_empty() { Against(Why::NoMatch.into()) } else { Met };
-            world.witness().show(Sort::Pattern.of(pattern, &own.kind), evidence);
+        let config = &world.system().nodes[node];
+        for pattern in &config.damage {
+            let has_match = !damage::matching_files(world.core(), node, pattern).is_empty();
+            let evidence = if has_match { Met } else { Against(Why::NoMatch.into()) };
+            world.witness().show(Sort::Pattern.of(pattern, &config.kind), evidence);
+
+            // Random plans corrupt files only if at least three nodes store data.
             if world.system().holders().len() <= 2 {
-                world.witness().show(Sort::Damage.of(pattern, &own.kind), Lacking(Why::FewCopies.into()));
+                world.witness().show(Sort::Damage.of(pattern, &config.kind), Lacking(Why::FewCopies.into()));
             }
         }
     }

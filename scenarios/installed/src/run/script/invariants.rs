@@ -1,4 +1,7 @@
-//! Asks the invariants while no fault lasts: before the first one, and at rest. Each command must succeed then.
+//! Queries the user's invariants while no fault is active: before the first fault, in `check` steps, and at the end.
+//!
+//! At these times, the script waits for each command, and expects it to succeed. The background queries during the
+//! faults, whose commands may fail, are in `parts/invariants`.
 
 use harness::plan::Nanos;
 
@@ -14,92 +17,122 @@ use crate::{
     spec::operator::{Invariant, Property},
 };
 
-/// The answers of all nodes, or the node without one and its error.
-type Round = Result<Vec<Answer>, QueryError<CommandError>>;
+/// The result of running an invariant's command once for each node: all outputs, or the first node whose command
+/// failed.
+type QueryResult = Result<Vec<Answer>, QueryError<CommandError>>;
 
-/// Asks all nodes until all answer, and agree if they have to.
-pub fn ask_at_rest(world: &mut World<'_>) -> Result<(), Stop> {
+/// Checks every invariant on all nodes while the system is idle, either before the first fault or after the recovery.
+pub fn check_at_rest(world: &mut World<'_>) -> Result<(), Stop> {
+    // Let the background queries finish first.
     world.go_on(u64::MAX, &|world| !world.questions().are_open())?;
-    world.system().operator.invariants.iter().try_for_each(|invariant| settle(world, invariant))?;
+    for invariant in &world.system().operator.invariants {
+        check_with_retries(world, invariant)?;
+    }
     world.pause(Nanos::ZERO)
 }
 
-fn settle(world: &mut World<'_>, invariant: &Invariant) -> Result<(), Stop> {
-    let last = world.persist(|world, _| {
-        let round = ask_round(world, invariant)?;
-        let is_equal = |round: &Vec<Answer>| round.iter().all(|(_, _, value)| *value == round[0].2);
-        let may_lag = invariant.holds.contains(&Property::EqualAtRest);
-        Ok(if round.as_ref().is_ok_and(|round| !may_lag || is_equal(round)) { Ok(round) } else { Err(round) })
+/// Queries one invariant until all nodes respond, and agree if it is `equal-at-rest`, or until the `recovery` timeout
+/// expires. It then passes the outputs to the checker.
+///
+/// A failure before the first fault is a mistake in the system file, so it stops the run without a verdict.
+fn check_with_retries(world: &mut World<'_>, invariant: &Invariant) -> Result<(), Stop> {
+    let last_attempt = world.persist(|world, _| {
+        let result = query_all_nodes(world, invariant)?;
+        let is_settled = result.as_ref().is_ok_and(|outputs| agree_if_required(invariant, outputs));
+        Ok(if is_settled { Ok(result) } else { Err(result) })
     })?;
-    let is_first = world.phase() != Phase::Healed;
-    let round = match last.clone().unwrap_or_else(|last| last) {
-        Err(QueryError { node, error }) if is_first => {
-            return never_holds(world.core(), invariant, node, &format!("fails: {error}"));
+    let is_settled = last_attempt.is_ok();
+    let (Ok(result) | Err(result)) = last_attempt;
+
+    let is_before_faults = world.phase() != Phase::Healed;
+    let outputs = match result {
+        Ok(outputs) => outputs,
+        Err(QueryError { node, error }) => {
+            if is_before_faults {
+                return reject_invariant(world.core(), invariant, node, &format!("fails: {error}"));
+            }
+            if lose_if_damaged(world, node)? {
+                return check_with_retries(world, invariant);
+            }
+            return world.fail_invariant(invariant, node, &error);
         }
-        Err(QueryError { node, .. }) if lose_if_damaged(world, node)? => return settle(world, invariant),
-        Err(QueryError { node, error }) => return world.fail_invariant(invariant, node, &error),
-        Ok(round) => round,
     };
-    if is_first && last.is_err() {
-        let values: Vec<String> = round.iter().map(|(_, _, value)| format!("`{}`", shown(value))).collect();
-        return never_holds(world.core(), invariant, round[0].0, &format!("differs: {}", values.join(", ")));
+    if is_before_faults && !is_settled {
+        let values: Vec<String> = outputs.iter().map(|(_, _, value)| format!("`{}`", shown(value))).collect();
+        let (first_node, _, _) = outputs[0];
+        return reject_invariant(world.core(), invariant, first_node, &format!("differs: {}", values.join(", ")));
     }
-    for answer in round {
-        if is_first {
-            demand_form(world.core(), invariant, &answer)?;
+
+    for output in outputs {
+        if is_before_faults {
+            require_checkable_output(world.core(), invariant, &output)?;
         }
-        world.record_answer(invariant, answer, !is_first);
+        world.record_invariant_output(invariant, output, !is_before_faults);
     }
-    if invariant.holds.contains(&Property::AtMostOne) && !is_first {
-        let again = ask_round(world, invariant)?.unwrap_or_default();
-        again.into_iter().for_each(|answer| world.record_answer(invariant, answer, false));
+
+    // Only repeated outputs can show that one node kept its claim while another one made the same claim.
+    if invariant.holds.contains(&Property::AtMostOne) && !is_before_faults {
+        for output in query_all_nodes(world, invariant)?.unwrap_or_default() {
+            world.record_invariant_output(invariant, output, false);
+        }
     }
     Ok(())
 }
 
-/// Asks each node once during a check, in which no other questions are open. Returns whether all answer, and agree if
-/// they have to.
-pub fn hold_now(world: &mut World<'_>, invariant: &Invariant) -> Result<bool, Stop> {
-    let Ok(round) = ask_round(world, invariant)? else { return Ok(false) };
-    let is_equal = round.iter().all(|(_, _, value)| *value == round[0].2);
-    round.into_iter().for_each(|answer| world.record_answer(invariant, answer, false));
-    Ok(is_equal || !invariant.holds.contains(&Property::EqualAtRest))
+/// Queries an invariant once on each node for a `check` step, and passes the outputs to the checker. Returns whether
+/// all nodes responded, and agreed if it is `equal-at-rest`. No background query may be running.
+pub fn check_once(world: &mut World<'_>, invariant: &Invariant) -> Result<bool, Stop> {
+    let Ok(outputs) = query_all_nodes(world, invariant)? else { return Ok(false) };
+    let is_settled = agree_if_required(invariant, &outputs);
+    for output in outputs {
+        world.record_invariant_output(invariant, output, false);
+    }
+    Ok(is_settled)
 }
 
-fn ask_round(world: &mut World<'_>, invariant: &Invariant) -> Result<Round, Stop> {
-    let mut round = Vec::new();
+/// Whether all nodes printed the same text, or the invariant does not require that because it is not `equal-at-rest`.
+fn agree_if_required(invariant: &Invariant, outputs: &[Answer]) -> bool {
+    let [(_, _, first_value), others @ ..] = outputs else { return true };
+    !invariant.holds.contains(&Property::EqualAtRest) || others.iter().all(|(_, _, value)| value == first_value)
+}
+
+/// Runs an invariant's command for each of its nodes in turn, up to the first failure. From the fault phase on, a
+/// command that exits with status 99 reports a violation, which stops the run.
+fn query_all_nodes(world: &mut World<'_>, invariant: &Invariant) -> Result<QueryResult, Stop> {
+    let mut outputs = Vec::new();
     for node in nodes_to_ask(world.machines(), invariant) {
-        let asked_ns = world.now_ns();
-        let program = world.start_command(&invariant.command, node)?;
-        let reply = match program {
-            Ok(program) => match world.wait_for(program, ANSWER_MAX)? {
-                Err(why) if world.programs().status(program) == Some(OBJECTION) && world.phase() >= Phase::Work => {
-                    return world.fail_invariant(invariant, node, &why);
-                }
-                reply => reply,
-            },
-            Err(why) => Err(why),
+        let queried_ns = world.now_ns();
+        let program = match world.start_command(&invariant.command, node)? {
+            Ok(program) => program,
+            Err(error) => return Ok(Err(QueryError { node, error })),
         };
-        match reply {
-            Ok(value) => round.push((node, asked_ns, value.trim().to_owned())),
+        match world.wait_for(program, ANSWER_MAX)? {
+            Ok(output) => outputs.push((node, queried_ns, output.trim().to_owned())),
+            Err(error) if world.programs().status(program) == Some(OBJECTION) && world.phase() >= Phase::Work => {
+                return world.fail_invariant(invariant, node, &error);
+            }
             Err(error) => return Ok(Err(QueryError { node, error })),
         }
     }
-    Ok(Ok(round))
+    Ok(Ok(outputs))
 }
 
-/// Refuses a first answer with which the invariant could never fail.
-fn demand_form(core: &Core<'_>, invariant: &Invariant, (node, _, value): &Answer) -> Result<(), Stop> {
+/// Rejects an invariant whose first output would let it pass vacuously: text that is not a number for `never-falls`, or
+/// empty text for `equal-at-rest`.
+fn require_checkable_output(core: &Core<'_>, invariant: &Invariant, output: &Answer) -> Result<(), Stop> {
+    let (node, _, value) = output;
     if invariant.holds.contains(&Property::NeverFalls) && number(value).is_none() {
-        return never_holds(core, invariant, *node, &format!("prints `{}`, which is no number", shown(value)));
+        return reject_invariant(core, invariant, *node, &format!("prints `{}`, which is no number", shown(value)));
     }
     if invariant.holds.contains(&Property::EqualAtRest) && value.is_empty() {
-        return never_holds(core, invariant, *node, "prints nothing that could be compared");
+        return reject_invariant(core, invariant, *node, "prints nothing that could be compared");
     }
     Ok(())
 }
 
-fn never_holds(core: &Core<'_>, invariant: &Invariant, node: usize, problem: &str) -> Result<(), Stop> {
+/// Stops the run without a verdict, because an invariant does not work even before the first fault. `problem` completes
+/// the error message.
+fn reject_invariant(core: &Core<'_>, invariant: &Invariant, node: usize, problem: &str) -> Result<(), Stop> {
     let name = &invariant.name;
     let machine = core.name(node);
     fail("invariant-works", format!("before any fault, the invariant `{name}` of `{machine}` {problem}"))

@@ -1,7 +1,7 @@
-//! Demands that a function still works after the faults.
+//! Requires a client function, such as `cas`, to work after the faults.
 //!
-//! `verify` or the end of a client may have removed the data by then. So a function is to blame only while a write
-//! works.
+//! These calls come at the very end, when `verify` or an exiting client may already have removed the data. A function
+//! is therefore blamed only if the write that prepares its call succeeds.
 
 use harness::plan::Nanos;
 
@@ -12,43 +12,50 @@ use crate::{
     spec::terms::Gap,
 };
 
-/// The reason why an attempt to call a function has failed.
+// RENAME Failed -> CallFailure
+/// The point at which an attempt to call a client function after the faults failed.
 pub enum Failed<E> {
-    /// The client does not get as far as the function.
+    // RENAME Before -> Preparation
+    /// The function was never called, because the client or a preceding write failed.
     Before,
-    /// The function fails with this error.
+    // RENAME Itself -> Function
+    /// The function was called, and failed with this error.
     Itself(E),
 }
 
-/// Repeats an attempt until it succeeds, at most for the time of recovery plus `further`.
+// RENAME demand -> require_function
+/// Retries `attempt`, which calls the client function `name`, for up to the `recovery` timeout plus `extra_time`. The
+/// second argument of `attempt` says whether half of that time has passed.
+///
+/// If no attempt succeeds, and the function itself failed at least once, this reports a violation. If no attempt got as
+/// far as calling the function, it only records that the function was not checked.
 pub fn demand<E: FrozenText>(
     world: &mut World<'_>,
     name: &str,
-    further: Nanos,
+    extra_time: Nanos,
     mut attempt: impl FnMut(&mut World<'_>, bool) -> Result<Result<(), Failed<E>>, Stop>,
 ) -> Result<(), Stop> {
-    let time = Nanos(world.system().limits.recovery.0.saturating_add(further.0));
-    let mut error = None;
-    let last = world.persist_for(time, |world, is_late| {
+    let timeout = Nanos(world.system().limits.recovery.0.saturating_add(extra_time.0));
+    let mut last_function_error = None;
+    let outcome = world.persist_for(timeout, |world, is_late| {
         Ok(match attempt(world, is_late)? {
             Ok(()) => Ok(()),
             Err(Failed::Before) => Err(()),
-            Err(Failed::Itself(why)) => {
-                error = Some(why);
+            Err(Failed::Itself(error)) => {
+                last_function_error = Some(error);
                 Err(())
             }
         })
     })?;
-    match (last, error) {
-        (Ok(()), _) => Ok(()),
-        (Err(()), Some(why)) => {
-            let first = world.machines().holders()[0];
-            let frozen = NoRecovery::function_fails(name, why.frozen_text());
-            silent(world, first, format!("no `{name}` works although all faults have ended: {why}"), &frozen)
-        }
-        (Err(()), None) => {
-            world.gap(Gap::LastCalls.with(&[name]));
-            Ok(())
-        }
+    if outcome.is_ok() {
+        return Ok(());
     }
+
+    let Some(error) = last_function_error else {
+        world.gap(Gap::LastCalls.with(&[name]));
+        return Ok(());
+    };
+    let first_data_node = world.machines().holders()[0];
+    let frozen = NoRecovery::function_fails(name, error.frozen_text());
+    silent(world, first_data_node, format!("no `{name}` works although all faults have ended: {error}"), &frozen)
 }

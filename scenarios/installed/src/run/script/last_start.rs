@@ -1,12 +1,12 @@
-//! Gives the last start of each program the time to fail, before a run passes.
+//! Watches each server for a while after its last start, before the run passes.
 //!
-//! A program can be ready, answer, and exit a moment later. This wait comes after all other checks, so it changes
-//! nothing in a run that one of them fails.
+//! A server can become ready, respond to the final reads, and exit a moment later. This wait follows the other checks,
+//! so it does not affect a run that fails one of them.
 
 use harness::plan::Nanos;
 
 use super::{
-    comeback::{MARGIN, report_loop},
+    comeback::{UPTIME_MARGIN, report_crash_loop},
     recovery::silent,
     start::wait_until_ready,
 };
@@ -16,70 +16,94 @@ use crate::{
     spec::terms::Gap,
 };
 
-/// Each program runs for at least this time after its last start.
-const WATCH_MIN: Nanos = Nanos::secs(5);
+/// The minimum time for which every server must run after its last start.
+const UPTIME_MIN: Nanos = Nanos::secs(5);
 
-/// After a restart, a program runs for this time or for the time of recovery, whichever is shorter, as long as the wait
-/// is cheap.
-const WATCH_MAX: Nanos = Nanos::secs(30);
+/// How long a restarted server is watched, unless the `recovery` timeout is shorter, or the wait uses up its budget of
+/// system calls.
+const UPTIME_AFTER_RESTART: Nanos = Nanos::secs(30);
 
-/// The wait is cheap up to the run's system calls divided by `CHEAP_PARTS`, or up to `CHEAP_CALLS` calls. Unlike CPU
-/// time, the number of calls is the same in each replay.
-const CHEAP_PARTS: u64 = 20;
-const CHEAP_CALLS: u64 = 2000;
+/// The longer watch of restarted servers may cost the run's system calls so far, divided by this number. The budget
+/// counts calls because they are the same in every replay, unlike CPU time.
+const CALL_BUDGET_DIVISOR: u64 = 20;
 
-/// The time between two looks at the programs.
-const LOOK: Nanos = Nanos::millis(250);
+/// The number of system calls that the longer watch of restarted servers may always cost, even after a short run.
+const CALL_BUDGET_MIN: u64 = 2000;
 
-/// The number of exits during the wait that counts as a crash loop, if the wait outlasts the time of recovery.
-const LOOP_EXITS: u32 = 2;
+/// The time between two checks of the servers' uptimes.
+const POLL_INTERVAL: Nanos = Nanos::millis(250);
 
-/// Waits until each program has stayed up for long enough, and reports the crashes that the run has survived.
-pub fn watch(world: &mut World<'_>) -> Result<(), Stop> {
+/// A server that exits this many times during the watch is in a crash loop, once the watch has outlasted the `recovery`
+/// timeout.
+const CRASH_LOOP_EXITS: u32 = 2;
+
+/// Waits until every server has stayed up long enough since its last start, and checks that restarted ones are still
+/// ready. It also reports any earlier crash that the system survived.
+pub fn watch_servers(world: &mut World<'_>) -> Result<(), Stop> {
     let recovery = world.system().limits.recovery;
-    let calls = world.stamp().step;
-    let until_ns = world.after(recovery);
-    let calls_max = calls + CHEAP_CALLS.max(calls / CHEAP_PARTS);
-    let exits: Vec<u32> = world.machines().nodes().map(|node| world.servers().exits(node).0).collect();
+    let calls_so_far = world.stamp().step;
+    let deadline_ns = world.after(recovery);
+    let calls_max = calls_so_far + CALL_BUDGET_MIN.max(calls_so_far / CALL_BUDGET_DIVISOR);
+    let exits_before: Vec<u32> = world.machines().nodes().map(|node| exit_count(world, node)).collect();
+
     loop {
         world.report_late_crash();
         world.pause(Nanos::ZERO)?;
+
         let now_ns = world.now_ns();
-        let is_cheap = world.stamp().step < calls_max;
-        let mut young = world.machines().members();
-        young.retain(|node| is_young(world, *node, now_ns, is_cheap));
-        let has_loop = |node: &usize| world.servers().exits(*node).0 >= exits[*node] + LOOP_EXITS;
-        // A program that is down has just ended, so its log has the reason.
-        match young.iter().copied().filter(has_loop).find(|node| !world.servers().runs(*node)) {
-            Some(node) if now_ns > until_ns => return report_loop(world, node),
-            _ if young.is_empty() => break,
-            _ => world.pause(LOOK)?,
+        let is_within_budget = world.stamp().step < calls_max;
+        let mut watched = world.machines().members();
+        watched.retain(|node| needs_more_uptime(world, *node, now_ns, is_within_budget));
+        if watched.is_empty() {
+            break;
         }
+
+        // Report a crash loop only while the server is down. It has just exited then, so its log ends with the reason.
+        let crashing = watched.into_iter().find(|&node| {
+            exit_count(world, node) >= exits_before[node] + CRASH_LOOP_EXITS && !world.servers().runs(node)
+        });
+        if let Some(node) = crashing
+            && now_ns > deadline_ns
+        {
+            return report_crash_loop(world, node);
+        }
+        world.pause(POLL_INTERVAL)?;
     }
+
     for node in world.machines().members() {
-        demand_ready(world, node)?;
+        require_still_ready(world, node)?;
     }
     world.report_late_crash();
     world.end_all_lines()
 }
 
-/// Whether the last start of a program has not had the time to fail.
-fn is_young(world: &World<'_>, node: usize, now_ns: u64, is_cheap: bool) -> bool {
+/// How often a node's server has exited by itself, as its `restart` key allows.
+fn exit_count(world: &World<'_>, node: usize) -> u32 {
+    let (count, _) = world.servers().exits(node);
+    count
+}
+
+/// Whether a server must be watched for longer, because it is about to restart, or started too recently to be trusted.
+/// `is_within_budget` says whether the longer watch after a restart is still affordable.
+fn needs_more_uptime(world: &World<'_>, node: usize, now_ns: u64, is_within_budget: bool) -> bool {
     if world.servers().is_repeated_job(node) {
         return false;
     }
     if !world.servers().runs(node) {
         return world.core().will_start(node);
     }
-    let (exits, longest_life) = world.servers().exits(node);
-    let after_exit = if exits > 0 { Nanos(longest_life.0 + MARGIN.0) } else { Nanos::ZERO };
-    let after_restart = if is_cheap && world.core().starts(node) > 1 { WATCH_MAX } else { Nanos::ZERO };
-    let life = after_exit.max(after_restart).min(world.system().limits.recovery).max(WATCH_MIN);
-    now_ns < world.servers().started_ns(node) + life.0
+
+    let (exits, longest_uptime) = world.servers().exits(node);
+    let after_exit = if exits > 0 { Nanos(longest_uptime.0 + UPTIME_MARGIN.0) } else { Nanos::ZERO };
+    let was_restarted = world.core().starts(node) > 1;
+    let after_restart = if is_within_budget && was_restarted { UPTIME_AFTER_RESTART } else { Nanos::ZERO };
+    let required_uptime = after_exit.max(after_restart).min(world.system().limits.recovery).max(UPTIME_MIN);
+    now_ns < world.servers().started_ns(node) + required_uptime.0
 }
 
-/// Demands that a program which has started again is still ready, because a wrapper can outlive its server.
-fn demand_ready(world: &mut World<'_>, node: usize) -> Result<(), Stop> {
+/// Reports a violation if a restarted server is not ready, and does not become so within the `recovery` timeout. A
+/// running process is not enough, because a wrapper script can outlive its server.
+fn require_still_ready(world: &mut World<'_>, node: usize) -> Result<(), Stop> {
     if world.servers().is_repeated_job(node) {
         world.gap(Gap::RepeatedJob.with(&[&world.name(node)]));
         return Ok(());
@@ -87,9 +111,9 @@ fn demand_ready(world: &mut World<'_>, node: usize) -> Result<(), Stop> {
     if world.core().starts(node) == 1 {
         return Ok(());
     }
-    let until_ns = world.after(world.system().limits.recovery);
-    wait_until_ready(world, node, until_ns)?.or_else(|why| {
-        let frozen = NoRecovery::not_ready_after_last_start(why.error.frozen_summary());
-        silent(world, node, format!("soon after its last start: {why}"), &frozen)
-    })
+
+    let deadline_ns = world.after(world.system().limits.recovery);
+    let Err(reason) = wait_until_ready(world, node, deadline_ns)? else { return Ok(()) };
+    let frozen = NoRecovery::not_ready_after_last_start(reason.error.frozen_summary());
+    silent(world, node, format!("soon after its last start: {reason}"), &frozen)
 }

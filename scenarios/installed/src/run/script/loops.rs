@@ -1,7 +1,8 @@
-//! Reports a server that is stuck in an endless loop as a failure of liveness.
+//! Reports a server that is stuck in an endless loop as a liveness violation.
 //!
-//! The machine notices such a loop by its CPU time, and then ends the run. A loop that waits for another thread looks
-//! the same, although it would end on Linux. If that is possible, the run stays without a verdict.
+//! The simulator detects a busy loop by its CPU time, and aborts the run. A loop that waits for another thread looks
+//! the same, although it would end on a real Linux. If that explanation is possible, the run has no verdict.
+// RENAME-FILE endless_loops
 
 use harness::{event::Text, plan::Nanos, run::Failure};
 
@@ -11,31 +12,34 @@ use crate::{
     run::{core::Phase, parts::programs::Owner, world::World},
 };
 
-/// A loop counts as endless once the other threads have run for this time without ending it.
+// RENAME PATIENCE -> ENDLESS_AFTER
+/// A busy loop counts as endless once the other threads have run for this much simulated time without ending it.
 pub const PATIENCE: Nanos = Nanos::secs(10);
 
-/// Takes the error that has ended a run. If it is the endless loop of a server that was ready, this records a
-/// violation. Otherwise it returns the error.
-pub fn report(world: &mut World<'_>, error: Failure) -> Result<(), Failure> {
-    let Some(found) = world.cluster().endless_loop().cloned() else { return Err(error) };
-    let Some((Owner::Server(node), _)) = found.program.map(|program| world.programs().place(program)) else {
-        return Err(error);
-    };
-    let may_wait_for_fault = world.faults().lasts();
-    if !found.is_endless || may_wait_for_fault || world.phase() == Phase::Start || world.recorder().has_violation() {
-        return Err(error);
+/// Converts the `failure` that aborted a run into a liveness violation, if its cause is an endless loop in a server.
+///
+/// It returns `failure` unchanged if the loop may not be a bug, because it occurred during the first startup or an
+/// active fault. It does the same if the run already has a violation.
+pub fn report(world: &mut World<'_>, failure: Failure) -> Result<(), Failure> {
+    let Some(busy_loop) = world.cluster().endless_loop().cloned() else { return Err(failure) };
+    let Some(program) = busy_loop.program else { return Err(failure) };
+    let (Owner::Server(node), _) = world.programs().place(program) else { return Err(failure) };
+
+    let may_await_end_of_fault = world.faults().lasts();
+    let is_starting = world.phase() == Phase::Start;
+    if !busy_loop.is_endless || may_await_end_of_fault || is_starting || world.recorder().has_violation() {
+        return Err(failure);
     }
-    let place = found.place.map(|place| format!(", and was last seen in {place}")).unwrap_or_default();
-    let why = format!("the program is stuck in a loop: `{}` computes without end{place}", shown(&found.process));
-    let site = world.core().kind(node);
-    world.fact(
-        node,
-        Fact::Silent {
-            why: Text::from(why),
-            site,
-            missing_file: None,
-            headline: Some(frozen::ENDLESS_LOOP.to_owned()),
-        },
-    );
+
+    let location = busy_loop.place.map(|place| format!(", and was last seen in {place}")).unwrap_or_default();
+    let message =
+        format!("the program is stuck in a loop: `{}` computes without end{location}", shown(&busy_loop.process));
+    let fact = Fact::Silent {
+        why: Text::from(message),
+        site: world.core().kind(node),
+        missing_file: None,
+        headline: Some(frozen::ENDLESS_LOOP.to_owned()),
+    };
+    world.fact(node, fact);
     Ok(())
 }

@@ -1,4 +1,7 @@
-//! The loss of writes that a procedure may cause. It must keep what a survivor had, or a machine at `remember`.
+//! Decides which writes an admin procedure may lose.
+//!
+//! A restore or a forced failover loses recent writes by design. It must still preserve the data that its last
+//! `remember` step read, or else the data of a surviving node.
 
 use std::collections::BTreeSet;
 
@@ -17,87 +20,128 @@ use crate::{
     spec::{machines::Machines, settings::Holds},
 };
 
-/// The data and the losses of a procedure so far. Its nested tables share them.
+/// Tracks which data a running procedure must preserve, and which losses it was allowed so far. Nested procedures share
+/// the tracker of the outermost one.
 #[derive(Default)]
-pub struct Losses {
-    /// The data at the last `remember`.
+pub struct LossTracker {
+    /// The data that the last `remember` step read. It must survive any later loss.
     pub remembered: Option<Kept>,
-    /// Whether the last `remember` has asked all nodes with data.
-    pub has_whole_backup: bool,
-    /// The nodes that the procedure has wiped, and not started again. They have no copy.
-    pub emptied: BTreeSet<usize>,
-    /// The nodes that may still have writes whose loss is excused.
-    pub stale: BTreeSet<usize>,
-    /// The groups of reads that a survivor has answered before a failover, each as its node and its number. A loss that
-    /// this node survives must keep what they have shown.
-    pub early: Vec<(usize, u64)>,
-    /// The data that the procedure's last loss had to keep.
-    last: Option<Kept>,
+    /// Whether the last `remember` step covered every node that stores data.
+    pub has_full_backup: bool,
+    /// The nodes that the procedure wiped and has not started since. They do not count as replicas.
+    pub wiped_nodes: BTreeSet<usize>,
+    /// The nodes that may still hold writes that the procedure was allowed to lose.
+    pub stale_nodes: BTreeSet<usize>,
+    /// The reads that were made on the expected survivor before a failover.
+    pub failover_reads: Vec<FailoverRead>,
+    /// The data that had to survive the procedure's previous loss. `None` if it has not lost any yet.
+    previously_kept: Option<Kept>,
 }
 
-impl Losses {
-    /// The nodes with data that are left without the `lost` ones, if writes may be lost. By default that is so if no
-    /// majority of the copies is left.
-    pub fn survivors(&self, machines: &Machines<'_>, lost: &[usize], may_lose: Option<bool>) -> Option<Vec<usize>> {
-        let copies = machines.holders().into_iter().filter(|node| !self.emptied.contains(node));
-        let (lost, left): (Vec<usize>, Vec<usize>) = copies.partition(|node| lost.contains(node));
-        // The other parts are no copies of a lost one, but a backup of all is.
-        let has_part = lost.iter().any(|node| machines.system.nodes[*node].holds == Holds::Part);
-        let by_default = if has_part { self.has_whole_backup } else { !lost.is_empty() && left.len() <= lost.len() };
-        may_lose.unwrap_or(by_default).then_some(left)
+/// A group of reads that showed a node's data just before a failover to it. If this node survives the loss that
+/// follows, that data must survive too.
+pub struct FailoverRead {
+    pub node: usize,
+    /// The ID that the workload assigned to the group of reads.
+    pub read_id: u64,
+}
+
+impl LossTracker {
+    /// Decides whether removing the `lost` nodes may lose writes. If so, returns the replicas that remain.
+    ///
+    /// `may_lose` is the step's `may-lose` key. By default, writes may be lost unless a majority of the replicas
+    /// remains. If a shard is removed, they may be lost only after a `remember` step covered all data.
+    pub fn survivors_if_lossy(
+        &self,
+        machines: &Machines<'_>,
+        lost: &[usize],
+        may_lose: Option<bool>,
+    ) -> Option<Vec<usize>> {
+        let replicas = machines.holders().into_iter().filter(|node| !self.wiped_nodes.contains(node));
+        let (lost_replicas, survivors): (Vec<usize>, Vec<usize>) = replicas.partition(|node| lost.contains(node));
+
+        // The other shards do not replicate a lost shard, but a full backup does.
+        let loses_shard = lost_replicas.iter().any(|node| machines.system.nodes[*node].holds == Holds::Part);
+        let loses_majority = !lost_replicas.is_empty() && survivors.len() <= lost_replicas.len();
+        let may_lose_by_default = if loses_shard { self.has_full_backup } else { loses_majority };
+        may_lose.unwrap_or(may_lose_by_default).then_some(survivors)
     }
 
-    /// Waits until the copies agree after a loss. A copy that has not yet dropped the lost writes would show them to
-    /// the clients.
-    pub fn settle(&self, world: &mut World<'_>, name: &str) -> Result<(), Stop> {
-        world.data().try_for_each(|data| data.await_copies(world, name, &self.stale))
+    /// Waits until the replicas agree at the end of the procedure `table`. A replica that has not discarded the lost
+    /// writes yet would otherwise show them to the clients.
+    pub fn await_stale_replicas(&self, world: &mut World<'_>, table: &str) -> Result<(), Stop> {
+        for data in world.readable_data() {
+            data.await_copies(world, table, &self.stale_nodes)?;
+        }
+        Ok(())
     }
 
-    /// Notes that a step of the table `name` takes copies away, but must lose no write.
-    pub fn forbid(&self, world: &mut World<'_>, name: &str) {
-        if self.last.is_some() {
-            world.data().for_each(|data| data.forbid_later_loss(world, name));
+    /// Handles a step of the procedure `table` that removes replicas, but must not lose writes. The workloads are told
+    /// only if an earlier step was allowed to lose some.
+    pub fn forbid_loss(&self, world: &mut World<'_>, table: &str) {
+        if self.previously_kept.is_some() {
+            for data in world.readable_data() {
+                data.forbid_later_loss(world, table);
+            }
         }
     }
 
-    /// Excuses the loss of all writes but the `kept` ones, for the table with this name and its node. The invariants of
-    /// the `survivor` go on.
-    pub fn excuse(
+    /// Tells the workloads and the checkers that the procedure `table`, which works on `target`, may lose all earlier
+    /// writes except those in `must_keep`. It also voids the earlier invariant outputs of every node but `survivor`.
+    pub fn excuse_loss(
         &mut self,
         world: &mut World<'_>,
-        (name, node): (&str, usize),
-        mut kept: Kept,
+        table: &str,
+        target: usize,
+        mut must_keep: Kept,
         survivor: Option<usize>,
     ) -> Result<(), Stop> {
-        // The new survivor may be a machine that has lost what the last one had.
-        let last = self.last.take().unwrap_or_default();
-        kept.adds_keys = kept.keys.is_some() && last.keys.is_some();
-        kept.reads.extend(self.early.drain(..).filter(|(node, _)| Some(*node) == survivor).map(|(_, read)| read));
-        if !kept.reads.is_empty() {
-            kept.reads = last.reads.into_iter().chain(kept.reads).collect::<BTreeSet<_>>().into_iter().collect();
+        // Data that had to survive the previous loss must survive this one too, even if the new survivor lacks it.
+        let previous = self.previously_kept.take().unwrap_or_default();
+        must_keep.adds_keys = must_keep.keys.is_some() && previous.keys.is_some();
+        for read in self.failover_reads.drain(..) {
+            if Some(read.node) == survivor {
+                must_keep.reads.push(read.read_id);
+            }
         }
+        if !must_keep.reads.is_empty() {
+            must_keep.reads.extend(previous.reads);
+            must_keep.reads.sort_unstable();
+            must_keep.reads.dedup();
+        }
+
         world.play(Stage::Interrupt)?;
-        world.data().try_for_each(|data| data.excuse_loss(world, name, &kept))?;
-        // One part is no copy of another.
-        let is_copy = |node: usize| world.system().nodes[node].holds != Holds::Part;
-        let has_copy = survivor.is_some_and(is_copy) || self.remembered.is_some();
-        world.tell(Happening::Loss { has_copy });
-        self.last = Some(kept.clone());
-        let others: Vec<usize> = world.machines().nodes().filter(|node| Some(*node) != survivor).collect();
-        world.fact(node, Fact::MayLose { kept: None, has_excuse: true });
-        world.excuse(Cause::Loss(name, kept), &others);
+        for data in world.readable_data() {
+            data.excuse_loss(world, table, &must_keep)?;
+        }
+        // A surviving shard does not replicate the lost one.
+        let has_replica = survivor.is_some_and(|node| world.system().nodes[node].holds != Holds::Part);
+        world.notify_workloads(Happening::Loss { has_copy: has_replica || self.remembered.is_some() });
+        self.previously_kept = Some(must_keep.clone());
+
+        let other_nodes: Vec<usize> = world.machines().nodes().filter(|node| Some(*node) != survivor).collect();
+        world.fact(target, Fact::MayLose { kept: None, has_excuse: true });
+        world.excuse(Cause::Loss(table, must_keep), &other_nodes);
         if world.recorder().has_violation() { Err(Stop::Violated) } else { Ok(()) }
     }
 }
 
-/// Whether a wait may go on: until the time of recovery has passed after the faults.
+// RENAME has_time -> has_time_left
+/// Whether a procedure may continue a wait that started at `began_ns`. There is no limit during the fault phase. After
+/// it, the `recovery` timeout applies, counted from `began_ns` or from the end of the faults, whichever is later.
 pub fn has_time(world: &mut World<'_>, began_ns: u64) -> bool {
-    let until_ns = began_ns.max(world.core().healed_ns()).saturating_add(world.system().limits.recovery.0);
-    world.phase() != Phase::Healed || world.now_ns() < until_ns
+    let deadline_ns = began_ns.max(world.core().healed_ns()).saturating_add(world.system().limits.recovery.0);
+    world.phase() != Phase::Healed || world.now_ns() < deadline_ns
 }
 
-/// Lets the clients read the data on `nodes`, for the admin table `table`. Returns the numbers of the groups of reads
-/// that have shown what the nodes themselves have.
-pub fn read(world: &mut World<'_>, table: &str, nodes: &[usize]) -> Result<Vec<u64>, Stop> {
-    world.data().filter_map(|data| data.read(world, table, nodes).transpose()).collect()
+/// Reads each workload's data on `nodes` through a client, to learn what the procedure `table` must preserve. Returns
+/// the IDs of the groups of reads that succeeded, and were served by those nodes themselves.
+pub fn read_data_to_keep(world: &mut World<'_>, table: &str, nodes: &[usize]) -> Result<Vec<u64>, Stop> {
+    let mut read_ids = Vec::new();
+    for data in world.readable_data() {
+        if let Some(read_id) = data.read(world, table, nodes)? {
+            read_ids.push(read_id);
+        }
+    }
+    Ok(read_ids)
 }

@@ -1,25 +1,34 @@
-//! Carries out the steps of a procedure, as a patient operator does: each until it has succeeded.
+//! Executes admin procedures, which are admin tables with a list of steps.
 //!
-//! Faults go on meanwhile, and end at their time. A step fails only if the time of recovery has passed after that.
+//! Like a patient operator, the script retries each step until it succeeds. Faults continue in the meantime, and end on
+//! schedule. A step fails only if it still does not work when the `recovery` timeout after the faults expires.
+//!
+//! `retry` implements those retries, and decides who is to blame for a step that never succeeds. `lookahead` inspects
+//! the remaining steps, to recognise that stopping a server is the beginning of a failover.
+
+mod lookahead;
+mod retry;
 
 use harness::{event::Text, plan::Nanos};
 use machine::cluster::HostId;
 
+use self::{
+    lookahead::NextChange,
+    retry::{retry_step, retry_step_with_changing_node},
+};
 use super::{
-    loss::{self, Losses},
-    patience::Patience,
-    start::{check_ready, prepare},
+    loss::{self, FailoverRead, LossTracker},
+    start::{check_ready, prepare_node},
 };
 use crate::{
     check::ledger,
     facts::{Entries, Fact, excuse::Kept, frozen::FrozenText},
-    last_words::{cause_with_files, names_a_mistake},
     run::{
-        core::{CommandError, Doubt, Phase, RoleError, Stop},
+        core::{CommandError, Phase, RoleError, Stop},
         parts::{disks::Disks, invariants::OBJECTION, operator::Errand, servers::demand_data},
         world::{
             World,
-            targets::role,
+            targets::resolve_role,
             workload::{Happening, Stage},
         },
     },
@@ -29,10 +38,8 @@ use crate::{
     },
 };
 
-/// The pauses between the attempts of a step: the first one, and the longest.
-const PAUSES: [Nanos; 2] = [Nanos::millis(250), Nanos::secs(2)];
-
-/// The reason why a command failed that runs for the machine with a role.
+/// The failure of a procedure's command that targets a role: either the role could not be resolved to a node, or the
+/// command itself failed.
 #[derive(Debug, thiserror::Error)]
 enum RoleCommandError {
     #[error(transparent)]
@@ -50,415 +57,429 @@ impl FrozenText for RoleCommandError {
     }
 }
 
-/// A procedure that runs.
+/// The state of one admin table that is being executed. A table that another one calls has its own `Procedure`.
 struct Procedure<'a> {
+    /// The disks that the nodes' `once` commands prepared, for setting up a wiped or replaced node.
     disks: &'a Disks,
-    /// The admin table and the node that the step of the plan has asked for. A nested table has those of the outermost
-    /// one.
-    errand: Errand,
-    /// The table of the procedure. `number` is its position.
-    admin: &'a Admin,
-    number: usize,
-    /// The machine that the procedure works on. `others` are the other members of its kind at the beginning.
-    node: usize,
-    others: Vec<usize>,
-    /// The number of the present step, from 1 on.
-    step: u64,
-    /// Whether an earlier step has succeeded, here or in a table around this one.
-    is_later: bool,
-    losses: Losses,
-    /// The first loss or start that the tables around this one have after this table ends.
-    afterwards: Option<Next>,
+    /// The admin table and the node that the plan's step started. For a nested table, this describes the outermost one.
+    invocation: Errand,
+    table: &'a Admin,
+    /// The position of `table` among the system file's admin tables.
+    table_index: usize,
+    /// The node that this table works on.
+    target: usize,
+    /// The other members of the target's kind when the table began. `others` in a step refers to these.
+    peers: Vec<usize>,
+    /// The number of the current step, starting at 1.
+    step_number: u64,
+    /// Whether an earlier step has succeeded, in this table or in one that called it.
+    has_earlier_success: bool,
+    losses: LossTracker,
+    /// The first step that removes or starts a node after this table returns to its callers.
+    next_change_in_callers: Option<NextChange>,
 }
 
-/// A later step that decides whether a stop begins a failover.
-#[derive(Clone)]
-enum Next {
-    /// The step takes these nodes away. The second field is its `may-lose`.
-    Loss(Vec<usize>, Option<bool>),
-    /// The step starts a program, or only a role says which machine it loses.
-    Other,
-}
-
-/// The first loss or start among these steps and in their nested tables, for a node and the others of its kind.
-fn first_of(world: &World<'_>, steps: &[Move], own: (usize, &[usize])) -> Option<Next> {
-    steps.iter().find_map(|step| match (&step.action, named(world, &step.node, own)) {
-        (Do::Lose { may_lose } | Do::Wipe { may_lose }, Some(lost)) => Some(Next::Loss(lost, *may_lose)),
-        (Do::Lose { .. } | Do::Wipe { .. } | Do::Start(_), _) => Some(Next::Other),
-        (Do::Admin(table), nodes) => first_of_table(world, *table, &nodes.unwrap_or(vec![own.0])),
-        _ => None,
-    })
-}
-
-/// The first loss or start in a table that runs for each of `nodes`, including its nested tables.
-fn first_of_table(world: &World<'_>, table: usize, nodes: &[usize]) -> Option<Next> {
-    let steps = &world.system().operator.admins[table].moves;
-    nodes.iter().find_map(|node| first_of(world, steps, (*node, &world.machines().others(*node))))
-}
-
-/// The machines that a step names, unless it names a role. Those of a kind are its members, if it has any.
-fn named(world: &World<'_>, name: &str, (node, others): (usize, &[usize])) -> Option<Vec<usize>> {
-    let called = world.machines().called(name);
-    let all = world.machines().members();
-    let members: Vec<usize> = all.iter().copied().filter(|node| called.contains(node)).collect();
-    match name {
-        _ if !members.is_empty() => Some(members),
-        _ if !called.is_empty() => Some(called),
-        SAME => Some(vec![node]),
-        "others" => Some(others.to_vec()),
-        "all" => Some(all),
-        _ => None,
-    }
+/// The state that a nested admin table inherits from the table that calls it. The outermost table uses the default.
+#[derive(Default)]
+struct CallerState {
+    losses: LossTracker,
+    /// Whether a step has already succeeded in any of the calling tables.
+    has_earlier_success: bool,
+    /// The first step that removes or starts a node after the nested table returns.
+    next_change: Option<NextChange>,
 }
 
 impl<'a> Procedure<'a> {
-    fn present(&self) -> &'a Move {
-        &self.admin.moves[self.step as usize - 1]
+    fn current_step(&self) -> &'a Move {
+        &self.table.moves[self.step_number as usize - 1]
     }
 
-    /// The copies that the next loss leaves, if it takes one of these nodes away and excuses a loss of writes.
-    fn later_survivors(&self, world: &World<'_>, nodes: &[usize]) -> Option<Vec<usize>> {
-        let Some(Next::Loss(lost, may_lose)) = self.next(world) else { return None };
-        let lost = Some(lost).filter(|lost| lost.iter().any(|node| nodes.contains(node)))?;
-        self.losses.survivors(world.machines(), &lost, may_lose)
+    /// Returns the node among `survivors` from which the procedure is certain to recover the data: the only survivor,
+    /// or else the target, if the table has a `node` key.
+    fn certain_survivor(&self, survivors: &[usize]) -> Option<usize> {
+        match survivors {
+            [only] => Some(*only),
+            _ if self.table.node.is_some() && survivors.contains(&self.target) => Some(self.target),
+            _ => None,
+        }
     }
 
-    /// The first loss or start after the present step, here or in a table around this one.
-    fn next(&self, world: &World<'_>) -> Option<Next> {
-        first_of(world, &self.admin.moves[self.step as usize..], (self.node, &self.others)).or(self.afterwards.clone())
-    }
-
-    /// The copy among `left` with which the procedure certainly goes on.
-    fn survivor(&self, left: &[usize]) -> Option<usize> {
-        left.iter().copied().find(|node| left.len() == 1 || *node == self.node && self.admin.node.is_some())
-    }
-
-    /// The role whose machine the present step works on. Such a machine may change between two attempts.
-    fn role(&self, world: &World<'_>) -> Option<&'a str> {
-        let is_of_table = self.admin.is_command && self.number == self.errand.admin && self.errand.is_chosen;
-        let name = if is_of_table { self.admin.node.as_deref()? } else { &self.present().node };
-        world.system().operator.roles.iter().any(|(role, _)| role == name).then_some(name)
+    /// Returns the role, such as `leader`, that the current step targets. A role must be resolved again for every
+    /// attempt, because it can move to another node.
+    fn current_role(&self, world: &World<'_>) -> Option<&'a str> {
+        // A single command that is being retried uses its table's `node` key, unless the plan's step named a node.
+        let uses_table_target =
+            self.table.is_command && self.table_index == self.invocation.admin && self.invocation.is_chosen;
+        let name = if uses_table_target { self.table.node.as_deref()? } else { &self.current_step().node };
+        let is_role = world.system().operator.roles.iter().any(|(role, _)| role == name);
+        is_role.then_some(name)
     }
 }
 
-/// Carries out a whole table.
-pub fn carry_out(world: &mut World<'_>, disks: &Disks, errand: Errand) -> Result<(), Stop> {
+/// Executes the admin table that `invocation` names to its end, including nested tables. Afterwards, it restarts any
+/// server that the table left down, waits for stale replicas, and resumes the clients.
+pub fn execute(world: &mut World<'_>, disks: &Disks, invocation: Errand) -> Result<(), Stop> {
     world.operator_mut().set_busy(true);
-    let last_holder = world.machines().holders().pop();
-    let losses = procedure(world, (disks, errand), (errand.admin, errand.node), <_>::default())?;
+    let last_data_node = world.machines().holders().pop();
+    let losses = execute_table(world, disks, invocation, invocation.admin, invocation.node, CallerState::default())?;
+
     for node in world.machines().nodes() {
         if world.servers().is_held(node) {
-            world.hold(node, false);
-            world.start(node)?;
+            world.set_held_down(node, false);
+            world.start_server(node)?;
         }
     }
-    last_holder.map_or(Ok(()), |node| demand_data(world.core(), node))?;
-    losses.settle(world, &world.system().operator.admins[errand.admin].name)?;
+    // If the system had data nodes before, the procedure must leave at least one.
+    if let Some(node) = last_data_node {
+        demand_data(world.core(), node)?;
+    }
+    let table_name = world.system().operator.admins[invocation.admin].name.as_str();
+    losses.await_stale_replicas(world, table_name)?;
+
     world.operator_mut().set_busy(false);
-    let name = Text::from(&world.system().operator.admins[errand.admin].name[..]);
-    world.fact(errand.node, Fact::AdminEnded { name });
+    world.fact(invocation.node, Fact::AdminEnded { name: Text::from(table_name) });
     world.play(Stage::Resume)
 }
 
-/// Carries out the table at a position for a node. Returns the losses so far.
-fn procedure(
+/// Executes the steps of one admin table for the node `target`. Returns the caller's loss tracker, updated with this
+/// table's steps.
+fn execute_table(
     world: &mut World<'_>,
-    (disks, errand): (&Disks, Errand),
-    (number, node): (usize, usize),
-    (losses, is_later, afterwards): (Losses, bool, Option<Next>),
-) -> Result<Losses, Stop> {
-    let admin = &world.system().operator.admins[number];
-    let others = world.machines().others(node);
-    let mut procedure = Procedure { disks, errand, admin, number, node, others, step: 0, is_later, losses, afterwards };
-    world.tell(Happening::Admin(admin));
-    for step in &admin.moves {
-        procedure.step += 1;
-        if !admin.is_command {
-            let name = Text::from(&admin.name[..]);
+    disks: &Disks,
+    invocation: Errand,
+    table_index: usize,
+    target: usize,
+    caller: CallerState,
+) -> Result<LossTracker, Stop> {
+    let table = &world.system().operator.admins[table_index];
+    let mut procedure = Procedure {
+        disks,
+        invocation,
+        table,
+        table_index,
+        target,
+        peers: world.machines().others(target),
+        step_number: 0,
+        has_earlier_success: caller.has_earlier_success,
+        losses: caller.losses,
+        next_change_in_callers: caller.next_change,
+    };
+    world.notify_workloads(Happening::Admin(table));
+
+    for step in &table.moves {
+        procedure.step_number += 1;
+        if !table.is_command {
+            let name = Text::from(table.name.as_str());
             let does = Text::from(step.action.word());
-            world.fact(node, Fact::AdminStep { name, step: procedure.step, does });
+            world.fact(target, Fact::AdminStep { name, step: procedure.step_number, does });
         }
-        make(world, &mut procedure, step)?;
-        world.operator_mut().note_success(number, procedure.step, node);
-        procedure.is_later = true;
+        execute_step(world, &mut procedure, step)?;
+        world.operator_mut().note_success(table_index, procedure.step_number, target);
+        procedure.has_earlier_success = true;
     }
     Ok(procedure.losses)
 }
 
-fn make(world: &mut World<'_>, procedure: &mut Procedure<'_>, step: &Move) -> Result<(), Stop> {
-    if let (Do::Run(command) | Do::Check(command), Some(name)) = (&step.action, procedure.role(world)) {
-        let mut node = procedure.node;
-        return insist_on(world, procedure, &mut node, |world, node| match role(world, name)? {
-            Ok(found) => {
-                *node = found;
-                Ok(attempt(world, procedure, command, found)?.map_err(RoleCommandError::Command))
-            }
-            Err(error) => Ok(Err(RoleCommandError::Role(error))),
-        });
+/// Resolves the nodes that a procedure step names, and applies its action to them. If the step stops servers at the
+/// beginning of a failover, this also records the data that the failover must preserve.
+fn execute_step(world: &mut World<'_>, procedure: &mut Procedure<'_>, step: &Move) -> Result<(), Stop> {
+    if let Do::Run(command) | Do::Check(command) = &step.action
+        && let Some(role) = procedure.current_role(world)
+    {
+        return retry_command_on_role(world, procedure, command, role);
     }
-    let nodes = match named(world, &step.node, (procedure.node, &procedure.others)) {
+
+    let nodes = match resolve_nodes(world, &step.node, procedure.target, &procedure.peers) {
         Some(nodes) => nodes,
-        None => vec![insist(world, procedure, procedure.node, |world| role(world, &step.node))?],
+        None => vec![retry_step(world, procedure, procedure.target, |world| resolve_role(world, &step.node))?],
     };
     if matches!(step.action, Do::Start(_) | Do::Restart(_)) {
-        procedure.losses.emptied.retain(|node| !nodes.contains(node));
+        procedure.losses.wiped_nodes.retain(|node| !nodes.contains(node));
     }
-    let is_stop = matches!(step.action, Do::Stop | Do::Kill);
-    let left = is_stop.then(|| procedure.later_survivors(world, &nodes)).flatten();
-    if left.is_some() {
-        // After a failover, clients would see the loss before its excuse.
-        world.play(Stage::Interrupt)?;
-    }
-    act(world, procedure, step, nodes)?;
-    // The failover itself must not destroy what the survivor has now.
-    if let Some(survivor) =
-        left.and_then(|left| procedure.survivor(&left)).filter(|_| procedure.losses.remembered.is_none())
+
+    let failover_survivors = match step.action {
+        Do::Stop | Do::Kill => lookahead::failover_survivors(world, procedure, &nodes),
+        _ => None,
+    };
+    let Some(survivors) = failover_survivors else { return apply_action(world, procedure, step, &nodes) };
+
+    // The system may fail over as soon as these servers stop. Clients would then see lost writes before the later
+    // `lose` or `wipe` step excuses them.
+    world.play(Stage::Interrupt)?;
+    apply_action(world, procedure, step, &nodes)?;
+
+    // The failover itself must not destroy the data that the survivor holds at this point.
+    if let Some(survivor) = procedure.certain_survivor(&survivors)
+        && procedure.losses.remembered.is_none()
     {
-        let reads = loss::read(world, &procedure.admin.name, &[survivor])?;
-        procedure.losses.early.extend(reads.into_iter().map(|read| (survivor, read)));
+        for read_id in loss::read_data_to_keep(world, &procedure.table.name, &[survivor])? {
+            procedure.losses.failover_reads.push(FailoverRead { node: survivor, read_id });
+        }
     }
     Ok(())
 }
 
-/// Does what a step says, for its machines.
-fn act(world: &mut World<'_>, procedure: &mut Procedure<'_>, step: &Move, nodes: Vec<usize>) -> Result<(), Stop> {
+/// Resolves the `node` key of a procedure step. Returns `None` for a role, which can only be resolved by a command.
+///
+/// `same` means `target`, and `others` means `peers`. A kind of node means its current members, or all nodes of that
+/// kind if none of them is a member.
+fn resolve_nodes(world: &World<'_>, name: &str, target: usize, peers: &[usize]) -> Option<Vec<usize>> {
+    let matching = world.machines().called(name);
+    let members = world.machines().members();
+    if !matching.is_empty() {
+        let matching_members: Vec<usize> = members.into_iter().filter(|node| matching.contains(node)).collect();
+        return Some(if matching_members.is_empty() { matching } else { matching_members });
+    }
+    match name {
+        SAME => Some(vec![target]),
+        "others" => Some(peers.to_vec()),
+        "all" => Some(members),
+        _ => None,
+    }
+}
+
+/// Applies the action of a procedure step to `nodes`, and retries whatever can fail until it succeeds.
+fn apply_action(
+    world: &mut World<'_>,
+    procedure: &mut Procedure<'_>,
+    step: &Move,
+    nodes: &[usize],
+) -> Result<(), Stop> {
     match &step.action {
-        Do::Run(command) | Do::Check(command) => nodes
-            .into_iter()
-            .try_for_each(|node| insist(world, procedure, node, |world| attempt(world, procedure, command, node))),
-        Do::Stop => stop_all(world, &nodes),
-        Do::Kill => {
-            nodes.into_iter().for_each(|node| hold_down(world, node));
-            Ok(())
+        Do::Run(command) | Do::Check(command) => {
+            for &node in nodes {
+                retry_step(world, procedure, node, |world| run_command_once(world, procedure, command, node))?;
+            }
         }
-        Do::Start(variables) => start_again(world, procedure, &nodes, variables),
-        Do::Restart(variables) => nodes.into_iter().try_for_each(|node| {
-            stop_all(world, &[node])?;
-            start_again(world, procedure, &[node], variables)
-        }),
+        Do::Stop => stop_and_keep_down(world, nodes)?,
+        Do::Kill => kill_and_keep_down(world, nodes),
+        Do::Start(variables) => start_and_await(world, procedure, nodes, variables)?,
+        Do::Restart(variables) => {
+            for &node in nodes {
+                stop_and_keep_down(world, &[node])?;
+                start_and_await(world, procedure, &[node], variables)?;
+            }
+        }
         Do::Lose { may_lose } => {
-            allow_loss(world, procedure, &nodes, *may_lose)?;
-            procedure.losses.stale.retain(|node| !nodes.contains(node));
-            nodes.into_iter().try_for_each(|node| world.lose(node))
+            prepare_for_loss(world, procedure, nodes, *may_lose)?;
+            procedure.losses.stale_nodes.retain(|node| !nodes.contains(node));
+            for &node in nodes {
+                world.lose_node(node)?;
+            }
         }
         Do::Wipe { may_lose } => {
-            allow_loss(world, procedure, &nodes, *may_lose)?;
-            procedure.losses.emptied.extend(&nodes);
-            procedure.losses.stale.retain(|node| !nodes.contains(node));
-            nodes.iter().for_each(|node| hold_down(world, *node));
-            nodes.into_iter().try_for_each(|node| renew(world, procedure, node))
+            prepare_for_loss(world, procedure, nodes, *may_lose)?;
+            procedure.losses.wiped_nodes.extend(nodes);
+            procedure.losses.stale_nodes.retain(|node| !nodes.contains(node));
+            kill_and_keep_down(world, nodes);
+            for &node in nodes {
+                reprovision(world, procedure, node)?;
+            }
         }
         Do::Remember => {
-            let keys = keys_of(world, procedure, &nodes)?;
-            let reads = loss::read(world, &procedure.admin.name, &nodes)?;
-            procedure.losses.has_whole_backup = world.machines().holders().iter().all(|node| nodes.contains(node));
+            let keys = dump_keys(world, procedure, nodes)?;
+            let reads = loss::read_data_to_keep(world, &procedure.table.name, nodes)?;
+            procedure.losses.has_full_backup = world.machines().holders().iter().all(|node| nodes.contains(node));
             procedure.losses.remembered = Some(Kept { keys, reads, adds_keys: false });
-            Ok(())
         }
-        Do::Wait(time) => world.pause(*time),
-        Do::Admin(earlier) => nodes.iter().enumerate().try_for_each(|(turn, node)| {
-            let afterwards = first_of_table(world, *earlier, &nodes[turn + 1..]).or_else(|| procedure.next(world));
-            let around = (std::mem::take(&mut procedure.losses), procedure.is_later, afterwards);
-            procedure.losses = self::procedure(world, (procedure.disks, procedure.errand), (*earlier, *node), around)?;
-            Ok(())
-        }),
+        Do::Wait(duration) => world.pause(*duration)?,
+        Do::Admin(table_index) => call_nested_table(world, procedure, *table_index, nodes)?,
     }
+    Ok(())
 }
 
-/// Makes attempts until one succeeds.
-fn insist<T, E: FrozenText>(
+/// Executes a procedure's `admin` step: runs another admin table once for each of `nodes`, with that node as target.
+fn call_nested_table(
     world: &mut World<'_>,
-    procedure: &Procedure<'_>,
-    mut node: usize,
-    mut attempt: impl FnMut(&mut World<'_>) -> Result<Result<T, E>, Stop>,
-) -> Result<T, Stop> {
-    insist_on(world, procedure, &mut node, |world, _| attempt(world))
-}
-
-/// Makes attempts until one succeeds. Each attempt may set `node` to the node that it is about, for the log and the
-/// report.
-fn insist_on<T, E: FrozenText>(
-    world: &mut World<'_>,
-    procedure: &Procedure<'_>,
-    node: &mut usize,
-    mut attempt: impl FnMut(&mut World<'_>, &mut usize) -> Result<Result<T, E>, Stop>,
-) -> Result<T, Stop> {
-    let began_ns = world.now_ns();
-    let mut pause = PAUSES[0];
-    let mut patience = Patience::new(world);
-    loop {
-        let why = match attempt(world, node)? {
-            Ok(result) => return Ok(result),
-            Err(why) => why,
+    procedure: &mut Procedure<'_>,
+    table_index: usize,
+    nodes: &[usize],
+) -> Result<(), Stop> {
+    for (index, &node) in nodes.iter().enumerate() {
+        let later_nodes = &nodes[index + 1..];
+        let next_change = lookahead::first_change_in_table(world, table_index, later_nodes)
+            .or_else(|| lookahead::next_change(world, procedure));
+        let caller = CallerState {
+            losses: std::mem::take(&mut procedure.losses),
+            has_earlier_success: procedure.has_earlier_success,
+            next_change,
         };
-        world.print_log_line(*node, || format!("<`{}` tries again> {why}", procedure.admin.name));
-        if !loss::has_time(world, began_ns) {
-            return Err(give_up(world, procedure, *node, &why));
-        }
-        patience.note_failure(world);
-        world.pause(pause)?;
-        pause = Nanos(PAUSES[1].0.min(pause.0 * 3 / 2));
+        procedure.losses = execute_table(world, procedure.disks, procedure.invocation, table_index, node, caller)?;
     }
+    Ok(())
 }
 
-/// Reports a step that has failed for the whole time of recovery. If the step has never worked, a control tests the
-/// system file.
-fn give_up(world: &mut World<'_>, procedure: &Procedure<'_>, node: usize, why: &impl FrozenText) -> Stop {
-    let Procedure { admin, errand, step, .. } = *procedure;
-    let name = &admin.name;
-    let machine = world.name(node);
-    let does = &procedure.present().action;
-    let words = if admin.is_command { String::new() } else { format!("step {step}, `{}`: ", does.word()) };
-    let site = format!("{name}: {}", cause_with_files(&why.frozen_text()));
-    let is_check = matches!(does, Do::Check(_));
-    let fact = Fact::AdminFailed {
-        name: Text::from(&name[..]),
-        why: format!("for {machine}: {words}{why}").into(),
-        site,
-        is_check,
-    };
-    world.fact(node, fact);
-    let same_node = Some(procedure.node).filter(|_| !errand.is_chosen);
-    // The system has answered the command, in a state that earlier steps have made. No control can have another one.
-    let machines = world.machines();
-    let wire = &world.core().cluster.wire;
-    let has_talked = machines.nodes().any(|node| wire.have_talked(machines.operator() as HostId, node as HostId));
-    let is_refused = procedure.is_later && has_talked && matches!(does, Do::Run(command) if !command.is_local);
-    // After `setup`, a step that starts a program runs only the command of the node. Its exit would be a violation,
-    // too.
-    let is_start = matches!(does, Do::Start(_) | Do::Restart(_)) && world.servers().is_awaited(node);
-    let has_worked = world.operator().has_worked(procedure.number, step, same_node)
-        || is_start && world.servers().has_worked(world.core(), node);
-    if has_worked || (is_check || is_refused) && !names_a_mistake(&why.to_string()) {
-        return Stop::Violated;
-    }
-    let table = (
-        world.system().operator.admins[errand.admin].name.clone(),
-        (!errand.is_chosen).then(|| world.name(errand.node)),
-    );
-    let mistake = format!("`{name}` fails for `{machine}`, although no fault is the cause: {words}{why}");
-    Stop::Doubted(Doubt { table: Some(table), mistake })
+/// Retries a procedure's command until it succeeds. Each attempt first looks up which node currently has `role`.
+fn retry_command_on_role(
+    world: &mut World<'_>,
+    procedure: &Procedure<'_>,
+    command: &Command,
+    role: &str,
+) -> Result<(), Stop> {
+    retry_step_with_changing_node(world, procedure, procedure.target, |world, node| {
+        *node = match resolve_role(world, role)? {
+            Ok(role_holder) => role_holder,
+            Err(error) => return Ok(Err(RoleCommandError::Role(error))),
+        };
+        Ok(run_command_once(world, procedure, command, *node)?.map_err(RoleCommandError::Command))
+    })
 }
 
-/// Runs the command of a step once.
-fn attempt(
+/// Runs the command of a `run` or `check` step for one node, and waits for it. If it exits with status 99, it has
+/// detected a violation, and the run stops.
+fn run_command_once(
     world: &mut World<'_>,
     procedure: &Procedure<'_>,
     command: &Command,
     node: usize,
 ) -> Result<Result<(), CommandError>, Stop> {
-    if procedure.is_later && world.phase() == Phase::Healed {
+    // If this turns out to be the last attempt, `retry` needs to know whether it reached a server.
+    if procedure.has_earlier_success && world.phase() == Phase::Healed {
         world.forget_contacts();
     }
-    let reply = match world.start_command(command, node)? {
-        Ok(program) => match world.wait_for(program, procedure.admin.timeout)? {
-            Err(why) if world.programs().status(program) == Some(OBJECTION) => {
-                return world.fail_admin_check(procedure.number, node, &why);
-            }
-            reply => reply,
-        },
-        Err(why) => Err(why),
+
+    let program = match world.start_command(command, node)? {
+        Ok(program) => program,
+        Err(error) => return Ok(Err(error)),
     };
-    // An operator who changes the files of a stopped program lets them reach the disk.
-    if reply.is_ok() && command.is_local && world.servers().is_held(node) {
+    if let Err(error) = world.wait_for(program, procedure.table.timeout)? {
+        if world.programs().status(program) == Some(OBJECTION) {
+            return world.fail_admin_check(procedure.table_index, node, &error);
+        }
+        return Ok(Err(error));
+    }
+
+    // An operator who edits the files of a stopped server waits until they have reached the disk.
+    if command.is_local && world.servers().is_held(node) {
         world.cluster().sync_disk(node as HostId);
     }
-    Ok(reply.map(drop))
+    Ok(Ok(()))
 }
 
-fn stop_all(world: &mut World<'_>, nodes: &[usize]) -> Result<(), Stop> {
-    for node in nodes {
-        world.hold(*node, true);
-        world.ask_to_stop(*node, Nanos::ZERO);
+/// Shuts down the servers of `nodes` cleanly, and waits until all have exited. They stay down until the procedure
+/// starts them or ends.
+fn stop_and_keep_down(world: &mut World<'_>, nodes: &[usize]) -> Result<(), Stop> {
+    for &node in nodes {
+        world.set_held_down(node, true);
+        world.stop_server(node, Nanos::ZERO);
     }
     world.go_on(u64::MAX, &|world| nodes.iter().all(|node| !world.servers().runs(*node)))
 }
 
-/// Kills the program of a machine, and keeps faults from starting it.
-fn hold_down(world: &mut World<'_>, node: usize) {
-    world.hold(node, true);
-    if world.servers().runs(node) {
-        world.kill(node);
+/// Kills the servers of `nodes`. They stay down until the procedure starts them or ends.
+fn kill_and_keep_down(world: &mut World<'_>, nodes: &[usize]) {
+    for &node in nodes {
+        world.set_held_down(node, true);
+        if world.servers().runs(node) {
+            world.kill_server(node);
+        }
     }
 }
 
-/// Starts programs, and waits until they can be used. Until then, each start has the variables.
-fn start_again(
+/// Starts the servers of `nodes`, and waits until they are ready. A lost or spare node is first set up from scratch.
+///
+/// Until a server is ready, each of its starts receives `variables`, including a restart after a fault.
+fn start_and_await(
     world: &mut World<'_>,
     procedure: &Procedure<'_>,
     nodes: &[usize],
     variables: &Variables,
 ) -> Result<(), Stop> {
-    for node in nodes {
-        if world.machines().is_absent(*node) {
-            renew(world, procedure, *node)?;
+    for &node in nodes {
+        if world.machines().is_absent(node) {
+            reprovision(world, procedure, node)?;
         }
     }
-    for node in nodes {
-        world.hold(*node, false);
-        world.await_with(*node, Some(variables.clone()));
-        world.start(*node)?;
+    for &node in nodes {
+        world.set_held_down(node, false);
+        world.set_awaited_start(node, Some(variables.clone()));
+        world.start_server(node)?;
     }
-    for node in nodes {
-        insist(world, procedure, *node, |world| {
-            Ok(check_ready(world, *node)?.map_err(|why| world.logs().with_last_words(*node, why)))
+    for &node in nodes {
+        retry_step(world, procedure, node, |world| {
+            Ok(check_ready(world, node)?.map_err(|reason| world.logs().with_last_words(node, reason)))
         })?;
-        world.await_with(*node, None);
+        world.set_awaited_start(node, None);
     }
     Ok(())
 }
 
-/// Gives a machine an empty disk with its files and its set-up. Its program stays down.
-fn renew(world: &mut World<'_>, procedure: &Procedure<'_>, node: usize) -> Result<(), Stop> {
-    hold_down(world, node);
+/// Sets up a node from scratch: adds it to the system, wipes its disk, writes its `files`, and runs its `setup`
+/// command. Its server stays down.
+fn reprovision(world: &mut World<'_>, procedure: &Procedure<'_>, node: usize) -> Result<(), Stop> {
+    kill_and_keep_down(world, &[node]);
     world.add_member(node);
-    insist(world, procedure, node, |world| {
+    retry_step(world, procedure, node, |world| {
         world.wipe_disk(node)?;
-        // The program is held, so this only brings back the power.
-        world.start(node)?;
-        prepare(world, procedure.disks, node)
+        // The server is held down, so this only restores the machine's power.
+        world.start_server(node)?;
+        prepare_node(world, procedure.disks, node)
     })
 }
 
-/// Excuses the writes that the loss of these nodes may lose.
-fn allow_loss(
+/// Called before a `lose` or `wipe` step destroys the disks of the `lost` nodes. If the step may lose writes, this
+/// determines the data that must survive, and tells the checkers to tolerate the loss of the rest.
+///
+/// That data comes from the last `remember` step, or else from the procedure's target if it survives, or else from the
+/// first surviving replica. `may_lose` is the step's `may-lose` key.
+fn prepare_for_loss(
     world: &mut World<'_>,
     procedure: &mut Procedure<'_>,
     lost: &[usize],
     may_lose: Option<bool>,
 ) -> Result<(), Stop> {
-    let Some(left) = procedure.losses.survivors(world.machines(), lost, may_lose) else {
-        procedure.losses.forbid(world, &procedure.admin.name);
+    let Some(survivors) = procedure.losses.survivors_if_lossy(world.machines(), lost, may_lose) else {
+        procedure.losses.forbid_loss(world, &procedure.table.name);
         return Ok(());
     };
-    let named = left.iter().find(|node| **node == procedure.node);
-    let (kept, survivor) = match (&procedure.losses.remembered, named.or(left.first())) {
-        (Some(kept), _) => (kept.clone(), None),
-        (None, None) => (Kept::default(), None),
+
+    let preferred_survivor =
+        if survivors.contains(&procedure.target) { Some(procedure.target) } else { survivors.first().copied() };
+    let (must_keep, source_node) = match (&procedure.losses.remembered, preferred_survivor) {
+        (Some(remembered), _) => (remembered.clone(), None),
         (None, Some(survivor)) => {
-            let mut kept = Kept { keys: keys_of(world, procedure, &[*survivor])?, ..Kept::default() };
-            if world.data().any(|data| data.has_reads(world)) && procedure.survivor(&left).is_some() {
-                // Unlike `dump`, a read of the survivor may get its answer from the others.
-                world.play(Stage::Interrupt)?;
-                // The other clients must not see a failover before its excuse.
-                world.hold_clients(true);
-                lost.iter().for_each(|node| hold_down(world, *node));
-                kept.reads.extend(loss::read(world, &procedure.admin.name, &[*survivor])?);
-                world.hold_clients(false);
-            }
-            (kept, Some(*survivor))
+            let keys = dump_keys(world, procedure, &[survivor])?;
+            let can_read = world.readable_data().any(|data| data.has_reads(world));
+            let reads = if can_read && procedure.certain_survivor(&survivors).is_some() {
+                read_survivor_alone(world, procedure, survivor, lost)?
+            } else {
+                Vec::new()
+            };
+            (Kept { keys, reads, adds_keys: false }, Some(survivor))
         }
+        (None, None) => (Kept::default(), None),
     };
-    procedure.losses.stale.extend(left.iter().filter(|node| Some(**node) != survivor));
-    procedure.losses.excuse(world, (&procedure.admin.name, procedure.node), kept, survivor)
+
+    procedure.losses.stale_nodes.extend(survivors.iter().filter(|node| Some(**node) != source_node));
+    procedure.losses.excuse_loss(world, &procedure.table.name, procedure.target, must_keep, source_node)
 }
 
-/// All keys that these nodes have, if a workload can dump them.
-fn keys_of(world: &mut World<'_>, procedure: &Procedure<'_>, nodes: &[usize]) -> Result<Option<Entries>, Stop> {
-    let Some(data) = world.data().find(|data| data.has_dump(world)) else { return Ok(None) };
-    let mut keys = ledger::Contents::new();
-    for node in nodes {
-        keys.extend(insist(world, procedure, *node, |world| data.dump(world, *node))?);
+/// Kills the servers that are about to be `lost`, and then reads the workloads' data on `survivor`. Returns the IDs of
+/// the groups of reads.
+///
+/// Unlike a `dump`, a client's read could otherwise be served with data from the other nodes.
+fn read_survivor_alone(
+    world: &mut World<'_>,
+    procedure: &Procedure<'_>,
+    survivor: usize,
+    lost: &[usize],
+) -> Result<Vec<u64>, Stop> {
+    world.play(Stage::Interrupt)?;
+    // The remaining clients must not see a failover before the loss is excused.
+    world.hold_clients(true);
+    kill_and_keep_down(world, lost);
+    let read_ids = loss::read_data_to_keep(world, &procedure.table.name, &[survivor])?;
+    world.hold_clients(false);
+    Ok(read_ids)
+}
+
+/// Returns all keys and values that `nodes` store, retrying each dump until it succeeds. Returns `None` if the system
+/// file has no `dump` command.
+fn dump_keys(world: &mut World<'_>, procedure: &Procedure<'_>, nodes: &[usize]) -> Result<Option<Entries>, Stop> {
+    let Some(data) = world.readable_data().find(|data| data.has_dump(world)) else { return Ok(None) };
+    let mut contents = ledger::Contents::new();
+    for &node in nodes {
+        contents.extend(retry_step(world, procedure, node, |world| data.dump(world, node))?);
     }
-    Ok(Some(ledger::entries(&keys)))
+    Ok(Some(ledger::entries(&contents)))
 }

@@ -1,4 +1,5 @@
-//! Decides whether a run without a violation has proved anything, and notes what it could not check.
+//! Decides whether a run without a violation tested enough to count as a pass, and records what it could not check.
+// RENAME-FILE sufficiency
 
 use harness::{run::Failure, verdict::Class};
 
@@ -14,43 +15,63 @@ use crate::{
     spec::terms::Gap,
 };
 
-/// Ends a run that has tested too little.
+// RENAME demand_proof -> require_sufficient_testing
+/// Stops a run that found no violation, but tested too little to count as a pass. For example, a log file never
+/// appeared, or nearly all calls of a client function failed. Otherwise, it records what the run could not check.
 pub fn demand_proof(world: &mut World<'_>) -> Result<(), Stop> {
     if !world.system().has_servers() {
         return Ok(());
     }
     world.logs().demand_files(world.core())?;
-    world.demand_functions()?;
+    world.require_awaited_functions()?;
     world.play(Stage::Proof)?;
-    for (function, counts) in world.clients().counts() {
-        if counts.calm >= CALM_MIN && counts.calm_succeeded * CALM_SHARE < counts.calm {
-            let Counts { calm: all, calm_succeeded: succeeded, .. } = counts;
-            let function = function.name;
-            let error = counts.error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
-            return unarmed(format!("while no fault lasted, only {succeeded} of {all} {function}s succeeded{error}"));
-        }
-    }
-    note_gaps(world);
+    require_successful_operations(world)?;
+    record_gaps(world);
     Ok(())
 }
 
-/// Ends a run whose operations have failed too often.
+/// Stops the run as `unarmed` if nearly all calls of some client function failed while no fault was active.
+fn require_successful_operations(world: &World<'_>) -> Result<(), Stop> {
+    for (function, counts) in world.clients().counts() {
+        let Counts { calm: attempted, calm_succeeded: succeeded, .. } = *counts;
+        if attempted >= CALM_MIN && succeeded * CALM_SHARE < attempted {
+            let name = function.name;
+            let error = counts.error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
+            return unarmed(format!("while no fault lasted, only {succeeded} of {attempted} {name}s succeeded{error}"));
+        }
+    }
+    Ok(())
+}
+
+// RENAME unarmed -> fail_as_unarmed
+/// Stops the run with the verdict `unarmed`, which is neither a pass nor a violation, because too few of its operations
+/// worked. `detail` is the message.
 pub fn unarmed(detail: String) -> Result<(), Stop> {
     Err(Stop::Failed(Failure { class: Class::Unarmed, check: "operations-succeed", detail }))
 }
 
-/// Notes the guarantees that this system file gives no way to check.
-fn note_gaps(world: &mut World<'_>) {
-    let alarms = &world.system().alarms;
+/// Records what this run could not check, regardless of its workloads: for example, the data if there is no client, or
+/// alarms if a server logged nothing.
+fn record_gaps(world: &mut World<'_>) {
     if !world.statuses().any(|status| status.has_checks) {
         world.gap(Gap::NoClient);
     }
     if world.plan().steps.is_empty() {
         world.gap(Gap::NoFaults);
     }
-    // The last calls have covered the functions of clients that take orders.
-    let mut gaps: Vec<_> = world.clients().successes().stuck().map(|it| Gap::AfterFaults.with(&[&it.name])).collect();
-    let silent = world.machines().members().into_iter().filter(|node| !world.logs().has_printed(*node));
-    gaps.extend(silent.filter(|_| !alarms.is_empty()).map(|node| Gap::SilentLog.with(&[&world.name(node)])));
-    gaps.into_iter().for_each(|gap| world.gap(gap));
+
+    // For clients that take their operations from the run, `Stage::LastCalls` has already covered these functions.
+    let failing_functions: Vec<_> =
+        world.clients().successes().stuck().map(|function| Gap::AfterFaults.with(&[&function.name])).collect();
+    for gap in failing_functions {
+        world.gap(gap);
+    }
+
+    if !world.system().alarms.is_empty() {
+        for node in world.machines().members() {
+            if !world.logs().has_printed(node) {
+                world.gap(Gap::SilentLog.with(&[&world.name(node)]));
+            }
+        }
+    }
 }

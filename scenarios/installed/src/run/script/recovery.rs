@@ -1,8 +1,8 @@
-//! The end of a run: all data is read, and a write must succeed again.
+//! The recovery phase, which follows the faults. The servers must come back, return the right data, and accept writes.
 
 use harness::event::Text;
 
-use super::{comeback::await_programs, invariants::ask_at_rest, start::check_ready, work::repeat_commands};
+use super::{comeback::await_programs, fault_phase::retry_failed_commands, invariants, start::check_ready};
 use crate::{
     facts::{Fact, excuse::Excused, frozen::NoRecovery},
     last_words::{cause, clauses, files},
@@ -14,82 +14,96 @@ use crate::{
     spec::terms::Gap,
 };
 
-/// Lets the checkers see whether the system has recovered.
-pub fn recover(world: &mut World<'_>, disks: &Disks) -> Result<(), Stop> {
-    // A task kills each program that takes too long.
+/// Runs the phase after the faults: waits for the servers, retries failed admin commands, and takes the workloads
+/// through their final reads and checks.
+pub fn verify_recovery(world: &mut World<'_>, disks: &Disks) -> Result<(), Stop> {
+    // This needs no deadline, because a scheduled task kills any server that takes too long to stop.
     world.go_on(u64::MAX, &|world| !world.servers().is_any_stopping())?;
-    lose_damaged(world, works)?;
+    lose_damaged(world, serves_data)?;
     world.play(Stage::Healed)?;
     await_programs(world)?;
     world.play(Stage::Ready)?;
+
+    // Remember whether the clients reached a server, before the script sends requests of its own.
     world.have_clients_talked();
     world.play(Stage::Look)?;
-    // A command that succeeds only now may also destroy data only now.
-    if repeat_commands(world, disks)? {
+    // An admin command that did not succeed until now may also not have destroyed data until now.
+    if retry_failed_commands(world, disks)? {
         world.play(Stage::Look)?;
     }
     world.play(Stage::FinalReads)?;
     world.play(Stage::Finish)?;
-    ask_at_rest(world)?;
+
+    invariants::check_at_rest(world)?;
     world.play(Stage::AtRest)?;
     world.end_all_lines()?;
     world.record_at_rest();
+
     if !world.recorder().has_violation() {
         world.have_clients_talked();
         world.play(Stage::LastCalls)?;
-        // The bytes of the run's own questions do not count as talk.
+        // The script's own requests must not count as the clients having reached a server.
         world.cluster().wire.forget_contacts();
     }
     Ok(())
 }
 
-/// Takes the damaged machines out of the system that do not pass `probe` in time.
+// RENAME lose_damaged -> remove_unresponsive_damaged_nodes
+/// Retries `probe` on each node on which a `damage` step corrupted a file. A node for which it does not return true
+/// within the `recovery` timeout is removed from the system.
 pub fn lose_damaged(world: &mut World<'_>, probe: fn(&mut World<'_>, usize) -> Result<bool, Stop>) -> Result<(), Stop> {
     for node in world.machines().members() {
         if !world.core().is_excused(node, Excused::Silence) {
             continue;
         }
-        let probed = world.persist(|world, _| Ok(if probe(world, node)? { Ok(()) } else { Err(()) }))?;
-        if probed.is_err() {
+        let outcome = world.persist(|world, _| Ok(if probe(world, node)? { Ok(()) } else { Err(()) }))?;
+        if outcome.is_err() {
             lose_if_damaged(world, node)?;
         }
     }
     Ok(())
 }
 
-/// Whether a damaged node is ready and gives its data, unless it is lost already.
-fn works(world: &mut World<'_>, node: usize) -> Result<bool, Stop> {
-    let mut has_answered = check_ready(world, node)?.is_ok();
-    for data in world.data() {
-        if has_answered && !world.machines().is_absent(node) {
-            has_answered = data.probe(world, node)?;
+/// Whether a node with a corrupted file is ready, and responds to reads of every workload's data. It also returns true
+/// if the node has already left the system, so that the caller stops retrying.
+fn serves_data(world: &mut World<'_>, node: usize) -> Result<bool, Stop> {
+    let mut responds = check_ready(world, node)?.is_ok();
+    for data in world.readable_data() {
+        if responds && !world.machines().is_absent(node) {
+            responds = data.probe(world, node)?;
         }
     }
-    Ok(has_answered || world.machines().is_absent(node))
+    Ok(responds || world.machines().is_absent(node))
 }
 
-/// Takes a node that refuses to answer out of the system, if damage to its files excuses that. Returns whether it has.
+// RENAME lose_if_damaged -> remove_if_damaged
+/// Removes an unresponsive node from the system if a `damage` step corrupted one of its files, because it is then
+/// allowed to refuse requests. Returns whether it removed the node.
 pub fn lose_if_damaged(world: &mut World<'_>, node: usize) -> Result<bool, Stop> {
-    let is_excused = world.core().is_excused(node, Excused::Silence) && !world.machines().is_absent(node);
-    if is_excused {
+    let is_damaged_member = world.core().is_excused(node, Excused::Silence) && !world.machines().is_absent(node);
+    if is_damaged_member {
         let name = world.name(node);
         world.gap(Gap::DamagedCopy.with(&[&name]));
-        world.abandon(node)?;
+        world.abandon_damaged_node(node)?;
     }
-    Ok(is_excused)
+    Ok(is_damaged_member)
 }
 
-/// Reports that a machine has not recovered, and ends the run. `message` is for the report, and `frozen` describes the
-/// same failure for the fingerprint.
+// RENAME silent -> report_no_recovery
+/// Reports a liveness violation because a node did not recover, and stops the run. `message` is for the report, and
+/// `frozen` describes the same failure in the fixed wording that fingerprints use.
 pub fn silent<T>(world: &mut World<'_>, node: usize, mut message: String, frozen: &NoRecovery) -> Result<T, Stop> {
-    let ended = world.logs().last_reason(node).filter(|_| !world.servers().runs(node));
-    let ended = ended.map_or_else(|| files(&frozen.reason), |lines| clauses(&lines));
-    let site = format!("{}: {}{ended}", world.core().kind(node), cause(&frozen.reason));
+    // If the server has exited, its log tail tells this failure apart from others.
+    let site_details = match world.logs().last_reason(node) {
+        Some(log_tail) if !world.servers().runs(node) => clauses(&log_tail),
+        _ => files(&frozen.reason),
+    };
+    let site = format!("{}: {}{site_details}", world.core().kind(node), cause(&frozen.reason));
 
     let explanation = missing::explanation(world.core(), world.programs(), node, &message);
     let missing_file = missing::removal(world.core(), node, &message).map(|removal| removal.path);
-    // Earlier releases cut the headline from the message, and so left out an explanation that would have extended it.
-    // This keeps their messages.
+    // Earlier releases derived the headline from the message, so they omitted an explanation that would have changed
+    // the headline. This keeps their messages.
     if frozen.headline_ignores(&explanation) {
         message += &explanation;
     }

@@ -1,7 +1,8 @@
-//! Finds out whether the server of each release has run, and whether the two releases differ.
+//! Verifies that the servers of the requested releases really ran, and that the two releases of an upgrade differ.
 //!
-//! Otherwise, runs would pass for a release that they never tested. A *server* is a process that lives when its node is
-//! ready. Its lineage has the wrappers that have started it, but not the tools that have ended before.
+//! Without this check, runs could pass for a release that they never tested. A *server* is a process that is alive when
+//! its node becomes ready. Its *lineage* lists the programs that it and its ancestors ran. That includes the wrapper
+//! scripts that started it, but not the tools that exited earlier.
 
 use std::{
     collections::BTreeSet,
@@ -27,171 +28,278 @@ use crate::{
     },
 };
 
-/// The programs that a distribution of packages has beside its servers. A node that names one of them by its path runs
-/// a script of its own.
+/// Interpreters and basic tools that a package distribution may ship next to its servers. A node that runs one of these
+/// from another directory is running its own script, and not a server from the wrong release.
 const INTERPRETERS: [&str; 8] = ["sh", "bash", "python", "java", "node", "perl", "ruby", "sleep"];
 
-/// The device and the inode of a file.
-type Identity = [u64; 2];
+/// The label mask that selects the files of all programs, including clients and setup commands.
+const ANY_LABEL: u8 = 0;
 
-/// A file of the host, with the path by which a program has found it.
-type File = (Identity, PathBuf);
+/// The device and inode numbers of a file on the host.
+type FileId = [u64; 2];
 
-/// The files in the directories of the first release and of the other one.
-pub struct Releases([Directory; 2]);
+/// A host file that a program ran or opened, with the path by which the program found it.
+type UsedFile = (FileId, PathBuf);
 
-/// The names and the identities of the files in a directory.
-struct Directory(Vec<(OsString, Identity)>);
+/// The contents of the release directories that the user passed as `--path` and `--upgrade-path`.
+pub struct Releases {
+    first: ReleaseDirectory,
+    upgrade: ReleaseDirectory,
+}
 
-/// The files that the programs of nodes have used in one release.
-struct Usage {
-    all: Vec<File>,
-    /// The used files without the tools, which are the started programs that belong to no lineage in `living`.
-    of_servers: Vec<File>,
-    /// The lineages of all processes that lived when their node was ready.
-    living: Vec<Lineage>,
-    /// The lineages in `living` that use the network, or all those of a node if none of them does.
-    servers: Vec<Lineage>,
+/// The name and ID of each entry in one release's directory. It is empty if the user did not pass that directory.
+struct ReleaseDirectory(Vec<(OsString, FileId)>);
+
+/// The host files that the nodes' programs used while they ran one release.
+struct ReleaseUsage {
+    /// Every file that was run or opened.
+    files: Vec<UsedFile>,
+    /// `files` without the tools. A tool is a program that was run, but appears in none of the `live_lineages`.
+    non_tool_files: Vec<UsedFile>,
+    /// For each process that was alive when its node became ready, the programs that it and its ancestors ran.
+    live_lineages: Vec<Lineage>,
+    /// The `live_lineages` of processes that use the network. If none on a node does, all of that node's are included.
+    server_lineages: Vec<Lineage>,
 }
 
 impl Releases {
-    /// Lists the files in the directories of both releases. A cluster hides some directories, so call this before the
-    /// cluster exists.
+    /// Lists the directories of both releases. Call this before the cluster exists, because it hides some of the host's
+    /// directories.
     pub fn list(paths: &Paths) -> Self {
-        let describe = |entry: fs::DirEntry| {
-            entry.path().metadata().ok().map(|file| (entry.file_name(), [file.dev(), file.ino()]))
-        };
-        Self([&paths.first, &paths.upgrade].map(|folder| {
-            Directory(folder.iter().flat_map(fs::read_dir).flatten().flatten().filter_map(describe).collect())
-        }))
+        Self {
+            first: ReleaseDirectory::list(paths.first.as_deref()),
+            upgrade: ReleaseDirectory::list(paths.upgrade.as_deref()),
+        }
     }
 
-    /// Gives the evidence for the directories, and refutes an upgrade to the same release.
-    pub(super) fn show(&self, world: &mut World<'_>, is_whole: bool) {
+    /// Records whether the servers really came from each release directory. It also marks an upgrade as untested if it
+    /// only restarted the same programs. `is_complete` says whether the run got through all phases.
+    pub(super) fn record_evidence(&self, world: &mut World<'_>, is_complete: bool) {
         let system = world.system();
-        let upgradable = || world.machines().nodes().filter(|node| system.nodes[*node].upgrade.is_some());
-        if system.paths.first.is_none() && upgradable().next().is_none() {
+        let upgradable: Vec<usize> =
+            world.machines().nodes().filter(|node| system.nodes[*node].upgrade.is_some()).collect();
+        if system.paths.first.is_none() && upgradable.is_empty() {
             return;
         }
-        let (same, changed): (Vec<usize>, Vec<usize>) =
-            upgradable().partition(|node| starts_the_same(world.core(), *node));
-        let usages = [false, true].map(|is_upgraded| Usage::of(world, is_upgraded));
-        let has_same_files = !same.is_empty() && !usages[1].living.is_empty() && !usages[1].differs_from(&usages[0]);
-        for (position, folder) in [&system.paths.first, &system.paths.upgrade].into_iter().enumerate() {
-            let (Some(folder), is_first) = (folder, position == 0) else { continue };
-            let evidence = match self.0[position].evidence(world, &usages[position], is_first, is_whole) {
-                Some(Met) if !is_first && has_same_files && changed.is_empty() => Against(Why::SameRelease.into()),
-                Some(evidence) => evidence,
-                None => continue,
-            };
-            world.witness().show(Sort::Folder.named(folder), evidence);
+
+        let (same_command_nodes, changed_command_nodes): (Vec<usize>, Vec<usize>) =
+            upgradable.into_iter().partition(|node| has_equivalent_commands(world.core(), *node));
+        let first_usage = ReleaseUsage::collect(world, false);
+        let upgrade_usage = ReleaseUsage::collect(world, true);
+        let has_same_files = !same_command_nodes.is_empty()
+            && !upgrade_usage.live_lineages.is_empty()
+            && !upgrade_usage.differs_from(&first_usage);
+
+        if let Some(path) = &system.paths.first
+            && let Some(evidence) = self.first.evaluate(world, &first_usage, true, is_complete)
+        {
+            world.witness().show(Sort::Folder.named(path), evidence);
         }
-        // With `--upgrade-path`, all nodes restart, although the release may change only some kinds.
-        for node in same.into_iter().filter(|_| system.paths.upgrade.is_none()) {
-            if has_same_files || system.nodes[node].upgrade.as_ref() == Some(&system.nodes[node].command) {
-                world.witness().refute(Sort::Upgrade.named(&system.nodes[node].kind), Why::SameRelease.into());
+        if let Some(path) = &system.paths.upgrade
+            && let Some(mut evidence) = self.upgrade.evaluate(world, &upgrade_usage, false, is_complete)
+        {
+            if evidence == Met && has_same_files && changed_command_nodes.is_empty() {
+                evidence = Against(Why::SameRelease.into());
+            }
+            world.witness().show(Sort::Folder.named(path), evidence);
+        }
+
+        // With `--upgrade-path`, all nodes restart, although the new release may change only some kinds of them. So
+        // only the `upgrade` key requires each kind to change.
+        if system.paths.upgrade.is_none() {
+            for node in same_command_nodes {
+                let config = &system.nodes[node];
+                if has_same_files || config.upgrade.as_ref() == Some(&config.command) {
+                    world.witness().refute(Sort::Upgrade.named(&config.kind), Why::SameRelease.into());
+                }
             }
         }
     }
 }
 
-impl Directory {
-    fn has(&self, (identity, _): &File) -> bool {
-        self.0.iter().any(|(_, own)| own == identity)
+impl ReleaseDirectory {
+    /// Reads the directory at `path`, following symbolic links. Anything that is unreadable is left out.
+    fn list(path: Option<&str>) -> Self {
+        let mut files = Vec::new();
+        if let Some(Ok(entries)) = path.map(fs::read_dir) {
+            for entry in entries.flatten() {
+                if let Ok(metadata) = entry.path().metadata() {
+                    files.push((entry.file_name(), [metadata.dev(), metadata.ino()]));
+                }
+            }
+        }
+        Self(files)
     }
 
-    /// Returns the file of this directory that has the same name as `file`, if `file` lies elsewhere.
-    fn namesake(&self, file: &File) -> Option<Identity> {
-        let (_, identity) = self.0.iter().find(|(name, _)| file.1.file_name() == Some(name))?;
-        (!self.has(file)).then_some(*identity)
+    /// Whether `file` is one of this directory's entries, regardless of the path by which a program found it.
+    fn contains(&self, file: &UsedFile) -> bool {
+        let (file_id, _) = file;
+        self.0.iter().any(|(_, entry_id)| entry_id == file_id)
     }
 
-    fn evidence(&self, world: &mut World<'_>, usage: &Usage, is_first: bool, is_whole: bool) -> Option<Evidence> {
-        let is_living = |file: &File| usage.living.iter().any(|lineage| lineage.files.contains(file));
-        let is_serving = |file: &File| usage.servers.iter().any(|lineage| lineage.files.contains(file));
-        // A file that was only opened may be the script of an interpreter.
-        let own: Vec<&File> =
-            usage.of_servers.iter().filter(|file| self.has(file) && (is_serving(file) || !is_living(file))).collect();
-        for lineage in &usage.servers {
-            let program = &lineage.files[0];
-            let Some(namesake) = self.namesake(program).filter(|_| !is_interpreter(&program.1)) else { continue };
-            let path = program.1.to_string_lossy();
-            if own.iter().all(|(identity, _)| *identity != namesake) {
+    fn contains_any(&self, files: &[UsedFile]) -> bool {
+        files.iter().any(|file| self.contains(file))
+    }
+
+    /// If `file` comes from elsewhere, but this directory has an entry with the same name, returns that entry's ID. The
+    /// user probably meant the entry to run instead.
+    fn bypassed_entry(&self, file: &UsedFile) -> Option<FileId> {
+        let (_, path) = file;
+        let (_, entry_id) = self.0.iter().find(|(name, _)| path.file_name() == Some(name))?;
+        if self.contains(file) { None } else { Some(*entry_id) }
+    }
+
+    /// Decides whether the nodes ran a server from this directory, given the files that they used in its release.
+    /// Returns `None` if the run does not tell.
+    ///
+    /// `is_first_release` is true for `--path`. `is_complete` says whether the run got through all phases.
+    fn evaluate(
+        &self,
+        world: &mut World<'_>,
+        usage: &ReleaseUsage,
+        is_first_release: bool,
+        is_complete: bool,
+    ) -> Option<Evidence> {
+        // A file that was only opened counts too, because it may be a server's script that an interpreter read.
+        let may_be_server =
+            |file: &UsedFile| is_in_lineage(&usage.server_lineages, file) || !is_in_lineage(&usage.live_lineages, file);
+        let server_files: Vec<&UsedFile> =
+            usage.non_tool_files.iter().filter(|file| self.contains(file) && may_be_server(file)).collect();
+
+        // Look for servers that came from elsewhere, although this directory has a program with their name.
+        for lineage in &usage.server_lineages {
+            let executable = &lineage.files[0];
+            let (_, path) = executable;
+            let Some(bypassed_id) = self.bypassed_entry(executable) else { continue };
+            if is_interpreter(path) {
+                continue;
+            }
+            let path = path.to_string_lossy();
+            if server_files.iter().all(|(file_id, _)| *file_id != bypassed_id) {
                 return Some(Against(Why::ServerElsewhere.with(&[&path])));
             }
-            if !lineage.files.iter().any(|file| self.has(file)) {
+            if !self.contains_any(&lineage.files) {
                 world.gap(Gap::ServerElsewhere.with(&[&path]));
             }
         }
-        let has_one = |files: &[File]| files.iter().any(|file| self.has(file));
-        let has_namesake = usage.all.iter().any(|file| self.namesake(file).is_some());
-        if !own.is_empty() {
-            Some(Met)
-        } else if has_one(&usage.all) {
-            // A server that never became ready may have been the one from this directory.
-            (is_whole && !usage.servers.is_empty()).then(|| Against(Why::OnlyTools.into()))
-        } else if is_first && !has_namesake && has_one(&world.cluster().files_with_labels(0)) {
-            Some(Lacking(Why::OnlyClients.into()))
-        } else {
-            (is_whole && !usage.all.is_empty()).then(|| Against(Why::NeverRun.into()))
+
+        if !server_files.is_empty() {
+            return Some(Met);
         }
+        if self.contains_any(&usage.files) {
+            // If no server became ready, what looks like a tool may have been this directory's server.
+            let is_conclusive = is_complete && !usage.server_lineages.is_empty();
+            return is_conclusive.then(|| Against(Why::OnlyTools.into()));
+        }
+        let is_bypassed = usage.files.iter().any(|file| self.bypassed_entry(file).is_some());
+        if is_first_release && !is_bypassed && self.contains_any(&world.cluster().files_with_labels(ANY_LABEL)) {
+            return Some(Lacking(Why::OnlyClients.into()));
+        }
+        let is_conclusive = is_complete && !usage.files.is_empty();
+        is_conclusive.then(|| Against(Why::NeverRun.into()))
     }
 }
 
-impl Usage {
-    fn of(world: &mut World<'_>, is_upgraded: bool) -> Self {
-        let all = world.cluster().files_with_labels(LABELS[usize::from(is_upgraded)]);
-        let started: BTreeSet<Identity> = world.cluster().started_files().into_iter().collect();
+impl ReleaseUsage {
+    /// Collects what the nodes used while they ran the upgraded release, or the first one if `is_upgraded` is false.
+    fn collect(world: &mut World<'_>, is_upgraded: bool) -> Self {
+        let files = world.cluster().files_with_labels(LABELS[usize::from(is_upgraded)]);
+        let executed: BTreeSet<FileId> = world.cluster().started_files().into_iter().collect();
+
         let lineages = world.core().lineages(is_upgraded);
-        let is_server = |(node, lineage): &&(usize, Lineage)| {
-            lineage.uses_network || lineages.iter().all(|(other, lineage)| other != node || !lineage.uses_network)
-        };
-        let servers = lineages.iter().filter(is_server).map(|(_, lineage)| lineage.clone()).collect();
-        let living: Vec<Lineage> = lineages.iter().map(|(_, lineage)| lineage.clone()).collect();
-        let is_tool = |file: &File| started.contains(&file.0) && living.iter().all(|it| !it.files.contains(file));
-        let of_servers = all.iter().filter(|file| !is_tool(file)).cloned().collect();
-        Self { all, of_servers, living, servers }
+        let mut live_lineages = Vec::new();
+        let mut server_lineages = Vec::new();
+        for (node, lineage) in lineages {
+            live_lineages.push(lineage.clone());
+            let node_uses_network = lineages.iter().any(|(other_node, other)| other_node == node && other.uses_network);
+            if lineage.uses_network || !node_uses_network {
+                server_lineages.push(lineage.clone());
+            }
+        }
+
+        let is_tool = |file: &UsedFile| executed.contains(&file.0) && !is_in_lineage(&live_lineages, file);
+        let non_tool_files = files.iter().filter(|file| !is_tool(file)).cloned().collect();
+        Self { files, non_tool_files, live_lineages, server_lineages }
     }
 
-    /// Whether the servers have run a program that the first release has not, or have used one library in the place of
-    /// another. A further file alone says nothing, because a restart reads more than a first start.
+    /// Whether this release really differs from `first`: its servers ran a program that `first` never used, or replaced
+    /// one file, such as a library, with another.
+    ///
+    /// An additional file alone proves nothing, because a restart reads more files than a first start.
     fn differs_from(&self, first: &Self) -> bool {
-        let lacks = |usage: &Self, (identity, path): &File| {
-            usage.all.iter().all(|(own, _)| own != identity) && !usage.all.iter().any(|(_, own)| are_equal(own, path))
-        };
-        let has_more = |one: &Self, other: &Self| one.of_servers.iter().any(|file| lacks(other, file));
-        self.living.iter().flat_map(|lineage| &lineage.files).any(|file| lacks(first, file))
-            || has_more(self, first) && has_more(first, self)
+        let has_new_program =
+            self.live_lineages.iter().flat_map(|lineage| &lineage.files).any(|file| !first.has_equal_file(file));
+        has_new_program || (self.has_file_missing_from(first) && first.has_file_missing_from(self))
+    }
+
+    /// Whether this release used a file, not counting tools, for which `other` used no identical one.
+    fn has_file_missing_from(&self, other: &Self) -> bool {
+        self.non_tool_files.iter().any(|file| !other.has_equal_file(file))
+    }
+
+    /// Whether this release used `file` itself, or another file with the same contents.
+    fn has_equal_file(&self, file: &UsedFile) -> bool {
+        let (file_id, path) = file;
+        self.files.iter().any(|(used_id, _)| used_id == file_id)
+            || self.files.iter().any(|(_, used_path)| have_same_contents(used_path, path))
     }
 }
 
+/// Whether `file` was executed by one of the processes that `lineages` describe, or by one of their ancestors.
+fn is_in_lineage(lineages: &[Lineage], file: &UsedFile) -> bool {
+    lineages.iter().any(|lineage| lineage.files.contains(file))
+}
+
+/// Whether a program's name is in [`INTERPRETERS`], ignoring a version suffix as in `python3.12`.
 fn is_interpreter(program: &Path) -> bool {
     let name = program.file_name().and_then(OsStr::to_str).unwrap_or_default();
     INTERPRETERS.contains(&name.trim_end_matches(|c: char| c.is_ascii_digit() || c == '.'))
 }
 
-/// Whether both releases of a node have the same image and the same command, but for the names of equal programs.
-fn starts_the_same(core: &Core<'_>, node: usize) -> bool {
+/// Whether a node starts the same way before and after an upgrade.
+///
+/// In a container, the image and the command must be identical. Otherwise, the commands may differ only in words that
+/// name programs with the same contents.
+fn has_equivalent_commands(core: &Core<'_>, node: usize) -> bool {
     let system = core.system;
-    let own = &system.nodes[node];
-    let upgrade = own.upgrade.as_ref().unwrap_or(&own.command);
-    if let Some(container) = &system.nodes[node].login.container {
+    let config = &system.nodes[node];
+    let upgrade_command = config.upgrade.as_ref().unwrap_or(&config.command);
+    if let Some(container) = &config.login.container {
         let digests: BTreeSet<_> = container.images.iter().map(|name| system.digests.get(name)).collect();
-        return digests.len() == 1 && *upgrade == own.command;
+        return digests.len() == 1 && *upgrade_command == config.command;
     }
-    // A word that is an absolute path replaces the directory.
-    let directories = || system.paths.all().map(String::as_str).chain(PATH.split(':'));
-    let program = |word: &str| directories().map(|it| Path::new(it).join(word)).find(|path| path.is_file());
-    let is_same = |(one, other): (&&str, &&str)| {
-        one == other || program(one).zip(program(other)).is_some_and(|(one, other)| are_equal(&one, &other))
-    };
-    let [first, second] = [&own.command, upgrade].map(|command| command.split_whitespace().collect::<Vec<_>>());
-    first.len() == second.len() && first.iter().zip(&second).all(is_same)
+
+    let first_words: Vec<&str> = config.command.split_whitespace().collect();
+    let upgrade_words: Vec<&str> = upgrade_command.split_whitespace().collect();
+    first_words.len() == upgrade_words.len()
+        && first_words
+            .iter()
+            .zip(&upgrade_words)
+            .all(|(first, upgrade)| first == upgrade || name_identical_programs(&system.paths, first, upgrade))
 }
 
-/// Whether two files have the same bytes.
-fn are_equal(one: &Path, other: &Path) -> bool {
-    let length = |path: &Path| path.metadata().ok().filter(fs::Metadata::is_file).map(|file| file.len());
-    length(one).is_some_and(|own| length(other) == Some(own))
-        && fs::read(one).is_ok_and(|own| fs::read(other).is_ok_and(|other| own == other))
+/// Whether two words of a command both resolve to programs on the host, and those have the same contents.
+fn name_identical_programs(paths: &Paths, first_word: &str, second_word: &str) -> bool {
+    match (find_program(paths, first_word), find_program(paths, second_word)) {
+        (Some(first), Some(second)) => have_same_contents(&first, &second),
+        _ => false,
+    }
+}
+
+/// Looks up a word of a command in the release directories, and then in the machines' default `PATH`.
+fn find_program(paths: &Paths, word: &str) -> Option<PathBuf> {
+    let directories = paths.all().map(String::as_str).chain(PATH.split(':'));
+    // If the word is an absolute path, `join` ignores the directory.
+    directories.map(|directory| Path::new(directory).join(word)).find(|path| path.is_file())
+}
+
+/// Whether both paths are readable regular files with identical bytes. It reads them only if their sizes match.
+fn have_same_contents(first: &Path, second: &Path) -> bool {
+    let file_size = |path: &Path| path.metadata().ok().filter(fs::Metadata::is_file).map(|file| file.len());
+    let Some(first_size) = file_size(first) else { return false };
+    if file_size(second) != Some(first_size) {
+        return false;
+    }
+    let Ok(first_bytes) = fs::read(first) else { return false };
+    fs::read(second).is_ok_and(|second_bytes| first_bytes == second_bytes)
 }

@@ -1,4 +1,4 @@
-//! The run's own questions to the clients of any workload.
+//! Sends the script's own requests, such as the final reads, to a client of any workload, and waits for the replies.
 
 use harness::plan::Nanos;
 use serde_json::Value;
@@ -15,53 +15,71 @@ use crate::{
     },
 };
 
-/// The failure of a query that goes to several nodes in turn: the first node that gave no answer, and why.
+/// The failure of a query that goes to several nodes in turn: the first node that did not respond, and why.
 #[derive(Clone, Debug)]
 pub struct QueryError<E> {
     pub node: usize,
     pub error: E,
 }
 
-/// Lets a client make operations until one fails. Returns their results. A client that breaks off is killed.
+// RENAME request -> request_batch
+/// Sends `requests` to a client, which executes them until one fails, and returns their results.
+///
+/// A client that exits, hangs or skips requests is killed. The last result is then an error.
 pub fn request(
     world: &mut World<'_>,
     id: ClientId,
     requests: Vec<Request>,
 ) -> Result<Vec<Result<Value, OperationError>>, Stop> {
-    // A worker makes no operation for a lease that it does not have.
-    let wanted = if world.clients().get(id).is_worker() { 0 } else { requests.len() };
+    // The client of a `[workload.KIND]` table may skip requests: it performs no operation on a lease that it lacks.
+    let replies_min = if world.clients().get(id).is_worker() { 0 } else { requests.len() };
     world.around().clients.ask(id, requests)?;
-    loop {
-        let until_ns = world.after(Nanos(ANSWER_MAX.0.saturating_add(world.system().client.timeout.0)));
-        let before = world.clients().get(id).replies();
-        world.go_on(until_ns, &|world| world.clients().get(id).is_idle())?;
-        if world.clients().get(id).is_idle() || world.clients().get(id).replies() == before {
-            break;
-        }
-    }
+    wait_while_progressing(world, id)?;
+
     let mut replies = world.around().clients.take_replies(id);
     let client = world.clients().get(id);
-    let is_short = replies.len() < wanted && replies.last().is_none_or(Result::is_ok);
-    if is_short || client.is_gone() || !client.is_idle() {
-        replies.extend(replies.last().is_none_or(Result::is_ok).then(|| Err(client.trouble().into())));
+    let ends_with_error = replies.last().is_some_and(Result::is_err);
+    let has_stopped_early = replies.len() < replies_min && !ends_with_error;
+    if has_stopped_early || client.is_gone() || !client.is_idle() {
+        if !ends_with_error {
+            replies.push(Err(client.trouble().into()));
+        }
         dismiss(world, id);
     }
     Ok(replies)
 }
 
-/// Kills a client.
+/// Waits until a client has finished its requests or exited. It gives up when a whole timeout period passes without a
+/// new reply.
+fn wait_while_progressing(world: &mut World<'_>, id: ClientId) -> Result<(), Stop> {
+    let timeout = Nanos(ANSWER_MAX.0.saturating_add(world.system().client.timeout.0));
+    loop {
+        let deadline_ns = world.after(timeout);
+        let replies_before = world.clients().get(id).replies();
+        world.go_on(deadline_ns, &|world| world.clients().get(id).is_idle())?;
+
+        let client = world.clients().get(id);
+        if client.is_idle() || client.replies() == replies_before {
+            return Ok(());
+        }
+    }
+}
+
+// RENAME dismiss -> kill_client
+/// Kills a client through its workload, so that the workload can update its own state.
 pub fn dismiss(world: &mut World<'_>, id: ClientId) {
     world.workload(id.workload).dismiss(world, id);
 }
 
-/// Lets a client carry out one request for a node. Returns the result of its first operation, if all have succeeded.
+/// Has a client execute one request against `node`. A request can result in several operations. Returns the first
+/// error among them, or else the result of the first one, which is `null` if there was none.
 pub fn request_one(
     world: &mut World<'_>,
     id: ClientId,
-    what: What,
+    operation: What,
     node: usize,
 ) -> Result<Result<Value, OperationError>, Stop> {
-    let replies: Result<Vec<Value>, OperationError> =
-        request(world, id, vec![Request { what, node: world.name(node) }])?.into_iter().collect();
-    Ok(replies.map(|results| results.into_iter().next().unwrap_or_default()))
+    let replies = request(world, id, vec![Request { what: operation, node: world.name(node) }])?;
+    let values: Result<Vec<Value>, OperationError> = replies.into_iter().collect();
+    Ok(values.map(|values| values.into_iter().next().unwrap_or_default()))
 }

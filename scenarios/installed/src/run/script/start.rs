@@ -1,4 +1,7 @@
-//! Starts the system for the first time.
+//! The startup phase: prepares the machines, starts the servers in dependency order, and waits until they are ready.
+//!
+//! No fault has occurred yet, so most failures here are mistakes in the system file, and stop the run without a
+//! verdict. Later phases reuse the functions that prepare a node and check whether its server is ready.
 
 use std::{fs, path::Path};
 
@@ -18,29 +21,35 @@ use crate::{
             programs::Owner,
             servers::{NotReady, QUIET_START},
         },
-        world::{World, targets::role},
+        world::{World, targets::resolve_role},
     },
     spec::container::State,
 };
 
-/// The module for clients in Python.
+// RENAME MODULE -> PYTHON_MODULE
+/// The source code of `reenact.py`, the module that Python clients import.
 pub const MODULE: &str = include_str!("../../reenact.py");
 
-/// The time that a command may take before the run begins.
+// RENAME SETUP_MAX -> SETUP_TIMEOUT
+/// The timeout, in simulated time, for each command that prepares a run, such as `setup` or `once`.
 pub const SETUP_MAX: Nanos = Nanos::secs(600);
 
-/// The time between two questions whether a program is ready.
-const AGAIN: Nanos = Nanos::millis(250);
+/// The time between two checks of whether a server is ready.
+const READY_POLL_INTERVAL: Nanos = Nanos::millis(250);
 
-/// The time that the command `ready` may take.
-const ANSWER_MAX: Nanos = Nanos::secs(10);
+/// The timeout for one run of a node's `ready` command.
+const READY_COMMAND_TIMEOUT: Nanos = Nanos::secs(10);
 
-/// The longest wait for further ports after `setup` of the client has failed.
-const MORE_PORTS_MAX: Nanos = Nanos::secs(20);
+/// The longest wait for servers to open additional ports, after the client's `setup` command has failed.
+const NEW_PORTS_TIMEOUT: Nanos = Nanos::secs(20);
+
+/// The user ID of root.
+const ROOT_UID: u32 = 0;
 
 /// The reason why a machine could not be prepared for the start of its program.
 #[derive(Debug, thiserror::Error)]
 pub enum SetupError {
+    /// `chown` failed for the root directory of the machine's disk.
     #[error("cannot give the disk to its user: {0}")]
     ChownDisk(#[source] CommandError),
     /// A file from the node's `files` table could not be written.
@@ -61,7 +70,7 @@ impl FrozenText for SetupError {
 }
 
 /// A node that cannot start yet, because a node in its `after` key has not reached the required state.
-struct Blocked {
+struct BlockedNode {
     node: usize,
     dependency: usize,
     reason: DependencyError,
@@ -70,260 +79,335 @@ struct Blocked {
 /// The reason why a node in an `after` key has not reached the required state.
 #[derive(Debug, thiserror::Error)]
 enum DependencyError {
-    /// The node is itself waiting for another node, so it is not the cause.
+    /// The dependency has not been started, because it is waiting for another node. So it is not the root cause.
     #[error("")]
     Waiting,
     #[error(transparent)]
     NotReady(NotReady),
+    /// The dependency is a job that must complete first, and has not.
     #[error("it has not ended with the status 0")]
     Unfinished,
 }
 
-/// Starts all programs, and waits until they can be used.
+/// Starts all servers for the first time, waits until they are ready, and sets up the client machines. The run is then
+/// in its trial phase.
 pub fn start_all(world: &mut World<'_>, disks: &Disks) -> Result<(), Stop> {
-    let module = Path::new(PYTHON).join("reenact.py");
-    let written = fs::create_dir(PYTHON).and_then(|()| fs::write(module, MODULE));
-    if let Err(error) = written {
+    write_support_files()?;
+    let members: Vec<usize> = world.machines().members();
+    for spare in world.machines().nodes().filter(|node| !members.contains(node)) {
+        world.power_off_spare(spare)?;
+    }
+    require_release_directories(world, members[0])?;
+    start_in_dependency_order(world, disks)?;
+
+    let deadline_ns = world.after(world.system().limits.recovery);
+    for &node in &members {
+        require_initial_readiness(world, node, deadline_ns)?;
+        world.note_first_readiness(node);
+    }
+    // A component of a server may fail a moment later, for example because its port is in use. So check again.
+    world.pause(QUIET_START)?;
+    for &node in &members {
+        require_initial_readiness(world, node, deadline_ns)?;
+        world.complete_first_start(node);
+    }
+
+    world.begin_trial();
+    for node in world.machines().nodes() {
+        world.report_early_crash(node);
+    }
+
+    // The operator's machine, if there is one, directly follows the client machines, and has the same user.
+    let client = &world.system().client;
+    let machine_count = client.count as usize + usize::from(world.machines().has_operator());
+    for index in 0..machine_count {
+        if let Err(error) = chown_disk(world, world.machines().client(index), client.login.user)? {
+            return fail("files", error.to_string());
+        }
+    }
+    run_client_setup(world)
+}
+
+/// Writes the files that Reenact provides to all machines: the Python client module, and those for the assertion SDKs.
+fn write_support_files() -> Result<(), Stop> {
+    let module_path = Path::new(PYTHON).join("reenact.py");
+    if let Err(error) = fs::create_dir(PYTHON).and_then(|()| fs::write(module_path, MODULE)) {
         return fail("files", format!("cannot write the module for Python: {error}"));
     }
     if let Err(error) = assertions::make_files() {
         return fail("files", format!("cannot make the files for assertions: {error}"));
     }
-    let members: Vec<usize> = world.machines().members();
-    for spare in world.machines().nodes().filter(|node| !members.contains(node)) {
-        world.switch_off(spare)?;
-    }
-    find_paths(world, members[0])?;
-    start_in_order(world, disks)?;
-    let until_ns = world.after(world.system().limits.recovery);
-    for node in members.clone() {
-        check_start(world, node, until_ns)?;
-        world.note_first_answer(node);
-    }
-    // A part of a program may fail a moment later, for example because its port is taken.
-    world.pause(QUIET_START)?;
-    for node in members {
-        check_start(world, node, until_ns)?;
-        world.note_first_start(node);
-    }
-    world.begin_trial();
-    for node in world.machines().nodes() {
-        world.report_early_crash(node);
-    }
-    for number in 0..world.system().client.count as usize + usize::from(world.machines().has_operator()) {
-        give_disk(world, world.machines().client(number), world.system().client.login.user)?
-            .or_else(|why| fail("files", why.to_string()))?;
-    }
-    set_up_client(world)
+    Ok(())
 }
 
-fn set_up_client(world: &mut World<'_>) -> Result<(), Stop> {
+/// Runs the `setup` command of the `[client]` table, if there is one, on the first client machine. After a failure, it
+/// retries as long as servers keep opening new ports, because they were then not really ready.
+fn run_client_setup(world: &mut World<'_>) -> Result<(), Stop> {
     let Some(setup) = &world.system().client.setup else { return Ok(()) };
     let program = of_client(world.machines(), setup, 0);
-    let mut reply = world.ask(world.machines().client(0), &program, SETUP_MAX)?;
-    while reply.is_err() && wait_for_more_ports(world)? {
-        reply = world.ask(world.machines().client(0), &program, SETUP_MAX)?;
+    let host = world.machines().client(0);
+    let mut result = world.ask(host, &program, SETUP_MAX)?;
+    while result.is_err() && wait_for_new_ports(world)? {
+        result = world.ask(host, &program, SETUP_MAX)?;
     }
-    match reply {
-        Ok(_) => Ok(()),
-        Err(why) => {
-            let is_unsure =
-                |node: &usize| world.system().nodes[*node].ready.is_none() && !world.servers().has_ports(*node);
-            let hint = world.machines().nodes().find(is_unsure).map(|node| {
-                format!(
-                    "; `{}` listened on no port when it counted as ready; give it the key `ready`",
-                    world.name(node)
-                )
-            });
-            fail("client-setup", format!("`setup` of the client fails: {why}{}", hint.unwrap_or_default()))
+    let Err(error) = result else { return Ok(()) };
+
+    let was_assumed_ready =
+        |node: &usize| world.system().nodes[*node].ready.is_none() && !world.servers().has_ports(*node);
+    let hint = match world.machines().nodes().find(was_assumed_ready) {
+        Some(node) => {
+            format!("; `{}` listened on no port when it counted as ready; give it the key `ready`", world.name(node))
         }
-    }
+        None => String::new(),
+    };
+    fail("client-setup", format!("`setup` of the client fails: {error}{hint}"))
 }
 
-/// Starts each machine for the first time, as soon as the machines in its key `after` have reached their states.
-fn start_in_order(world: &mut World<'_>, disks: &Disks) -> Result<(), Stop> {
+/// Prepares and starts each node as soon as the nodes in its `after` key have reached their required states.
+///
+/// The run stops if no node can start for a whole `recovery` timeout, or if a dependency has exited for good.
+fn start_in_dependency_order(world: &mut World<'_>, disks: &Disks) -> Result<(), Stop> {
+    let recovery = world.system().limits.recovery;
     let mut waiting: Vec<usize> = world.machines().members();
-    let mut until_ns = world.after(world.system().limits.recovery);
+    let mut deadline_ns = world.after(recovery);
     while !waiting.is_empty() {
-        let before = std::mem::take(&mut waiting);
-        let mut obstacle: Option<Blocked> = None;
-        for node in before.iter().copied() {
-            match self::obstacle(world, node)? {
-                None => {
-                    prepare(world, disks, node)?.or_else(|why| fail("node-setup", why.to_string()))?;
-                    world.start(node)?;
-                }
-                Some(found) => {
-                    waiting.push(node);
-                    if obstacle.as_ref().is_none_or(|earlier| matches!(earlier.reason, DependencyError::Waiting)) {
-                        obstacle = Some(found);
-                    }
-                }
-            }
-        }
-        let Some(Blocked { node, dependency: other, reason }) = obstacle.filter(|_| waiting.len() == before.len())
-        else {
-            until_ns = world.after(world.system().limits.recovery);
+        let waiting_before = waiting.len();
+        let root_cause = start_unblocked_nodes(world, disks, &mut waiting)?;
+        let has_progressed = waiting.len() < waiting_before;
+        let Some(BlockedNode { node, dependency, reason }) = root_cause.filter(|_| !has_progressed) else {
+            deadline_ns = world.after(recovery);
             continue;
         };
-        if world.now_ns() >= until_ns || !world.servers().runs(other) && !world.core().will_start(other) {
-            blame_crash(world)?;
-            let why = world.logs().with_last_words(other, reason);
+
+        if world.now_ns() >= deadline_ns || has_exited_for_good(world, dependency) {
+            report_crash_after_ready(world)?;
+            let reason = world.logs().with_last_words(dependency, reason);
             let node = world.name(node);
-            let other = world.name(other);
-            return fail("system-starts", format!("`{node}` waits in vain for `{other}`: {why}"));
+            let dependency = world.name(dependency);
+            return fail("system-starts", format!("`{node}` waits in vain for `{dependency}`: {reason}"));
         }
-        world.pause(AGAIN)?;
+        world.pause(READY_POLL_INTERVAL)?;
     }
     Ok(())
 }
 
-/// Returns a machine that `node` still waits for, and the reason.
-fn obstacle(world: &mut World<'_>, node: usize) -> Result<Option<Blocked>, Stop> {
-    for (other, state) in world.system().after[node].clone() {
-        let why = match state {
-            _ if world.machines().is_absent(other) => continue,
-            _ if world.core().starts(other) == 0 => Some(DependencyError::Waiting),
-            State::Started => None,
-            State::Ready => check_ready(world, other)?.err().map(DependencyError::NotReady),
-            State::Done => Some(DependencyError::Unfinished),
+/// Prepares and starts the nodes in `waiting` whose dependencies are satisfied, and removes them from the list.
+///
+/// If any node remains blocked, this returns the one to name in an error. It prefers the first node whose dependency is
+/// not itself waiting.
+fn start_unblocked_nodes(
+    world: &mut World<'_>,
+    disks: &Disks,
+    waiting: &mut Vec<usize>,
+) -> Result<Option<BlockedNode>, Stop> {
+    let mut root_cause: Option<BlockedNode> = None;
+    for node in std::mem::take(waiting) {
+        if let Some(blocked) = find_unmet_dependency(world, node)? {
+            waiting.push(node);
+            if root_cause.as_ref().is_none_or(|earlier| matches!(earlier.reason, DependencyError::Waiting)) {
+                root_cause = Some(blocked);
+            }
+            continue;
+        }
+
+        if let Err(error) = prepare_node(world, disks, node)? {
+            return fail("node-setup", error.to_string());
+        }
+        world.start_server(node)?;
+    }
+    Ok(root_cause)
+}
+
+/// Finds the first node in the `after` key of `node` that has not reached its required state. Nodes that are not part
+/// of the system, such as completed jobs, never block.
+fn find_unmet_dependency(world: &mut World<'_>, node: usize) -> Result<Option<BlockedNode>, Stop> {
+    for (dependency, required_state) in world.system().after[node].clone() {
+        if world.machines().is_absent(dependency) {
+            continue;
+        }
+        let reason = match required_state {
+            _ if world.core().starts(dependency) == 0 => DependencyError::Waiting,
+            State::Started => continue,
+            State::Ready => match check_ready(world, dependency)? {
+                Ok(()) => continue,
+                Err(reason) => DependencyError::NotReady(reason),
+            },
+            State::Done => DependencyError::Unfinished,
         };
-        if let Some(reason) = why.filter(|_| !world.machines().is_absent(other)) {
-            return Ok(Some(Blocked { node, dependency: other, reason }));
+        // `check_ready` can advance time, so the dependency may have left the system in the meantime.
+        if !world.machines().is_absent(dependency) {
+            return Ok(Some(BlockedNode { node, dependency, reason }));
         }
     }
     Ok(None)
 }
 
-/// Waits a while for programs without `ready` to open further ports. Returns whether one of them has, which shows that
-/// it was not ready before. For example, RabbitMQ listens for its peers long before it listens for clients.
-fn wait_for_more_ports(world: &mut World<'_>) -> Result<bool, Stop> {
-    let until_ns = world.after(world.system().limits.recovery.min(MORE_PORTS_MAX));
-    let system = world.system();
-    let mut has_more = false;
-    while world.now_ns() < until_ns {
-        world.pause(QUIET_START)?;
-        let is_guessed = |node: &usize| system.nodes[*node].ready.is_none();
-        let nodes = world.machines().nodes().filter(is_guessed);
-        match nodes.filter(|node| world.note_more_ports(*node)).count() > 0 {
-            true => has_more = true,
-            false if has_more => break,
-            false => {}
-        }
-    }
-    Ok(has_more)
+/// Whether a node's server is not running, and no start is scheduled for it.
+fn has_exited_for_good(world: &World<'_>, node: usize) -> bool {
+    !world.servers().runs(node) && !world.core().will_start(node)
 }
 
-/// Makes sure that machines see the directories of the releases. Otherwise, they would run the programs of other
-/// directories.
-fn find_paths(world: &mut World<'_>, node: usize) -> Result<(), Stop> {
-    for folder in world.system().paths.all() {
-        let environment = vec![("FOLDER".to_owned(), folder.clone())];
-        if world.ask(node, &Program { environment, ..Program::shell(r#"test -x "$FOLDER""#, "") }, SETUP_MAX)?.is_err()
-        {
+/// Waits a while for servers without a `ready` command to open additional ports. Returns whether any did, which shows
+/// that it was not ready before. For example, RabbitMQ listens for its peers long before it listens for clients.
+fn wait_for_new_ports(world: &mut World<'_>) -> Result<bool, Stop> {
+    let system = world.system();
+    let deadline_ns = world.after(system.limits.recovery.min(NEW_PORTS_TIMEOUT));
+    let mut has_found_ports = false;
+    while world.now_ns() < deadline_ns {
+        world.pause(QUIET_START)?;
+
+        let mut has_new_ports = false;
+        for node in world.machines().nodes().filter(|node| system.nodes[*node].ready.is_none()) {
+            has_new_ports |= world.note_new_ports(node);
+        }
+        if has_new_ports {
+            has_found_ports = true;
+        } else if has_found_ports {
+            break;
+        }
+    }
+    Ok(has_found_ports)
+}
+
+/// Stops the run unless `node` can access the directories of `--path` and `--upgrade-path`. The machines would
+/// otherwise silently run programs from other directories in their `PATH`.
+fn require_release_directories(world: &mut World<'_>, node: usize) -> Result<(), Stop> {
+    for directory in world.system().paths.all() {
+        let environment = vec![("FOLDER".to_owned(), directory.clone())];
+        let program = Program { environment, ..Program::shell(r#"test -x "$FOLDER""#, "") };
+        if world.ask(node, &program, SETUP_MAX)?.is_err() {
             let remedy = "install the release there, in a place that all users can read, such as /opt";
-            return fail("commands", format!("the machines do not see the folder {folder}; {remedy}"));
+            return fail("commands", format!("the machines do not see the folder {directory}; {remedy}"));
         }
     }
     Ok(())
 }
 
-fn check_start(world: &mut World<'_>, node: usize, until_ns: u64) -> Result<(), Stop> {
+/// Waits until a server is ready after its first start. If it is not by `deadline_ns`, the run stops, normally without
+/// a verdict, because no fault has occurred yet.
+fn require_initial_readiness(world: &mut World<'_>, node: usize, deadline_ns: u64) -> Result<(), Stop> {
+    let Err(reason) = wait_until_ready(world, node, deadline_ns)? else { return Ok(()) };
+    report_crash_after_ready(world)?;
+
     let name = &world.system().nodes[node].name;
-    wait_until_ready(world, node, until_ns)?.or_else(|why| {
-        blame_crash(world)?;
-        let crash = world.servers().early_crash(node).map(|how| format!("; {how}")).unwrap_or_default();
-        let remedy = match world.programs().has_image(node) && why.to_string().contains("ermission denied") {
-            true => "; large folders of an image belong to root here, so make a volume of the one that it writes in",
-            false => "",
-        };
-        fail("system-starts", format!("`{name}` cannot be used, although no fault occurred: {why}{crash}{remedy}"))
-    })
+    let crash = world.servers().early_crash(node).map(|crash| format!("; {crash}")).unwrap_or_default();
+    // Programs print both "Permission denied" and "permission denied".
+    let remedy = if world.programs().has_image(node) && reason.to_string().contains("ermission denied") {
+        "; large folders of an image belong to root here, so make a volume of the one that it writes in"
+    } else {
+        ""
+    };
+    fail("system-starts", format!("`{name}` cannot be used, although no fault occurred: {reason}{crash}{remedy}"))
 }
 
-/// Fails the run if the system does not start because a program has crashed after it was ready.
-fn blame_crash(world: &mut World<'_>) -> Result<(), Stop> {
+/// Called when the system fails to start. If a server crashed after it had been ready, this reports the crash as a
+/// violation and stops the run. Otherwise, it returns `Ok`, and the caller blames the setup.
+fn report_crash_after_ready(world: &mut World<'_>) -> Result<(), Stop> {
     let crashed = world.machines().nodes().find(|node| world.servers().has_crashed_when_ready(*node));
-    // The run that follows as an ordinary user decides about a program that may refuse root.
-    let Some(node) = crashed.filter(|_| !world.logs().doubts_root()) else { return Ok(()) };
+    let Some(node) = crashed else { return Ok(()) };
+    // The server may be refusing to run as root. Reenact then repeats the run as an ordinary user, and that decides.
+    if world.logs().doubts_root() {
+        return Ok(());
+    }
     world.report_early_crash(node);
     Err(Stop::Violated)
 }
 
-/// Writes the files of a machine, and runs its set-up.
-pub fn prepare(world: &mut World<'_>, disks: &Disks, node: usize) -> Result<Result<(), SetupError>, Stop> {
+/// Prepares a node's disk for its server: installs the result of `once`, writes the `files` table, runs the `setup`
+/// command, and makes all of that durable.
+pub fn prepare_node(world: &mut World<'_>, disks: &Disks, node: usize) -> Result<Result<(), SetupError>, Stop> {
+    let config = &world.system().nodes[node];
     world.copy_prepared_disk(disks, node)?;
-    if let Err(why) = give_disk(world, node, world.system().nodes[node].login.user)? {
-        return Ok(Err(why));
+    if let Err(error) = chown_disk(world, node, config.login.user)? {
+        return Ok(Err(error));
     }
-    let description = &world.system().nodes[node];
-    for (path, text) in &description.files {
-        let write = r#"mkdir -p "$(dirname "$FILE")" && cat > "$FILE""#;
+
+    for (path, contents) in &config.files {
+        let script = r#"mkdir -p "$(dirname "$FILE")" && cat > "$FILE""#;
         let environment = vec![("FILE".to_owned(), path.clone())];
-        if let Err(source) = world.ask(node, &Program { environment, ..Program::shell(write, text) }, SETUP_MAX)? {
+        let program = Program { environment, ..Program::shell(script, contents) };
+        if let Err(source) = world.ask(node, &program, SETUP_MAX)? {
             return Ok(Err(SetupError::WriteFile { path: path.clone(), source }));
         }
     }
-    if let Some(setup) = &description.setup
-        && let Err(source) = world.ask(node, &world.servers().command(world.core(), node, setup), SETUP_MAX)?
-    {
-        return Ok(Err(SetupError::SetupCommand { machine: description.name.clone(), source }));
+
+    if let Some(setup) = &config.setup {
+        let program = world.servers().command(world.core(), node, setup);
+        if let Err(source) = world.ask(node, &program, SETUP_MAX)? {
+            return Ok(Err(SetupError::SetupCommand { machine: config.name.clone(), source }));
+        }
     }
     world.cluster().sync_disk(node as HostId);
     Ok(Ok(()))
 }
 
-/// Gives the disk of a machine to its user.
-fn give_disk(world: &mut World<'_>, host: usize, user: u32) -> Result<Result<(), SetupError>, Stop> {
-    if user == 0 {
+/// Makes `user` the owner of the root directory of a machine's disk, unless that user is root.
+fn chown_disk(world: &mut World<'_>, host: usize, user: u32) -> Result<Result<(), SetupError>, Stop> {
+    if user == ROOT_UID {
         return Ok(Ok(()));
     }
     let program = Program::shell(&format!("chown {user}:{user} ."), "");
-    let program = world.run_as(host, 0, Owner::Harness, &program)?;
-    let reply = world.wait_for(program, SETUP_MAX)?;
-    Ok(reply.map(drop).map_err(SetupError::ChownDisk))
+    let id = world.run_as(host, ROOT_UID, Owner::Harness, &program)?;
+    let result = world.wait_for(id, SETUP_MAX)?;
+    Ok(result.map(drop).map_err(SetupError::ChownDisk))
 }
 
-/// Waits until a program can be used.
+/// Polls a node's server until it is ready. It gives up at `deadline_ns`, or if the server has exited and will not
+/// restart.
 pub fn wait_until_ready(
     world: &mut World<'_>,
     node: usize,
-    until_ns: u64,
+    deadline_ns: u64,
 ) -> Result<Result<(), WithLogTail<NotReady>>, Stop> {
-    wait_until_ready_unless(world, node, until_ns, &|_| false)
+    wait_until_ready_or_abort(world, node, deadline_ns, &|_| false)
 }
 
-/// Waits until a program can be used, or until `is_in_vain`.
-pub fn wait_until_ready_unless(
+/// Polls a node's server until it is ready. It gives up at `deadline_ns`, when `should_abort` returns true, or if the
+/// server has exited and will not restart.
+pub fn wait_until_ready_or_abort(
     world: &mut World<'_>,
     node: usize,
-    until_ns: u64,
-    is_in_vain: &dyn Fn(&World<'_>) -> bool,
+    deadline_ns: u64,
+    should_abort: &dyn Fn(&World<'_>) -> bool,
 ) -> Result<Result<(), WithLogTail<NotReady>>, Stop> {
     loop {
-        let Err(why) = check_ready(world, node)? else { return Ok(Ok(())) };
-        let left_ns = until_ns.saturating_sub(world.now_ns());
-        if left_ns == 0 || is_in_vain(world) || !world.servers().runs(node) && !world.core().will_start(node) {
-            return Ok(Err(world.logs().with_last_words(node, why)));
+        let Err(reason) = check_ready(world, node)? else { return Ok(Ok(())) };
+        let remaining_ns = deadline_ns.saturating_sub(world.now_ns());
+        if remaining_ns == 0 || should_abort(world) || has_exited_for_good(world, node) {
+            return Ok(Err(world.logs().with_last_words(node, reason)));
         }
-        world.pause(Nanos(left_ns.min(AGAIN.0)))?;
+        world.pause(Nanos(remaining_ns.min(READY_POLL_INTERVAL.0)))?;
     }
 }
 
-/// Whether a program can be used now.
+/// Checks once whether a node's server is ready. It runs the node's `ready` command if there is one and the server is
+/// running, which advances simulated time. Otherwise, it checks the server's ports.
 pub fn check_ready(world: &mut World<'_>, node: usize) -> Result<Result<(), NotReady>, Stop> {
-    let Some(ready) = world.system().nodes[node].ready.as_ref().filter(|_| world.servers().runs(node)) else {
-        return Ok(world.is_listening(node));
+    let command = match &world.system().nodes[node].ready {
+        Some(command) if world.servers().runs(node) => command,
+        _ => return Ok(world.is_listening(node)),
     };
-    let reply = world.ask(node, &world.servers().command(world.core(), node, ready), ANSWER_MAX)?;
-    Ok(reply.map(drop).map_err(|source| NotReady::CommandFailed { command: shown(ready), source }))
+    let program = world.servers().command(world.core(), node, command);
+    let result = world.ask(node, &program, READY_COMMAND_TIMEOUT)?;
+    Ok(result.map(drop).map_err(|source| NotReady::CommandFailed { command: shown(command), source }))
 }
 
-/// Each role must have a machine before the first fault. Otherwise, steps that name it would test nothing.
-pub fn try_roles(world: &mut World<'_>) -> Result<(), Stop> {
+/// Checks once whether the server of every node in the system is ready. It stops at the first one that is not.
+pub fn are_all_ready(world: &mut World<'_>) -> Result<bool, Stop> {
+    for node in world.machines().members() {
+        if check_ready(world, node)?.is_err() {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// Stops the run unless each role, such as `leader`, resolves to a node before the first fault. Steps that target the
+/// role would otherwise test nothing.
+pub fn require_roles(world: &mut World<'_>) -> Result<(), Stop> {
     for (name, _) in &world.system().operator.roles {
-        if let Err(why) = world.persist(|world, _| role(world, name))? {
-            return fail("role-works", format!("although no fault occurred, {why}"));
+        if let Err(error) = world.persist(|world, _| resolve_role(world, name))? {
+            return fail("role-works", format!("although no fault occurred, {error}"));
         }
     }
     Ok(())

@@ -1,50 +1,62 @@
-//! Checks many power losses after one run.
+//! Executes sweeps, which test power losses at many crash points after a single run.
 //!
-//! The run has kept all operations of its disks and its clients. For each chosen time, all machines get the disks that
-//! a power loss then might have left. They must start, and have each key that was acknowledged until then.
+//! The run kept the history of its disks and its client operations. For each crash point, all nodes receive the disks
+//! that a power loss at that time could have left. They must then start, and hold every write acknowledged until then.
 //!
-//! Clocks and clients are not turned back, so a state that fails here is only a suspect. `run/controls/sweeps` decides.
+//! Clocks and clients are not rewound, so a crash point that fails here is only a suspect. `run/controls/sweeps`
+//! confirms it by rerunning the plan with an ordinary power loss.
 
 use harness::plan::Nanos;
 use machine::{cluster::HostId, disk::DiskModel};
 
-use super::start::check_ready;
+use super::start::are_all_ready;
 use crate::{
     run::{
         core::Stop,
         parts::sweep::{Kept, Moment},
         world::{
             World,
-            data::{Agreement, Comparisons, Occasion},
+            data::{Agreement, Occasion, PendingComparisons},
         },
     },
     spec::terms::Gap,
 };
 
-/// The time until the first check of a state, and the longest time between two checks.
-const LOOKS: [Nanos; 2] = [Nanos::millis(100), Nanos::secs(2)];
+/// The delay between restarting the servers at a crash point and the first check of their data.
+const FIRST_CHECK_DELAY: Nanos = Nanos::millis(100);
 
-/// Checks the states of all sweeps of a run whose last checks have passed. Returns the first power loss that fails.
+/// The limit up to which the delay between two checks of a crash point's data doubles.
+const CHECK_DELAY_MAX: Nanos = Nanos::secs(2);
+
+/// Tests a power loss at every crash point that the plan's `sweep` steps chose. Returns the first one from which the
+/// system does not recover. Call this only after the run's other checks have passed, because it replaces the disks.
 pub fn check_all(world: &mut World<'_>) -> Result<Option<Moment>, Stop> {
-    let mut draws = 1..;
-    let all = world.take_sweeps();
-    if !all.is_empty() {
-        // A violation of the run itself must not be taken for one of the first state.
+    let sweeps = world.take_sweeps();
+    if !sweeps.is_empty() {
+        // Stop here if the run itself has a violation, so that it is not attributed to the first crash point.
         world.pause(Nanos::ZERO)?;
     }
-    for kept in all {
-        if !kept.members.iter().map(|member| member.node).eq(world.machines().members()) {
+
+    // Each crash point has a different number, which selects the unsynced writes that survive.
+    let mut survivor_choice = 0;
+    for sweep in sweeps {
+        let has_same_members = sweep.members.iter().map(|member| member.node).eq(world.machines().members());
+        if !has_same_members {
             world.gap(Gap::SweepAfterChange);
             continue;
         }
-        for (at_ns, draw) in kept.moments.iter().zip(&mut draws) {
-            match passes(world, &kept, *at_ns, draw) {
-                Ok(true) => world.note_swept_state(),
+
+        for &at_ns in &sweep.moments {
+            survivor_choice += 1;
+            match survives_power_loss(world, &sweep, at_ns, survivor_choice) {
+                Ok(true) => world.count_passed_crash_point(),
                 Ok(false) | Err(Stop::Violated | Stop::Doubted(_)) => {
-                    let at_ns = at_ns - world.core().began_ns();
-                    let name = |node| world.name(node);
-                    let members = kept.members.iter().map(|member| name(member.node)).collect();
-                    return Ok(Some(Moment { at_ns, draw, members, only: kept.only.map(name) }));
+                    return Ok(Some(Moment {
+                        at_ns: at_ns - world.core().began_ns(),
+                        draw: survivor_choice,
+                        members: sweep.members.iter().map(|member| world.name(member.node)).collect(),
+                        only: sweep.only.map(|node| world.name(node)),
+                    }));
                 }
                 Err(stop) => return Err(stop),
             }
@@ -53,54 +65,50 @@ pub fn check_all(world: &mut World<'_>) -> Result<Option<Moment>, Stop> {
     Ok(None)
 }
 
-fn passes(world: &mut World<'_>, kept: &Kept, at_ns: u64, draw: u64) -> Result<bool, Stop> {
+/// Rewinds all disks to what a power loss at `at_ns` could have left, and restarts the servers. Returns whether they
+/// recover with all the writes that were acknowledged by then. `survivor_choice` selects the surviving unsynced writes.
+fn survives_power_loss(world: &mut World<'_>, sweep: &Kept, at_ns: u64, survivor_choice: u64) -> Result<bool, Stop> {
     world.cancel_all_starts();
-    for member in &kept.members {
-        let loses_power = kept.only.is_none_or(|node| node == member.node);
-        let model = if loses_power { world.system().limits.disk } else { DiskModel::Kill };
-        world.kill(member.node);
+    for member in &sweep.members {
+        // If the sweep names one node, the others are only killed, and keep their unsynced writes.
+        let loses_power = sweep.only.is_none_or(|node| node == member.node);
+        let disk_model = if loses_power { world.system().limits.disk } else { DiskModel::Kill };
+        world.kill_server(member.node);
         world.replace_disk(member.node, |cluster| {
-            cluster.rewind(member.node as HostId, (&member.past, at_ns), model, draw)
+            cluster.rewind(member.node as HostId, (&member.past, at_ns), disk_model, survivor_choice)
         })?;
         world.choose_release(member.node, member.is_upgraded);
     }
-    kept.members.iter().try_for_each(|member| world.start(member.node))?;
-    let present = world.recorder().with_state(|ledger| {
-        let earlier = ledger.at(at_ns);
-        std::mem::replace(ledger, earlier)
+    for member in &sweep.members {
+        world.start_server(member.node)?;
+    }
+
+    // Rewind the ledger of acknowledged writes too, and restore it afterwards, even if the check stops the run.
+    let current_ledger = world.recorder().with_state(|ledger| {
+        let earlier_ledger = ledger.at(at_ns);
+        std::mem::replace(ledger, earlier_ledger)
     });
-    let recovers = recovers(world);
-    world.recorder().with_state(|ledger| *ledger = present);
-    recovers
+    let result = recovers_in_time(world);
+    world.recorder().with_state(|ledger| *ledger = current_ledger);
+    result
 }
 
-/// Whether all machines get ready in time, and return the keys of the ledger.
-fn recovers(world: &mut World<'_>) -> Result<bool, Stop> {
-    let until_ns = world.after(world.system().limits.recovery);
-    let mut pause = LOOKS[0];
-    let mut data = Comparisons::begin(world, Occasion::Sweep);
-    while world.now_ns() < until_ns {
-        world.pause(pause)?;
-        pause = LOOKS[1].min(Nanos(2 * pause.0));
-        if !are_ready(world)? {
+/// Whether all servers become ready and return the acknowledged writes within the `recovery` timeout.
+fn recovers_in_time(world: &mut World<'_>) -> Result<bool, Stop> {
+    let deadline_ns = world.after(world.system().limits.recovery);
+    let mut delay = FIRST_CHECK_DELAY;
+    let mut comparisons = PendingComparisons::begin(world, Occasion::Sweep);
+    while world.now_ns() < deadline_ns {
+        world.pause(delay)?;
+        delay = CHECK_DELAY_MAX.min(Nanos(2 * delay.0));
+        if !are_all_ready(world)? || !comparisons.query(world)? {
             continue;
         }
-        if data.ask(world)? {
-            match data.compare(world)? {
-                Agreement::Right => return Ok(true),
-                Agreement::Wrong => return Ok(false),
-                Agreement::Lagging => {}
-            }
+        match comparisons.compare(world)? {
+            Agreement::Right => return Ok(true),
+            Agreement::Wrong => return Ok(false),
+            Agreement::Lagging => {}
         }
     }
     Ok(false)
-}
-
-fn are_ready(world: &mut World<'_>) -> Result<bool, Stop> {
-    for node in world.machines().members() {
-        if check_ready(world, node)?.is_err() {
-            return Ok(false);
-        }
-    }
-    Ok(true)
 }

@@ -1,7 +1,8 @@
-//! The accessors through which the script and the workloads see the world.
+//! Accessors for the private fields of [`World`].
 //!
-//! They can read the core and every part, but change them only through `actions`, `phases` and `records`. The
-//! exceptions are the cluster, the evidence for obligations, and the operator, whose steps the script carries out.
+//! The script and the workloads can read the core and the parts, but change them only through `actions`, `phases` and
+//! `records`. The exceptions are the cluster, the obligation tracker, and the operator, whose steps the script
+//! executes.
 
 use harness::{
     Plan,
@@ -25,8 +26,9 @@ use crate::{
     spec::{Installed, SystemFile, machines::Machines},
 };
 
-/// The core, and the members of it that nearly every function needs.
+/// The core, and shortcuts to its most used members.
 impl<'a> World<'a> {
+    /// The state that all parts share: the cluster, the event recorder and the scheduled tasks.
     pub fn core(&self) -> &Core<'a> {
         &self.core
     }
@@ -39,6 +41,7 @@ impl<'a> World<'a> {
         self.core.system
     }
 
+    /// The names and indices of the simulated machines, and which nodes currently belong to the system.
     pub fn machines(&self) -> &Machines<'a> {
         &self.core.machines
     }
@@ -51,7 +54,9 @@ impl<'a> World<'a> {
         &mut self.core.cluster
     }
 
-    /// The evidence for the obligations of the system file.
+    // RENAME witness -> obligations
+    /// Tracks which obligations this run has met. An obligation is something in the system file, such as an admin
+    /// table, that at least one run must exercise.
     pub fn witness(&mut self) -> &mut Witness {
         &mut self.core.witness
     }
@@ -60,31 +65,35 @@ impl<'a> World<'a> {
         self.core.phase()
     }
 
+    /// The current simulated time.
     pub fn now_ns(&mut self) -> u64 {
         self.core.now_ns()
     }
 
-    /// The current position in the trace, and the current simulated time.
+    /// The number of system calls so far, and the current simulated time.
     pub fn stamp(&mut self) -> Stamp {
         self.core.stamp()
     }
 
-    /// Returns the simulated time at which `time` will have passed.
-    pub fn after(&mut self, time: Nanos) -> u64 {
-        self.core.after(time)
+    // RENAME after -> deadline_after
+    /// Returns the current simulated time plus `duration`, in nanoseconds.
+    pub fn after(&mut self, duration: Nanos) -> u64 {
+        self.core.after(duration)
     }
 
-    /// The name of a machine.
+    // RENAME name -> machine_name
     pub fn name(&self, host: usize) -> String {
         self.core.name(host)
     }
 
-    /// Records a fact about a machine.
+    // RENAME fact -> record_fact
+    /// Records an event about a machine, for the checkers and for the plan steps that wait for it.
     pub fn fact(&mut self, host: usize, fact: Fact) {
         self.core.fact(host, fact);
     }
 
-    /// Notes something that the run cannot check.
+    // RENAME gap -> record_gap
+    /// Records something that this run could not check. The summary lists it under `not checked`.
     pub fn gap(&mut self, gap: impl Into<Term>) {
         self.core.gap(gap);
     }
@@ -104,14 +113,17 @@ impl World<'_> {
         &self.faults
     }
 
+    /// The combinations of cluster condition and activity that occurred, such as an upgrade during a partition.
     pub fn pairs(&self) -> &Pairs {
         &self.pairs
     }
 
+    /// Statistics about the thread delays that the plan has injected.
     pub fn delays(&self) -> &Delays {
         &self.delays
     }
 
+    /// The state of the `sweep` steps, which test power losses at earlier crash points after the run.
     pub fn sweep(&self) -> &Sweep {
         &self.sweep
     }
@@ -124,14 +136,18 @@ impl World<'_> {
         &self.clients
     }
 
+    // RENAME questions -> invariant_queries
+    /// The invariant commands that run in the background during the fault phase.
     pub fn questions(&self) -> &Questions {
-        &self.questions
+        &self.invariant_queries
     }
 
+    /// The assertions that programs have reported through an SDK.
     pub fn assertions(&self) -> &Assertions {
         &self.assertions
     }
 
+    /// The state of the simulated operator: its queue of plan steps, and its running admin commands.
     pub fn operator(&self) -> &Operator {
         &self.operator
     }
@@ -140,8 +156,9 @@ impl World<'_> {
         &mut self.operator
     }
 
-    /// Whether a user wants to run commands on the machines.
+    // RENAME has_visit -> has_enter_session
+    /// Whether this run is a replay for `reenact enter`, in which a user runs commands on the machines.
     pub fn has_visit(&self) -> bool {
-        self.visit.is_some()
+        self.enter_session.is_some()
     }
 }

@@ -1,4 +1,6 @@
-//! The changes that the script and the workloads can make to the parts of the world. None of them lets time pass.
+//! The methods with which the script and the workloads change the world, for example to start or kill a server.
+//!
+//! Most of them forward to one part, and lend it the other parts that it needs. None of them advances simulated time.
 
 use std::path::PathBuf;
 
@@ -32,10 +34,13 @@ use crate::{
     },
 };
 
-/// The servers.
+/// Servers and their disks.
 impl World<'_> {
-    /// Starts the program of a node, unless it runs. With `rolling = false`, the other release must stop first.
-    pub fn start(&mut self, node: usize) -> Result<(), Stop> {
+    /// Starts a node's server, unless it is already running.
+    ///
+    /// With `rolling = false`, two releases must never run together. The start is then postponed until every server
+    /// that has to change its release has stopped.
+    pub fn start_server(&mut self, node: usize) -> Result<(), Stop> {
         let core = &self.core;
         let servers = &self.servers;
         let is_outdated = |other: usize| servers.runs(other) && core.is_upgraded(other) != servers.wants_upgrade(other);
@@ -46,46 +51,52 @@ impl World<'_> {
         self.servers.start(&mut self.core, &mut self.programs, &mut self.logs, node)
     }
 
-    pub fn kill(&mut self, node: usize) {
+    /// Kills all processes on a node. It does not schedule a restart.
+    pub fn kill_server(&mut self, node: usize) {
         self.servers.kill(&mut self.core, node, Exit::Killed);
     }
 
-    /// Asks the program of a node to stop, and to start again after `down`. Returns false if it does not run.
-    pub fn ask_to_stop(&mut self, node: usize, down: Nanos) -> bool {
-        self.servers.ask_to_stop(&mut self.core, &mut self.programs, node, down)
+    /// Signals a node's server to shut down cleanly. It restarts `downtime` after its exit. Returns false if it is not
+    /// running, or is already stopping.
+    pub fn stop_server(&mut self, node: usize, downtime: Nanos) -> bool {
+        self.servers.ask_to_stop(&mut self.core, &mut self.programs, node, downtime)
     }
 
-    /// Keeps faults from starting the program of a node, or lets them again.
-    pub fn hold(&mut self, node: usize, is_held: bool) {
+    /// Sets whether a procedure keeps a node's server down. While it does, nothing starts that server, not even the end
+    /// of a fault.
+    pub fn set_held_down(&mut self, node: usize, is_held: bool) {
         self.servers.hold(node, is_held);
     }
 
-    /// Chooses the release of a node's next start.
+    /// Chooses whether a node's server runs the upgraded or the original release from its next start on.
     pub fn choose_release(&mut self, node: usize, is_upgraded: bool) {
         self.servers.choose_release(node, is_upgraded);
     }
 
-    /// Gives each start of a node further variables, while a procedure waits for it.
-    pub fn await_with(&mut self, node: usize, variables: Option<Variables>) {
+    /// Marks that a procedure is waiting for a node's server to become ready. Each start during that wait receives
+    /// `variables` in its environment. `None` ends the wait.
+    pub fn set_awaited_start(&mut self, node: usize, variables: Option<Variables>) {
         self.servers.await_with(node, variables);
     }
 
-    /// Leaves a spare machine without power until a procedure starts it.
-    pub fn switch_off(&mut self, node: usize) -> Result<(), Stop> {
-        self.servers.cut_power(&mut self.core, node, (DiskModel::Kill, 0)).map(drop)
+    /// Powers off a spare machine. It stays off until a procedure starts it.
+    pub fn power_off_spare(&mut self, node: usize) -> Result<(), Stop> {
+        self.servers.cut_power(&mut self.core, node, (DiskModel::Kill, 0))?;
+        Ok(())
     }
 
-    /// Takes a node away for good, as a procedure does.
-    pub fn lose(&mut self, node: usize) -> Result<(), Stop> {
+    /// Removes a node and its disk from the system, for a procedure's `lose` step.
+    pub fn lose_node(&mut self, node: usize) -> Result<(), Stop> {
         self.servers.lose(&mut self.core, node)
     }
 
-    /// Takes a damaged node out of the system.
-    pub fn abandon(&mut self, node: usize) -> Result<(), Stop> {
+    /// Removes a node with a corrupted file from the system. Stops the run if it was the last node that stored data.
+    pub fn abandon_damaged_node(&mut self, node: usize) -> Result<(), Stop> {
         self.servers.abandon(&mut self.core, node)
     }
 
-    /// Gives a stopped node another disk. Its log files are read to their end first.
+    /// Calls `replace` to swap the disk of a stopped node. It first reads the node's log files to their end, and
+    /// afterwards reopens them on the new disk.
     pub fn replace_disk(
         &mut self,
         node: usize,
@@ -97,56 +108,61 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Gives a stopped node an empty disk, and tells the checkers and the workloads that its data is gone.
+    /// Erases the disk of a stopped node, and tells the checkers and the workloads that its data is gone.
     pub fn wipe_disk(&mut self, node: usize) -> Result<(), Stop> {
         self.replace_disk(node, |cluster| cluster.wipe(node as HostId))?;
         self.core.excuse(Cause::EmptyDisk, &[node]);
-        self.tell(Happening::EmptyDisk(node));
+        self.notify_workloads(Happening::EmptyDisk(node));
         self.core.happened(node, SimulatorEvent::DiskWiped {});
         Ok(())
     }
 
-    /// Gives a node the disk that its `once` command prepared, if it has one, and replays the lines that the command
-    /// sent through an SDK.
+    /// Installs the disk that a node's `once` command prepared, and replays the lines that the command sent through an
+    /// assertion SDK. Does nothing for a node without `once`.
     pub fn copy_prepared_disk(&mut self, disks: &Disks, node: usize) -> Result<(), Stop> {
         for line in disks::copy(&mut self.core, disks, node)? {
-            self.noted(node, line)?;
+            self.handle_sdk_line(node, line)?;
         }
         Ok(())
     }
 
-    /// Makes a spare or lost node a member of the system. Its program does not start yet.
+    /// Adds a spare or lost node to the system, without starting its server.
     pub fn add_member(&mut self, node: usize) {
         self.core.machines.set_absent(node, false);
     }
 
-    /// Whether the program of a node has all the ports of its first start.
+    /// Checks that a node's server is running, and listens on the ports that it opened after its first start.
     pub fn is_listening(&mut self, node: usize) -> Result<(), NotReady> {
         self.servers.is_listening(&mut self.core, node)
     }
 
-    /// Notes that the program of a node has answered for the first time.
-    pub fn note_first_answer(&mut self, node: usize) {
+    /// Notes that a server passed its first readiness check. If it crashes from now on, that can count as a bug even if
+    /// the system never finishes starting.
+    pub fn note_first_readiness(&mut self, node: usize) {
         self.servers.note_first_answer(node);
     }
 
-    /// Notes that the first start of a node is complete, with the ports that it has now.
-    pub fn note_first_start(&mut self, node: usize) {
+    /// Records that a server's first start is complete. Its current ports become those that it must reopen after a
+    /// restart.
+    pub fn complete_first_start(&mut self, node: usize) {
         self.servers.note_ports(&mut self.core, node);
         self.servers.note_ready(&mut self.core, node);
     }
 
-    /// Notes the ports that a node has opened since. Returns whether there are any.
-    pub fn note_more_ports(&mut self, node: usize) -> bool {
+    /// Updates the ports that a server must reopen after a restart, if it listens on more than were known. Returns
+    /// whether it does.
+    pub fn note_new_ports(&mut self, node: usize) -> bool {
         self.servers.note_more_ports(&mut self.core, node)
     }
 
-    /// Reports the crash of a node during its first start, if it had one.
+    /// Reports a crash during a server's first start to the checkers, if there was one. Such a crash is withheld at
+    /// first, because a mistake in the setup may have caused it.
     pub fn report_early_crash(&mut self, node: usize) {
         self.servers.report_early_crash(&mut self.core, node);
     }
 
-    /// Reports a crash that fails the run only at its end, if there was one.
+    /// Reports to the checkers the first crash after which a server kept running or was restarted, if there was one.
+    /// Such a crash is withheld until the end of the run.
     pub fn report_late_crash(&mut self) {
         self.servers.report_late_crash(&mut self.core);
     }
@@ -154,130 +170,156 @@ impl World<'_> {
 
 /// Clients, commands and other programs.
 impl World<'_> {
-    /// Starts a program, as the user of its machine.
+    // RENAME run -> spawn
+    /// Starts a program as the user that is configured for its machine. Does not wait for it.
     pub fn run(&mut self, host: usize, owner: Owner, program: &Program) -> Result<ProgramId, Stop> {
         self.programs.run(&mut self.core, host, owner, program)
     }
 
-    /// Starts a program as the user with this number.
+    // RENAME run_as -> spawn_as
+    /// Starts a program with the user ID `user`. Does not wait for it.
     pub fn run_as(&mut self, host: usize, user: u32, owner: Owner, program: &Program) -> Result<ProgramId, Stop> {
         self.programs.run_as(&mut self.core, (host, user), owner, program)
     }
 
-    /// Adds a line to the log of a machine.
+    // RENAME log -> append_to_log
+    /// Appends a line to a machine's log, where it is checked for alarms like any other output.
     pub fn log(&mut self, host: usize, line: &str, at_ns: u64) -> Result<(), Stop> {
         self.logs.line(&mut self.core, host, line, at_ns)
     }
 
-    /// Returns the output of a program of the harness, or its error. If it still runs after `time`, it is killed.
-    pub fn result(&mut self, program: ProgramId, time: Nanos) -> Result<Result<String, CommandError>, Stop> {
-        self.programs.result(&mut self.core, program, Some(time))
+    // RENAME result -> take_command_result
+    /// Returns the standard output or the error of a command that was started with [`Owner::Harness`], without waiting.
+    /// A command that is still running is killed, and its error says that it exceeded `timeout`.
+    pub fn result(&mut self, program: ProgramId, timeout: Nanos) -> Result<Result<String, CommandError>, Stop> {
+        self.programs.result(&mut self.core, program, Some(timeout))
     }
 
-    /// Starts a command of the operator about a node.
+    // RENAME start_command -> start_operator_command
+    /// Starts a command of the operator, such as an admin command or an invariant, with `$NODE` set to `node`.
     pub fn start_command(&mut self, command: &Command, node: usize) -> Result<Result<ProgramId, CommandError>, Stop> {
         self.operator.start(&mut self.core, &mut self.programs, &self.servers, command, node)
     }
 
-    /// Notes an activity that begins now, for the pairs of the summary.
+    /// Notes that an activity, such as an upgrade, begins in the current cluster condition. The summary counts these
+    /// combinations.
     pub fn note_activity(&mut self, activity: Activity) {
         self.pairs.note(&self.core, &self.faults, &self.servers, activity);
     }
 
-    /// Lets the program of a node exit in these ways during a long hold.
+    /// Excuses the server exits with these fingerprint sites when a `hold` step has suspended a thread for a long time.
+    /// Control runs showed that the suspension alone causes them, as it would with a watchdog.
     pub fn allow_watchdogs(&mut self, sites: &[String]) {
         self.servers.allow_watchdogs(sites);
     }
 
-    /// Asks a node the invariants, without waiting for the answers. Slow ones are left out unless `with_slow` is true.
-    pub fn question(&mut self, node: usize, with_slow: bool) -> Result<(), Stop> {
-        let (questions, mut around) = self.for_questions();
-        let all = around.core.system.operator.invariants.iter().enumerate();
-        all.filter(|(_, invariant)| with_slow || invariant.every <= USUAL_PERIOD)
-            .try_for_each(|(number, _)| questions.ask(&mut around, number, Some(node)))
+    /// Starts the invariant commands for one node in the background. Unless `include_slow` is set, it skips invariants
+    /// whose `every` interval is longer than the default.
+    pub fn query_invariants(&mut self, node: usize, include_slow: bool) -> Result<(), Stop> {
+        let invariants = &self.core.system.operator.invariants;
+        let (queries, mut context) = self.queries_with_context();
+        for (index, invariant) in invariants.iter().enumerate() {
+            if include_slow || invariant.every <= USUAL_PERIOD {
+                queries.ask(&mut context, index, Some(node))?;
+            }
+        }
+        Ok(())
     }
 
-    /// Pauses the machines of the clients if `stand` is true, or if a workload needs that. Resumes them otherwise.
-    pub fn hold_clients(&mut self, stand: bool) {
-        let stand = stand || self.must_hold_clients();
-        let hosts = self.core.machines.client(0)..self.core.machines.operator();
-        hosts.for_each(|host| self.core.cluster.pause(host as HostId, stand));
+    // RENAME hold_clients -> set_clients_paused
+    /// Pauses or resumes all client machines. They stay paused regardless while a workload requires that.
+    pub fn hold_clients(&mut self, are_paused: bool) {
+        let are_paused = are_paused || self.must_hold_clients();
+        for host in self.core.machines.client(0)..self.core.machines.operator() {
+            self.core.cluster.pause(host as HostId, are_paused);
+        }
     }
 
-    /// Stops the questions of the invariants, or lets them go on.
-    pub fn pause_questions(&mut self, are_paused: bool) {
-        self.questions.pause(are_paused);
+    /// Suspends or resumes the background queries of invariants. Queries that are already running continue.
+    pub fn set_invariant_queries_paused(&mut self, are_paused: bool) {
+        self.invariant_queries.pause(are_paused);
     }
 
-    /// Whether a client has ever exchanged bytes with a node.
+    /// Whether any client has ever exchanged bytes with a node. Once this returns true, it keeps doing so, even after
+    /// the network's record of contacts is cleared.
     pub fn have_clients_talked(&mut self) -> bool {
         self.clients.has_talked(&self.core)
     }
 
-    /// Forgets which machines have exchanged bytes, so that the run can see whom its next question reaches. It still
-    /// knows whether a client has talked.
+    /// Clears the network's record of which machines have exchanged bytes, so that the caller can see which nodes its
+    /// next command reaches. This does not affect [`World::have_clients_talked`].
     pub fn forget_contacts(&mut self) {
         self.have_clients_talked();
         self.core.cluster.wire.forget_contacts();
     }
 
-    /// The paths of the files that the programs have used so far.
+    /// The paths of the host files that programs have run or opened so far, including through containers' bind mounts.
     pub fn used_paths(&mut self) -> Vec<PathBuf> {
         let cluster = &mut self.core.cluster;
         [cluster.used_files(), self.programs.containers().used_files(cluster)].concat()
     }
 
-    /// Lets a user run commands on the machines.
-    pub fn admit(&mut self, visit: Option<Visit>) {
-        self.visit = visit;
+    // RENAME admit -> set_enter_session
+    /// Attaches the user of `reenact enter`, if there is one, so that the event loop runs their commands.
+    pub fn admit(&mut self, session: Option<Visit>) {
+        self.enter_session = session;
     }
 }
 
-/// Faults, sweeps and functions.
+/// Faults, sweeps and function breakpoints.
 impl World<'_> {
-    /// Ends all faults, and lets no step inject one for a time.
-    pub fn suspend_faults(&mut self, time: Nanos) {
-        self.faults.suspend(&mut self.core, time);
+    /// Ends all active faults, and prevents the plan's steps from injecting new ones for `duration`.
+    pub fn suspend_faults(&mut self, duration: Nanos) {
+        self.faults.suspend(&mut self.core, duration);
     }
 
-    /// Begins no further delays or stalls of threads.
+    /// Stops injecting new thread delays and stalls.
     pub fn end_delays(&mut self) {
         delays::end(&mut self.core);
     }
 
-    /// Notes whether a test of the user is still at work. That counts if a fault has come.
-    pub fn note_test(&mut self, has_worked: bool) {
-        self.faults.note_test(has_worked);
+    // RENAME note_test -> note_test_activity
+    /// Notes whether the user's own checks, such as `verify`, have exercised the system. Only activity after the first
+    /// fault counts as a test under faults.
+    pub fn note_test(&mut self, was_active: bool) {
+        self.faults.note_test(was_active);
     }
 
-    /// Takes the histories of the disks that the steps `sweep` have kept.
+    /// Removes and returns the disk histories and crash points that the plan's `sweep` steps saved.
     pub fn take_sweeps(&mut self) -> Vec<Kept> {
         self.sweep.take()
     }
 
-    pub fn note_swept_state(&mut self) {
+    /// Counts one crash point of a sweep from which the system recovered correctly.
+    pub fn count_passed_crash_point(&mut self) {
         self.sweep.note_pass();
     }
 
-    /// Counts the entries of functions; see `Entries::count`.
-    pub fn count_entries(&mut self, further: Vec<String>, limits: (u8, Option<u8>)) {
-        self.entries.count(&mut self.core, further, limits);
+    // RENAME count_entries -> count_function_entries
+    /// Sets breakpoints that count how often each function is entered, in the system's own code and in `extra_files`.
+    /// Call this before the first server starts.
+    ///
+    /// `limits` holds the highest count per function. If its second value is set, the counts restart with that limit
+    /// when the fault phase begins.
+    pub fn count_entries(&mut self, extra_files: Vec<String>, limits: (u8, Option<u8>)) {
+        self.function_entries.count(&mut self.core, extra_files, limits);
     }
 
-    /// Ends the run if a step waits for a function that no program has.
-    pub fn demand_functions(&mut self) -> Result<(), Stop> {
-        self.entries.demand_functions(&mut self.core)
+    /// Stops the run without a verdict if a plan step waits for a function that none of the programs contains.
+    pub fn require_awaited_functions(&mut self) -> Result<(), Stop> {
+        self.function_entries.demand_functions(&mut self.core)
     }
 }
 
 /// Recording runs.
 impl<'a> World<'a> {
-    /// Makes this a recording run, whose events go to `observer`.
+    /// Turns this run into a recording run, which passes every event from the fault phase on to `observer`.
     pub fn attach_observer(&mut self, observer: Observer<'a>) {
         self.core.observer = Some(observer);
         self.core.show_phase();
     }
 
+    /// Removes and returns the observer of a recording run.
     pub fn detach_observer(&mut self) -> Option<Observer<'a>> {
         self.core.observer.take()
     }

@@ -1,7 +1,7 @@
-//! Damages a file of a stopped machine.
+//! The `damage` step, which corrupts a file while its server is down.
 //!
-//! The program may notice it, and refuse to work: the machine is then lost, and the others must have all data. If it
-//! works, it must return the right data, as every machine must.
+//! The server may detect the corruption and refuse to work. Its node then counts as lost, and the other nodes must hold
+//! all the data. If the server does respond, it must return correct data like any other.
 
 use std::{
     fs,
@@ -28,61 +28,94 @@ use crate::{
     spec::{obligations::Sort, steps::Damage},
 };
 
-const BLOCK: usize = 4096;
+/// The size of the aligned block that [`Damage::Zeros`] and [`Damage::Garbage`] overwrite.
+const BLOCK_BYTES: usize = 4096;
 
-/// Kills a machine, damages one of the files that match, and starts it again.
-pub fn damage(
+/// How long a server stays down after it was killed so that one of its files could be corrupted.
+const DOWNTIME: Nanos = Nanos::millis(500);
+
+/// A file on a node's disk that the `damage` step can corrupt.
+pub struct DataFile {
+    /// The file's real path on the host.
+    path: PathBuf,
+    /// The contents without trailing zeros. Never empty.
+    bytes: Vec<u8>,
+}
+
+/// Kills a node's server, corrupts one of the files that match `pattern`, and schedules a restart.
+///
+/// `position` selects a byte within the concatenation of all matching files. The step has no effect while a procedure
+/// is running, or if fewer than two undamaged nodes store data.
+pub fn corrupt_file(
     world: &mut World<'_>,
     node: usize,
     pattern: &str,
-    place: Ratio,
+    position: Ratio,
     kind: Damage,
 ) -> Result<Result<(), NoEffect>, Stop> {
-    let copies = world
-        .core
-        .machines
-        .holders()
-        .into_iter()
-        .filter(|other| !world.core.is_excused(*other, Excused::Silence))
-        .count();
-    if copies < 2 || world.operator.is_busy() {
+    let data_nodes = world.core.machines.holders();
+    let intact_replicas = data_nodes.iter().filter(|other| !world.core.is_excused(**other, Excused::Silence)).count();
+    if intact_replicas < 2 || world.operator.is_busy() {
         return Ok(Err(NoEffect::NoSafeReplica));
     }
-    let files = files(&world.core, node, pattern);
-    let all: usize = files.iter().map(|(bytes, _)| bytes.len()).sum();
-    let mut at = (all.saturating_sub(1) as u64 * u64::from(place.as_ppm()) / 1_000_000) as usize;
-    let contains = |(bytes, _): &&(Vec<u8>, _)| at.checked_sub(bytes.len()).inspect(|rest| at = *rest).is_none();
-    let Some((bytes, path)) = files.iter().find(contains) else { return Ok(Err(NoEffect::NoMatchingFile)) };
-    let block = at / BLOCK * BLOCK..bytes.len().min((at / BLOCK + 1) * BLOCK);
-    let stream = &mut Seed::new(world.core.plan.seed).split("damage").stream();
-    let (offset, new): (usize, Vec<u8>) = match kind {
-        Damage::Bit => (at, vec![bytes[at] ^ 1 << stream.below(8)]),
-        Damage::Zeros => (block.start, vec![0; block.len()]),
-        Damage::Garbage => (block.start, block.map(|_| stream.below(256) as u8).collect()),
+
+    let files = matching_files(&world.core, node, pattern);
+    let Some((DataFile { path, bytes }, index)) = locate_byte(&files, position) else {
+        return Ok(Err(NoEffect::NoMatchingFile));
     };
+    let block_start = index / BLOCK_BYTES * BLOCK_BYTES;
+    let block = block_start..bytes.len().min(block_start + BLOCK_BYTES);
+    let stream = &mut Seed::new(world.core.plan.seed).split("damage").stream();
+    let (offset, corrupted): (usize, Vec<u8>) = match kind {
+        Damage::Bit => (index, vec![bytes[index] ^ (1 << stream.below(8))]),
+        Damage::Zeros => (block_start, vec![0; block.len()]),
+        Damage::Garbage => (block_start, block.map(|_| stream.below(256) as u8).collect()),
+    };
+
     if world.servers.runs(node) {
-        world.kill(node);
-        world.core.at(Nanos::millis(500), Task::Start(node));
+        world.kill_server(node);
+        world.core.at(DOWNTIME, Task::Start(node));
     }
-    world.core.cluster.overwrite(node as HostId, path, offset as u64, &new)?;
+    world.core.cluster.overwrite(node as HostId, path, offset as u64, &corrupted)?;
+
     world.core.excuse(Cause::Damage, &[node]);
-    world.core.witness.meet(Sort::Damage.of(pattern, &world.core.system.nodes[node].kind));
-    world.core.witness.meet(Sort::Pattern.of(pattern, &world.core.system.nodes[node].kind));
-    let disk = world.core.cluster.real_path(node as HostId, Path::new("")).expect("a machine has a disk");
-    let path = Text::from(&*path.strip_prefix(&disk).unwrap_or(path).to_string_lossy());
+    let node_kind = &world.core.system.nodes[node].kind;
+    world.core.witness.meet(Sort::Damage.of(pattern, node_kind));
+    world.core.witness.meet(Sort::Pattern.of(pattern, node_kind));
+    let disk_root = world.core.cluster.real_path(node as HostId, Path::new("")).expect("a machine has a disk");
+    let path = Text::from(&*path.strip_prefix(&disk_root).unwrap_or(path).to_string_lossy());
     world.core.fact(node, Fact::Damaged { path, offset: offset as u64 });
     Ok(Ok(()))
 }
 
-/// The files with data that match a pattern, each with its bytes.
-pub fn files(core: &Core<'_>, node: usize, pattern: &str) -> Vec<(Vec<u8>, PathBuf)> {
-    let real = |path: &str| core.cluster.real_path(node as HostId, Path::new(path.trim_start_matches("~/")));
-    let disk = real("").expect("a machine has a disk");
-    let pattern = real(pattern);
-    // Many programs fill their files with zeros before they use them.
-    let used = |bytes: Vec<u8>| bytes.iter().rposition(|byte| *byte != 0).map(|last| bytes[..=last].to_vec());
-    let is_on_disk = |path: &PathBuf| fs::canonicalize(path).is_ok_and(|path| path.starts_with(&disk));
-    let files = pattern.map(|pattern| matching(&pattern)).unwrap_or_default().into_iter().filter(is_on_disk);
-    let files = files.filter(|path| path.is_file());
-    files.filter_map(|path| Some((used(fs::read(&path).ok()?)?, path))).collect()
+/// Finds the byte at a relative `position` within the concatenation of `files`. Returns its file and its offset there.
+fn locate_byte(files: &[DataFile], position: Ratio) -> Option<(&DataFile, usize)> {
+    let total_bytes: usize = files.iter().map(|file| file.bytes.len()).sum();
+    let mut offset = (total_bytes.saturating_sub(1) as u64 * u64::from(position.as_ppm()) / 1_000_000) as usize;
+    for file in files {
+        if offset < file.bytes.len() {
+            return Some((file, offset));
+        }
+        offset -= file.bytes.len();
+    }
+    None
+}
+
+/// Reads the regular files on a node's disk that match a glob pattern. It skips files that contain only zeros, and
+/// symbolic links that lead out of the disk.
+pub fn matching_files(core: &Core<'_>, node: usize, pattern: &str) -> Vec<DataFile> {
+    let host_path = |path: &str| core.cluster.real_path(node as HostId, Path::new(path.trim_start_matches("~/")));
+    let disk_root = host_path("").expect("a machine has a disk");
+    let Some(pattern) = host_path(pattern) else { return Vec::new() };
+
+    let is_on_disk = |path: &Path| fs::canonicalize(path).is_ok_and(|path| path.starts_with(&disk_root));
+    matching(&pattern).into_iter().filter(|path| is_on_disk(path) && path.is_file()).filter_map(read_data).collect()
+}
+
+/// Reads a file without its trailing zeros, because many programs preallocate their files. Returns `None` if the file
+/// is unreadable, or contains nothing else.
+fn read_data(path: PathBuf) -> Option<DataFile> {
+    let bytes = fs::read(&path).ok()?;
+    let last_nonzero = bytes.iter().rposition(|byte| *byte != 0)?;
+    Some(DataFile { path, bytes: bytes[..=last_nonzero].to_vec() })
 }

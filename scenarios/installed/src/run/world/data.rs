@@ -1,5 +1,7 @@
-//! The ways in which a run reads the data of a workload before the final reads: in a step `check`, in a sweep, and
-//! before a procedure may lose writes.
+//! Traits for reading a workload's data before the final reads.
+//!
+//! The script knows no specific workload. It uses these traits in a `check` step, in a sweep, and before a procedure
+//! that may lose writes.
 
 use std::collections::BTreeSet;
 
@@ -10,95 +12,106 @@ use crate::{
     run::core::{CommandError, Stop},
 };
 
-/// The data of a workload. Each member has a default that reads nothing.
+// RENAME Data -> DataAccess
+/// Lets the script read the data that a workload has stored in the system. Every method has a default that reads
+/// nothing.
 pub trait Data {
-    /// Whether a damaged node still gives its data.
+    /// Checks whether a node with a corrupted file still responds to a read of this workload's data.
     fn probe(&self, _world: &mut World<'_>, _node: usize) -> Result<bool, Stop> {
         Ok(true)
     }
 
-    /// Begins to compare the copies with what was acknowledged, if there is anything to compare.
-    fn comparison(&self, _world: &World<'_>, _occasion: Occasion) -> Option<Box<dyn Comparison>> {
+    /// Starts a comparison of the replicas with the acknowledged writes. Returns `None` if there is nothing to compare.
+    fn comparison(&self, _world: &World<'_>, _purpose: Occasion) -> Option<Box<dyn Comparison>> {
         None
     }
 
-    /// Whether [`Data::dump`] works.
+    /// Whether this workload supports [`DataAccess::dump`] in this run.
     fn has_dump(&self, _world: &World<'_>) -> bool {
         false
     }
 
-    /// Asks a node for all its keys. No other node takes part in the answer.
+    /// Fetches all keys and values that one node stores locally, without involving any other node.
     fn dump(&self, _world: &mut World<'_>, _node: usize) -> Result<Result<Contents, CommandError>, Stop> {
         Ok(Ok(Contents::new()))
     }
 
-    /// Whether [`Data::read`] works.
+    /// Whether this workload supports [`DataAccess::read`] in this run.
     fn has_reads(&self, _world: &World<'_>) -> bool {
         false
     }
 
-    /// Lets a client read the data on `nodes`, for the admin table `table`. Returns the number of this group of reads,
-    /// if they have shown what the nodes themselves have.
+    /// Reads the data on `nodes` through a client, to learn what the procedure `table` must preserve.
+    ///
+    /// Returns an ID for this group of reads. Returns `None` if they failed, or may have been served by other nodes.
     fn read(&self, _world: &mut World<'_>, _table: &str, _nodes: &[usize]) -> Result<Option<u64>, Stop> {
         Ok(None)
     }
 
-    /// Accepts that the admin table `table` loses all writes but the `kept` ones. The clients are interrupted.
-    fn excuse_loss(&self, _world: &mut World<'_>, _table: &str, _kept: &Kept) -> Result<(), Stop> {
+    /// Allows the procedure `table` to lose all earlier writes except those in `must_keep`. The script runs
+    /// [`Stage::Interrupt`](super::workload::Stage::Interrupt) first.
+    fn excuse_loss(&self, _world: &mut World<'_>, _table: &str, _must_keep: &Kept) -> Result<(), Stop> {
         Ok(())
     }
 
-    /// Notes that the admin table `table` takes further copies away after a loss, and must lose no write then.
+    /// Notes that the procedure `table`, which was allowed to lose writes earlier, removes more replicas in a step that
+    /// must not lose any.
     fn forbid_later_loss(&self, _world: &mut World<'_>, _table: &str) {}
 
-    /// Waits until the `stale` nodes have dropped the writes that the admin table `table` has lost.
+    // RENAME await_copies -> await_replicas
+    /// Waits until the `stale` nodes have discarded the writes that the procedure `table` lost.
     fn await_copies(&self, _world: &mut World<'_>, _table: &str, _stale: &BTreeSet<usize>) -> Result<(), Stop> {
         Ok(())
     }
 }
 
-/// The reason for a comparison.
+// RENAME Occasion -> ComparisonPurpose
+/// Why the replicas are being compared. This decides whether wrong data is reported.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Occasion {
-    /// A step `check`. The clients stand still, and a wrong copy is a violation.
+    /// For a `check` step. The clients are paused, and wrong data is a violation.
     Check,
-    /// A state of a sweep. A wrong copy is only a suspect.
+    /// For a crash point of a sweep. Wrong data only makes it a suspect, which a separate run must confirm.
     Sweep,
 }
 
-/// A comparison of the copies. It takes several rounds if a copy lags.
+/// An ongoing comparison of one workload's replicas with each other and with the acknowledged writes. The caller
+/// repeats `query` and `compare` while a replica lags.
 pub trait Comparison {
-    /// Asks the machines. Returns whether all have answered.
+    // RENAME ask -> query
+    /// Fetches the data from the nodes. Returns whether all of them responded.
     fn ask(&mut self, world: &mut World<'_>) -> Result<bool, Stop>;
 
-    /// Compares the answers with each other, and with what was acknowledged.
+    /// Compares the responses to the last query with each other, and with the acknowledged writes.
     fn compare(&mut self, world: &mut World<'_>) -> Result<Agreement, Stop>;
 }
 
-/// The result of a round of a comparison, from the best to the worst.
+/// The result of comparing the replicas once. The variants are ordered from best to worst.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Agreement {
+    /// All replicas hold the expected data.
     Right,
-    /// A machine may still catch up.
+    /// A replica differs, but may still catch up.
     Lagging,
-    /// No lag explains a copy.
+    /// A replica holds data that replication lag cannot explain.
     Wrong,
 }
 
-/// The comparisons of all workloads that are not right yet.
-pub struct Comparisons(Vec<Box<dyn Comparison>>);
+/// The replica comparisons of all workloads. Each one is removed as soon as it finds the expected data.
+pub struct PendingComparisons(Vec<Box<dyn Comparison>>);
 
-impl Comparisons {
-    pub fn begin(world: &World<'_>, occasion: Occasion) -> Self {
-        Self(world.data().filter_map(|data| data.comparison(world, occasion)).collect())
+impl PendingComparisons {
+    /// Starts a comparison for each workload that has something to compare.
+    pub fn begin(world: &World<'_>, purpose: Occasion) -> Self {
+        Self(world.readable_data().filter_map(|data| data.comparison(world, purpose)).collect())
     }
 
-    pub fn are_done(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Asks the machines. Returns whether all have answered.
-    pub fn ask(&mut self, world: &mut World<'_>) -> Result<bool, Stop> {
+    /// Fetches the data for every pending comparison. Returns false as soon as a node does not respond.
+    pub fn query(&mut self, world: &mut World<'_>) -> Result<bool, Stop> {
         for comparison in &mut self.0 {
             if !comparison.ask(world)? {
                 return Ok(false);
@@ -107,13 +120,15 @@ impl Comparisons {
         Ok(true)
     }
 
-    /// Returns the worst result, and ends the comparisons that are right.
+    /// Evaluates the fetched data, and removes the comparisons that found it correct. Returns the worst result.
     pub fn compare(&mut self, world: &mut World<'_>) -> Result<Agreement, Stop> {
         let mut worst = Agreement::Right;
         for mut comparison in std::mem::take(&mut self.0) {
-            let found = comparison.compare(world)?;
-            worst = worst.max(found);
-            self.0.extend((found != Agreement::Right).then_some(comparison));
+            let agreement = comparison.compare(world)?;
+            worst = worst.max(agreement);
+            if agreement != Agreement::Right {
+                self.0.push(comparison);
+            }
         }
         Ok(worst)
     }

@@ -1,6 +1,6 @@
-//! Begins the phases of a run, and changes when their scheduled tasks happen. None of this lets time pass.
+//! Moves a run from one phase to the next, and changes its scheduled tasks. Nothing here advances simulated time.
 //!
-//! The fault phase ends through a scheduled task, which `steps::heal` carries out.
+//! The end of the fault phase is itself a scheduled task, which `steps::end_fault_phase` executes.
 
 use harness::{
     event::SimulatorEvent,
@@ -17,21 +17,23 @@ use crate::{
     spec::{knobs, steps::Action},
 };
 
-/// The phases.
+/// Phase transitions.
 impl World<'_> {
-    /// Ends the first start of the servers. The clients then show that they work without faults.
+    /// Ends the startup phase, and begins the trial, in which each client operation must succeed once without faults.
     pub fn begin_trial(&mut self) {
         self.core.enter(Phase::Trial);
     }
 
-    /// Makes the fault phase longer by `overtime`. Call it before that phase begins.
+    /// Extends the fault phase by `overtime`. Call this before the phase begins.
     pub fn extend_fault_phase(&mut self, overtime: Nanos) {
         self.core.extend(overtime);
     }
 
-    /// Begins the fault phase of a system with servers. It applies the plan's knobs, and schedules the steps, the
-    /// queries of the invariants and the end of the phase. `halt` is the time at which a debugger wants to attach.
-    pub fn begin_fault_phase(&mut self, halt: Option<Nanos>) {
+    /// Begins the fault phase of a system with servers. It applies the plan's network and disk settings, and schedules
+    /// the timed steps, the periodic invariant queries and the end of the phase.
+    ///
+    /// If `halt_at` is set, the run freezes that long after this call, so that a debugger can attach.
+    pub fn begin_fault_phase(&mut self, halt_at: Option<Nanos>) {
         self.enter_work_phase();
         let core = &mut self.core;
         core.cluster.wire.set_segment_bytes(core.plan.knobs.get(knobs::TCP_SEGMENT).0);
@@ -52,33 +54,35 @@ impl World<'_> {
         }
         core.at(core.time(), Task::Heal);
         if !invariants::are_rare(core) {
-            for (number, invariant) in core.system.operator.invariants.iter().enumerate() {
-                core.at(invariant.every, Task::Ask(number));
+            for (index, invariant) in core.system.operator.invariants.iter().enumerate() {
+                core.at(invariant.every, Task::Ask(index));
             }
         }
-        self.schedule_halt(halt);
+        self.schedule_halt(halt_at);
     }
 
-    /// Begins the only phase of a test without servers. `halt` is the time at which a debugger wants to attach.
-    pub fn begin_lone_test(&mut self, halt: Option<Nanos>) {
+    /// Begins the only phase of a test without servers. If `halt_at` is set, the run freezes that long after this call,
+    /// so that a debugger can attach.
+    pub fn begin_standalone_test(&mut self, halt_at: Option<Nanos>) {
         self.enter_work_phase();
-        self.schedule_halt(halt);
+        self.schedule_halt(halt_at);
     }
 
-    /// Enters [`Phase::Work`], in which syncs take time and threads may be delayed.
+    /// Enters [`Phase::Work`], and enables the plan's sync latency and thread delays.
     fn enter_work_phase(&mut self) {
         self.core.enter(Phase::Work);
         self.core.cluster.set_sync_time(self.core.plan.knobs.get(knobs::SYNC_TIME).0);
         delays::begin(&mut self.core);
     }
 
-    fn schedule_halt(&mut self, halt: Option<Nanos>) {
-        if let Some(at) = halt {
-            self.core.at(at, Task::Halt);
+    /// Schedules the task that freezes the run for a debugger, if the user asked for that.
+    fn schedule_halt(&mut self, halt_at: Option<Nanos>) {
+        if let Some(delay) = halt_at {
+            self.core.at(delay, Task::Halt);
         }
     }
 
-    /// Makes the end of the fault phase due now.
+    /// Reschedules the end of the fault phase to the current time. It takes effect when the event loop next runs.
     pub fn end_fault_phase_early(&mut self) {
         self.core.finish();
     }
@@ -89,31 +93,32 @@ impl World<'_> {
     }
 }
 
-/// The scheduled tasks.
+/// Scheduled tasks.
 impl World<'_> {
-    /// Calls `wake` of the workload with this name as soon as time passes.
+    /// Schedules a call to the named workload's `wake` method for the next iteration of the event loop.
     pub fn wake_workload(&mut self, name: &'static str) {
         self.core.at(Nanos::ZERO, Task::Workload(name));
     }
 
-    /// Pauses the clients, and resumes them after `time`.
-    pub fn pause_clients_for(&mut self, time: Nanos) {
+    /// Pauses the client machines, and schedules their resumption after `duration`.
+    pub fn pause_clients_for(&mut self, duration: Nanos) {
         self.hold_clients(true);
-        self.core.at(time, Task::Resume);
+        self.core.at(duration, Task::Resume);
     }
 
-    /// Cancels the scheduled starts of a node's program.
+    /// Cancels the scheduled starts of one node's server.
     pub fn cancel_start(&mut self, node: usize) {
         self.core.cancel(|task| task == Task::Start(node));
     }
 
-    /// Cancels the scheduled starts of the programs of all nodes.
+    /// Cancels the scheduled starts of all servers.
     pub fn cancel_all_starts(&mut self) {
         self.core.cancel(|task| matches!(task, Task::Start(_)));
     }
 
-    /// Moves some tasks `by_ns` earlier. `is_selected` receives each task and its time.
-    pub fn advance_tasks(&mut self, by_ns: u64, is_selected: impl Fn(u64, Task) -> bool) {
+    /// Moves the scheduled tasks that `is_selected` accepts `by_ns` earlier. The predicate also receives the time at
+    /// which each task is due.
+    pub fn move_tasks_earlier(&mut self, by_ns: u64, is_selected: impl Fn(u64, Task) -> bool) {
         self.core.reschedule(|at_ns, task| if is_selected(at_ns, task) { at_ns - by_ns } else { at_ns });
     }
 }

@@ -1,4 +1,4 @@
-//! The results that the script and the workloads record for the checkers, the report and the log.
+//! The methods with which the script and the workloads record results for the checkers, the summary and the log.
 
 use harness::evidence::Term;
 
@@ -13,8 +13,8 @@ use crate::{
 };
 
 impl World<'_> {
-    /// Records the node on which the step at `position` acted, or why it had no effect. The steps that follow it begin
-    /// to wait.
+    /// Completes the plan step at `position`, and records the node that it acted on, or why it had no effect. Steps
+    /// that are timed relative to it start their waits now.
     pub fn end_step(&mut self, position: usize, outcome: Result<Option<usize>, NoEffect>) {
         self.core.end_step(position, outcome);
     }
@@ -24,18 +24,19 @@ impl World<'_> {
         self.core.excuse(cause, nodes);
     }
 
-    /// Counts, for the summary, something that the run tolerated. The checkers are not told.
+    /// Counts a failure that the run tolerated, so that the summary mentions it. The checkers are not told.
     pub fn count_excuse(&mut self, excuse: Term) {
         self.core.relax(excuse);
     }
 
-    /// Passes a node's answer to an invariant to the checker.
-    pub fn record_answer(&mut self, invariant: &Invariant, answer: invariants::Answer, is_at_rest: bool) {
+    /// Passes the output of an invariant's command for one node to the checker. `is_at_rest` is true for the final
+    /// query, after the system has recovered.
+    pub fn record_invariant_output(&mut self, invariant: &Invariant, answer: invariants::Answer, is_at_rest: bool) {
         invariants::answered(&mut self.core, invariant, answer, is_at_rest);
     }
 
     /// Records the result of a client's own checks, or of `verify`. Stops the run if a failure looks like a mistake in
-    /// the setup, because a control run must then decide.
+    /// the setup, because a control run (the same plan without faults) must then decide.
     pub fn record_verdict(&mut self, host: usize, verdict: Result<(), impl FrozenText>) -> Result<(), Stop> {
         clients::judged(&mut self.core, host, verdict)
     }
@@ -45,12 +46,13 @@ impl World<'_> {
         invariants::objects(&mut self.core, invariant, node, error)
     }
 
-    /// Records that a command of the admin table at position `admin` reported a violation, and stops the run.
-    pub fn fail_admin_check<T>(&mut self, admin: usize, node: usize, error: &CommandError) -> Result<T, Stop> {
-        operator::objects(&mut self.core, admin, node, error)
+    /// Records that a command of an admin table reported a violation by exiting with status 99, and stops the run.
+    pub fn fail_admin_check<T>(&mut self, table_index: usize, node: usize, error: &CommandError) -> Result<T, Stop> {
+        operator::objects(&mut self.core, table_index, node, error)
     }
 
-    /// Prints a line about a machine if the user asked for a log. Unlike [`World::log`], it records no event.
+    /// Prints a line about a machine to standard error, if the user asked for a log. Unlike [`World::append_to_log`],
+    /// it records no event.
     pub fn print_log_line(&mut self, host: usize, text: impl FnOnce() -> String) {
         self.core.log(Some(host), text);
     }

@@ -1,16 +1,20 @@
-//! Carries out the steps of a plan, and heals everything at their end.
+//! Executes the steps of a plan, and removes all faults when the fault phase ends.
+//!
+//! The event loop calls this module when a step becomes due. It injects faults directly. Steps that take time, such as
+//! `admin` and `check`, go into the operator's queue, from which the script executes them.
 
 use harness::{
     event::SimulatorEvent,
-    plan::{Action as _, Endpoint, Nanos, On, When},
+    plan::{Action as _, Endpoint, Nanos, On, Sides, When},
     system::Setup as _,
 };
 use machine::{
     cluster::HostId,
+    disk::DiskModel,
     kernel::fault::{Effect, Fault},
 };
 
-use super::{World, damage::damage, targets::target, workload::Happening};
+use super::{World, damage::corrupt_file, targets::target, workload::Happening};
 use crate::{
     facts::Fact,
     run::{
@@ -27,80 +31,98 @@ use crate::{
     },
 };
 
-/// The time after which a program starts again whose first process was killed.
-const RESTART: Nanos = Nanos::secs(1);
+/// How long a server stays down after a `kill-process` step picked its oldest process, and so killed all of it.
+const KILL_PROCESS_DOWNTIME: Nanos = Nanos::secs(1);
 
-/// A step of the plan takes effect.
-pub fn step(world: &mut World<'_>, position: usize) -> Result<(), Stop> {
-    let action = &world.core.plan.steps[position].action;
+/// A one-way network link, as the indices of the sending and the receiving machine.
+type Link = (usize, usize);
+
+/// Executes the plan step at `position`, which has become due. A step that needs to wait, such as `admin` or `check`,
+/// is queued for the script instead. After the fault phase, steps do nothing.
+pub fn execute(world: &mut World<'_>, position: usize) -> Result<(), Stop> {
+    let step = &world.core.plan.steps[position];
+    let action = &step.action;
     if world.core.phase() != Phase::Work {
         return Ok(());
     }
-    if matches!(action.sort(), Kind::Admin | Kind::Check | Kind::Work | Kind::Idle) || action.sort().is_of_state() {
+    let kind = action.sort();
+    if matches!(kind, Kind::Admin | Kind::Check | Kind::Work | Kind::Idle) || kind.is_of_state() {
         world.operator.queue(position);
         return Ok(());
     }
-    let node = match action.target() {
+
+    let resolved_node = match action.target() {
         Some(name) => target(world, position, name.as_str())?.map(Some),
-        None if action.sort() == Kind::Await => Ok(end_wait(&mut world.core, position)),
+        None if kind == Kind::Await => Ok(complete_await(&mut world.core, position)),
         None => Ok(world.core.subject(position)),
     };
-    // The question for a role takes time.
+    // Resolving a role runs a command, so the fault phase may have ended in the meantime.
     if world.core.phase() != Phase::Work {
         return Ok(());
     }
-    if let Ok(Some(node)) = node {
+
+    if let Ok(Some(node)) = resolved_node {
         world.core.journal.before_step(position, &mut world.core.cluster, node);
     }
     begin_step(world, position);
-    let done = match node {
+    let outcome = match resolved_node {
         _ if world.faults.are_suspended(world.core.now_ns()) => Err(NoEffect::FaultsSuspended),
         Ok(Some(node)) if action.target().is_some() && world.core.machines.is_absent(node) => {
             Err(NoEffect::MachineAbsent { machine: world.core.name(node) })
         }
-        Ok(node) => cause(world, position, action, node.unwrap_or(0))?.map(|()| node),
-        Err(why) => Err(why),
+        Ok(node) => apply_action(world, position, action, node.unwrap_or(0))?.map(|()| node),
+        Err(reason) => Err(reason),
     };
-    if done.is_ok() && !action.sort().is_passive() {
+
+    if outcome.is_ok() && !kind.is_passive() {
         world.faults.note_fault(&mut world.core, action.kind());
-        world.tell(Happening::Fault);
+        world.notify_workloads(Happening::Fault);
     }
-    let only_waits = action.sort() == Kind::Mark && !matches!(world.core.plan.steps[position].when, When::On(_));
-    if only_waits || matches!(action, Action::Count { .. } | Action::Ask { .. } | Action::Await {}) {
+    // Steps that only wait, count or query would clutter the timeline.
+    let is_timed_mark = kind == Kind::Mark && !matches!(step.when, When::On(_));
+    if is_timed_mark || matches!(action, Action::Count { .. } | Action::Ask { .. } | Action::Await {}) {
         world.core.recorder.hide_step(position);
     }
-    world.core.end_step(position, done);
+    world.core.end_step(position, outcome);
     Ok(())
 }
 
-/// Carries out a step `await` whose event has not come in time. The step counts as without effect, so that a regression
-/// test notices if an event of its failure no longer comes.
-pub fn give_up(core: &Core<'_>, position: usize) {
+/// Handles an `await` step whose event did not occur in time. The step becomes due anyway, so that later steps run.
+///
+/// It is recorded as having had no effect, so that a regression test notices when an event that its failure needed
+/// stops occurring.
+pub fn time_out_await(core: &Core<'_>, position: usize) {
     if let When::On(on) = &core.plan.steps[position].when {
         core.recorder.step_did_nothing(position, format!("`{}` did not come within {}", on.fact, on.within));
     }
     core.recorder.step_is_due(position);
 }
 
-/// Ends the wait of a step `await`. Returns the machine of its event, or else another one that plans may inject faults
-/// into.
-fn end_wait(core: &mut Core<'_>, position: usize) -> Option<usize> {
+/// Cancels the timeout of an `await` step, and returns the node that `same` refers to in the following step.
+///
+/// This is the node of the awaited event, or else the node that the step names, or else an arbitrary one. Only members
+/// that random plans may inject faults into qualify.
+fn complete_await(core: &mut Core<'_>, position: usize) -> Option<usize> {
     core.cancel(|task| task == Task::GiveUp(position));
-    let mut members = core.machines.members();
-    members.retain(|node| !core.system.nodes[*node].is_kept_up);
+
+    let mut eligible = core.machines.members();
+    eligible.retain(|node| !core.system.nodes[*node].is_kept_up);
     let named = match &core.plan.steps[position].when {
         When::On(On { node: Some(name), .. }) => core.machines.called(name.as_str()).first().copied(),
         _ => None,
     };
-    let any = position.checked_rem(members.len()).map(|at| members[at]);
-    [core.subject(position), named, any].into_iter().flatten().find(|node| members.contains(node))
+    let arbitrary = position.checked_rem(eligible.len()).map(|index| eligible[index]);
+    [core.subject(position), named, arbitrary].into_iter().flatten().find(|node| eligible.contains(node))
 }
 
-/// Notes that a step begins.
+/// Records in the timeline and the log that the plan step at `position` is starting. If no step ran before it, this
+/// also notifies the workloads.
 pub fn begin_step(world: &mut World<'_>, position: usize) {
-    if world.faults.note_step() {
-        world.tell(Happening::FirstStep);
+    let is_first_step = world.faults.note_step();
+    if is_first_step {
+        world.notify_workloads(Happening::FirstStep);
     }
+
     let core = &mut world.core;
     let action = &core.plan.steps[position].action;
     let now_ns = core.now_ns();
@@ -108,8 +130,8 @@ pub fn begin_step(world: &mut World<'_>, position: usize) {
     core.log(None, || format!("step {}: {}", position + 1, action.kind()));
 }
 
-/// Ends all faults, and starts the programs that are down.
-pub fn heal(world: &mut World<'_>) -> Result<(), Stop> {
+/// Ends the fault phase: removes all faults and delays, resumes the clients, and starts the servers that are down.
+pub fn end_fault_phase(world: &mut World<'_>) -> Result<(), Stop> {
     world.core.enter(Phase::Healed);
     world.core.cluster.set_sync_time(0);
     delays::end(&mut world.core);
@@ -117,181 +139,142 @@ pub fn heal(world: &mut World<'_>) -> Result<(), Stop> {
     world.core.cluster.wire.set_duplicate_ppm(0);
     world.hold_clients(false);
     world.faults.end_all(&mut world.core);
+
+    // Releases that cannot be rolled back need not work together indefinitely, so complete a partial upgrade.
     let system = world.core.system;
-    let nodes = world.core.machines.nodes();
-    // Releases without a way back need not work together for ever.
-    if !world.core.system.has_rollback && nodes.clone().any(|node| world.servers.wants_upgrade(node)) {
-        for node in nodes.clone() {
+    if !system.has_rollback && world.core.machines.nodes().any(|node| world.servers.wants_upgrade(node)) {
+        for node in world.core.machines.nodes() {
             if system.nodes[node].upgrade.is_some() && !world.servers.wants_upgrade(node) {
                 world.servers.choose_release(node, true);
-                world.ask_to_stop(node, Nanos::ZERO);
+                world.stop_server(node, Nanos::ZERO);
             }
         }
     }
-    nodes.into_iter().try_for_each(|node| world.start(node))?;
+
+    for node in world.core.machines.nodes() {
+        world.start_server(node)?;
+    }
     world.core.happened(0, SimulatorEvent::Healed {});
     Ok(())
 }
 
-/// Ends all lasting faults early, and starts the programs that they keep down.
-fn end_faults(world: &mut World<'_>) -> Result<(), Stop> {
-    let down: Vec<usize> = world.core.machines.nodes().filter(|node| world.core.will_start(*node)).collect();
+/// Executes a `heal` step without a node: ends all active faults early, and starts the servers that were waiting for a
+/// restart. The fault phase continues.
+fn heal_all(world: &mut World<'_>) -> Result<(), Stop> {
+    let down_nodes: Vec<usize> = world.core.machines.nodes().filter(|node| world.core.will_start(*node)).collect();
     world.core.cancel(|task| matches!(task, Task::End(_) | Task::Start(_)));
     world.servers.shorten_stops();
     world.faults.end_all(&mut world.core);
-    down.into_iter().try_for_each(|node| {
-        world.start(node)?;
+
+    for node in down_nodes {
+        world.start_server(node)?;
         world.note_activity(Activity::Return);
-        Ok(())
-    })
+    }
+    Ok(())
 }
 
-/// Ends the lasting faults whose steps have named `node` early, and starts its program if a fault keeps it down.
-fn end_faults_of(world: &mut World<'_>, node: usize) -> Result<(), Stop> {
+/// Executes a `heal` step for one node: ends the active faults that targeted it or suspended one of its threads, and
+/// starts its server if that was waiting for a restart.
+fn heal_node(world: &mut World<'_>, node: usize) -> Result<(), Stop> {
     let World { core, faults, .. } = world;
-    let named = (0..core.plan.steps.len()).filter(|at| core.target(*at) == Some(node));
-    for position in named.chain(faults.holds_of(core, node)).collect::<Vec<_>>() {
+    let mut positions: Vec<usize> =
+        (0..core.plan.steps.len()).filter(|position| core.target(*position) == Some(node)).collect();
+    positions.extend(faults.holds_of(core, node));
+    for position in positions {
         core.cancel(|task| task == Task::End(position));
         faults.end(core, position);
     }
+
     if !core.will_start(node) {
         return Ok(());
     }
     core.cancel(|task| task == Task::Start(node));
-    world.start(node)
+    world.start_server(node)
 }
 
-/// The links that the step `isolate` cuts.
-fn isolation(world: &World<'_>, node: usize, how: Isolation) -> Vec<(usize, usize)> {
-    let machines = &world.core.machines;
-    let mut others: Vec<usize> = machines.nodes().filter(|other| *other != node).collect();
-    if how == Isolation::OneLink {
-        others = world.traffic.ranked(&world.core, others).into_iter().take(1).collect();
-    }
-    let clients = (machines.client(0)..machines.operator()).filter(|_| how == Isolation::WithClients);
-    let links = clients.chain([node]).flat_map(|inner| others.iter().map(move |other| (inner, *other)));
-    let is_cut = |(from, to): &(usize, usize)| match how {
-        Isolation::Deaf => *to == node,
-        Isolation::Mute => *from == node,
-        Isolation::Alone | Isolation::WithClients | Isolation::OneLink => true,
-    };
-    links.flat_map(|(a, b)| [(a, b), (b, a)]).filter(is_cut).collect()
-}
+/// Applies the action of the plan step at `position`, which usually injects a fault. `node` is the step's resolved
+/// target, and is 0 if it has none. The inner error says why the action had no effect.
+fn apply_action(
+    world: &mut World<'_>,
+    position: usize,
+    action: &Action,
+    node: usize,
+) -> Result<Result<(), NoEffect>, Stop> {
+    let machine_names = world.core.system.endpoints();
+    let machine_index = |endpoint: &Endpoint| find_endpoint(&machine_names, endpoint);
+    let machine_down = || Ok(Err(NoEffect::MachineDown { machine: machine_names[node].clone() }));
 
-/// Carries out an action. `node` is the machine that it names, if any. Returns the reason if it does nothing.
-fn cause(world: &mut World<'_>, position: usize, action: &Action, node: usize) -> Result<Result<(), NoEffect>, Stop> {
-    let endpoints = world.core.system.endpoints();
-    let machine = |name: &str| endpoints.iter().position(|known| known == name).expect("the parser knows the name");
-    let name = &endpoints[node];
-    let is_down = || Ok(Err(NoEffect::MachineDown { machine: name.clone() }));
     match action {
         Action::Kill { down, .. } => {
             if !world.servers.runs(node) {
-                return is_down();
+                return machine_down();
             }
-            world.kill(node);
+            world.kill_server(node);
             world.core.at(*down, Task::Start(node));
         }
         Action::KillProcess { younger, .. } => {
             if !world.servers.runs(node) {
-                return is_down();
+                return machine_down();
             }
             if world.servers.kill_process(&mut world.core, node, *younger) {
                 world.faults.note_killed_process(node, world.core.cluster.now_ns());
             } else {
-                world.kill(node);
-                world.core.at(RESTART, Task::Start(node));
+                world.kill_server(node);
+                world.core.at(KILL_PROCESS_DOWNTIME, Task::Start(node));
             }
         }
         Action::PowerLoss { down, disk, draw, .. } => {
             if world.servers.is_off(node) {
-                return is_down();
+                return machine_down();
             }
-            // After a kill, the disk has not written everything yet.
-            if world.servers.runs(node) {
-                world.kill(node);
-            }
-            world.logs.read_files(&mut world.core, node, true)?;
-            let disk = disk_of(world.core.system, *disk);
-            let (changes, lost) = world.servers.cut_power(&mut world.core, node, (disk, *draw))?;
-            world.logs.reopen_files(&world.core, node);
-            world.core.fact(node, Fact::PowerLost { changes: changes as u64, lost: lost as u64 });
+            cut_power(world, node, *disk, *draw)?;
             world.core.at(*down, Task::Start(node));
         }
         Action::Restart { down, .. } => {
-            if !world.ask_to_stop(node, *down) {
-                return is_down();
+            if !world.stop_server(node, *down) {
+                return machine_down();
             }
         }
-        Action::Upgrade { back, .. } => {
-            if world.core.system.nodes[node].upgrade.is_none() {
-                return Ok(Err(NoEffect::NoOtherRelease { machine: name.clone() }));
-            }
-            if world.servers.wants_upgrade(node) != *back {
-                return Ok(Err(NoEffect::SameRelease { machine: name.clone() }));
-            }
-            world.note_activity(Activity::Upgrade);
-            let system = world.core.system;
-            let is_rolling = world.core.system.is_rolling;
-            let changes = |other: &usize| *other == node || !is_rolling && system.nodes[*other].upgrade.is_some();
-            for node in world.core.machines.nodes().filter(changes) {
-                // A program that is down changes its release with its next start.
-                world.ask_to_stop(node, Nanos::ZERO);
-                world.servers.choose_release(node, !back);
-            }
-        }
+        Action::Upgrade { back, .. } => return Ok(switch_release(world, node, !back)),
         Action::Pause { lasting, .. } => {
             if !world.servers.runs(node) {
-                return is_down();
+                return machine_down();
             }
             world.core.happened(node, SimulatorEvent::Paused {});
             world.faults.begin(&mut world.core, position, Lasting::Pause(node), *lasting);
         }
         Action::Partition { sides, lasting } => {
-            let side = |ends: &Vec<Endpoint>| -> Vec<usize> { ends.iter().map(|end| machine(end.as_str())).collect() };
-            let sides: Vec<Vec<usize>> = sides.0.iter().map(side).collect();
-            let mut cuts = Vec::new();
-            for (one, other) in sides.iter().enumerate().flat_map(|(at, one)| {
-                sides.iter().enumerate().filter(move |(place, _)| *place != at).map(move |(_, other)| (one, other))
-            }) {
-                cuts.extend(one.iter().flat_map(|from| other.iter().map(move |to| (*from, *to))));
-            }
-            world.faults.begin(&mut world.core, position, Lasting::Cuts(cuts), *lasting);
+            let links = partition_links(&machine_names, sides);
+            world.faults.begin(&mut world.core, position, Lasting::Cuts(links), *lasting);
         }
         Action::Cut { from, to, lasting } => {
-            let link = (machine(from.as_str()), machine(to.as_str()));
-            if link.0 == link.1 {
+            let from = machine_index(from);
+            let to = machine_index(to);
+            if from == to {
                 return Ok(Err(NoEffect::LinkToItself));
             }
-            world.faults.begin(&mut world.core, position, Lasting::Cuts(vec![link]), *lasting);
+            world.faults.begin(&mut world.core, position, Lasting::Cuts(vec![(from, to)]), *lasting);
         }
         Action::SlowLink { from, to, delay, loss, rate, lasting } => {
             let quality = Quality { delay: *delay, loss: *loss, rate: *rate };
-            world.faults.begin(
-                &mut world.core,
-                position,
-                Lasting::Slow(machine(from.as_str()), machine(to.as_str()), quality),
-                *lasting,
-            );
+            let fault = Lasting::Slow(machine_index(from), machine_index(to), quality);
+            world.faults.begin(&mut world.core, position, fault, *lasting);
         }
         Action::Reset { from, to } => {
-            let from = machine(from.as_str()) as HostId;
-            let to = machine(to.as_str()) as HostId;
-            if world.core.cluster.reset(from, to) == 0 {
+            let connections = world.core.cluster.reset(machine_index(from) as HostId, machine_index(to) as HostId);
+            if connections == 0 {
                 return Ok(Err(NoEffect::NoConnection));
             }
         }
         Action::Forget { from, to } => {
-            let from = machine(from.as_str()) as HostId;
-            let to = machine(to.as_str()) as HostId;
-            if world.core.cluster.forget(from, to) == 0 {
+            let connections = world.core.cluster.forget(machine_index(from) as HostId, machine_index(to) as HostId);
+            if connections == 0 {
                 return Ok(Err(NoEffect::NoConnection));
             }
         }
         Action::Clock { by, drift, .. } => {
-            let host = node as HostId;
-            world.core.cluster.step_clock(host, by.0);
-            world.core.cluster.set_clock_drift(host, *drift);
+            world.core.cluster.step_clock(node as HostId, by.0);
+            world.core.cluster.set_clock_drift(node as HostId, *drift);
         }
         Action::DiskFault { kind, skip, count, .. } => {
             let effect = match kind {
@@ -300,53 +283,44 @@ fn cause(world: &mut World<'_>, position: usize, action: &Action, node: usize) -
                 DiskFault::SyncEio => Effect::SyncFails,
                 DiskFault::Stall => Effect::SyncStalls,
             };
-            return Ok(disk_fault(&mut world.core, node, effect, (*skip, *count)).map(|_| ()));
+            return Ok(inject_disk_fault(&mut world.core, node, effect, *skip, *count).map(|_| ()));
         }
         Action::DiskFull { lasting, .. } => {
-            match disk_fault(&mut world.core, node, Effect::DiskIsFull, (0, u64::MAX)) {
-                Ok(number) => world.faults.begin(&mut world.core, position, Lasting::Disk(node, number), *lasting),
-                Err(why) => return Ok(Err(why)),
+            match inject_disk_fault(&mut world.core, node, Effect::DiskIsFull, 0, u64::MAX) {
+                Ok(fault_id) => world.faults.begin(&mut world.core, position, Lasting::Disk(node, fault_id), *lasting),
+                Err(reason) => return Ok(Err(reason)),
             }
         }
         Action::Isolate { lasting, how, .. } => {
-            let cuts = isolation(world, node, *how);
-            if cuts.is_empty() {
+            let links = isolation_links(world, node, *how);
+            if links.is_empty() {
                 return Ok(Err(NoEffect::NoOtherMachine));
             }
-            world.faults.begin(&mut world.core, position, Lasting::Cuts(cuts), *lasting);
+            world.faults.begin(&mut world.core, position, Lasting::Cuts(links), *lasting);
         }
         Action::Stall { lasting, .. } => {
-            let until_ns = end_of(&mut world.core, *lasting);
+            let until_ns = fault_end_ns(&mut world.core, *lasting);
             world.core.cluster.stall(node as HostId, until_ns);
             world.faults.begin(&mut world.core, position, Lasting::Stall, *lasting);
         }
-        Action::Hold { lasting } => {
-            let lasting_ns = end_of(&mut world.core, *lasting) - world.core.cluster.now_ns();
-            if !is_at_event(&world.core, position) || !world.core.cluster.hold(lasting_ns) {
-                return Ok(Err(NoEffect::NoThreadToHold));
+        Action::Hold { lasting } => return Ok(hold_thread(world, position, node, *lasting)),
+        Action::FailedCall {} => {
+            if !runs_at_event(&world.core, position) {
+                return Ok(Err(NoEffect::NotWaitingForCall));
             }
-            world.entries.note_hold(&mut world.core, position, lasting_ns);
-            let hold = Hold::new(&mut world.core, node, lasting_ns);
-            world.faults.begin(&mut world.core, position, Lasting::Hold(hold), *lasting);
+            return Ok(world.calls.fail(&mut world.core));
         }
-        Action::FailedCall {} if !is_at_event(&world.core, position) => {
-            return Ok(Err(NoEffect::NotWaitingForCall));
-        }
-        Action::FailedCall {} => return Ok(world.calls.fail(&mut world.core)),
-        Action::Damage { path, place, kind, .. } => return damage(world, node, path, *place, *kind),
-        Action::Ask { .. } => world.question(node, true)?,
-        Action::Heal { node: None } => end_faults(world)?,
-        Action::Heal { node: Some(_) } => end_faults_of(world, node)?,
+        Action::Damage { path, place, kind, .. } => return corrupt_file(world, node, path, *place, *kind),
+        Action::Ask { .. } => world.query_invariants(node, true)?,
+        Action::Heal { node: None } => heal_all(world)?,
+        Action::Heal { node: Some(_) } => heal_node(world, node)?,
         Action::Finish {} => world.core.finish(),
-        Action::Sweep { states, node: only } => {
-            return Ok(world.sweep.keep(&mut world.core, &world.servers, *states, only.as_ref().map(|_| node)));
+        Action::Sweep { states, node: named_node } => {
+            let only_node = named_node.is_some().then_some(node);
+            return Ok(world.sweep.keep(&mut world.core, &world.servers, *states, only_node));
         }
-        Action::Count { is_pair: true, .. } => {
-            let hold = world.core.earlier(position).and_then(|admin| world.core.earlier(admin));
-            let is_hold = |step: &usize| world.core.plan.steps[*step].action.sort() == Kind::Hold;
-            if hold.filter(is_hold).is_some_and(|hold| !world.faults.still_lasts(hold)) {
-                return Ok(Err(NoEffect::HoldAlreadyOver));
-            }
+        Action::Count { is_pair: true, .. } if follows_expired_hold(world, position) => {
+            return Ok(Err(NoEffect::HoldAlreadyOver));
         }
         Action::Mark {} | Action::Await {} | Action::Count { .. } => {}
         Action::Admin { .. }
@@ -361,23 +335,151 @@ fn cause(world: &mut World<'_>, position: usize, action: &Action, node: usize) -
     Ok(Ok(()))
 }
 
-/// Whether a step acts while the thread that caused an awaited event stands still.
-fn is_at_event(core: &Core<'_>, position: usize) -> bool {
+/// Returns the index of the machine that a network fault names.
+fn find_endpoint(machine_names: &[String], endpoint: &Endpoint) -> usize {
+    machine_names.iter().position(|name| name == endpoint.as_str()).expect("the parser knows the name")
+}
+
+/// Cuts a node's power. `disk_model` overrides the system file's model, and `survivor_choice` selects which unsynced
+/// writes survive.
+fn cut_power(
+    world: &mut World<'_>,
+    node: usize,
+    disk_model: Option<DiskModel>,
+    survivor_choice: u64,
+) -> Result<(), Stop> {
+    // The power loss matters even if the server was already killed, because its writes may still be unsynced.
+    if world.servers.runs(node) {
+        world.kill_server(node);
+    }
+
+    world.logs.read_files(&mut world.core, node, true)?;
+    let disk_model = disk_of(world.core.system, disk_model);
+    let (unsynced, lost) = world.servers.cut_power(&mut world.core, node, (disk_model, survivor_choice))?;
+    world.logs.reopen_files(&world.core, node);
+    world.core.fact(node, Fact::PowerLost { changes: unsynced as u64, lost: lost as u64 });
+    Ok(())
+}
+
+/// Executes an `upgrade` step: restarts a node's server with the upgraded release if `is_upgrade` is set, and with the
+/// original one otherwise. With `rolling = false`, all nodes that have a second release switch together.
+fn switch_release(world: &mut World<'_>, node: usize, is_upgrade: bool) -> Result<(), NoEffect> {
+    let system = world.core.system;
+    if system.nodes[node].upgrade.is_none() {
+        return Err(NoEffect::NoOtherRelease { machine: world.core.name(node) });
+    }
+    if world.servers.wants_upgrade(node) == is_upgrade {
+        return Err(NoEffect::SameRelease { machine: world.core.name(node) });
+    }
+
+    world.note_activity(Activity::Upgrade);
+    for other in world.core.machines.nodes() {
+        if other == node || (!system.is_rolling && system.nodes[other].upgrade.is_some()) {
+            // A server that is down switches at its next start.
+            world.stop_server(other, Nanos::ZERO);
+            world.servers.choose_release(other, is_upgrade);
+        }
+    }
+    Ok(())
+}
+
+/// Returns the links that a `partition` step cuts: from every machine to every machine on a different side.
+fn partition_links(machine_names: &[String], sides: &Sides) -> Vec<Link> {
+    let resolve = |side: &Vec<Endpoint>| side.iter().map(|endpoint| find_endpoint(machine_names, endpoint)).collect();
+    let sides: Vec<Vec<usize>> = sides.0.iter().map(resolve).collect();
+
+    let mut links = Vec::new();
+    for (sending_side, senders) in sides.iter().enumerate() {
+        for (receiving_side, receivers) in sides.iter().enumerate() {
+            if sending_side == receiving_side {
+                continue;
+            }
+            for &from in senders {
+                links.extend(receivers.iter().map(|&to| (from, to)));
+            }
+        }
+    }
+    links
+}
+
+/// Returns the links that an `isolate` step cuts to separate `node` from the other nodes.
+fn isolation_links(world: &World<'_>, node: usize, isolation: Isolation) -> Vec<Link> {
+    let machines = &world.core.machines;
+    let mut outside: Vec<usize> = machines.nodes().filter(|other| *other != node).collect();
+    if isolation == Isolation::OneLink {
+        outside = world.traffic.ranked(&world.core, outside);
+        outside.truncate(1);
+    }
+    let mut inside = Vec::new();
+    if isolation == Isolation::WithClients {
+        inside.extend(machines.client(0)..machines.operator());
+    }
+    inside.push(node);
+
+    let mut links = Vec::new();
+    for &inner in &inside {
+        for &outer in &outside {
+            if isolation != Isolation::Deaf {
+                links.push((inner, outer));
+            }
+            if isolation != Isolation::Mute {
+                links.push((outer, inner));
+            }
+        }
+    }
+    links
+}
+
+/// Executes a `hold` step: suspends the thread that caused the awaited event for `duration`, while other threads run.
+fn hold_thread(world: &mut World<'_>, position: usize, node: usize, duration: Nanos) -> Result<(), NoEffect> {
+    let duration_ns = fault_end_ns(&mut world.core, duration) - world.core.cluster.now_ns();
+    if !runs_at_event(&world.core, position) || !world.core.cluster.hold(duration_ns) {
+        return Err(NoEffect::NoThreadToHold);
+    }
+
+    world.function_entries.note_hold(&mut world.core, position, duration_ns);
+    let hold = Hold::new(&mut world.core, node, duration_ns);
+    world.faults.begin(&mut world.core, position, Lasting::Hold(hold), duration);
+    Ok(())
+}
+
+/// Whether the `count` step at `position` comes two steps after a `hold` step that is not active. The admin step
+/// between them then began too late to overlap with the suspended thread.
+fn follows_expired_hold(world: &World<'_>, position: usize) -> bool {
+    let Some(admin_step) = world.core.earlier(position) else { return false };
+    let Some(hold_step) = world.core.earlier(admin_step) else { return false };
+    world.core.plan.steps[hold_step].action.sort() == Kind::Hold && !world.faults.still_lasts(hold_step)
+}
+
+/// Whether the plan step at `position` executes while the thread that caused an awaited event is still stopped there.
+/// That is the case if the step waits for the event itself, or follows an `await` step without a delay.
+fn runs_at_event(core: &Core<'_>, position: usize) -> bool {
     match &core.plan.steps[position].when {
+        When::On(_) => true,
         When::After { step, wait } => {
             *wait == Nanos::ZERO && core.plan.steps[*step as usize - 1].action.sort() == Kind::Await
         }
-        when => matches!(when, When::On(_)),
+        When::At(_) => false,
     }
 }
 
-/// The time at which a fault ends that begins now. Nothing can end a stall early once a thread waits for it.
-fn end_of(core: &mut Core<'_>, lasting: Nanos) -> u64 {
-    let healed_ns = core.began_ns().saturating_add(core.time().0);
-    core.after(lasting).min(healed_ns).max(core.cluster.now_ns())
+/// Returns the time at which a disk stall or thread hold that starts now must end: after `duration`, but no later than
+/// the planned end of the fault phase. The limit is applied up front, because nothing can cut a stall short once a
+/// thread is waiting for it.
+fn fault_end_ns(core: &mut Core<'_>, duration: Nanos) -> u64 {
+    let phase_end_ns = core.began_ns().saturating_add(core.time().0);
+    core.after(duration).min(phase_end_ns).max(core.cluster.now_ns())
 }
 
-fn disk_fault(core: &mut Core<'_>, node: usize, effect: Effect, (skip, count): (u64, u64)) -> Result<usize, NoEffect> {
+/// Applies `effect` to `count` matching disk calls on a node, after letting `skip` of them pass. Returns the ID with
+/// which the fault can be removed.
+fn inject_disk_fault(
+    core: &mut Core<'_>,
+    node: usize,
+    effect: Effect,
+    skip: u64,
+    count: u64,
+) -> Result<usize, NoEffect> {
     let fault = Fault { effect, from_ns: core.cluster.now_ns(), skip, count };
     core.cluster.add_disk_fault(node as HostId, fault).ok_or(NoEffect::TooManyDiskFaults)
 }

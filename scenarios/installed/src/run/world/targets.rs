@@ -1,4 +1,7 @@
-//! Finds the machines that steps name: by name, by kind, by role, or by what happened before.
+//! Resolves the `node` field of a plan step to a node.
+//!
+//! The field can hold the name or the kind of a node, a role such as `leader`, `busiest` or `second-busiest` by network
+//! traffic, or `same` for the node of the preceding step or event.
 
 use harness::plan::Nanos;
 
@@ -16,48 +19,57 @@ use crate::{
     },
 };
 
-/// The time that the command of a role may take.
-const ROLE_MAX: Nanos = Nanos::secs(5);
+/// The timeout for the command that prints which node has a role, such as `leader`.
+const ROLE_COMMAND_TIMEOUT: Nanos = Nanos::secs(5);
 
-/// The machine that a step of the plan names.
+// RENAME target -> resolve_target
+/// Resolves `name`, the `node` field of the plan step at `position`, to a node. For a role, this runs a command, and so
+/// advances simulated time.
 pub fn target(world: &mut World<'_>, position: usize, name: &str) -> Result<Result<usize, NoEffect>, Stop> {
-    if let Some(node) = world.core.machines.called(name).first() {
-        return Ok(Ok(successor(&world.core, position, *node).unwrap_or(*node)));
+    if let Some(&node) = world.core.machines.called(name).first() {
+        return Ok(Ok(replacement_node(&world.core, position, node).unwrap_or(node)));
     }
+
+    // A role in the system file takes precedence over `busiest` and `second-busiest`.
     let is_role = world.core.system.operator.roles.iter().any(|(role, _)| role == name);
-    if let Some(place) = BY_TRAFFIC.iter().position(|known| *known == name && !is_role) {
-        let mut nodes = world.core.machines.members();
-        nodes.retain(|node| world.servers.runs(*node) && !world.core.system.nodes[*node].is_kept_up);
-        return Ok(world.traffic.ranked(&world.core, nodes).get(place).copied().ok_or(NoEffect::TooFewMachinesUp));
+    if !is_role && let Some(rank) = BY_TRAFFIC.iter().position(|keyword| *keyword == name) {
+        let mut candidates = world.core.machines.members();
+        candidates.retain(|node| world.servers.runs(*node) && !world.core.system.nodes[*node].is_kept_up);
+        let busiest_first = world.traffic.ranked(&world.core, candidates);
+        return Ok(busiest_first.get(rank).copied().ok_or(NoEffect::TooFewMachinesUp));
     }
-    if name != SAME {
-        return Ok(role(world, name)?.map_err(NoEffect::Role));
+
+    if name == SAME {
+        let earlier_node = world.core.subject(position).filter(|node| !world.core.system.nodes[*node].is_kept_up);
+        return Ok(earlier_node.ok_or(NoEffect::NoEarlierMachine));
     }
-    let subject = world.core.subject(position).filter(|node| !world.core.system.nodes[*node].is_kept_up);
-    Ok(subject.ok_or(NoEffect::NoEarlierMachine))
+    Ok(resolve_role(world, name)?.map_err(NoEffect::Role))
 }
 
-/// The spare machine that gets a fault in the place of a lost node, once all data has moved to spare machines. Random
-/// plans name only the first members, so no fault would test the data after a restore.
-fn successor(core: &Core<'_>, position: usize, node: usize) -> Option<usize> {
+/// Returns the spare node that should receive the fault at `position` instead of `node`, one of the original data
+/// nodes. Returns `None` unless all data has moved to spare nodes.
+///
+/// Random plans name only the original nodes. Without this redirection, no fault would test the data after a restore.
+fn replacement_node(core: &Core<'_>, position: usize, node: usize) -> Option<usize> {
     let kind = core.plan.steps[position].action.sort();
     let nodes = &core.system.nodes;
-    // These steps need a table, a release or files of the named machine.
-    let is_bound = kind.is_passive() || [Kind::Admin, Kind::Upgrade, Kind::Damage].contains(&kind);
-    let mut holders = core.machines.holders();
-    if is_bound || holders.iter().any(|holder| !nodes[*holder].is_spare) {
+    // Passive steps are not faults. The other three depend on the named node's admin table, release or files.
+    let needs_named_node = kind.is_passive() || [Kind::Admin, Kind::Upgrade, Kind::Damage].contains(&kind);
+    let mut data_nodes = core.machines.holders();
+    if needs_named_node || data_nodes.iter().any(|data_node| !nodes[*data_node].is_spare) {
         return None;
     }
-    holders.retain(|holder| !nodes[*holder].is_kept_up);
-    let place = core.system.holders().iter().position(|first| *first == node)?;
-    holders.into_iter().cycle().nth(place)
+
+    data_nodes.retain(|data_node| !nodes[*data_node].is_kept_up);
+    let original_rank = core.system.holders().iter().position(|original| *original == node)?;
+    data_nodes.into_iter().cycle().nth(original_rank)
 }
 
-/// Asks which machine has a role.
-pub fn role(world: &mut World<'_>, name: &str) -> Result<Result<usize, RoleError>, Stop> {
-    let (_, command) = world.core.system.operator.roles.iter().find(|(known, _)| known == name).expect("a role");
+/// Runs the command of a role, such as `leader`, on the operator's machine, and returns the node whose name it prints.
+pub fn resolve_role(world: &mut World<'_>, name: &str) -> Result<Result<usize, RoleError>, Stop> {
+    let (_, command) = world.core.system.operator.roles.iter().find(|(role, _)| role == name).expect("a role");
     let program = of_client(&world.core.machines, command, 0);
-    let output = match world.ask(world.core.machines.operator(), &program, ROLE_MAX)? {
+    let output = match world.ask(world.core.machines.operator(), &program, ROLE_COMMAND_TIMEOUT)? {
         Ok(output) => output,
         Err(source) => return Ok(Err(RoleError::CommandFailed { role: name.to_owned(), source })),
     };

@@ -1,6 +1,8 @@
-//! Lets a user run commands on the machines of a replay. Simulated time stands still while the run waits for a line.
+//! The run's side of `reenact enter`, which lets a user run shell commands on the machines of a replay.
 //!
-//! The run is unchanged until the first command. Afterwards the plan goes on, but its end is no verdict.
+//! Simulated time stands still while the run waits for a line. The replay is exact up to the user's first command. The
+//! plan continues after that, but its outcome does not count as a verdict.
+// RENAME-FILE enter
 
 use std::{
     io::{self, BufRead as _, BufReader, Write as _},
@@ -18,201 +20,249 @@ use crate::run::{
     parts::{commands::of_client, programs::Owner},
 };
 
-/// The simulated time after which a command is killed.
-const COMMAND_MAX: Nanos = Nanos::secs(60);
+/// The simulated time after which a command that the user entered is killed.
+const COMMAND_TIMEOUT: Nanos = Nanos::secs(60);
 
-/// The lines that are no commands.
+// RENAME ORDERS -> DIRECTIVES_HELP
+/// Help text for the built-in directives of `reenact enter`, which are handled here instead of by a shell.
 pub const ORDERS: &str =
     "`:wait TIME` lets simulated time pass, `:on MACHINE` goes to another machine, and `exit` ends";
 
-/// The request of the command `enter`: the machine and the time at which a user wants to run commands.
+// RENAME Wish -> EnterRequest
+/// The arguments of `reenact enter`: on which machine, and at what point in the replay, the user wants to run commands.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Wish {
-    /// The socket with the user's lines. It gets the output.
+    /// The Unix socket from which the run reads the user's lines, and to which it writes the output.
     pub socket: PathBuf,
+    /// The name of the machine on which commands run. The `:on` directive changes it.
     pub machine: String,
-    /// The time since the first step. Without one, the visit begins at the end of the run.
+    /// When to accept the first command, measured from the start of the fault phase. `None` means after the run ends.
     pub at_ns: Option<u64>,
+    /// Whether to print a prompt before each line, as for a user at a terminal.
     pub has_prompt: bool,
 }
 
-/// The state of the command `enter` inside a run. It exists from the start of the run, before the user's first line.
+// RENAME Visit -> EnterSession
+/// The run's side of a `reenact enter` session. It exists from the start of the run, before the user's first line.
 pub struct Visit {
-    wish: Wish,
-    user: BufReader<UnixStream>,
-    state: State,
-    /// Whether the run has ended, so that only the visit lets time pass.
-    pub is_after_the_end: bool,
+    request: Wish,
+    socket: BufReader<UnixStream>,
+    state: SessionState,
+    /// Whether the script has finished, so that the simulation continues only for the user's commands.
+    pub(super) has_run_ended: bool,
+    /// Whether any of the user's lines has failed. This decides the exit status of `reenact enter`.
     has_failed: bool,
 }
 
+/// The condition that a `reenact enter` session waits for before it reads the user's next line.
 #[derive(Clone, Copy)]
-enum State {
-    Expected,
-    /// Simulated time passes until this time.
-    Waiting(u64),
-    /// A command runs, at most until this time.
-    Running(ProgramId, u64),
+enum SessionState {
+    /// The replay has not reached the time at which the user wants to enter.
+    NotStarted,
+    /// The simulation runs until this time, as after a `:wait` directive.
+    Waiting { until_ns: u64 },
+    /// The user's command is running, and is killed if it has not exited by the deadline.
+    Running { program: ProgramId, deadline_ns: u64 },
 }
 
-/// A line of the user that cannot be carried out.
+/// The reason why a line that the user typed into `reenact enter` could not be executed.
 #[derive(Debug, thiserror::Error)]
-enum OrderError {
+enum LineError {
     #[error(":wait: {0}")]
-    Time(<Nanos as std::str::FromStr>::Err),
+    InvalidDuration(<Nanos as std::str::FromStr>::Err),
     #[error("unknown `{0}`; {ORDERS}")]
-    Unknown(String),
+    UnknownDirective(String),
     #[error("there is no machine `{name}`; there are: {}", .names.join(", "))]
-    NoMachine { name: String, names: Vec<String> },
+    UnknownMachine { name: String, names: Vec<String> },
     #[error("{0}")]
-    Start(Stop),
+    Spawn(Stop),
 }
 
 impl Visit {
-    /// Connects to the user. The machines hide the socket, so this comes first.
-    pub fn new(wish: &Wish) -> io::Result<Self> {
-        let user = BufReader::new(UnixStream::connect(&wish.socket)?);
-        Ok(Self { wish: wish.clone(), user, state: State::Expected, is_after_the_end: false, has_failed: false })
+    /// Connects to the socket of the `reenact enter` process. Call this before the simulated machines are created,
+    /// because they hide the socket's path.
+    pub fn new(request: &Wish) -> io::Result<Self> {
+        let socket = BufReader::new(UnixStream::connect(&request.socket)?);
+        Ok(Self {
+            request: request.clone(),
+            socket,
+            state: SessionState::NotStarted,
+            has_run_ended: false,
+            has_failed: false,
+        })
     }
 
-    /// Does what is due. Returns the time of the next look. The process ends with the user's input.
-    fn go_on(&mut self, world: &mut World<'_>) -> u64 {
+    /// Reads and executes the user's lines until one of them needs simulated time to pass. Returns the latest time at
+    /// which to call this again. The process exits when the user's input ends.
+    fn process_lines(&mut self, world: &mut World<'_>) -> u64 {
         loop {
             let now_ns = world.core.now_ns();
-            match self.state {
-                State::Expected => {
-                    let at_ns = self.wish.at_ns.filter(|_| world.core.phase() >= Phase::Work);
-                    let due_ns = at_ns.map_or(u64::MAX, |at_ns| world.core.began_ns().saturating_add(at_ns));
-                    if now_ns < due_ns && !self.is_after_the_end {
-                        return due_ns;
-                    }
-                }
-                State::Waiting(until_ns) if now_ns < until_ns => return until_ns,
-                State::Waiting(_) => {}
-                State::Running(id, until_ns) => {
-                    self.say(&world.programs.take_output(id));
-                    match (world.programs.has_ended(id), world.programs.status(id)) {
-                        (true, Some(0)) => {}
-                        (true, Some(status)) => self.complain(&format!("status {status}")),
-                        (true, None) => self.complain("a signal or a step of the plan has ended the command"),
-                        (false, _) if now_ns < until_ns => return until_ns,
-                        (false, _) => {
-                            world.core.cluster.kill_program(id);
-                            self.complain(&format!("the command has not ended within {COMMAND_MAX}, and is killed"));
-                        }
-                    }
-                }
+            if let Some(until_ns) = self.busy_until(world, now_ns) {
+                return until_ns;
             }
-            self.state = State::Waiting(now_ns);
-            let line = self.next_line(world);
-            if let Err(error) = self.obey(world, line.trim()) {
-                self.complain(&error.to_string());
+
+            self.state = SessionState::Waiting { until_ns: now_ns };
+            let line = self.read_line(world);
+            if let Err(error) = self.execute_line(world, line.trim()) {
+                self.report_error(&error.to_string());
             }
         }
     }
 
-    fn next_line(&mut self, world: &mut World<'_>) -> String {
-        // The zero byte tells the other side that the visit has begun.
-        self.say("\0");
-        if self.wish.has_prompt {
-            self.say(&format!("{} at {}$ ", self.wish.machine.clone(), time(world)));
+    /// Returns the time until which the session may keep waiting, or `None` if it is ready for the user's next line. If
+    /// a command is running, this also forwards its output and enforces its timeout.
+    fn busy_until(&mut self, world: &mut World<'_>, now_ns: u64) -> Option<u64> {
+        match self.state {
+            SessionState::NotStarted => {
+                let start_ns = match self.request.at_ns {
+                    Some(at_ns) if world.core.phase() >= Phase::Work => world.core.began_ns().saturating_add(at_ns),
+                    _ => u64::MAX,
+                };
+                (now_ns < start_ns && !self.has_run_ended).then_some(start_ns)
+            }
+            SessionState::Waiting { until_ns } => (now_ns < until_ns).then_some(until_ns),
+            SessionState::Running { program, deadline_ns } => {
+                self.send(&world.programs.take_output(program));
+                if world.programs.has_ended(program) {
+                    match world.programs.status(program) {
+                        Some(0) => {}
+                        Some(status) => self.report_error(&format!("status {status}")),
+                        None => self.report_error("a signal or a step of the plan has ended the command"),
+                    }
+                } else if now_ns < deadline_ns {
+                    return Some(deadline_ns);
+                } else {
+                    world.core.cluster.kill_program(program);
+                    self.report_error(&format!("the command has not ended within {COMMAND_TIMEOUT}, and is killed"));
+                }
+                None
+            }
         }
-        let mut line = Vec::new();
-        let has_line = self.user.read_until(b'\n', &mut line).is_ok_and(|length| length > 0);
-        let line = String::from_utf8_lossy(&line).into_owned();
+    }
+
+    /// Prompts the user, and blocks until a line arrives. On `exit` or at the end of the input, it exits the process
+    /// instead, and tells the parent whether any line failed.
+    fn read_line(&mut self, world: &mut World<'_>) -> String {
+        // The zero byte tells `reenact enter` that the session has begun, so that it starts sending the input.
+        self.send("\0");
+        if self.request.has_prompt {
+            let prompt = format!("{} at {}$ ", self.request.machine, format_time(world));
+            self.send(&prompt);
+        }
+
+        let mut bytes = Vec::new();
+        let has_line = self.socket.read_until(b'\n', &mut bytes).is_ok_and(|length| length > 0);
+        let line = String::from_utf8_lossy(&bytes).into_owned();
         if !has_line || line.trim() == "exit" {
             machine::answer(&self.has_failed.to_string());
         }
         line
     }
 
-    fn obey(&mut self, world: &mut World<'_>, line: &str) -> Result<(), OrderError> {
-        match line.split_once(char::is_whitespace).map_or((line, ""), |(word, rest)| (word, rest.trim())) {
-            ("", _) => {}
-            (":wait", time) => {
-                let time = time.parse::<Nanos>().map_err(OrderError::Time)?;
-                self.state = State::Waiting(world.core.after(time));
+    /// Executes a `:wait` or `:on` directive, or starts the line as a shell command on the current machine.
+    fn execute_line(&mut self, world: &mut World<'_>, line: &str) -> Result<(), LineError> {
+        let (first_word, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
+        let argument = rest.trim();
+        match first_word {
+            "" => {}
+            ":wait" => {
+                let duration = argument.parse::<Nanos>().map_err(LineError::InvalidDuration)?;
+                self.state = SessionState::Waiting { until_ns: world.core.after(duration) };
             }
-            (":on", name) => {
-                host(world, name)?;
-                name.clone_into(&mut self.wish.machine);
+            ":on" => {
+                find_machine(world, argument)?;
+                argument.clone_into(&mut self.request.machine);
             }
-            (word, _) if word.len() > 1 && word.starts_with(':') => return Err(OrderError::Unknown(word.to_owned())),
+            // A lone `:` is a shell command.
+            word if word.len() > 1 && word.starts_with(':') => {
+                return Err(LineError::UnknownDirective(word.to_owned()));
+            }
             _ => {
-                self.give_power(world)?;
-                self.state = State::Running(start(world, &self.wish.machine, line)?, world.core.after(COMMAND_MAX));
+                self.ensure_powered_on(world)?;
+                let program = spawn_user_command(world, &self.request.machine, line)?;
+                self.state = SessionState::Running { program, deadline_ns: world.core.after(COMMAND_TIMEOUT) };
             }
         }
         Ok(())
     }
 
-    /// Switches on a machine that has no power, so that the user can see what its disk has kept.
-    fn give_power(&mut self, world: &mut World<'_>) -> Result<(), OrderError> {
-        let host = host(world, &self.wish.machine)?;
+    /// Powers on the current machine if it is off, without starting its server. The user can then inspect what survived
+    /// on its disk.
+    fn ensure_powered_on(&mut self, world: &mut World<'_>) -> Result<(), LineError> {
+        let host = find_machine(world, &self.request.machine)?;
         let is_off = host < world.core.system.nodes.len() && world.servers.is_off(host);
         if is_off && world.core.cluster.wire.down.contains(&(host as HostId)) {
             world.core.cluster.power_on(host as HostId);
-            let machine = self.wish.machine.clone();
-            self.say(&format!("[`{machine}` had no power; it gets power for your commands, without its program]\n"));
+            let machine = &self.request.machine;
+            self.send(&format!("[`{machine}` had no power; it gets power for your commands, without its program]\n"));
         }
         Ok(())
     }
 
-    fn complain(&mut self, text: &str) {
+    /// Shows the user an error message in brackets, and marks the session as failed.
+    fn report_error(&mut self, message: &str) {
         self.has_failed = true;
-        self.say(&format!("[{text}]\n"));
+        self.send(&format!("[{message}]\n"));
     }
 
-    fn say(&mut self, text: &str) {
-        // If the user has gone, the next read ends the visit.
-        let _ = self.user.get_mut().write_all(text.as_bytes());
+    /// Writes text to the socket, for `reenact enter` to print.
+    fn send(&mut self, text: &str) {
+        // If the user has disconnected, the next read ends the session.
+        let _ = self.socket.get_mut().write_all(text.as_bytes());
     }
 }
 
-fn time(world: &mut World<'_>) -> String {
+/// Formats the simulated time since the fault phase began, such as `1.250s`. Before that phase, it returns `set-up`.
+fn format_time(world: &mut World<'_>) -> String {
     let seconds = (world.core.now_ns() - world.core.began_ns()) as f64 / 1e9;
     if world.core.phase() < Phase::Work { "set-up".to_owned() } else { format!("{seconds:.3}s") }
 }
 
-fn host(world: &World<'_>, name: &str) -> Result<usize, OrderError> {
+/// Returns the index of the simulated machine with this name.
+fn find_machine(world: &World<'_>, name: &str) -> Result<usize, LineError> {
     let names = world.core.machines.names();
-    let unknown = || OrderError::NoMachine { name: name.to_owned(), names: names.to_vec() };
-    names.iter().position(|known| known == name).ok_or_else(unknown)
+    let index = names.iter().position(|candidate| candidate == name);
+    index.ok_or_else(|| LineError::UnknownMachine { name: name.to_owned(), names: names.to_vec() })
 }
 
-/// Starts a command with the user and the variables of the machine's own program.
-fn start(world: &mut World<'_>, machine: &str, line: &str) -> Result<ProgramId, OrderError> {
-    let host = host(world, machine)?;
-    let nodes = world.core.system.nodes.len();
-    let program = match host.checked_sub(nodes) {
-        _ if let Some((program, user)) = world.workloads().find_map(|workload| workload.shell(world, host, line)) => {
-            return world.run_as(host, user, Owner::Harness, &program).map_err(OrderError::Start);
-        }
-        None => world.servers.command(&world.core, host, line),
-        Some(client) => {
-            // A check may have left the clients standing.
-            world.core.cluster.pause(host as HostId, false);
-            of_client(&world.core.machines, line, client)
-        }
+/// Starts a shell command from `reenact enter` on the named machine. It runs with the same user ID and environment as
+/// that machine's own test, server or client.
+fn spawn_user_command(world: &mut World<'_>, machine: &str, line: &str) -> Result<ProgramId, LineError> {
+    let host = find_machine(world, machine)?;
+    if let Some((program, user)) = world.workloads().find_map(|workload| workload.shell(world, host, line)) {
+        return world.run_as(host, user, Owner::Harness, &program).map_err(LineError::Spawn);
+    }
+
+    let node_count = world.core.system.nodes.len();
+    let program = if host < node_count {
+        world.servers.command(&world.core, host, line)
+    } else {
+        // A `check` step may have left the client machines paused.
+        world.core.cluster.pause(host as HostId, false);
+        of_client(&world.core.machines, line, host - node_count)
     };
-    world.programs.run(&mut world.core, host, Owner::Harness, &program).map_err(OrderError::Start)
+    world.programs.run(&mut world.core, host, Owner::Harness, &program).map_err(LineError::Spawn)
 }
 
-/// Carries out the lines of `enter` that are due, if the run has a user. Returns the time at which to call it again.
-pub fn serve(world: &mut World<'_>) -> u64 {
-    let Some(mut visit) = world.visit.take() else { return u64::MAX };
-    let due_ns = visit.go_on(world);
-    world.visit = Some(visit);
+/// Lets the `reenact enter` session execute the user's lines, if it is ready for them. Returns the latest simulated
+/// time at which to call this again, or `u64::MAX` if the run has no session.
+pub fn poll(world: &mut World<'_>) -> u64 {
+    let Some(mut session) = world.enter_session.take() else { return u64::MAX };
+    let due_ns = session.process_lines(world);
+    world.enter_session = Some(session);
     due_ns
 }
 
-/// Lets the user of `enter` go on after the end of the run, which `how` describes. Returns only if the simulation
-/// cannot go on.
-pub fn stay(world: &mut World<'_>, how: &str) -> Failure {
-    let text = format!("[the run {how} at {}]\n", time(world));
-    if let Some(visit) = &mut world.visit {
-        visit.is_after_the_end = true;
-        visit.say(&text);
+// RENAME stay -> serve_after_run
+/// Keeps the machines running for the user of `reenact enter` after the run has ended. `outcome` describes that end,
+/// for example as `has passed`.
+///
+/// The process exits when the user is done, so this returns only if the simulation cannot continue.
+pub fn stay(world: &mut World<'_>, outcome: &str) -> Failure {
+    let message = format!("[the run {outcome} at {}]\n", format_time(world));
+    if let Some(session) = &mut world.enter_session {
+        session.has_run_ended = true;
+        session.send(&message);
     }
     loop {
         if let Err(Stop::Failed(failure)) = world.go_on(u64::MAX, &|_| false) {

@@ -1,7 +1,8 @@
-//! The trait through which a workload takes part in a run.
+//! The [`Workload`] trait, through which a workload takes part in a run.
 //!
-//! The script and the loop of time call it for each workload of the system file, and know none of them. A workload
-//! keeps its state in the world, because the loop passes events to that state while the workload's own stage waits.
+//! The script and the event loop call it for each workload in the system file, without knowing any specific one. A
+//! workload stores its state in the world, because the event loop must deliver output and exits to that state while the
+//! workload itself is waiting in `run_stage`.
 
 use std::{any::Any, process::ExitStatus};
 
@@ -25,178 +26,211 @@ use crate::{
     spec::{Installed, SystemFile, declared::Declared, operator::Admin},
 };
 
-/// A source of operations, with the checks of their results. Only `play` is required.
+/// A source of operations on the system under test, together with the checks of their results. Only `run_stage` is
+/// required.
 pub trait Workload: Declared {
-    /// Adds the state of this workload. The machines do not exist yet, so the files of the host are still visible.
+    /// Registers this workload's state. It is called before the simulated machines exist, so the host's files are still
+    /// visible.
     fn prepare(&self, _plan: &Plan<Installed>, _states: &mut States) -> Result<(), Stop> {
         Ok(())
     }
 
-    /// Changes the settings of the machines, before any of them exists.
+    // RENAME tune -> configure_cluster
+    /// Adjusts the simulator's settings for this workload, before any machine is added to the cluster.
     fn tune(&self, _system: &SystemFile, _cluster: &mut Cluster) {}
 
-    /// Does this workload's part in a stage of the run. It may let time pass.
+    // RENAME play -> run_stage
+    /// Does this workload's share of one stage of the run. It may advance simulated time.
     fn play(&self, world: &mut World<'_>, stage: Stage) -> Result<(), Stop>;
 
-    /// Carries out the step at a position, if it belongs to this workload. Returns whether it does.
+    // RENAME carry_out -> execute_step
+    /// Executes the plan step at `position` if it belongs to this workload. Returns whether it did.
     fn carry_out(&self, _world: &mut World<'_>, _position: usize) -> Result<bool, Stop> {
         Ok(false)
     }
 
-    /// Says what the programs of this workload do at present.
+    /// Describes what this workload's programs are currently doing, for the script and the other workloads.
     fn status(&self, _world: &World<'_>) -> Status {
         Status { changes_data: self.has_clients(), has_checks: true, ..Status::default() }
     }
 
-    /// Takes a line of one of this workload's programs. Returns false if the line belongs to the log.
+    // RENAME printed -> on_output_line
+    /// Handles a line that one of this workload's programs printed. Returns true if it consumed the line. Otherwise,
+    /// the line goes to the machine's log.
     fn printed(&self, _world: &mut World<'_>, _line: &Printed<'_>) -> Result<bool, Stop> {
         Ok(false)
     }
 
-    /// Handles the exit of one of this workload's programs.
+    // RENAME ended -> on_exit
+    /// Handles the exit of one of this workload's programs. It is not called for a client that the run killed.
     fn ended(&self, _world: &mut World<'_>, _program: ProgramId, _status: ExitStatus) -> Result<(), Stop> {
         Ok(())
     }
 
-    /// Carries out a `Task::Workload` that this workload has scheduled.
+    /// Called by the event loop when a `Task::Workload` that this workload scheduled becomes due.
     fn wake(&self, _world: &mut World<'_>) -> Result<(), Stop> {
         Ok(())
     }
 
+    // RENAME dismiss -> kill_client
     /// Kills one of this workload's clients.
     fn dismiss(&self, world: &mut World<'_>, client: ClientId) {
         world.clients.dismiss(&mut world.core, client);
     }
 
-    /// Takes note of something that has happened elsewhere in the run.
-    fn note(&self, _world: &mut World<'_>, _happening: Happening<'_>) {}
+    // RENAME note -> on_notification
+    /// Reacts to something that happened elsewhere in the run, such as a fault or a wiped disk.
+    fn note(&self, _world: &mut World<'_>, _notification: Happening<'_>) {}
 
-    /// The ways to read this workload's data, if it has any besides its final reads.
+    /// Returns the interface for reading this workload's data before the final reads, if the workload supports that.
     fn data(&self) -> Option<&dyn Data> {
         None
     }
 
-    /// Adds the evidence for this workload's obligations, and returns its further rows. `is_whole` says whether the run
-    /// got through all phases.
-    fn evidence(&self, _world: &mut World<'_>, _is_whole: bool) -> Vec<(Row, u64)> {
+    /// At the end of a run, records which of this workload's obligations were met, and returns any additional rows for
+    /// the summary. `is_complete` says whether the run got through all phases.
+    fn evidence(&self, _world: &mut World<'_>, _is_complete: bool) -> Vec<(Row, u64)> {
         Vec::new()
     }
 
-    /// The files of the host that this workload has used, and that the machines have not noted.
+    /// Lists the host files that this workload used, but that the cluster does not track, such as a test's project.
     fn used_files(&self, _world: &mut World<'_>) -> Vec<String> {
         Vec::new()
     }
 
-    /// Returns the program for a line of `enter` and its user, if this workload has its own surroundings there.
+    // RENAME shell -> enter_command
+    /// Returns the program and the user ID with which `reenact enter` should run the command `line` on a machine.
+    /// Returns `None` unless this workload has its own environment there.
     fn shell(&self, _world: &World<'_>, _host: usize, _line: &str) -> Option<(Program, u32)> {
         None
     }
 }
 
-/// The stages of a run, in their order. In each one, the workloads take their turns in the order of their list.
+/// The points in a run at which the script calls [`Workload::run_stage`], in the order in which they occur. In each
+/// stage, the workloads take turns in the order of the `KINDS` list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
-    /// The only stage of a file without servers.
+    // RENAME Alone -> StandaloneTest
+    /// Run the user's test. This is the only stage if the system file has no servers.
     Alone,
-    /// The servers have started, and no client has.
+    /// The servers have started, but no client has.
     SetUp,
-    /// Start the clients, and return when each of their functions has succeeded.
+    /// Start the clients, and return once each of their operations has succeeded without faults.
     Trial,
-    /// The roles and the invariants work. The first fault comes next.
+    /// The commands of all roles and invariants have been shown to work. The fault phase begins next.
     BeforeFaults,
-    /// Let the clients work, and return at once. The faults begin.
+    /// The fault phase has begun. Set the clients to work, and return immediately.
     Work,
-    /// End the clients that cannot stand still, or that must not see a failover. This may come many times.
+    /// Stop the clients that cannot be paused safely, or that must not observe a failover. This stage can occur many
+    /// times.
     Interrupt,
-    /// Start those clients again.
+    /// Restart the clients that [`Stage::Interrupt`] stopped.
     Resume,
-    /// All faults have ended. The servers may not be ready yet.
+    /// All faults have ended, but the servers may not be ready yet.
     Healed,
-    /// The servers are ready. Wait for the clients that end their work by themselves.
+    /// The servers are ready again. Wait for the clients that finish their work by themselves.
     Ready,
-    /// Read the data without changing it. This comes again after a late command of the operator.
+    // RENAME Look -> InspectData
+    /// After the recovery, read the data without changing it. This stage repeats if a failed admin command is retried.
     Look,
-    /// Write once more, and make the final reads.
+    /// Write once more, and perform the final reads.
     FinalReads,
-    /// Let the remaining clients end.
+    /// Shut down the remaining clients.
     Finish,
-    /// No client works, and the invariants hold. Run the checks that need that.
+    /// No client is working, and the invariants have had their final query. Run the checks that need an idle system.
     AtRest,
-    /// Demand a success of each function that the final reads have not needed. These calls come after all other checks
-    /// and are not part of the history, so a plan that fails before them keeps its trace.
+    /// Require one success of each client function that the final reads did not use, such as `cas`. These calls follow
+    /// the other checks and are not part of the history, so they do not affect the trace of a plan that fails earlier.
     LastCalls,
-    /// The last start of each server has had the time to fail.
+    // RENAME LastLook -> AfterLastStart
+    /// Each server has stayed up long enough since its last start. This is the last chance to check the data.
     LastLook,
-    /// End the run if this workload has tested too little, and note what it could not check.
+    // RENAME Proof -> Sufficiency
+    /// Stop the run without a pass if this workload tested too little, and record what it could not check.
     Proof,
 }
 
-/// The present activity of a workload's programs.
+/// A summary of what one workload's programs are doing. It lets the script and the other workloads adapt to that
+/// workload without knowing it.
 #[derive(Clone, Copy, Default)]
 pub struct Status {
-    /// Whether they change the data at times of their own choice.
+    /// Whether the programs change the data on their own schedule, rather than only in plan steps.
     pub changes_data: bool,
-    /// Whether they may change the data in the stage `AtRest`.
+    /// Whether the programs may change the data during [`Stage::AtRest`].
     pub changes_data_at_rest: bool,
-    /// Whether anything checks their results.
+    /// Whether anything checks the programs' results.
     pub has_checks: bool,
-    /// Whether their operations are in a history, for a checker.
+    /// Whether the programs' operations are recorded in a history that a checker verifies.
     pub has_history: bool,
-    /// Whether they work for the time that they were told at their start, so that the run cannot make it longer.
+    /// Whether the programs work for a duration that is fixed when they start, instead of taking their operations from
+    /// the run. The run then cannot extend their work.
     pub ignores_orders: bool,
-    /// Their name in messages, if they go on while the machines of the clients stand still.
+    // RENAME unpausable -> unpausable_programs
+    /// Set if the programs keep running while the client machines are paused. The text describes them in messages.
     pub unpausable: Option<&'static str>,
-    /// Whether the clients of all workloads must stand still.
+    // RENAME holds_clients -> needs_paused_clients
+    /// Whether this workload currently needs the clients of all workloads to be paused.
     pub holds_clients: bool,
-    /// The number of their operations that have succeeded outside of any history.
+    /// The number of this workload's successful operations that are not part of any history.
     pub unrecorded_operations: u64,
 }
 
-/// A line that a program has printed.
+// RENAME Printed -> OutputLine
+/// One complete line that a workload's program wrote to standard output or standard error.
 pub struct Printed<'l> {
     pub program: ProgramId,
+    /// The text, without its line ending.
     pub line: &'l str,
+    /// The simulated time at which the program printed the line.
     pub at_ns: u64,
-    /// Whether no fault lasts, no procedure runs, and all servers serve. It is known only for clients.
+    /// Whether no fault is active, no procedure is running, and every server is serving. It is computed only for
+    /// clients, and is false for other programs.
     pub is_calm: bool,
 }
 
-/// Something that may concern a workload.
+// RENAME Happening -> Notification
+/// An occurrence in the run that the world broadcasts to all workloads.
 #[derive(Clone, Copy)]
 pub enum Happening<'h> {
-    /// The first step of the plan begins.
+    /// The plan's first step is beginning.
     FirstStep,
-    /// A fault has taken effect.
+    /// A fault took effect.
     Fault,
-    /// An admin table begins.
+    /// This admin command or procedure is beginning.
     Admin(&'h Admin),
-    /// This node has an empty disk.
+    /// This node's disk was wiped.
     EmptyDisk(usize),
-    /// A procedure may lose writes. `has_copy` says whether a survivor or a backup has some.
+    /// A procedure is about to lose writes, and is allowed to. `has_copy` says whether a surviving replica or a backup
+    /// still holds data.
     Loss { has_copy: bool },
-    /// A program has made a system call that its machine does not have.
+    /// A program made a system call that the simulator does not implement.
     MissingCall { host: usize, call: &'h str },
 }
 
-/// The states of the workloads of a run, each under its type.
+// RENAME States -> WorkloadStates
+/// The mutable states of a run's workloads. Each workload finds its own state by type.
 #[derive(Default)]
 pub struct States(Vec<Box<dyn Any>>);
 
 impl States {
+    /// Stores a state. Its type must be unique, because a lookup finds only the first state of each type.
     pub fn add<T: Any>(&mut self, state: T) {
         self.0.push(Box::new(state));
     }
 
+    /// Returns the state of type `T`, if one was added.
     pub fn find<T: Any>(&self) -> Option<&T> {
         self.0.iter().find_map(|state| state.downcast_ref())
     }
 
+    /// Returns the state of type `T` for modification, if one was added.
     pub fn find_mut<T: Any>(&mut self) -> Option<&mut T> {
         self.0.iter_mut().find_map(|state| state.downcast_mut())
     }
 }
 
-/// The parts of a run that the state of a workload borrows.
+// RENAME Around -> WorkloadContext
+/// The parts of the world that a workload can use while it also borrows its own state mutably.
 pub struct Around<'w, 'a> {
     pub core: &'w mut Core<'a>,
     pub programs: &'w mut Programs,
@@ -205,83 +239,98 @@ pub struct Around<'w, 'a> {
     pub servers: &'w Servers,
 }
 
-const PREPARED: &str = "the workload has added its state";
+/// The `expect` message for a lookup of a workload state that must already be registered.
+const EXPECT_STATE_ADDED: &str = "the workload has added its state";
 
 impl<'a> World<'a> {
+    /// The workloads of the system file. The iterator does not borrow the world, so each one can be called with it.
     pub fn workloads(&self) -> impl Iterator<Item = &'a dyn Workload> + use<'a> {
         self.core.system.workloads.iter().map(|workload| &**workload)
     }
 
-    /// The workload with this name.
+    /// Returns the workload with this name. Panics if the system file has none.
     pub fn workload(&self, name: &str) -> &'a dyn Workload {
         self.workloads().find(|workload| workload.name() == name).expect("only a workload of the run has programs")
     }
 
-    /// Lets each workload do its part in a stage.
+    // RENAME play -> run_stage
+    /// Runs one stage for each workload in turn.
     pub fn play(&mut self, stage: Stage) -> Result<(), Stop> {
-        self.workloads().try_for_each(|workload| workload.play(self, stage))
+        for workload in self.workloads() {
+            workload.play(self, stage)?;
+        }
+        Ok(())
     }
 
-    /// Tells each workload what has happened.
-    pub fn tell(&mut self, happening: Happening<'_>) {
-        self.workloads().for_each(|workload| workload.note(self, happening));
+    /// Sends a notification, for example about a fault, to every workload.
+    pub fn notify_workloads(&mut self, notification: Happening<'_>) {
+        for workload in self.workloads() {
+            workload.note(self, notification);
+        }
     }
 
-    /// The status of each workload.
+    /// The current status of each workload.
     pub fn statuses(&self) -> impl Iterator<Item = Status> {
         self.workloads().map(|workload| workload.status(self))
     }
 
-    /// Whether the run decides when the clients work.
-    pub fn takes_orders(&self) -> bool {
+    /// Whether all clients take their operations from the run, rather than working for a fixed duration. Only then can
+    /// the run shorten, extend or pause their work freely.
+    pub fn clients_take_orders(&self) -> bool {
         !self.statuses().any(|status| status.ignores_orders)
     }
 
-    /// Whether clients other than the operator change the data in this run.
+    /// Whether this run has clients that change the data on their own schedule, rather than only in plan steps.
     pub fn has_clients(&self) -> bool {
         self.statuses().any(|status| status.changes_data)
     }
 
-    /// Whether a workload needs all clients to stand still.
+    // RENAME must_hold_clients -> must_pause_clients
+    /// Whether any workload currently needs all clients to be paused.
     pub fn must_hold_clients(&self) -> bool {
         self.statuses().any(|status| status.holds_clients)
     }
 
-    /// The number of operations that have succeeded outside of any history.
+    /// The number of successful operations, over all workloads, that are not part of any history.
     pub fn unrecorded_operations(&self) -> u64 {
         self.statuses().map(|status| status.unrecorded_operations).sum()
     }
 
-    /// The workloads whose data the run can read.
-    pub fn data(&self) -> impl Iterator<Item = &'a dyn Data> + use<'a> {
+    /// The data access of each workload whose data can be read before the final reads.
+    pub fn readable_data(&self) -> impl Iterator<Item = &'a dyn Data> + use<'a> {
         self.workloads().filter_map(Workload::data)
     }
 
-    /// Adds the state of a workload that has none before the servers have started.
+    /// Registers a workload state that cannot be created in [`Workload::prepare`], because it needs running servers.
     pub fn add_state<T: Any>(&mut self, state: T) {
         self.states.add(state);
     }
 
-    /// The state of a workload, if it takes part in this run.
+    /// Returns the workload state of type `T`, or `None` if that workload is not active in this run.
     pub fn find_state<T: Any>(&self) -> Option<&T> {
         self.states.find()
     }
 
+    /// Returns the workload state of type `T`. Panics if it was not registered.
     pub fn state<T: Any>(&self) -> &T {
-        self.states.find().expect(PREPARED)
+        self.states.find().expect(EXPECT_STATE_ADDED)
     }
 
+    /// Returns the workload state of type `T` for modification. Panics if it was not registered.
     pub fn state_mut<T: Any>(&mut self) -> &mut T {
-        self.states.find_mut().expect(PREPARED)
+        self.states.find_mut().expect(EXPECT_STATE_ADDED)
     }
 
-    /// Returns the state of a workload, and the parts that it borrows.
+    // RENAME lend -> state_with_context
+    /// Borrows the workload state of type `T` together with the parts of the world that its methods need. Panics if the
+    /// state was not registered.
     pub fn lend<T: Any>(&mut self) -> (&mut T, Around<'_, 'a>) {
         let Self { core, programs, clients, assertions, servers, states, .. } = self;
-        (states.find_mut().expect(PREPARED), Around { core, programs, clients, assertions, servers })
+        (states.find_mut().expect(EXPECT_STATE_ADDED), Around { core, programs, clients, assertions, servers })
     }
 
-    /// The parts that the state of a workload borrows.
+    // RENAME around -> workload_context
+    /// Borrows the parts of the world that workloads use directly, without any workload's state.
     pub fn around(&mut self) -> Around<'_, 'a> {
         let Self { core, programs, clients, assertions, servers, .. } = self;
         Around { core, programs, clients, assertions, servers }

@@ -1,0 +1,180 @@
+//! The fault phase, in which the clients work while the plan's steps take effect.
+//!
+//! The event loop injects the faults. This module plays the operator: it executes the steps that take time, such as
+//! `admin` and `check`, which the event loop puts into a queue.
+
+use harness::{event::Text, plan::Nanos};
+
+use super::{
+    early_end::{has_only_planned_operations, skip_idle_time, steps_outlast_clients},
+    procedures,
+    waiting_steps::{self, AdminCallbacks},
+};
+use crate::{
+    facts::Fact,
+    run::{
+        core::{Core, NoEffect, Phase, Stop},
+        parts::{disks::Disks, operator::Errand, pairs::Activity},
+        world::{
+            World,
+            steps::begin_step,
+            targets::target,
+            workload::{Happening, Stage},
+        },
+    },
+    spec::{
+        knobs,
+        operator::{Admin, Command, Do},
+        steps::{Action, Target},
+    },
+};
+
+/// The time by which the fault phase may exceed the system file's `time`, if all operations come from plan steps. It
+/// lets the run apply all of them.
+const PLANNED_OPERATIONS_OVERTIME: Nanos = Nanos::secs(3600);
+
+/// Begins the fault phase: decides its maximum duration, schedules the plan's steps, and sets the clients to work. If
+/// `halt_at` is set, the run freezes that far into the phase, so that a debugger can attach.
+pub fn begin(world: &mut World<'_>, halt_at: Option<Nanos>) -> Result<(), Stop> {
+    if has_only_planned_operations(world) {
+        world.extend_fault_phase(PLANNED_OPERATIONS_OVERTIME);
+    } else if world.clients_take_orders() || world.core().observer.is_some() || steps_outlast_clients(world) {
+        let overtime = world.plan().knobs.get(knobs::OVERTIME);
+        world.extend_fault_phase(overtime);
+    }
+    world.begin_fault_phase(halt_at);
+    world.play(Stage::Work)
+}
+
+/// Runs the simulation until the fault phase is over and all admin commands have exited. Meanwhile, it executes the
+/// steps in the operator's queue one at a time.
+pub fn run_to_end(world: &mut World<'_>, disks: &Disks) -> Result<(), Stop> {
+    while world.phase() == Phase::Work {
+        match world.operator_mut().next() {
+            Some(position) => execute_queued_step(world, disks, position)?,
+            None => {
+                let until_ns = skip_idle_time(world);
+                world.go_on(until_ns, &|world| world.phase() != Phase::Work || world.operator().has_queue())?;
+            }
+        }
+    }
+    wait_for_admin_commands(world)
+}
+
+/// Waits until all admin commands that run in the background have exited or timed out.
+fn wait_for_admin_commands(world: &mut World<'_>) -> Result<(), Stop> {
+    world.go_on(u64::MAX, &|world| !world.operator().has_commands())
+}
+
+/// Executes a plan step from the operator's queue: `admin`, `check`, `work`, `idle`, or a step that a workload owns.
+fn execute_queued_step(world: &mut World<'_>, disks: &Disks, position: usize) -> Result<(), Stop> {
+    for workload in world.workloads() {
+        if workload.carry_out(world, position)? {
+            return Ok(());
+        }
+    }
+    if let Action::Admin { name, node } = &world.plan().steps[position].action {
+        return execute_admin_step(world, disks, position, name, node.as_ref());
+    }
+
+    let callbacks = AdminCallbacks {
+        execute_step: &|world, position| execute_queued_step(world, disks, position),
+        retry_failed: &|world| retry_failed_commands(world, disks).map(drop),
+    };
+    waiting_steps::execute(world, position, &callbacks)
+}
+
+/// Executes the `admin` step at `position`, which runs the admin table `table_name`. A single command starts in the
+/// background, while a procedure runs to its end before this returns.
+///
+/// The target is `step_target` if the step names one, or else the table's own `node`, or else the first data node.
+fn execute_admin_step(
+    world: &mut World<'_>,
+    disks: &Disks,
+    position: usize,
+    table_name: &str,
+    step_target: Option<&Target>,
+) -> Result<(), Stop> {
+    let tables = &world.system().operator.admins;
+    let table_index = tables.iter().position(|table| table.name == table_name).expect("the parser knows the name");
+    let table = &tables[table_index];
+    // A procedure does not overlap with other admin commands.
+    if !table.is_command {
+        wait_for_admin_commands(world)?;
+        world.hold_clients(false);
+    }
+
+    let resolved_node = match step_target.map(Target::as_str).or(table.node.as_deref()) {
+        Some(name) => target(world, position, name)?,
+        None => Ok(default_target(world)),
+    };
+    let resolved_node = resolved_node.and_then(|node| check_preconditions(world.core(), table, node).map(|()| node));
+    if world.phase() != Phase::Work {
+        return Ok(());
+    }
+
+    // The step ends right away, so later steps are timed from the start of the command or procedure.
+    begin_step(world, position);
+    world.end_step(position, resolved_node.clone().map(Some));
+    let Ok(node) = resolved_node else { return Ok(()) };
+    world.fact(node, Fact::AdminBegan { name: Text::from(table_name) });
+    world.note_activity(Activity::Admin(table_index));
+
+    let invocation = Errand { admin: table_index, node, is_chosen: step_target.is_none() };
+    match &table.moves[0].action {
+        Do::Run(command) if table.is_command => start_background_command(world, table, command, invocation),
+        _ => procedures::execute(world, disks, invocation),
+    }
+}
+
+/// The node that an admin table works on if neither it nor the plan step names one: the first member that stores data,
+/// or else the first member.
+fn default_target(world: &World<'_>) -> usize {
+    let machines = world.machines();
+    machines.holders().into_iter().chain(machines.members()).next().unwrap_or(0)
+}
+
+/// Starts the single command of an admin table, and leaves it to the operator to collect the result.
+fn start_background_command(
+    world: &mut World<'_>,
+    table: &Admin,
+    command: &Command,
+    invocation: Errand,
+) -> Result<(), Stop> {
+    let deadline_ns = world.after(table.timeout);
+    // Pause the clients, because their next write could mask the state that the command leaves behind.
+    let client_pause = world.plan().knobs.get(knobs::QUIET);
+    if client_pause > Nanos::ZERO {
+        world.pause_clients_for(client_pause);
+    }
+
+    world.notify_workloads(Happening::Admin(table));
+    let program = world.start_command(command, invocation.node)?;
+    world.operator_mut().watch(invocation, program, deadline_ns);
+    Ok(())
+}
+
+/// Checks that an admin table can run on `node`: the node must be a member or a spare, and the system must have as many
+/// members as the table requires.
+fn check_preconditions(core: &Core<'_>, table: &Admin, node: usize) -> Result<(), NoEffect> {
+    if core.machines.is_absent(node) && !core.system.nodes[node].is_spare {
+        return Err(NoEffect::MachineLost { machine: core.name(node) });
+    }
+    if (core.machines.members().len() as u64) < table.machines {
+        return Err(NoEffect::TooFewMembers { admin: table.name.clone(), needed: table.machines });
+    }
+    Ok(())
+}
+
+/// Retries each admin command that failed in the background, until it succeeds or the run fails. It skips a command
+/// whose node was lost, or for which too few members remain. Returns whether any command had failed.
+pub fn retry_failed_commands(world: &mut World<'_>, disks: &Disks) -> Result<bool, Stop> {
+    let failed = world.operator_mut().take_failed();
+    for &invocation in &failed {
+        let table = &world.system().operator.admins[invocation.admin];
+        if check_preconditions(world.core(), table, invocation.node).is_ok() {
+            procedures::execute(world, disks, invocation)?;
+        }
+    }
+    Ok(!failed.is_empty())
+}

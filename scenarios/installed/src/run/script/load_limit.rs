@@ -1,0 +1,82 @@
+//! Limits the clients' operations while a `work` step is only waiting for other steps.
+//!
+//! Operations account for most of a run's CPU time. A short round of a plan needs a few of them around its fault, but
+//! none while it waits for a restart, or for an event that never occurs.
+
+use harness::plan::When;
+
+use crate::{
+    run::{core::Core, world::World},
+    spec::{knobs, steps::Kind},
+};
+
+/// Pauses the clients during one `work` step once they have begun as many operations as the plan's `load` knob allows.
+pub struct LoadLimiter {
+    /// The clients' total number of operations when the current allowance started.
+    operations_at_reset: u64,
+    /// The number of faults that had taken effect at the last update.
+    seen_faults: u64,
+    has_paused_clients: bool,
+}
+
+impl LoadLimiter {
+    pub fn new(world: &World<'_>) -> Self {
+        Self {
+            operations_at_reset: world.clients().begun(),
+            seen_faults: world.faults().count(),
+            has_paused_clients: false,
+        }
+    }
+
+    /// Pauses the clients if they have used up their allowance of operations, and resumes them otherwise.
+    ///
+    /// The allowance starts over when a `hold` step suspends a thread. There is no limit while a node is isolated, or
+    /// while a step waits for an event that client operations must cause.
+    pub fn update(&mut self, world: &mut World<'_>) {
+        let allowance = world.plan().knobs.get(knobs::LOAD);
+        if allowance == 0 || !world.clients_take_orders() {
+            return;
+        }
+
+        let now_ns = world.now_ns();
+        let has_new_fault = world.faults().count() != self.seen_faults;
+        self.seen_faults = world.faults().count();
+        let is_new_hold = has_new_fault && is_fault_active(world, Kind::Hold);
+        // An isolation is only useful if the isolated node misses writes.
+        if is_new_hold || is_fault_active(world, Kind::Isolate) || awaits_workload_event(world.core(), now_ns) {
+            self.operations_at_reset = world.clients().begun();
+        }
+
+        if world.clients().begun() >= self.operations_at_reset + allowance {
+            self.has_paused_clients = true;
+            world.hold_clients(true);
+        } else {
+            self.resume_clients(world);
+        }
+    }
+
+    /// Resumes the clients, if this limiter paused them.
+    pub fn resume_clients(&mut self, world: &mut World<'_>) {
+        if self.has_paused_clients {
+            self.has_paused_clients = false;
+            world.hold_clients(false);
+        }
+    }
+}
+
+/// Whether a fault that a step of this kind injected is still in effect.
+fn is_fault_active(world: &World<'_>, kind: Kind) -> bool {
+    world.faults().lasting_steps().any(|position| world.plan().steps[position].action.sort() == kind)
+}
+
+/// Whether a plan step is waiting for an event that ordinary client operations must cause, because the step does not
+/// follow a fault or an admin command.
+fn awaits_workload_event(core: &Core<'_>, now_ns: u64) -> bool {
+    let steps = &core.plan.steps;
+    (0..steps.len()).any(|position| {
+        matches!(steps[position].when, When::On(_))
+            && core.earlier(position).is_none_or(|earlier| steps[earlier].action.sort().is_passive())
+            && core.recorder.step_waits_until(position).is_some_and(|until_ns| now_ns <= until_ns)
+            && !core.has_had_effect(position)
+    })
+}

@@ -1,0 +1,62 @@
+//! Inspects the remaining steps of a procedure, to recognise a failover when it begins.
+//!
+//! A runbook may stop the primary first, and discard its disk only in a later `lose` or `wipe` step. The system can
+//! fail over and lose writes as soon as the server stops, so the script must know at that point that a loss follows.
+
+use super::{Procedure, resolve_nodes};
+use crate::{
+    run::world::World,
+    spec::operator::{Do, Move},
+};
+
+/// The next procedure step that removes a node's data or starts a server. It decides whether stopping a server is the
+/// beginning of a failover.
+#[derive(Clone)]
+pub enum NextChange {
+    /// A `lose` or `wipe` step destroys the disks of `nodes`. `may_lose` is its `may-lose` key.
+    Loss { nodes: Vec<usize>, may_lose: Option<bool> },
+    /// A `start` step, or a loss whose node is not known in advance because it names a role.
+    StartOrUnknownLoss,
+}
+
+/// Checks whether stopping the servers of `stopped` begins a failover: the procedure next destroys the disk of one of
+/// them, without starting a server first, and may lose writes by that. If so, returns the replicas that will remain.
+pub fn failover_survivors(world: &World<'_>, procedure: &Procedure<'_>, stopped: &[usize]) -> Option<Vec<usize>> {
+    let Some(NextChange::Loss { nodes: lost, may_lose }) = next_change(world, procedure) else { return None };
+    if !lost.iter().any(|node| stopped.contains(node)) {
+        return None;
+    }
+    procedure.losses.survivors_if_lossy(world.machines(), &lost, may_lose)
+}
+
+/// Finds the first `lose`, `wipe` or `start` step after the current step, in this table or in those that called it.
+pub fn next_change(world: &World<'_>, procedure: &Procedure<'_>) -> Option<NextChange> {
+    let remaining_steps = &procedure.table.moves[procedure.step_number as usize..];
+    first_change_in_steps(world, remaining_steps, procedure.target, &procedure.peers)
+        .or_else(|| procedure.next_change_in_callers.clone())
+}
+
+/// Finds the first `lose`, `wipe` or `start` step that would run if an admin table were executed for each of `targets`
+/// in turn.
+pub fn first_change_in_table(world: &World<'_>, table_index: usize, targets: &[usize]) -> Option<NextChange> {
+    let steps = &world.system().operator.admins[table_index].moves;
+    targets.iter().find_map(|&target| first_change_in_steps(world, steps, target, &world.machines().others(target)))
+}
+
+/// Finds the first `lose`, `wipe` or `start` among `steps`, including the tables that they call. `target` and `peers`
+/// are the nodes that `same` and `others` refer to in those steps.
+fn first_change_in_steps(world: &World<'_>, steps: &[Move], target: usize, peers: &[usize]) -> Option<NextChange> {
+    steps.iter().find_map(|step| {
+        let nodes = resolve_nodes(world, &step.node, target, peers);
+        match (&step.action, nodes) {
+            (Do::Lose { may_lose } | Do::Wipe { may_lose }, Some(nodes)) => {
+                Some(NextChange::Loss { nodes, may_lose: *may_lose })
+            }
+            (Do::Lose { .. } | Do::Wipe { .. } | Do::Start(_), _) => Some(NextChange::StartOrUnknownLoss),
+            (Do::Admin(table_index), Some(nodes)) => first_change_in_table(world, *table_index, &nodes),
+            // A role cannot be resolved in advance, so assume the current target.
+            (Do::Admin(table_index), None) => first_change_in_table(world, *table_index, &[target]),
+            _ => None,
+        }
+    })
+}

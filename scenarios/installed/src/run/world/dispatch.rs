@@ -1,0 +1,256 @@
+//! Forwards what happens in the cluster (output, exits, file operations and messages) to the parts and the workloads.
+//!
+//! Each time the cluster reports a system call, it has to switch to the harness thread. That is expensive, so the event
+//! loop subscribes only to the kinds of calls that it currently needs.
+
+use std::process::ExitStatus;
+
+use harness::{
+    event::{NodeId, SimulatorEvent, Text},
+    recorder::Stamp,
+};
+use machine::{
+    cluster::{Event, FileChange, Happened, ProgramId, Watched},
+    wire::Carried,
+};
+
+use super::{
+    World,
+    workload::{Happening, Printed},
+};
+use crate::{
+    facts::{FILE_WRITTEN, Fact, MESSAGE_RECEIVED, MESSAGE_SENT},
+    run::{
+        core::{Core, Phase, Stop},
+        parts::{
+            invariants,
+            programs::{ClientId, Owner},
+        },
+    },
+};
+
+/// The names of the events for file operations other than writes. The cluster reports either all of them or none.
+const FILE_OPERATION_FACTS: [&str; 6] =
+    ["file-created", "file-synced", "dir-synced", "file-truncated", "file-renamed", "file-removed"];
+
+/// The index by which `Programs` identifies a program's standard output.
+const STDOUT: usize = 0;
+
+/// The index by which `Programs` identifies a program's standard error.
+const STDERR: usize = 1;
+
+/// Tells the cluster which kinds of system calls to report immediately: those that a plan step is waiting for. A
+/// recording run also receives all output, and all file operations except writes.
+pub fn subscribe(core: &mut Core<'_>) {
+    let now_ns = core.cluster.now_ns();
+    let mut watched = Watched::default();
+    if core.phase() == Phase::Work {
+        core.recorder.for_each_awaited_fact(now_ns, |fact| match fact {
+            "log" => watched.output = true,
+            FILE_WRITTEN => watched.writes = true,
+            MESSAGE_SENT | MESSAGE_RECEIVED => watched.messages = true,
+            _ => watched.files |= FILE_OPERATION_FACTS.contains(&fact),
+        });
+    }
+    if core.observer.is_some() && core.phase() >= Phase::Work {
+        watched.files = true;
+        watched.output = true;
+    }
+    core.cluster.watch(watched, core.system.nodes.len());
+}
+
+/// Forwards everything that happened in the cluster since the last call to the parts and the workloads. The event loop
+/// calls this each time the programs have run.
+pub fn dispatch_all(world: &mut World<'_>) -> Result<(), Stop> {
+    // Update the parts that poll counters and ports.
+    let operations_begun = world.clients.begun();
+    world.faults.throttle(&mut world.core, operations_begun);
+    world.pairs.follow_clients(&world.core, &world.faults, &world.servers, operations_begun);
+    world.traffic.follow(&mut world.core);
+    world.servers.watch_ports(&mut world.core);
+
+    // Record what the programs did.
+    record_traffic_for_report(world);
+    world.calls.take(&mut world.core, &world.programs);
+    record_file_operations(&mut world.core);
+    record_watched_messages(&mut world.core);
+    dispatch_program_events(world)?;
+    world.function_entries.take(&mut world.core);
+    world.logs.follow_files(&mut world.core, false)?;
+
+    // React to servers that crashed, exited or became ready.
+    let (servers, mut context) = world.servers_with_context();
+    servers.watch_reports(&mut context);
+    servers.watch_background(&mut context)?;
+    world.faults.end_holds_of_ended(&mut world.core, |node| world.servers.runs(node));
+    for node in world.core.machines.nodes() {
+        if world.servers.notice_start(&mut world.core, node) {
+            let include_slow = !invariants::are_rare(&world.core);
+            world.query_invariants(node, include_slow)?;
+        }
+    }
+
+    // Collect the results of the admin commands and invariants that run in the background.
+    world.operator.follow(&mut world.core, &mut world.programs)?;
+    let (queries, mut context) = world.queries_with_context();
+    queries.follow(&mut context)
+}
+
+/// Passes all messages between different machines to the recorder, for the failure report. Does nothing in other runs,
+/// because the network keeps no log there.
+fn record_traffic_for_report(world: &mut World<'_>) {
+    let World { core, reported_messages, .. } = world;
+    let Some(messages) = core.cluster.wire.log.as_mut().map(std::mem::take) else { return };
+    let step = core.cluster.trace().0.count;
+    for Carried { from, to, sent_ns, ended_ns, fate, bytes, text } in messages {
+        if from == to {
+            continue;
+        }
+        *reported_messages += 1;
+        let describe = move || match &text {
+            Some(text) => format!("{bytes} bytes: {}", text.escape_debug()),
+            None => format!("{bytes} bytes"),
+        };
+        let times = (Stamp { step, time_ns: sent_ns }, Stamp { step, time_ns: ended_ns });
+        core.recorder.message(*reported_messages, (from as NodeId, to as NodeId), times, fate, Box::new(describe));
+    }
+}
+
+/// Records an event for each file operation that the cluster reported for a node. Other machines are ignored.
+fn record_file_operations(core: &mut Core<'_>) {
+    for (host, change) in core.cluster.take_file_changes() {
+        let node = host as usize;
+        if node >= core.system.nodes.len() {
+            continue;
+        }
+        let event = match change {
+            FileChange::Created(path) => SimulatorEvent::FileCreated { path: path.into() },
+            FileChange::Synced(path) => {
+                let durable = core.cluster.disk_path(host, &path).metadata().map_or(0, |file| file.len());
+                SimulatorEvent::FileSynced { path: path.into(), durable }
+            }
+            FileChange::DirectorySynced(path) => SimulatorEvent::DirSynced { path: path.into() },
+            FileChange::Truncated(path, len) => SimulatorEvent::FileTruncated { path: path.into(), len },
+            FileChange::Renamed(from, to) => SimulatorEvent::FileRenamed { from: from.into(), to: to.into() },
+            FileChange::Removed(path) => SimulatorEvent::FileRemoved { path: path.into() },
+            FileChange::Written(path) => {
+                core.fact(node, Fact::FileWritten { path: path.into() });
+                continue;
+            }
+            _ => continue,
+        };
+        core.happened(node, event);
+    }
+}
+
+/// Records a `message-sent` or `message-received` event for each message that the cluster reported because a plan step
+/// is waiting for one.
+fn record_watched_messages(core: &mut Core<'_>) {
+    for message in core.cluster.take_messages() {
+        // A program can use an address that belongs to no machine.
+        let Some(peer_name) = core.machines.names().get(message.peer as usize) else { continue };
+        let peer = Text::from(peer_name.as_str());
+        let fact = if message.is_sent { Fact::MessageSent { to: peer } } else { Fact::MessageReceived { from: peer } };
+        core.fact(message.host as usize, fact);
+    }
+}
+
+/// Handles the programs' output, unsupported system calls, SDK lines, fatal signals and exits. Exits come last, so that
+/// their handlers see everything that the program reported before.
+fn dispatch_program_events(world: &mut World<'_>) -> Result<(), Stop> {
+    let mut exits = Vec::new();
+    for Event { at_ns, program, what } in world.core.cluster.take_events() {
+        world.delays.take(&mut world.core, at_ns);
+        match what {
+            Happened::Printed(text) => handle_output(world, program, STDOUT, &text, at_ns)?,
+            Happened::Complained(text) => handle_output(world, program, STDERR, &text, at_ns)?,
+            Happened::Missed(call) => handle_unsupported_call(world, program, &call, at_ns)?,
+            Happened::Ended(status) => exits.push((program, status)),
+        }
+    }
+    world.delays.take(&mut world.core, u64::MAX);
+
+    for note in world.core.cluster.take_notes() {
+        let (_, host) = world.programs.place(note.program);
+        world.handle_sdk_line(host, &note.line)?;
+    }
+    for death in world.core.cluster.take_deaths() {
+        if let (Owner::Server(node), _) = world.programs.place(death.program) {
+            flush_output(world, death.program)?;
+            let (servers, mut context) = world.servers_with_context();
+            servers.died(&mut context, node, &death)?;
+        }
+    }
+    for (program, status) in exits {
+        handle_exit(world, program, status)?;
+    }
+    Ok(())
+}
+
+/// Reports a system call that the simulator does not implement to the workloads, and in the machine's log. Each call is
+/// reported only once per run.
+fn handle_unsupported_call(world: &mut World<'_>, program: ProgramId, call: &str, at_ns: u64) -> Result<(), Stop> {
+    let is_first_use = world.programs.misses(call);
+    if !is_first_use {
+        return Ok(());
+    }
+    let (_, host) = world.programs.place(program);
+    world.notify_workloads(Happening::MissingCall { host, call });
+    let line = format!("(the simulated machine does not know the call `{call}`)");
+    world.logs.line(&mut world.core, host, &line, at_ns)
+}
+
+/// Forwards the exit of a program's main process to its owner: the servers or a workload.
+fn handle_exit(world: &mut World<'_>, program: ProgramId, status: ExitStatus) -> Result<(), Stop> {
+    flush_output(world, program)?;
+    world.programs.ended(program, status);
+
+    let (owner, _) = world.programs.place(program);
+    match owner {
+        Owner::Harness => Ok(()),
+        Owner::Server(node) => {
+            let (servers, mut context) = world.servers_with_context();
+            servers.ended(&mut context, node, program, status)
+        }
+        Owner::Client(client) => {
+            let exited_by_itself = world.clients.ended(client, status);
+            if exited_by_itself { world.workload(client.workload).ended(world, program, status) } else { Ok(()) }
+        }
+        Owner::Workload(workload) => world.workload(workload).ended(world, program, status),
+    }
+}
+
+/// Handles text that a program wrote to [`STDOUT`] or [`STDERR`]. Each complete line goes to the workload that owns the
+/// program. If no workload consumes it, it goes to the machine's log.
+fn handle_output(world: &mut World<'_>, program: ProgramId, stream: usize, text: &str, at_ns: u64) -> Result<(), Stop> {
+    let (owner, host) = world.programs.place(program);
+    let lines = match world.programs.printed(program, stream, text) {
+        Ok(lines) => lines,
+        Err(buffered_bytes) => return world.logs.check_space(&world.core, host, buffered_bytes),
+    };
+
+    let is_calm = matches!(owner, Owner::Client(_)) && world.is_calm();
+    for line in lines.split('\n').map(|line| line.trim_end_matches('\r')) {
+        let is_consumed = match owner {
+            Owner::Client(ClientId { workload, .. }) | Owner::Workload(workload) => {
+                world.workload(workload).printed(world, &Printed { program, line, at_ns, is_calm })?
+            }
+            Owner::Server(_) | Owner::Harness => false,
+        };
+        if !is_consumed {
+            world.logs.line(&mut world.core, host, line, at_ns)?;
+        }
+    }
+    Ok(())
+}
+
+/// Processes any incomplete last line of a program's standard output and standard error, as if a newline had followed.
+pub fn flush_output(world: &mut World<'_>, program: ProgramId) -> Result<(), Stop> {
+    for stream in [STDOUT, STDERR] {
+        if world.programs.is_within_line(program, stream) {
+            let now_ns = world.core.now_ns();
+            handle_output(world, program, stream, "\n", now_ns)?;
+        }
+    }
+    Ok(())
+}
