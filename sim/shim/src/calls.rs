@@ -1,7 +1,22 @@
-//! Answers the system calls of the program. `table` has a row for each call, and the other modules have the handlers.
+//! Handles the program's system calls.
 //!
-//! The machine does not guess what a call without a handler would do: a guess could make a bug that does not exist, and
-//! the real call could change something outside of the run.
+//! `table` maps each call to its handler, and the other modules contain the handlers, grouped by family. A handler is
+//! named after its system call. It takes the [`Task`], followed by the arguments in man page order, and may omit
+//! trailing arguments that only the real kernel needs.
+//!
+//! The shim never guesses what a call without a handler should do. A wrong guess could show a bug that does not exist,
+//! and forwarding the call to the real kernel could change something outside the run.
+//!
+//! The handlers' comments use these terms:
+//!
+//! | term | meaning |
+//! |---|---|
+//! | machine | a simulated computer, which identifiers call `host`; in prose, *the host* is the real computer |
+//! | real | belonging to the host's kernel, as in a real call, a real inode or a real socket |
+//! | the model | the simulated kernel's state, which all processes share; see [`crate::kernel`] |
+//! | the record | the log of file operations and output, from which the harness decides what a power loss keeps |
+//! | the turn | the right to run, held by one thread at a time; a real call that blocked would stop the whole run |
+//! | slot | an index into one of the fixed-size tables of threads, processes, sockets or timers |
 
 use core::fmt;
 
@@ -12,32 +27,34 @@ use crate::{
     spins, stalls,
 };
 
-/// Makes [`CALLS`], [`FAST`], [`LOOKS`] and `dispatch` of the table.
+/// Expands the system call table in `table.rs` into [`CALLS`], the list `TAGS` and the function `dispatch`.
 macro_rules! calls {
     (
-        answered { $($name:ident => $handler:path, $support:expr $(, $mark:ident)*;)* }
+        answered { $($name:ident => $handler:path, $support:expr $(, $tag:ident)*;)* }
         refused { $($($refused:ident)+ => $errno:ident, $reason:literal;)* }
         missing { $($missing:ident)* }
     ) => {
         use super::{Support::*, *};
         use crate::arguments::Handler;
 
-        /// All system calls of Linux, and how far the machine supports them.
+        /// Every Linux system call, and how fully the simulated machine supports it.
         pub static CALLS: &[Call] = &[
             $(Call { number: $name, support: $support },)*
             $($(Call { number: $refused, support: Refused(stringify!($errno), $reason) },)+)*
             $(Call { number: $missing, support: Missing },)*
         ];
 
-        pub(super) const MARKS: &[(usize, Mark)] = &[$($(($name, Mark::$mark),)*)*];
+        /// One pair of call number and tag for each tag in the table.
+        pub(super) const TAGS: &[(usize, Tag)] = &[$($(($name, Tag::$tag),)*)*];
 
+        /// Runs the handler for the task's current system call.
         #[deny(unreachable_patterns)]
         #[allow(non_upper_case_globals)]
         pub(super) fn dispatch(task: &mut Task) -> Result {
             match task.number() {
                 $($name => $handler.answer(task),)*
                 $($($refused)|+ => Err($errno),)*
-                _ => missing(task, ENOSYS),
+                _ => report_missing(task, ENOSYS),
             }
         }
     };
@@ -46,11 +63,11 @@ macro_rules! calls {
 pub mod aio;
 mod attributes;
 mod children;
-mod copies;
 mod descriptors;
+mod directories;
 mod failures;
+mod file_copies;
 mod files;
-mod folders;
 mod futex;
 mod libraries;
 pub mod limits;
@@ -60,10 +77,10 @@ pub mod net;
 mod open_files;
 mod opens;
 mod overlays;
+mod permissions;
 mod polls;
 mod proc;
 mod reads;
-mod rights;
 pub mod shared;
 mod signals;
 mod sockets;
@@ -82,35 +99,35 @@ mod writes;
 
 pub use table::CALLS;
 
-/// A system call.
+/// A Linux system call, and its level of support on the simulated machine.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Call {
-    /// Its number.
+    /// The system call number on x86-64.
     pub number: usize,
-    /// How far the machine supports it.
+    /// How fully the simulated machine supports the call.
     pub support: Support,
 }
 
 impl Call {
-    /// Its name in the manual.
+    /// Returns the name of the system call, such as `openat`.
     pub fn name(&self) -> &'static str {
         call::name(self.number)
     }
 }
 
-/// How far the machine supports a call.
+/// How fully the simulated machine supports a system call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Support {
-    /// As Linux does.
+    /// The call behaves as it does on Linux.
     Full,
-    /// With the difference that the note describes.
+    /// The call works, but differs from Linux in the way that the string describes.
     Partly(&'static str),
-    /// It always fails with this error, for this reason. That happens on real systems, too.
+    /// The call always fails, as it does on some real systems. The strings are the name of the error and the reason.
     Refused(&'static str, &'static str),
-    /// The machine does not have it. In a cluster, it fails with `ENOSYS`, and the report names it. On a single
-    /// machine, it ends the run.
+    /// The call is not implemented. In a cluster, it fails with `ENOSYS`, and the report names it. On a single machine,
+    /// it ends the run.
     Missing,
 }
 
@@ -125,51 +142,74 @@ impl fmt::Display for Support {
     }
 }
 
-/// Further properties of a call in the table.
+/// A property that the system call table can attach to a call. Other modules look it up through a [`CallSet`].
 #[derive(Clone, Copy)]
-enum Mark {
-    /// It is frequent, and needs no register but its arguments. So it may come by a jump; see `patches`.
+enum Tag {
+    /// The call is frequent, and its handler needs no registers except the arguments. `patches` may therefore rewrite
+    /// the call site to jump straight into the shim, which avoids the cost of a signal.
     Fast,
-    /// It changes nothing, so a thread that repeats it may wait for something; see `spins`.
-    Looks,
-    /// It concerns only the threads or the memory of its process, so it does not show that the process gets anywhere.
-    Inward,
+    /// The call does not count as progress, typically because it only queries state. `spins` assumes that a thread
+    /// that keeps repeating such calls is waiting for something.
+    Query,
+    /// The call affects only the threads or the memory of its own process. `busy` ignores it when it decides whether
+    /// the process is making progress.
+    Local,
 }
 
-/// The numbers of all calls are below this one.
+// RENAME NUMBERS -> SYSCALL_NUMBER_LIMIT
+/// An exclusive upper bound on system call numbers, for sizing tables that are indexed by them.
 pub const NUMBERS: usize = 512;
 
-/// A set of calls, with one bit for each.
+/// A set of system calls, with one bit per call number. Assembly code in `patches` reads the bits directly.
 #[repr(transparent)]
-pub struct Set([u64; NUMBERS / 64]);
+pub struct CallSet([u64; NUMBERS / 64]);
 
-pub static FAST: Set = Set::marked(Mark::Fast);
-pub static LOOKS: Set = Set::marked(Mark::Looks);
-pub static INWARD: Set = Set::marked(Mark::Inward);
+/// The frequent system calls that may enter the shim by a patched jump instead of a signal; see [`Tag::Fast`].
+pub static FAST: CallSet = CallSet::with_tag(Tag::Fast);
 
-impl Set {
-    const fn marked(wanted: Mark) -> Self {
-        let (mut bits, mut rest) = ([0; NUMBERS / 64], table::MARKS);
-        while let [(number, mark), others @ ..] = rest {
-            bits[*number / 64] |= ((*mark as u8 == wanted as u8) as u64) << (*number % 64);
-            rest = others;
+// RENAME LOOKS -> QUERIES
+/// The system calls, such as `poll`, that a waiting thread may repeat without making progress; see [`Tag::Query`].
+pub static LOOKS: CallSet = CallSet::with_tag(Tag::Query);
+
+// RENAME INWARD -> PROCESS_LOCAL
+/// The system calls, such as `futex` and `mmap`, that affect only the caller's own process; see [`Tag::Local`].
+pub static INWARD: CallSet = CallSet::with_tag(Tag::Local);
+
+impl CallSet {
+    /// Collects the calls that carry the tag `wanted` in the system call table.
+    const fn with_tag(wanted: Tag) -> Self {
+        let mut bits = [0; NUMBERS / 64];
+        let mut remaining = table::TAGS;
+        while let [(number, tag), rest @ ..] = remaining {
+            if *tag as u8 == wanted as u8 {
+                bits[*number / 64] |= 1 << (*number % 64);
+            }
+            remaining = rest;
         }
         Self(bits)
     }
 
+    // RENAME has -> contains
     pub fn has(&self, number: usize) -> bool {
         self.0.get(number / 64).is_some_and(|bits| bits >> (number % 64) & 1 != 0)
     }
 }
 
-/// Answers a call of the program. Returns the value for its register.
+// RENAME answer -> handle_syscall
+/// Handles one system call of the program, and returns the value for `rax`.
+///
+/// Besides running the handler, this does the work that all calls share. It advances simulated time, injects failures,
+/// traces the call, lets other threads run, and delivers pending signals.
 pub fn answer(task: &mut Task) -> usize {
     spins::stop(task);
-    let own = frames::running(task);
-    (own.reads, own.counts) = (0, 0);
+    let thread_state = frames::running(task);
+    thread_state.reads = 0;
+    thread_state.counts = 0;
     task.kernel.begin_call();
     waits::prepare(task);
-    let (settings, schedule) = (&task.kernel.settings, &task.kernel.schedule);
+
+    let settings = &task.kernel.settings;
+    let schedule = &task.kernel.schedule;
     if schedule.calls > settings.calls_max || schedule.now_ns > settings.until_ns {
         turn::stop(task, End::TooLong, [0; 3]);
     }
@@ -179,27 +219,28 @@ pub fn answer(task: &mut Task) -> usize {
     if stalls::are_on(task) {
         stalls::before_call(task);
     }
-    let failure = if task.kernel.pace.failing.is_active() { failures::intercept(task) } else { None };
-    let result = match failure.unwrap_or_else(|| table::dispatch(task)) {
-        Err(ENOENT) if task.kernel.settings.cluster => libraries::retry(task),
+
+    let injected_failure = if task.kernel.pace.failing.is_active() { failures::intercept(task) } else { None };
+    let result = match injected_failure.unwrap_or_else(|| table::dispatch(task)) {
+        Err(ENOENT) if task.kernel.settings.cluster => libraries::retry_with_added_library(task),
         result => result,
     };
     match result {
-        Err(EMFILE) => open_files::notice_limit(task),
-        Err(error @ (EXDEV | EROFS | EBUSY | ENETUNREACH)) => note_isolation(task, error),
+        Err(EMFILE) => open_files::end_run_if_real_limit_hit(task),
+        Err(error @ (EXDEV | EROFS | EBUSY | ENETUNREACH)) => note_isolation_error(task, error),
         _ => {}
     }
     if task.schedule().watches_files {
+        // The call may have queued an inotify event.
         task.schedule().changed();
     }
-    let (thread, digest) = (task.schedule().holder as u16, task.now_ns() as u32);
-    let entry = Entry { call: task.number() as u16, thread, digest, result: result.word() as i64 };
-    if let Some(free) = task.calls.get_mut(task.kernel.trace.add(entry)) {
-        *free = entry;
-    }
+
+    add_to_trace(task, result);
     if task.transcript.is_wanted {
         witness::transcribe(task, result);
     }
+
+    // Each of the remaining steps may let other threads or the harness run.
     spins::notice_call(task, result);
     record::report(task);
     if task.delays.longest_ns != 0 || task.delays.switches {
@@ -215,39 +256,55 @@ pub fn answer(task: &mut Task) -> usize {
     result.word()
 }
 
-/// Notes an error that a test may get only because it is isolated from the real host.
-fn note_isolation(task: &mut Task, error: Errno) {
-    let host = task.schedule().host();
-    task.outside.test.note_error(host, Result::<()>::Err(error).word().wrapping_neg() as u32);
+/// Adds the finished system call and its result to the trace, which is used to check that two runs are identical.
+fn add_to_trace(task: &mut Task, result: Result) {
+    let thread = task.schedule().holder as u16;
+    let digest = task.now_ns() as u32;
+    let entry = Entry { call: task.number() as u16, thread, digest, result: result.word() as i64 };
+    if let Some(slot) = task.calls.get_mut(task.kernel.trace.add(entry)) {
+        *slot = entry;
+    }
 }
 
-/// Makes another call as a part of this one.
+/// Notes an error, such as `EROFS`, that a test under `reenact test` may get only because it is isolated from the host.
+/// The harness reads these errors to explain a failure. Errors on other machines are ignored.
+fn note_isolation_error(task: &mut Task, error: Errno) {
+    let host = task.schedule().host();
+    task.outside.test.note_error(host, error.0.into());
+}
+
+/// Runs the handler of another system call as a step of the current one, as `sendfile` does for its reads and writes.
+///
+/// The nested call skips the shared work of a call, so it is not counted or traced separately.
 ///
 /// # Safety
 ///
-/// As for [`Task::replace_call`].
-unsafe fn perform(task: &mut Task, number: usize, arguments: [usize; 6]) -> Result {
-    // SAFETY: the caller promises it.
-    let before = unsafe { task.replace_call((number, arguments)) };
+/// Each address in `arguments` must come from the program or from [`lend`], because handlers trust their arguments.
+unsafe fn nested_call(task: &mut Task, number: usize, arguments: [usize; 6]) -> Result {
+    // SAFETY: the caller guarantees that the addresses are valid arguments.
+    let outer_call = unsafe { task.replace_call((number, arguments)) };
     let result = table::dispatch(task);
-    // SAFETY: the task had this call before.
-    unsafe { task.replace_call(before) };
+    // SAFETY: this restores the arguments that the task had before.
+    unsafe { task.replace_call(outer_call) };
     result
 }
 
-/// The handler of calls that the real kernel answers. They must not wait, change the disk, or tell about the real
-/// computer.
+/// The handler for calls that the real kernel can execute unchanged. Such a call must not block, modify the simulated
+/// disk, or reveal anything about the host.
 fn forward(task: &mut Task) -> Result {
     task.forward()
 }
 
-/// The handler of calls that succeed without an effect.
+/// The handler for calls that return 0 and do nothing.
 fn ignore(_: &mut Task) -> Result<()> {
     Ok(())
 }
 
-/// The machine does not have the call, or this form of it; see [`Support::Missing`].
-fn missing(task: &mut Task, error: Errno) -> Result {
+/// Handles a system call, or a form of one, that the shim does not implement; see [`Support::Missing`].
+///
+/// In a lenient run, such as a cluster's, the call is reported to the harness and fails with `error`. Otherwise the run
+/// ends.
+fn report_missing(task: &mut Task, error: Errno) -> Result {
     let [first, second, ..] = task.arguments();
     if !task.kernel.settings.lenient {
         turn::unsupported(task, [first, second]);
@@ -264,15 +321,15 @@ mod tests {
     fn the_table_has_one_row_for_each_number() {
         let mut numbers: Vec<usize> = CALLS.iter().map(|call| call.number).collect();
         numbers.sort_unstable();
-        // Linux leaves a gap, so that newer calls have the same number on all processors.
-        let all = (__NR_read..=__NR_rseq).chain(__NR_pidfd_send_signal..=numbers[numbers.len() - 1]);
-        assert_eq!(numbers, all.collect::<Vec<_>>());
+        // Linux leaves a gap, so that newer calls have the same number on all architectures.
+        let expected = (__NR_read..=__NR_rseq).chain(__NR_pidfd_send_signal..=numbers[numbers.len() - 1]);
+        assert_eq!(numbers, expected.collect::<Vec<_>>());
     }
 
     #[test]
-    fn a_mark_puts_a_call_into_one_set() {
-        let marks = |number| (FAST.has(number), LOOKS.has(number));
-        let found = [__NR_read, __NR_epoll_pwait2, __NR_poll, __NR_clone, usize::MAX].map(marks);
+    fn a_call_is_in_the_sets_of_its_tags() {
+        let tags = |number| (FAST.has(number), LOOKS.has(number));
+        let found = [__NR_read, __NR_epoll_pwait2, __NR_poll, __NR_clone, usize::MAX].map(tags);
         assert_eq!(found, [(true, false), (false, true), (true, true), (false, false), (false, false)]);
     }
 }

@@ -1,17 +1,21 @@
-//! Calls that close, copy, lock and control descriptors.
+//! Calls that close, duplicate, lock and control file descriptors.
+//!
+//! The descriptors are real, so most of these calls go to the real kernel. The handlers update the shim's tables of
+//! sockets, epoll instances and timers, and wake the threads that may be waiting for the effect of the call.
 
-use super::{missing, net, polls, timers};
+use super::{net, polls, report_missing, timers};
 use crate::{
     kernel::net::{Protocol, address::HEAD},
     prelude::*,
 };
 
 pub fn close(task: &mut Task, fd: Fd) -> Result {
-    forget(task, fd);
+    forget_descriptor(task, fd);
     if real::fstat(fd).is_ok_and(|stat| stat.is(S_IFIFO) || stat.is(S_IFSOCK)) {
-        net::closes(task, fd);
-        return release(task);
+        net::deliver_close_locally(task, fd);
+        return forward_closing_call(task);
     }
+    // Closing any other file can release a lock, but cannot make another process's descriptor ready.
     task.schedule().changed_without_readiness();
     net::closed(task);
     task.forward()
@@ -19,36 +23,45 @@ pub fn close(task: &mut Task, fd: Fd) -> Result {
 
 pub fn close_range(task: &mut Task, first: u32, last: u32, flags: u32) -> Result {
     net::closes_many(task);
-    let result = release(task)?;
+    let result = forward_closing_call(task)?;
     if flags & CLOSE_RANGE_CLOEXEC == 0 {
-        (first..=last.min(DESCRIPTORS as u32)).for_each(|fd| forget(task, Fd(fd as i32)));
+        for fd in first..=last.min(DESCRIPTORS as u32) {
+            forget_descriptor(task, Fd(fd as i32));
+        }
     }
     Ok(result)
 }
 
 pub fn dup(task: &mut Task, from: Fd) -> Result {
     task.schedule().changed_without_readiness();
-    task.forward().inspect(|to| timers::replace(task, real::descriptor(*to), Some(from)))
+    let duplicate = task.forward()?;
+    timers::rebind_descriptor(task, real::descriptor(duplicate), Some(from));
+    Ok(duplicate)
 }
 
 pub fn dup2(task: &mut Task, from: Fd, to: Fd) -> Result {
-    net::closes(task, to);
-    net::forget(task, to);
-    polls::forget(task, to);
-    release(task).inspect(|_| timers::replace(task, to, Some(from)))
+    // The call closes `to` if it is open.
+    net::deliver_close_locally(task, to);
+    net::invalidate_cache(task, to);
+    polls::forget_epoll(task, to);
+    let result = forward_closing_call(task)?;
+    timers::rebind_descriptor(task, to, Some(from));
+    Ok(result)
 }
 
-// The real kernel looks at the flags.
+// The handler forwards the original call, so the real kernel still sees the flags of `dup3`.
 pub use self::dup2 as dup3;
 
-fn forget(task: &mut Task, fd: Fd) {
-    net::forget(task, fd);
-    polls::forget(task, fd);
-    timers::replace(task, fd, None);
+/// Removes a closed descriptor from this process's tables of sockets, epoll instances and timers.
+fn forget_descriptor(task: &mut Task, fd: Fd) {
+    net::invalidate_cache(task, fd);
+    polls::forget_epoll(task, fd);
+    timers::rebind_descriptor(task, fd, None);
 }
 
-/// Makes a real call that may close the last descriptor of a pipe, a lock or a socket.
-fn release(task: &mut Task) -> Result {
+/// Forwards a call that may close the last descriptor of a pipe, a socket or a locked file. It wakes the machine's
+/// waiting threads, and asks the harness to look for closed sockets.
+fn forward_closing_call(task: &mut Task) -> Result {
     task.schedule().changed();
     net::closed(task);
     task.forward()
@@ -56,62 +69,69 @@ fn release(task: &mut Task) -> Result {
 
 pub fn fcntl(task: &mut Task, fd: Fd, command: u32, lock: Ptr<u8>) -> Result {
     match command {
+        // A real call must not block, so retry the non-blocking form until the lock is free.
         F_SETLKW | F_OFD_SETLKW => {
             task.schedule().changed();
             let command = if command == F_SETLKW { F_SETLK } else { F_OFD_SETLK };
-            // SAFETY: both commands only read the description of the lock.
+            // SAFETY: both commands only read the program's `struct flock`.
             let attempt = |_: &mut Task| unsafe { sys!(__NR_fcntl, fd, command, lock) };
             waits::retry(task, FOR_EVER, &[Err(EAGAIN), Err(EACCES)], attempt)
         }
-        // Duplicates, flags and locks.
+        // Duplicates, flags and non-blocking locks.
         F_DUPFD..=F_SETLK | F_OFD_GETLK | F_OFD_SETLK | F_DUPFD_CLOEXEC => {
             task.schedule().changed_without_readiness();
             task.forward()
         }
-        // The sizes of pipes, seals and hints.
+        // Pipe sizes, seals and write hints.
         F_SETPIPE_SZ..=F_SET_FILE_RW_HINT => {
             task.schedule().changed();
             task.forward()
         }
+        // Signal-driven I/O is not supported, and `syncs` uses the real `F_SETSIG` value for its own purposes.
         F_SETOWN | F_SETSIG => Ok(0),
-        _ => missing(task, ENOSYS),
+        _ => report_missing(task, ENOSYS),
     }
 }
 
 pub fn flock(task: &mut Task, fd: Fd, operation: u32) -> Result {
     task.schedule().changed();
-    let busy: &[_] = if operation & LOCK_NB == 0 { &[Err(EAGAIN)] } else { &[] };
-    waits::retry(task, FOR_EVER, busy, |_| real::flock(fd, operation | LOCK_NB))
+    let results_to_retry: &[_] = if operation & LOCK_NB == 0 { &[Err(EAGAIN)] } else { &[] };
+    waits::retry(task, FOR_EVER, results_to_retry, |_| real::flock(fd, operation | LOCK_NB))
 }
 
 pub fn ioctl(task: &mut Task, fd: Fd, request: u32, argument: Ptr<i32>) -> Result {
     match request {
-        FIONREAD if net::find(task, fd).is_some_and(|socket| socket.get(task).protocol != Protocol::Stream) => {
-            // Each datagram travels behind two addresses.
+        FIONREAD if net::find(task, fd).is_some_and(|socket| socket.model(task).protocol != Protocol::Stream) => {
+            // On the real socket, two addresses precede each datagram. The program must not count them.
             task.forward()?;
-            argument.store((argument.load()? - 2 * HEAD as i32).max(0)).map(|()| 0)
+            let payload_bytes = (argument.load()? - 2 * HEAD as i32).max(0);
+            argument.store(payload_bytes).map(|()| 0)
         }
         TIOCOUTQ => match net::find(task, fd) {
-            Some(socket) => argument.store(socket.get(task).unsent as i32).map(|()| 0),
+            Some(socket) => argument.store(socket.model(task).unsent as i32).map(|()| 0),
             None => task.forward(),
         },
         FIONREAD | FIONBIO | FIONCLEX | FIOCLEX => task.forward(),
-        // A signal when a descriptor is ready. nginx asks for it, but does not use it.
+        // This asks for a signal when the descriptor is ready. nginx requests that, but does not use it.
         FIOASYNC => Ok(0),
         // No descriptor is a terminal.
         TCGETS..=TIOCSPGRP | TIOCSTI..=TIOCSSOFTCAR | TIOCNOTTY | TIOCGSID | TIOCGPTN | TIOCSPTLCK => {
-            real::fstat(fd).and(Err(ENOTTY))
+            real::fstat(fd)?;
+            Err(ENOTTY)
         }
-        // A tmpfs has none of these.
+        // Reflinks, inode flags and extent maps, which a tmpfs lacks.
         FICLONE | FICLONERANGE | FS_IOC_GETFLAGS | FS_IOC_SETFLAGS | FS_IOC_FIEMAP => Err(EOPNOTSUPP),
         SIOCGIFNAME..=SIOCGIFTXQLEN if real::fstat(fd).is_ok_and(|stat| stat.is(S_IFSOCK)) => {
-            net::interfaces::answer(task, request, argument.cast()).map(|()| 0)
+            net::interfaces::ioctl(task, request, argument.cast()).map(|()| 0)
         }
-        _ => missing(task, ENOTTY),
+        _ => report_missing(task, ENOTTY),
     }
 }
 
-/// The real kernel notes what happens to files, and threads that wait look again after each call.
+/// Handles all inotify calls by forwarding them to the real kernel.
+///
+/// The shim cannot tell which calls queue an event. So once a program uses inotify, every system call wakes the waiting
+/// threads of its machine.
 pub fn inotify(task: &mut Task) -> Result {
     task.schedule().watches_files = true;
     task.forward()

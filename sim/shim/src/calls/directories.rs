@@ -1,67 +1,76 @@
-//! Calls that change and list the names in directories.
+//! Calls that create, rename and remove directory entries. The `listing` module reads directories.
+//!
+//! Each handler checks permissions, and lets the real kernel make the change. If the directory is on the simulated
+//! disk, it then records the operation, so that the disk model can decide whether it survives a power loss.
 
-use core::{iter::successors, slice};
+pub mod listing;
 
-use super::{
-    limits, overlays,
-    proc::{self, Listing},
-    rights, space,
-    users::EFFECTIVE,
-};
-use crate::{
-    kernel::{full::NAMES, record::Kind},
-    prelude::*,
-};
+use core::ops::Range;
 
-/// The beginning and the end of the last part of a path.
-pub fn last_part(path: &[u8]) -> (usize, usize) {
-    let end = path.len() - path.iter().rev().take_while(|byte| **byte == b'/').count();
-    (path[..end].iter().rposition(|byte| *byte == b'/').map_or(0, |slash| slash + 1), end)
+pub use self::listing::getdents64;
+use super::{overlays, permissions, space, users::EFFECTIVE};
+use crate::{kernel::record::Kind, prelude::*};
+
+/// Returns the byte range of the last component of `path`, without any trailing slashes.
+pub fn last_component(path: &[u8]) -> Range<usize> {
+    let trailing_slashes = path.iter().rev().take_while(|byte| **byte == b'/').count();
+    let end = path.len() - trailing_slashes;
+    let start = path[..end].iter().rposition(|byte| *byte == b'/').map_or(0, |slash| slash + 1);
+    start..end
 }
 
-/// A name on the simulated disk: its directory and its last part.
-pub struct Name {
-    directory: u64,
-    bytes: [u8; NAME_MAX],
-    length: usize,
+/// A directory entry on the simulated disk, which need not exist. It is identified as in the record of file operations:
+/// by the inode of its directory and by its name.
+pub struct DiskEntry {
+    directory_inode: u64,
+    name_buffer: [u8; NAME_MAX],
+    name_length: usize,
 }
 
-impl Name {
-    /// `None` if the directory does not exist, or is not on the simulated disk.
+impl DiskEntry {
+    /// Returns the entry that `path` names, or `None` if its directory is missing or is not on the simulated disk.
     #[inline(never)]
-    pub fn of(task: &Task, path: Path) -> Option<Self> {
-        let mut copy = [0; PATH_MAX];
-        let mut bytes = [0; NAME_MAX];
-        let (begin, end) = last_part(path.text.text(&mut copy).ok()?);
-        bytes.get_mut(..end - begin)?.copy_from_slice(&copy[begin..end]);
-        let stat = if begin == 0 { real::stat(path.directory, c".", 0) } else { path.stat_of_prefix(&mut copy, begin) };
-        Some(Self { directory: record::on_disk(task, stat)?.st_ino, bytes, length: end - begin })
+    pub fn for_path(task: &Task, path: Path) -> Option<Self> {
+        let mut path_buffer = [0; PATH_MAX];
+        let mut name_buffer = [0; NAME_MAX];
+        let Range { start, end } = last_component(path.text.text(&mut path_buffer).ok()?);
+        name_buffer.get_mut(..end - start)?.copy_from_slice(&path_buffer[start..end]);
+
+        let parent =
+            if start == 0 { real::stat(path.directory, c".", 0) } else { path.stat_of_prefix(&mut path_buffer, start) };
+        Some(Self { directory_inode: record::on_disk(task, parent)?.st_ino, name_buffer, name_length: end - start })
     }
 
-    fn last(&self) -> &[u8] {
-        &self.bytes[..self.length]
+    /// Returns the entry's name within its directory.
+    fn name(&self) -> &[u8] {
+        &self.name_buffer[..self.name_length]
     }
 
-    /// Writes down a change of this name. `kind` says what `word` and `more` are.
-    fn push(&self, task: &mut Task, kind: Kind, inode: u64, word: u64, more: &[u8]) {
+    /// Records for the disk model that this entry, which refers to `inode`, was added or removed. It also updates the
+    /// timestamps of the file and the directory.
+    ///
+    /// `detail` becomes the third word of the record entry, and `suffix` follows the name; see [`Kind`] for both.
+    fn record_operation(&self, task: &mut Task, kind: Kind, inode: u64, detail: u64, suffix: &[u8]) {
         record::touch(task, inode, matches!(kind, Kind::Create | Kind::Symlink));
-        record::touch(task, self.directory, true);
-        record::push(task, kind, [self.directory, inode, word], &[self.last(), more]);
+        record::touch(task, self.directory_inode, true);
+        record::push(task, kind, [self.directory_inode, inode, detail], &[self.name(), suffix]);
     }
 
-    /// Writes down a new file.
-    pub fn create(&self, task: &mut Task, stat: &Stat) {
-        let mode = rights::mode_with(stat, task.identity().users[EFFECTIVE]);
-        self.push(task, Kind::Create, stat.st_ino, mode, &[]);
+    /// Records for the disk model that the caller created the file or directory `stat` at this entry.
+    pub fn record_creation(&self, task: &mut Task, stat: &Stat) {
+        let mode = permissions::pack_mode_and_user(stat, task.identity().users[EFFECTIVE]);
+        self.record_operation(task, Kind::Create, stat.st_ino, mode, &[]);
     }
 }
 
-/// The name and the file at a path on the simulated disk.
-fn find(task: &Task, path: Path) -> Option<(Name, Stat)> {
-    Name::of(task, path).zip(path.stat(AT_SYMLINK_NOFOLLOW).ok())
+/// Returns the entry at `path` and the file that it refers to, if it exists on the simulated disk. A final symlink is
+/// not followed.
+fn find_on_disk(task: &Task, path: Path) -> Option<(DiskEntry, Stat)> {
+    DiskEntry::for_path(task, path).zip(path.stat(AT_SYMLINK_NOFOLLOW).ok())
 }
 
-const RENAMES: u32 = RENAME_NOREPLACE | RENAME_EXCHANGE;
+/// The flags that `renameat2` supports.
+const RENAME_FLAGS: u32 = RENAME_NOREPLACE | RENAME_EXCHANGE;
 
 pub fn rename(task: &mut Task, from: Ptr<u8>, to: Ptr<u8>) -> Result {
     renameat2(task, Path::cwd(from), Path::cwd(to), Flags(0))
@@ -71,23 +80,34 @@ pub fn renameat(task: &mut Task, from: Path, to: Path) -> Result {
     renameat2(task, from, to, Flags(0))
 }
 
-pub fn renameat2(task: &mut Task, from: Path, to: Path, flags: Flags<RENAMES>) -> Result {
-    rights::need_name(task, from).and_then(|()| rights::need_name(task, to))?;
-    let moved = find(task, from);
-    let name = Name::of(task, to);
+pub fn renameat2(task: &mut Task, from: Path, to: Path, Flags(flags): Flags<RENAME_FLAGS>) -> Result {
+    permissions::check_entry_change(task, from)?;
+    permissions::check_entry_change(task, to)?;
+
+    // Look at both paths before the real call changes them.
+    let is_exchange = flags & RENAME_EXCHANGE != 0;
+    let source = find_on_disk(task, from);
+    let target_entry = DiskEntry::for_path(task, to);
     let replaced = to.stat(AT_SYMLINK_NOFOLLOW);
-    let is_other_file = |target: &Stat| from.stat(AT_SYMLINK_NOFOLLOW).is_ok_and(|own| own.st_ino != target.st_ino);
-    let freed = overlays::last_name(task, to).filter(|target| flags.0 & RENAME_EXCHANGE == 0 && is_other_file(target));
+    let differs_from_source =
+        |file: &Stat| from.stat(AT_SYMLINK_NOFOLLOW).is_ok_and(|moved| moved.st_ino != file.st_ino);
+    let deleted = overlays::file_losing_last_link(task, to).filter(|file| !is_exchange && differs_from_source(file));
+
     task.forward()?;
-    overlays::forget(task, freed);
-    [from, to].into_iter().for_each(|path| overlays::touch_directory(task, path));
-    // Renaming a file to another name of its own does nothing.
-    if let Some(((from, moved), to)) = moved.zip(name)
+
+    overlays::forget_inode(task, deleted);
+    overlays::touch_parent(task, from);
+    overlays::touch_parent(task, to);
+    // Renaming a file onto one of its own hard links does nothing.
+    if let Some((source_entry, moved)) = source
+        && let Some(target_entry) = target_entry
         && !replaced.is_ok_and(|replaced| replaced.st_ino == moved.st_ino)
     {
-        let kind = if flags.0 & RENAME_EXCHANGE != 0 { Kind::Exchange } else { Kind::Rename };
-        [from.directory, to.directory].into_iter().for_each(|directory| record::touch(task, directory, true));
-        record::push(task, kind, [from.directory, to.directory, from.length as u64], &[from.last(), to.last()]);
+        record::touch(task, source_entry.directory_inode, true);
+        record::touch(task, target_entry.directory_inode, true);
+        let kind = if is_exchange { Kind::Exchange } else { Kind::Rename };
+        let words = [source_entry.directory_inode, target_entry.directory_inode, source_entry.name_length as u64];
+        record::push(task, kind, words, &[source_entry.name(), target_entry.name()]);
     }
     Ok(0)
 }
@@ -96,46 +116,58 @@ pub fn unlink(task: &mut Task, path: Ptr<u8>) -> Result {
     unlinkat(task, Path::cwd(path))
 }
 
-// The real kernel tells them apart.
+// The handler forwards the original call, so the real kernel still tells `rmdir` from `unlink`.
 pub use self::unlink as rmdir;
 
 pub fn unlinkat(task: &mut Task, path: Path) -> Result {
-    rights::need_name(task, path)?;
-    let removed = find(task, path);
-    let freed = overlays::last_name(task, path);
+    permissions::check_entry_change(task, path)?;
+    let removed = find_on_disk(task, path);
+    let deleted = overlays::file_losing_last_link(task, path);
+
     task.forward()?;
-    overlays::forget(task, freed);
-    overlays::touch_directory(task, path);
-    removed.inspect(|(name, stat)| name.push(task, Kind::Remove, stat.st_ino, 0, &[]));
+
+    overlays::forget_inode(task, deleted);
+    overlays::touch_parent(task, path);
+    if let Some((entry, stat)) = removed {
+        entry.record_operation(task, Kind::Remove, stat.st_ino, 0, &[]);
+    }
     Ok(0)
 }
 
-/// Makes the real call, which makes a file. `note` writes it down if it is on the simulated disk.
-fn make(task: &mut Task, path: Path, note: impl FnOnce(&Name, &mut Task, &Stat)) -> Result {
-    rights::need_name(task, path)?;
-    rights::making(task, path, |task| task.forward())?;
-    overlays::touch_directory(task, path);
+/// Forwards a `mkdir`, `mknod` or `symlink` call that creates `path`, and sets the new file's owner and timestamps. If
+/// the file is on the simulated disk, `record_new_file` is called to record the operation.
+fn forward_creation(task: &mut Task, path: Path, record_new_file: impl FnOnce(&DiskEntry, &mut Task, &Stat)) -> Result {
+    permissions::check_entry_change(task, path)?;
+    permissions::own_if_created(task, path, |task| task.forward())?;
+
+    overlays::touch_parent(task, path);
     overlays::touch(task, || path.stat(AT_SYMLINK_NOFOLLOW));
-    find(task, path).inspect(|(name, stat)| note(name, task, stat));
+    if let Some((entry, stat)) = find_on_disk(task, path) {
+        record_new_file(&entry, task, &stat);
+    }
     Ok(0)
+}
+
+/// Fails with `ENOSPC` if the simulated disk is full, for a call that creates something that needs a block at once,
+/// such as a directory. A name that already exists, or a lack of permission, takes precedence over that error.
+fn check_free_block(task: &mut Task, path: Path) -> Result<()> {
+    if space::is_full(task)
+        && matches!(path.stat(AT_SYMLINK_NOFOLLOW), Err(ENOENT))
+        && let Some(entry) = DiskEntry::for_path(task, path)
+    {
+        permissions::check_entry_change(task, path)?;
+        space::admit_new_block(task, entry.directory_inode)?;
+    }
+    Ok(())
 }
 
 pub fn mkdir(task: &mut Task, path: Ptr<u8>) -> Result {
     mkdirat(task, Path::cwd(path))
 }
 
-/// Fails if the disk is full, and the call would otherwise make a file that needs a block at once.
-fn need_block(task: &mut Task, path: Path) -> Result<()> {
-    let is_refused = space::is_full(task) && matches!(path.stat(AT_SYMLINK_NOFOLLOW), Err(ENOENT));
-    match is_refused.then(|| Name::of(task, path)).flatten() {
-        Some(name) => rights::need_name(task, path).and_then(|()| space::admit_block(task, name.directory)),
-        None => Ok(()),
-    }
-}
-
 pub fn mkdirat(task: &mut Task, path: Path) -> Result {
-    need_block(task, path)?;
-    make(task, path, Name::create)
+    check_free_block(task, path)?;
+    forward_creation(task, path, DiskEntry::record_creation)
 }
 
 pub fn mknod(task: &mut Task, path: Ptr<u8>, mode: u32) -> Result {
@@ -143,11 +175,12 @@ pub fn mknod(task: &mut Task, path: Ptr<u8>, mode: u32) -> Result {
 }
 
 pub fn mknodat(task: &mut Task, path: Path, mode: u32) -> Result {
-    if matches!(mode & S_IFMT, S_IFCHR | S_IFBLK) {
-        return Err(EPERM);
+    match mode & S_IFMT {
+        S_IFCHR | S_IFBLK => return Err(EPERM),
+        S_IFIFO => task.files.has_fifos = true,
+        _ => {}
     }
-    task.files.has_fifos |= mode & S_IFMT == S_IFIFO;
-    make(task, path, Name::create)
+    forward_creation(task, path, DiskEntry::record_creation)
 }
 
 pub fn symlink(task: &mut Task, target: Ptr<u8>, path: Ptr<u8>) -> Result {
@@ -155,14 +188,17 @@ pub fn symlink(task: &mut Task, target: Ptr<u8>, path: Ptr<u8>) -> Result {
 }
 
 pub fn symlinkat(task: &mut Task, target: Ptr<u8>, path: Path) -> Result {
-    /// ext4 keeps a shorter target in the inode.
-    const LONG_BYTES: usize = 60;
-    let mut copy = [0; PATH_MAX];
-    let target = target.text(&mut copy)?;
-    if target.len() >= LONG_BYTES {
-        need_block(task, path)?;
+    /// ext4 stores a symlink target that is shorter than this in the inode, so it needs no block.
+    const INLINE_TARGET_BYTES: usize = 60;
+
+    let mut target_buffer = [0; PATH_MAX];
+    let target = target.text(&mut target_buffer)?;
+    if target.len() >= INLINE_TARGET_BYTES {
+        check_free_block(task, path)?;
     }
-    make(task, path, |name, task, stat| name.push(task, Kind::Symlink, stat.st_ino, name.length as u64, target))
+    forward_creation(task, path, |entry, task, stat| {
+        entry.record_operation(task, Kind::Symlink, stat.st_ino, entry.name_length as u64, target);
+    })
 }
 
 pub fn link(task: &mut Task, from: Ptr<u8>, to: Ptr<u8>) -> Result {
@@ -170,178 +206,12 @@ pub fn link(task: &mut Task, from: Ptr<u8>, to: Ptr<u8>) -> Result {
 }
 
 pub fn linkat(task: &mut Task, _from: Path, to: Path) -> Result {
-    rights::need_name(task, to)?;
+    permissions::check_entry_change(task, to)?;
     task.forward()?;
-    overlays::touch_directory(task, to);
-    find(task, to).inspect(|(name, stat)| name.push(task, Kind::Link, stat.st_ino, 0, &[]));
+
+    overlays::touch_parent(task, to);
+    if let Some((entry, stat)) = find_on_disk(task, to) {
+        entry.record_operation(task, Kind::Link, stat.st_ino, 0, &[]);
+    }
     Ok(0)
-}
-
-/// The memory for all entries of a directory. An entry has at most 280 bytes.
-const ENTRIES_BYTES: usize = NAMES * 280;
-
-/// The places of fields in `struct linux_dirent64`.
-const D_OFF: usize = 8;
-const D_RECLEN: usize = 16;
-const D_TYPE: usize = 18;
-pub const D_NAME: usize = 19;
-
-/// Lists a directory in the order of a hash, as ext4 does. The file system behind the simulated disk has another order,
-/// on which a program must not rely, and that of installed files differs from computer to computer.
-///
-/// The position in a directory is the hash of the last name. So a program that removes files while it lists them misses
-/// none.
-pub fn getdents64(task: &mut Task, fd: Fd, at: Ptr<u8>, length: u32) -> Result {
-    const BYTES: usize = ENTRIES_BYTES + NAMES * size_of::<(u64, usize)>();
-    let Some(stat) = real::fstat(fd).ok().filter(|stat| stat.is(S_IFDIR)) else { return task.forward() };
-    let listing = proc::listing(task, fd);
-    // A descriptor of its own does not move the program's.
-    let own = match listing {
-        Some(Listing::Real) => return task.forward().and_then(|length| hide_inodes(Bytes { at, length })),
-        Some(Listing::Process) => real::open(AT_FDCWD, c"/proc/1", O_DIRECTORY, 0)?,
-        _ => real::open(fd, c".", O_DIRECTORY, 0)?,
-    };
-    let map = || real::map_anonymous(0, BYTES, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_NORESERVE);
-    let Ok(memory) = limits::exempt(map) else { turn::full(task, Table::Names) };
-    // SAFETY: the memory is new, and the slices are not used after it is unmapped.
-    let (entries, order) = unsafe {
-        let entries = slice::from_raw_parts_mut(memory as *mut u8, ENTRIES_BYTES);
-        (entries, slice::from_raw_parts_mut((memory + ENTRIES_BYTES) as *mut (u64, usize), NAMES))
-    };
-    let end = match listing {
-        Some(Listing::Threads(process)) => Some(write_numbers(proc::threads_of(task, process), entries)),
-        _ => read_all(own, entries),
-    };
-    let seed = if record::is_on_disk(task, &stat) { task.kernel.settings.seed } else { 0 };
-    let is_overlaid = overlays::has(task, &stat);
-    let key = |name: &[u8]| match proc::number(name).filter(|_| listing.is_some()) {
-        Some(number) => u64::from(number) + 2,
-        // The real `/proc` takes only positions of 31 bits.
-        None if listing.is_some() && !name.starts_with(b".") => hash(name, seed) >> 32 | 1 << 30,
-        // So do some file systems of the host.
-        None if is_overlaid && !matches!(name, b"." | b"..") => hash(name, seed) >> 32 | 1 << 30,
-        None => hash(name, seed),
-    };
-    let Some(order) = end.and_then(|end| sort(&entries[..end], order, key)) else { turn::full(task, Table::Names) };
-    if !record::is_on_disk(task, &stat) {
-        let may_change = listing.is_some() || is_overlaid || stat.st_dev == task.kernel.settings.system;
-        make_plain(entries, order, listing.is_some(), may_change);
-    }
-    let result = list(fd, entries, order, Bytes { at, length: length as usize });
-    // SAFETY: this function mapped the range, and has made the last use of its slices.
-    let _ = unsafe { sys!(__NR_munmap, memory, BYTES) };
-    real::close(own);
-    result
-}
-
-/// Gives each entry that the real kernel has written its position as its inode. Returns their bytes.
-fn hide_inodes(entries: Bytes) -> Result {
-    let mut done = 0;
-    while done < entries.length {
-        let entry = entries.at.element(done);
-        entry.cast::<u64>().store(entry.field(D_OFF).load()?)?;
-        done += usize::from(entry.field::<u16>(D_RECLEN).load()?);
-    }
-    Ok(done)
-}
-
-fn entry_length(entries: &[u8], at: usize) -> usize {
-    u16::from_ne_bytes([entries[at + D_RECLEN], entries[at + D_RECLEN + 1]]).into()
-}
-
-fn entry(entries: &mut [u8], at: usize) -> &mut [u8] {
-    let length = entry_length(entries, at);
-    &mut entries[at..at + length]
-}
-
-/// The places and the names of entries.
-pub fn names(entries: &[u8]) -> impl Iterator<Item = (usize, &[u8])> {
-    let exists = |at: &usize| *at < entries.len();
-    let places = successors(Some(0).filter(exists), move |at| Some(at + entry_length(entries, *at)).filter(exists));
-    places.map(|at| (at, entries[at + D_NAME..].split(|byte| *byte == 0).next().unwrap_or_default()))
-}
-
-/// Reads all entries. Returns their bytes, unless they are too many.
-fn read_all(fd: Fd, entries: &mut [u8]) -> Option<usize> {
-    let mut end = 0;
-    loop {
-        match real::getdents(fd, &mut entries[end..]) {
-            Ok(more @ 1..) => end += more,
-            Err(EINVAL) => return None,
-            // A removed directory is empty.
-            _ => return Some(end),
-        }
-    }
-}
-
-/// Writes entries whose names are numbers, behind those of the directory itself and its parent. Returns their bytes.
-fn write_numbers(numbers: impl Iterator<Item = u32>, entries: &mut [u8]) -> usize {
-    const BYTES: usize = 32;
-    let mut places = entries.chunks_exact_mut(BYTES);
-    let mut add = |name: core::fmt::Arguments<'_>| {
-        let Some(entry) = places.next() else { return 0 };
-        (entry[D_RECLEN], entry[D_TYPE]) = (BYTES as u8, DT_DIR);
-        real::format(&mut entry[D_NAME..], name);
-        BYTES
-    };
-    add(format_args!("."))
-        + add(format_args!(".."))
-        + numbers.map(|number| add(format_args!("{number}"))).sum::<usize>()
-}
-
-/// Sorts the keys and places of entries, unless they are too many.
-fn sort<'a>(
-    entries: &[u8],
-    order: &'a mut [(u64, usize)],
-    key: impl Fn(&[u8]) -> u64,
-) -> Option<&'a mut [(u64, usize)]> {
-    let mut count = 0;
-    for (at, name) in names(entries) {
-        (*order.get_mut(count)?, count) = ((key(name), at), count + 1);
-    }
-    order[..count].sort_unstable();
-    Some(&mut order[..count])
-}
-
-/// Removes the inodes of the real file system from entries. Some file systems take only small positions, so those of a
-/// directory that cannot change are counted.
-fn make_plain(entries: &mut [u8], order: &mut [(u64, usize)], has_processes: bool, may_change: bool) {
-    for (count, (key, at)) in (1..).zip(order) {
-        let entry = entry(entries, *at);
-        entry[..D_OFF].copy_from_slice((*key as u32 as u64 + 1).bytes());
-        if has_processes && entry[D_NAME].is_ascii_digit() {
-            entry[D_TYPE] = DT_DIR;
-        }
-        *key = if may_change { *key } else { count };
-    }
-}
-
-/// Gives the program the entries behind its position that fit.
-fn list(fd: Fd, entries: &mut [u8], order: &[(u64, usize)], out: Bytes) -> Result {
-    let mut position = real::position(fd)? as u64;
-    let mut used = 0;
-    for &(hash, at) in &order[order.partition_point(|(hash, _)| *hash <= position)..] {
-        let entry = entry(entries, at);
-        match used + entry.len() > out.length {
-            true if used == 0 => return Err(EINVAL),
-            true => break,
-            false => entry[D_OFF..D_RECLEN].copy_from_slice(hash.bytes()),
-        }
-        out.at.element(used).write(entry)?;
-        (used, position) = (used + entry.len(), hash);
-    }
-    real::lseek(fd, position as usize, SEEK_SET).map(|_| used)
-}
-
-/// The place of a name in the order. The directory itself and its parent come first.
-fn hash(name: &[u8], seed: u64) -> u64 {
-    match name {
-        b"." => 1,
-        b".." => 2,
-        name => {
-            let mix = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3);
-            let hash = name.iter().fold(seed ^ 0xcbf2_9ce4_8422_2325, mix);
-            ((hash ^ hash >> 29).wrapping_mul(0xbf58_476d_1ce4_e5b9) >> 2).max(3)
-        }
-    }
 }

@@ -1,7 +1,8 @@
-//! Reports the calls that can fail, and lets one fail if a step asks for it.
+//! Reports system calls that can fail to the harness, and injects a failure if a plan step asks for one.
 //!
-//! A failed call does nothing, and returns an error that Linux can return at that place. Only the files on the disk and
-//! in `/dev/shm` count, so no program fails to load its libraries.
+//! This happens before the call's handler runs. A call that is made to fail has no effect, and returns an error that
+//! Linux could return in the same situation. Only files on the simulated disk and in `/dev/shm` are eligible, so that
+//! no program fails to load its libraries.
 
 #![allow(non_upper_case_globals, reason = "Linux calls its numbers `__NR_read`")]
 
@@ -16,195 +17,270 @@ use crate::{
     prelude::*,
 };
 
-const DISK: &[u8] = b"/disk/";
-const SHARED_MEMORY: &[u8] = b"/dev/shm/";
+/// The mount point of the simulated disk. It is stripped from the paths that are reported to the harness.
+const DISK_PREFIX: &[u8] = b"/disk/";
+
+/// The directory of POSIX shared memory. Calls on its files can be made to fail, although they are not on the disk.
+const SHARED_MEMORY_PREFIX: &[u8] = b"/dev/shm/";
+
+/// Opening this file counts as the start of a host name lookup, which a plan step can make fail.
 const HOSTS_FILE: &[u8] = b"/etc/hosts";
+
+/// A `connect` to this port is part of a name lookup, so it does not count as a connection that can be made to fail.
 const DNS_PORT: u16 = 53;
 
-/// The number of calls after a failure in which a library tries its fallbacks.
-const ALLOCATION_CALLS: u32 = 12;
-const LOOKUP_CALLS: u32 = 48;
+/// After an injected allocation failure, further allocations within this many system calls of the same thread also
+/// fail. Otherwise `malloc` would hide the failure by switching between `mmap` and `brk`.
+const ALLOCATION_FALLBACK_CALLS: u32 = 12;
 
-/// The time in which it does so.
-const FALLBACK_NS: u64 = 10_000_000;
+/// After an injected name lookup failure, further lookups and new IP sockets within this many system calls of the same
+/// thread also fail. Otherwise the resolver would hide the failure by asking the name server.
+const LOOKUP_FALLBACK_CALLS: u32 = 48;
 
-/// A call that can fail.
+/// The simulated time after an injected allocation or lookup failure during which a library's fallbacks also fail.
+const FALLBACK_WINDOW_NS: u64 = 10_000_000;
+
+/// A system call that is about to run, and that a plan step could make fail.
 struct Candidate<'a> {
     kind: Failable,
-    /// A path, a size or a port.
+    /// The object of the call as text for the harness, such as a path, an allocation size or a port.
     subject: &'a [u8],
+    /// The result of the call if it is made to fail. This is an error, except that `brk` returns the old heap end.
     failure: Result,
 }
 
-/// Reports the running call if the harness watches its kind. Returns its result if it has to fail.
+/// Reports the current system call if the harness watches its kind. If a plan step is waiting for such a call, the
+/// harness runs at once, and may make the call fail or suspend the thread.
+///
+/// Returns the result to inject, or `None` if the call should run normally.
 #[inline(never)]
 pub fn intercept(task: &mut Task) -> Option<Result> {
-    if let Some(failure) = fallback(task) {
+    if let Some(failure) = fail_fallback(task) {
         return Some(failure);
     }
+
     let pace = &task.kernel.pace;
     if pace.watched_hosts >> task.kernel.schedule.host() & 1 == 0 {
         return None;
     }
-    let mut watched = pace.failing.reported;
-    // Neither the loader nor a shell around the server survives a failed allocation, and they have no socket yet.
+    let mut watched_kinds = pace.failing.reported;
+    // Neither the dynamic loader nor a wrapper shell survives a failed allocation. They have no socket yet, so this
+    // test tells them apart from the server.
     if !task.process().uses_network {
-        watched &= !Failable::Allocate.bit();
+        watched_kinds &= !Failable::Allocate.bit();
     }
+
     let mut buffer = [0; 2 * PATH_MAX];
-    let Candidate { kind, subject, failure } = candidate(task, watched, &mut buffer)?;
+    let Candidate { kind, subject, failure } = classify_call(task, watched_kinds, &mut buffer)?;
     record::push_as_is(task, Kind::Note, [0; 3], &[CALL.as_bytes(), &[b'0' + kind as u8], subject]);
     if task.kernel.pace.failing.awaited & kind.bit() == 0 {
         return None;
     }
+
+    // Let the harness decide what happens to the call.
     let thread = task.thread().tid;
     task.kernel.pace.failing.waiting = thread;
-    let until_ns = record::ask_for_hold(task);
-    let end_ns = task.now_ns() + FALLBACK_NS;
+    let held_until_ns = record::ask_for_hold(task);
+
+    let end_ns = task.now_ns() + FALLBACK_WINDOW_NS;
     let failing = &mut task.kernel.pace.failing;
-    let fails = failing.doomed == thread;
-    if fails {
+    let must_fail = failing.doomed == thread;
+    if must_fail {
         failing.doomed = 0;
         failing.streak = match kind {
-            Failable::Allocate => Some(Streak { thread, kind, calls_left: ALLOCATION_CALLS, end_ns }),
-            Failable::Lookup => Some(Streak { thread, kind, calls_left: LOOKUP_CALLS, end_ns }),
+            Failable::Allocate => Some(Streak { thread, kind, calls_left: ALLOCATION_FALLBACK_CALLS, end_ns }),
+            Failable::Lookup => Some(Streak { thread, kind, calls_left: LOOKUP_FALLBACK_CALLS, end_ns }),
             _ => None,
         };
     }
-    waits::in_hold(task, until_ns);
-    fails.then_some(failure)
+    waits::in_hold(task, held_until_ns);
+    must_fail.then_some(failure)
 }
 
-/// Returns the failure of a call with which a library tries to get around a failed one.
-fn fallback(task: &mut Task) -> Option<Result> {
+/// Returns a failure to inject if the current call is a library's attempt to work around an allocation or a name lookup
+/// that was just made to fail. Every call of the affected thread counts towards the limit on such attempts.
+fn fail_fallback(task: &mut Task) -> Option<Result> {
     let thread = task.thread().tid;
     let now_ns = task.now_ns();
-    task.kernel.pace.failing.streak.take_if(|streak| now_ns > streak.end_ns);
-    let streak = task.kernel.pace.failing.streak.filter(|streak| streak.thread == thread)?;
-    let rest = Streak { calls_left: streak.calls_left - 1, ..streak };
-    task.kernel.pace.failing.streak = Some(rest).filter(|rest| rest.calls_left > 0);
+    let failing = &mut task.kernel.pace.failing;
+    if failing.streak.is_some_and(|streak| now_ns > streak.end_ns) {
+        failing.streak = None;
+    }
+    let streak = failing.streak.filter(|streak| streak.thread == thread)?;
+    let calls_left = streak.calls_left - 1;
+    failing.streak = if calls_left > 0 { Some(Streak { calls_left, ..streak }) } else { None };
+
     let [family, ..] = task.arguments();
     match streak.kind {
-        Failable::Lookup if task.number() == __NR_socket && is_of_internet(family as u16) => Some(Err(ENFILE)),
-        kind => candidate(task, kind.bit(), &mut [0; 2 * PATH_MAX]).map(|candidate| candidate.failure),
+        // The resolver is about to query the name server.
+        Failable::Lookup if task.number() == __NR_socket && is_ip_family(family as u16) => Some(Err(ENFILE)),
+        kind => classify_call(task, kind.bit(), &mut [0; 2 * PATH_MAX]).map(|candidate| candidate.failure),
     }
 }
 
-fn is_of_internet(family: u16) -> bool {
+fn is_ip_family(family: u16) -> bool {
     [AF_INET, AF_INET6].contains(&family)
 }
 
-/// Describes the running call, if it can fail and its kind is among the bits of `kinds`.
-fn candidate<'a>(task: &Task, kinds: u16, buffer: &'a mut [u8]) -> Option<Candidate<'a>> {
+/// Describes the current system call if it can be made to fail, and if its kind is in the bit set `kinds`. The subject
+/// is written to `buffer`.
+fn classify_call<'a>(task: &Task, kinds: u16, buffer: &'a mut [u8]) -> Option<Candidate<'a>> {
     use Failable::*;
+
     let arguments = task.arguments();
-    // SAFETY: the addresses come from registers of the program.
-    let cwd = |position: usize| Path::cwd(unsafe { Ptr::at(arguments[position]) });
-    let fd = |position: usize| Fd(arguments[position] as i32);
-    let at = |position: usize| Path { directory: fd(position), ..cwd(position + 1) };
+    // SAFETY: the addresses come from the program's registers.
+    let pointer = |index: usize| unsafe { Ptr::at(arguments[index]) };
+    let fd = |index: usize| Fd(arguments[index] as i32);
+    let cwd_path = |index: usize| Path::cwd(pointer(index));
+    let at_path = |index: usize| Path { directory: fd(index), text: pointer(index + 1) };
     let wants = |kind: Failable| kinds & kind.bit() != 0;
-    let is_anonymous = arguments[3] as u32 & MAP_ANONYMOUS != 0;
-    let found = match task.number() {
-        __NR_write | __NR_writev if wants(Write) => write(task, fd(0), None, buffer),
-        __NR_pwrite64 | __NR_pwritev | __NR_pwritev2 if wants(Write) => write(task, fd(0), Some(arguments[3]), buffer),
+    let mmap_flags = arguments[3] as u32;
+
+    let candidate = match task.number() {
+        __NR_write | __NR_writev if wants(Write) => Candidate::for_write(task, fd(0), None, buffer),
+        __NR_pwrite64 | __NR_pwritev | __NR_pwritev2 if wants(Write) => {
+            Candidate::for_write(task, fd(0), Some(arguments[3]), buffer)
+        }
         __NR_fallocate if wants(Write) && arguments[1] as u32 & FALLOC_FL_PUNCH_HOLE == 0 => {
-            of_descriptor(task, fd(0), Write, ENOSPC, buffer)
+            Candidate::for_fd(task, fd(0), Write, ENOSPC, buffer)
         }
-        __NR_ftruncate if wants(Write) => of_descriptor(task, fd(0), Write, EIO, buffer),
-        __NR_fsync | __NR_fdatasync if wants(Sync) => of_descriptor(task, fd(0), Sync, EIO, buffer),
+        __NR_ftruncate if wants(Write) => Candidate::for_fd(task, fd(0), Write, EIO, buffer),
+        __NR_fsync | __NR_fdatasync if wants(Sync) => Candidate::for_fd(task, fd(0), Sync, EIO, buffer),
         __NR_read | __NR_readv | __NR_pread64 | __NR_preadv | __NR_preadv2 if wants(Read) => {
-            of_descriptor(task, fd(0), Read, EIO, buffer)
+            Candidate::for_fd(task, fd(0), Read, EIO, buffer)
         }
-        __NR_open if wants(Open) || wants(Lookup) => open(task, cwd(0), arguments[1] as u32, buffer),
-        __NR_openat if wants(Open) || wants(Lookup) => open(task, at(0), arguments[2] as u32, buffer),
-        __NR_creat if wants(Open) => open(task, cwd(0), O_CREAT, buffer),
-        __NR_rename if wants(Rename) => of_path(task, cwd(1), Rename, ENOSPC, buffer),
-        __NR_renameat | __NR_renameat2 if wants(Rename) => of_path(task, at(2), Rename, ENOSPC, buffer),
-        __NR_mmap if wants(Map) && !is_anonymous => of_descriptor(task, fd(4), Map, ENOMEM, buffer),
+
+        __NR_open if wants(Open) || wants(Lookup) => {
+            Candidate::for_open(task, cwd_path(0), arguments[1] as u32, buffer)
+        }
+        __NR_openat if wants(Open) || wants(Lookup) => {
+            Candidate::for_open(task, at_path(0), arguments[2] as u32, buffer)
+        }
+        __NR_creat if wants(Open) => Candidate::for_open(task, cwd_path(0), O_CREAT, buffer),
+        // The subject of a rename is the new name.
+        __NR_rename if wants(Rename) => Candidate::for_path(task, cwd_path(1), Rename, ENOSPC, buffer),
+        __NR_renameat | __NR_renameat2 if wants(Rename) => {
+            Candidate::for_path(task, at_path(2), Rename, ENOSPC, buffer)
+        }
+
+        __NR_mmap if wants(Map) && mmap_flags & MAP_ANONYMOUS == 0 => {
+            Candidate::for_fd(task, fd(4), Map, ENOMEM, buffer)
+        }
         __NR_shmat if wants(Map) => Some(Candidate { kind: Map, subject: b"shm", failure: Err(ENOMEM) }),
-        // A fixed mapping only replaces memory that the program has reserved.
-        __NR_mmap if wants(Allocate) && is_anonymous && arguments[3] as u32 & MAP_FIXED == 0 => {
-            allocation(arguments[1], Err(ENOMEM), buffer).filter(|_| arguments[2] as u32 & PROT_WRITE != 0)
+        // A fixed mapping is no allocation, because it only replaces memory that the program has already reserved.
+        __NR_mmap if wants(Allocate) && mmap_flags & MAP_ANONYMOUS != 0 && mmap_flags & MAP_FIXED == 0 => {
+            let is_writable = arguments[2] as u32 & PROT_WRITE != 0;
+            Candidate::for_allocation(arguments[1], Err(ENOMEM), buffer).filter(|_| is_writable)
         }
-        __NR_mremap if wants(Allocate) => allocation(arguments[2].saturating_sub(arguments[1]), Err(ENOMEM), buffer),
+        __NR_mremap if wants(Allocate) => {
+            let growth = arguments[2].saturating_sub(arguments[1]);
+            Candidate::for_allocation(growth, Err(ENOMEM), buffer)
+        }
         __NR_brk if wants(Allocate) => {
-            // SAFETY: with a null address, the call only returns the end of the heap. A failed call does the same.
-            let end = unsafe { sys!(__NR_brk, 0_usize) }.ok()?;
-            allocation(arguments[0].saturating_sub(end), Ok(end), buffer)
+            // SAFETY: with a null address, the call only returns the end of the heap.
+            let heap_end = unsafe { sys!(__NR_brk, 0_usize) }.ok()?;
+            // A failed `brk` returns the unchanged end instead of an error.
+            Candidate::for_allocation(arguments[0].saturating_sub(heap_end), Ok(heap_end), buffer)
         }
-        __NR_connect if wants(Connect) => connection(cwd(1).text, buffer),
+
+        __NR_connect if wants(Connect) => Candidate::for_connect(pointer(1), buffer),
         _ => None,
     };
-    found.filter(|found| wants(found.kind))
+    // `for_open` can return either of two kinds, and only one of them may be wanted.
+    candidate.filter(|candidate| wants(candidate.kind))
 }
 
-/// A write that makes its file longer finds no space, and any other one fails with `EIO`.
-fn write<'a>(task: &Task, fd: Fd, offset: Option<usize>, buffer: &'a mut [u8]) -> Option<Candidate<'a>> {
-    let stat = real::fstat(fd).ok().filter(|stat| stat.is(S_IFREG))?;
-    let offset = offset.filter(|offset| *offset != usize::MAX).or_else(|| real::position(fd).ok())?;
-    let grows = offset as u64 >= stat.st_size || real::status(fd).is_ok_and(|flags| flags & O_APPEND != 0);
-    of_descriptor(task, fd, Failable::Write, if grows { ENOSPC } else { EIO }, buffer)
-}
-
-/// A new file finds no space, and the host has no descriptor left for another one.
-fn open<'a>(task: &Task, path: Path, flags: u32, buffer: &'a mut [u8]) -> Option<Candidate<'a>> {
-    if path.text.text(&mut [0; PATH_MAX]).is_ok_and(|text| text == HOSTS_FILE) {
-        return Some(Candidate { kind: Failable::Lookup, subject: b"name", failure: Err(ENFILE) });
+impl<'a> Candidate<'a> {
+    /// Describes how a write to a regular file would fail: with `ENOSPC` if it starts at or beyond the end of the file,
+    /// and with `EIO` otherwise. An `offset` of `None` or -1 means the descriptor's own offset.
+    fn for_write(task: &Task, fd: Fd, offset: Option<usize>, buffer: &'a mut [u8]) -> Option<Self> {
+        let stat = real::fstat(fd).ok().filter(|stat| stat.is(S_IFREG))?;
+        let offset = match offset {
+            None | Some(usize::MAX) => real::position(fd).ok()?,
+            Some(offset) => offset,
+        };
+        let appends = offset as u64 >= stat.st_size || real::status(fd).is_ok_and(|flags| flags & O_APPEND != 0);
+        Self::for_fd(task, fd, Failable::Write, if appends { ENOSPC } else { EIO }, buffer)
     }
-    match path.stat(0) {
-        Ok(_) => of_path(task, path, Failable::Open, ENFILE, buffer),
-        Err(_) if flags & O_CREAT != 0 => of_path(task, path, Failable::Open, ENOSPC, buffer),
-        Err(_) => None,
+
+    /// Describes how an `open` would fail: with `ENOSPC` if it creates the file, and with `ENFILE` if the file exists.
+    /// Opening `/etc/hosts` counts as a name lookup instead.
+    fn for_open(task: &Task, path: Path, flags: u32, buffer: &'a mut [u8]) -> Option<Self> {
+        if path.text.text(&mut [0; PATH_MAX]).is_ok_and(|text| text == HOSTS_FILE) {
+            return Some(Self { kind: Failable::Lookup, subject: b"name", failure: Err(ENFILE) });
+        }
+        match path.stat(0) {
+            Ok(_) => Self::for_path(task, path, Failable::Open, ENFILE, buffer),
+            Err(_) if flags & O_CREAT != 0 => Self::for_path(task, path, Failable::Open, ENOSPC, buffer),
+            Err(_) => None,
+        }
+    }
+
+    /// Describes a call that allocates `bytes` of memory, unless that is zero. The subject is the size in KiB, rounded
+    /// up to a power of two.
+    fn for_allocation(bytes: usize, failure: Result, buffer: &'a mut [u8]) -> Option<Self> {
+        if bytes == 0 {
+            return None;
+        }
+        let kib = bytes.div_ceil(1024).next_power_of_two();
+        let subject = real::format(&mut buffer[..32], format_args!("{kib}KiB")).to_bytes();
+        Some(Self { kind: Failable::Allocate, subject, failure })
+    }
+
+    /// Describes a `connect` to an IP address, which would fail as if the machine had run out of local ports.
+    /// Connections to port 0 and to the name server are not eligible.
+    fn for_connect(address: Ptr<u8>, buffer: &'a mut [u8]) -> Option<Self> {
+        let [family, port] = address.cast::<[u16; 2]>().load().ok()?;
+        let port = u16::from_be(port);
+        if !is_ip_family(family) || port == 0 || port == DNS_PORT {
+            return None;
+        }
+        let subject = real::format(&mut buffer[..32], format_args!("port {port}")).to_bytes();
+        Some(Self { kind: Failable::Connect, subject, failure: Err(EADDRNOTAVAIL) })
+    }
+
+    /// Describes a call on an open regular file or directory that would fail with `error`. The subject is its path.
+    fn for_fd(task: &Task, fd: Fd, kind: Failable, error: Errno, buffer: &'a mut [u8]) -> Option<Self> {
+        let stat = real::fstat(fd).ok().filter(|stat| fd != AT_FDCWD && (stat.is(S_IFREG) || stat.is(S_IFDIR)))?;
+        let length = read_fd_path(fd, buffer);
+        Self::for_file(&buffer[..length], record::is_on_disk(task, &stat), kind, error)
+    }
+
+    /// Describes a call on a path that would fail with `error`. The file need not exist yet, so its parent directory
+    /// decides whether it is on the simulated disk.
+    fn for_path(task: &Task, path: Path, kind: Failable, error: Errno, buffer: &'a mut [u8]) -> Option<Self> {
+        let mut path_buffer = [0; PATH_MAX];
+        let text = &*path.text.text(&mut path_buffer).ok()?;
+
+        // Build the absolute path in `buffer`.
+        let mut length = 0;
+        if !text.starts_with(b"/") {
+            length = read_fd_path(path.directory, &mut buffer[..PATH_MAX - 1]) + 1;
+            buffer[length - 1] = b'/';
+        }
+        let text = text.strip_prefix(b"./").unwrap_or(text);
+        buffer[length..length + text.len()].copy_from_slice(text);
+        length += text.len();
+
+        // Cut the path at its last slash for a moment, to stat the parent.
+        let last_slash = buffer[..length].iter().rposition(|byte| *byte == b'/')?;
+        buffer[last_slash] = 0;
+        let parent = real::stat(AT_FDCWD, CStr::from_bytes_until_nul(buffer).ok()?, 0);
+        buffer[last_slash] = b'/';
+
+        Self::for_file(&buffer[..length], record::on_disk(task, parent).is_some(), kind, error)
+    }
+
+    /// Describes a call on the file at an absolute path, if that file is on the simulated disk or in `/dev/shm`. Shared
+    /// memory can be full, but it has no device that could cause `EIO`.
+    fn for_file(path: &'a [u8], is_on_disk: bool, kind: Failable, error: Errno) -> Option<Self> {
+        let can_fail = is_on_disk || (path.starts_with(SHARED_MEMORY_PREFIX) && error != EIO);
+        can_fail.then(|| Self { kind, subject: path.strip_prefix(DISK_PREFIX).unwrap_or(path), failure: Err(error) })
     }
 }
 
-/// The subject of an allocation is its size, rounded up to a power of two.
-fn allocation(bytes: usize, failure: Result, buffer: &mut [u8]) -> Option<Candidate<'_>> {
-    let kib = Some(bytes).filter(|bytes| *bytes > 0)?.div_ceil(1024).next_power_of_two();
-    let subject = real::format(&mut buffer[..32], format_args!("{kib}KiB")).to_bytes();
-    Some(Candidate { kind: Failable::Allocate, subject, failure })
-}
-
-/// The host has no local port left for a connection.
-fn connection(address: Ptr<u8>, buffer: &mut [u8]) -> Option<Candidate<'_>> {
-    let [family, port] = address.cast::<[u16; 2]>().load().ok()?;
-    let port = Some(u16::from_be(port)).filter(|port| is_of_internet(family) && ![0, DNS_PORT].contains(port))?;
-    let subject = real::format(&mut buffer[..32], format_args!("port {port}")).to_bytes();
-    Some(Candidate { kind: Failable::Connect, subject, failure: Err(EADDRNOTAVAIL) })
-}
-
-fn of_descriptor<'a>(task: &Task, fd: Fd, kind: Failable, error: Errno, buffer: &'a mut [u8]) -> Option<Candidate<'a>> {
-    let stat = real::fstat(fd).ok().filter(|stat| fd != AT_FDCWD && (stat.is(S_IFREG) || stat.is(S_IFDIR)))?;
-    let length = path_of(fd, buffer);
-    of_file(&buffer[..length], record::is_on_disk(task, &stat), kind, error)
-}
-
-fn of_path<'a>(task: &Task, path: Path, kind: Failable, error: Errno, buffer: &'a mut [u8]) -> Option<Candidate<'a>> {
-    let mut copy = [0; PATH_MAX];
-    let text = &*path.text.text(&mut copy).ok()?;
-    let mut length = 0;
-    if !text.starts_with(b"/") {
-        length = path_of(path.directory, &mut buffer[..PATH_MAX - 1]) + 1;
-        buffer[length - 1] = b'/';
-    }
-    let text = text.strip_prefix(b"./").unwrap_or(text);
-    buffer[length..length + text.len()].copy_from_slice(text);
-    length += text.len();
-    let slash = buffer[..length].iter().rposition(|byte| *byte == b'/')?;
-    buffer[slash] = 0;
-    let directory = real::stat(AT_FDCWD, CStr::from_bytes_until_nul(buffer).ok()?, 0);
-    buffer[slash] = b'/';
-    of_file(&buffer[..length], record::on_disk(task, directory).is_some(), kind, error)
-}
-
-/// Shared memory can be full, but it has no device that could fail.
-fn of_file(path: &[u8], is_on_disk: bool, kind: Failable, error: Errno) -> Option<Candidate<'_>> {
-    let can_fail = is_on_disk || path.starts_with(SHARED_MEMORY) && error != EIO;
-    can_fail.then(|| Candidate { kind, subject: path.strip_prefix(DISK).unwrap_or(path), failure: Err(error) })
-}
-
-/// Writes the path of a descriptor or of the working directory into a buffer. Returns its length.
-fn path_of(fd: Fd, buffer: &mut [u8]) -> usize {
+/// Writes the path of a descriptor, or of the working directory for `AT_FDCWD`, to `buffer`, and returns its length.
+fn read_fd_path(fd: Fd, buffer: &mut [u8]) -> usize {
     let mut link = [0; 48];
     let link = match fd {
         AT_FDCWD => real::format(&mut link, format_args!("{REAL_PROC}/thread-self/cwd")),

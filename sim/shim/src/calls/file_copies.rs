@@ -1,13 +1,16 @@
-//! Calls that copy from a file to another descriptor. They read and write in pieces, so the record sees each write.
+//! `sendfile` and `copy_file_range`, which copy from a file to another descriptor.
+//!
+//! The real calls would move the data without the shim seeing it. So these handlers copy in chunks through the ordinary
+//! read and write handlers, which record each write for the disk model.
 
-use super::{perform, writes::partial};
+use super::{nested_call, writes::partial_result};
 use crate::prelude::*;
 
 pub fn sendfile(task: &mut Task, to: Fd, from: Fd, offset: Ptr<usize>, count: usize) -> Result {
     if !real::fstat(from)?.is(S_IFREG) || real::status(to)? & O_APPEND != 0 {
         return Err(EINVAL);
     }
-    copy(task, (from, offset), (to, Ptr::NULL), count)
+    copy(task, Endpoint { fd: from, offset }, Endpoint { fd: to, offset: Ptr::NULL }, count)
 }
 
 pub fn copy_file_range(
@@ -16,60 +19,93 @@ pub fn copy_file_range(
     from_offset: Ptr<usize>,
     to: Fd,
     to_offset: Ptr<usize>,
-    count: usize,
+    mut count: usize,
     _: Flags<0>,
 ) -> Result {
-    let [one, other] = [real::fstat(from)?, real::fstat(to)?];
-    match () {
-        () if one.is(S_IFDIR) || other.is(S_IFDIR) => Err(EISDIR),
-        () if !one.is(S_IFREG) || !other.is(S_IFREG) => Err(EINVAL),
-        () if real::status(to)? & O_APPEND != 0 => Err(EBADF),
-        () if one.st_dev != other.st_dev => Err(EXDEV),
-        () if one.st_ino == other.st_ino => {
-            let (from_at, to_at) = (place((from, from_offset))?, place((to, to_offset))?);
-            let count = count.min((one.st_size as usize).saturating_sub(from_at));
-            if from_at.abs_diff(to_at) < count {
-                Err(EINVAL)
-            } else {
-                copy(task, (from, from_offset), (to, to_offset), count)
-            }
+    let source_stat = real::fstat(from)?;
+    let target_stat = real::fstat(to)?;
+    if source_stat.is(S_IFDIR) || target_stat.is(S_IFDIR) {
+        return Err(EISDIR);
+    }
+    if !source_stat.is(S_IFREG) || !target_stat.is(S_IFREG) {
+        return Err(EINVAL);
+    }
+    if real::status(to)? & O_APPEND != 0 {
+        return Err(EBADF);
+    }
+    if source_stat.st_dev != target_stat.st_dev {
+        return Err(EXDEV);
+    }
+
+    let source = Endpoint { fd: from, offset: from_offset };
+    let target = Endpoint { fd: to, offset: to_offset };
+    if source_stat.st_ino == target_stat.st_ino {
+        // Within one file, the two ranges must not overlap.
+        let read_offset = source.current_offset()?;
+        let write_offset = target.current_offset()?;
+        count = count.min((source_stat.st_size as usize).saturating_sub(read_offset));
+        if read_offset.abs_diff(write_offset) < count {
+            return Err(EINVAL);
         }
-        () => copy(task, (from, from_offset), (to, to_offset), count),
+    }
+    copy(task, source, target, count)
+}
+
+/// The source or the target of a `sendfile` or `copy_file_range` call.
+#[derive(Clone, Copy)]
+struct Endpoint {
+    fd: Fd,
+    /// The program's variable with the offset to use and advance. If it is null, the descriptor's own offset is used.
+    offset: Ptr<usize>,
+}
+
+impl Endpoint {
+    /// Returns the file offset at which the copy continues.
+    fn current_offset(self) -> Result {
+        match self.offset.load_optional()? {
+            Some(offset) => Ok(offset),
+            None => real::position(self.fd),
+        }
     }
 }
 
-/// A descriptor, and the offset that stands for its position unless it is null.
-type Side = (Fd, Ptr<usize>);
-
-fn place((fd, offset): Side) -> Result {
-    offset.load_optional()?.map_or_else(|| real::position(fd), Ok)
-}
-
+/// Copies up to `count` bytes through a buffer on the stack, advances both offsets, and returns the number of bytes
+/// copied. It stops early at the end of the source, or after a short or failed write.
 #[inline(never)]
-fn copy(task: &mut Task, (from, from_offset): Side, (to, to_offset): Side, count: usize) -> Result {
-    const PIECE: usize = 16384;
-    let (mut buffer, mut total) = ([0u8; PIECE], 0);
+fn copy(task: &mut Task, source: Endpoint, target: Endpoint, count: usize) -> Result {
+    const CHUNK_BYTES: usize = 16384;
+
+    let mut buffer = [0u8; CHUNK_BYTES];
+    let mut total = 0;
     while total < count {
-        let (at, to_at) = (place((from, from_offset))?, to_offset.load_optional()?);
-        // SAFETY: the calls get the length, and nothing else uses the buffer.
+        let read_offset = source.current_offset()?;
+        let explicit_write_offset = target.offset.load_optional()?;
+        // SAFETY: both nested calls get a length within the buffer, and nothing else uses it.
         let buffer = unsafe { lend(buffer.as_mut_ptr()) }.address();
+
+        let arguments = [source.fd.word(), buffer, CHUNK_BYTES.min(count - total), read_offset, 0, 0];
         // SAFETY: the only address is that of the lent buffer, and the call writes at most its length.
-        let read =
-            match unsafe { perform(task, __NR_pread64, [from.word(), buffer, PIECE.min(count - total), at, 0, 0]) } {
-                Ok(read @ 1..) => read,
-                end => return partial(total, end),
-            };
-        let number = if to_at.is_some() { __NR_pwrite64 } else { __NR_write };
-        // SAFETY: the only address is that of the lent buffer, of which the call reads a part.
-        let written = match unsafe { perform(task, number, [to.word(), buffer, read, to_at.unwrap_or(0), 0, 0]) } {
-            Ok(written) => written,
-            failed => return partial(total, failed),
+        let read = match unsafe { nested_call(task, __NR_pread64, arguments) } {
+            Ok(read @ 1..) => read,
+            eof_or_error => return partial_result(total, eof_or_error),
         };
-        to_offset.store_optional(to_at.unwrap_or(0) + written)?;
-        if from_offset.is_null() {
-            real::lseek(from, at + written, SEEK_SET)?;
+
+        let write_call = if explicit_write_offset.is_some() { __NR_pwrite64 } else { __NR_write };
+        let write_offset = explicit_write_offset.unwrap_or(0);
+        let arguments = [target.fd.word(), buffer, read, write_offset, 0, 0];
+        // SAFETY: the only address is that of the lent buffer, and the call reads only a part of it.
+        let written = match unsafe { nested_call(task, write_call, arguments) } {
+            Ok(written) => written,
+            failed => return partial_result(total, failed),
+        };
+
+        // The source advances only by the bytes that were written.
+        target.offset.store_optional(write_offset + written)?;
+        if source.offset.is_null() {
+            real::lseek(source.fd, read_offset + written, SEEK_SET)?;
+        } else {
+            source.offset.store(read_offset + written)?;
         }
-        from_offset.store_optional(at + written)?;
         total += written;
         if written < read {
             break;

@@ -1,10 +1,15 @@
-//! Calls that change the length, the mode and the times of files.
+//! Calls that change a file's length, mode or timestamps.
+//!
+//! Each handler makes the real call first. It then records a new length or mode for the disk model, and updates the
+//! simulated timestamps, which `stat` reports instead of the real ones.
 
-use super::{overlays, rights, space};
+use core::ops::RangeInclusive;
+
+use super::{overlays, permissions, space};
 use crate::prelude::*;
 
 pub fn truncate(task: &mut Task, path: Ptr<u8>, length: u64) -> Result<()> {
-    rights::need_file(task, Path::cwd(path), W_OK)?;
+    permissions::check_path_access(task, Path::cwd(path), W_OK)?;
     let fd = real::open(AT_FDCWD, path, O_WRONLY | O_CLOEXEC, 0)?;
     let result = ftruncate(task, fd, length);
     real::close(fd);
@@ -12,14 +17,14 @@ pub fn truncate(task: &mut Task, path: Ptr<u8>, length: u64) -> Result<()> {
 }
 
 pub fn ftruncate(task: &mut Task, fd: Fd, length: u64) -> Result<()> {
-    let before = record::on_disk(task, real::fstat(fd));
+    let disk_file = record::on_disk(task, real::fstat(fd));
     real::ftruncate(fd, length)?;
     overlays::touch(task, || real::fstat(fd));
-    if let Some(stat) = before {
-        record::touch(task, stat.st_ino, true);
-        space::cut(task, stat.st_ino, length);
-        if stat.st_size != length {
-            record::resize(task, stat.st_ino, length);
+    if let Some(before) = disk_file {
+        record::touch(task, before.st_ino, true);
+        space::truncate_blocks(task, before.st_ino, length);
+        if before.st_size != length {
+            record::resize(task, before.st_ino, length);
         }
     }
     Ok(())
@@ -30,93 +35,117 @@ pub fn chmod(task: &mut Task, path: Ptr<u8>) -> Result {
 }
 
 pub fn fchmodat(task: &mut Task, path: Path) -> Result {
-    if keeps_mode(task, path.stat(0)) {
+    if ignores_chmod(task, path.stat(0)) {
         return Ok(0);
     }
-    rights::need_owner(task, path)?;
-    task.forward().inspect(|_| record_mode(task, path.stat(0)))
+    permissions::check_path_owner(task, path)?;
+    let result = task.forward()?;
+    record_chmod(task, path.stat(0));
+    Ok(result)
 }
 
 pub fn fchmod(task: &mut Task, fd: Fd) -> Result {
     let stat = real::fstat(fd)?;
-    if keeps_mode(task, Ok(stat)) {
+    if ignores_chmod(task, Ok(stat)) {
         return Ok(0);
     }
-    rights::need_to_own(task, &stat)?;
-    task.forward().inspect(|_| record_mode(task, real::fstat(fd)))
+    permissions::check_owner(task, &stat)?;
+    let result = task.forward()?;
+    record_chmod(task, real::fstat(fd));
+    Ok(result)
 }
 
-/// Each program takes the notes for a file of its own. Its change of the mode must neither fail nor lock out others.
-fn keeps_mode(task: &Task, stat: Result<Stat>) -> bool {
+/// Returns whether `chmod` must succeed without effect, because the file is the one through which all programs of a
+/// cluster send notes to the harness. Each program takes that file for its own, so a change of its mode must neither
+/// fail nor lock out the others.
+fn ignores_chmod(task: &Task, stat: Result<Stat>) -> bool {
     stat.is_ok_and(|stat| record::is_notes_of_cluster(task, &stat))
 }
 
-fn record_mode(task: &mut Task, stat: Result<Stat>) {
+/// Updates the ctime of a file after a `chmod`, and records its new mode, if the file is on the simulated disk.
+fn record_chmod(task: &mut Task, stat: Result<Stat>) {
     if let Some(stat) = record::on_disk(task, stat) {
         record::touch(task, stat.st_ino, false);
-        rights::record_mode(task, &stat);
+        permissions::record_mode_and_owner(task, &stat);
     }
 }
 
 pub fn utimensat(task: &mut Task, path: Path, times: Ptr<[Timespec; 2]>, flags: u32) -> Result {
     task.forward()?;
+    // `futimens` passes a descriptor and a null path.
     let stat = if path.text.is_null() { real::fstat(path.directory) } else { path.stat(flags) };
-    record_times(task, stat, times.load_optional()?);
+    set_timestamps(task, stat, times.load_optional()?);
     Ok(0)
 }
 
 pub fn utimes(task: &mut Task, path: Ptr<u8>, times: Ptr<[Timeval; 2]>) -> Result {
     task.forward()?;
-    record_times(task, Path::cwd(path).stat(0), times.load_optional()?.map(|times| times.map(Timeval::timespec)));
+    let stat = Path::cwd(path).stat(0);
+    let times = times.load_optional()?.map(|times| times.map(Timeval::timespec));
+    set_timestamps(task, stat, times);
     Ok(0)
 }
 
-/// `times` are those of access and of modification, or `None` if the file gets the present time.
-fn record_times(task: &mut Task, stat: Result<Stat>, times: Option<[Timespec; 2]>) {
-    let [accessed, modified] = [0, 1].map(|at| times.map(|both| both[at]).filter(|time| time.tv_nsec != UTIME_NOW));
+/// Sets the simulated timestamps of a file on the disk or in an overlay. `times` holds the atime and the mtime, as for
+/// `utimensat`, and `None` sets both to the current time.
+fn set_timestamps(task: &mut Task, stat: Result<Stat>, times: Option<[Timespec; 2]>) {
+    // From here on, `None` stands for the current time.
+    let unless_now = |time: Timespec| (time.tv_nsec != UTIME_NOW).then_some(time);
+    let accessed = times.and_then(|[accessed, _]| unless_now(accessed));
+    let modified = times.and_then(|[_, modified]| unless_now(modified));
+
     match (stat, modified) {
         (_, None) => overlays::touch(task, || stat),
         (Ok(stat), Some(time)) if time.tv_nsec != UTIME_OMIT => {
-            let modified_ns = stored_time(task, time);
+            let modified_ns = encode_timestamp(task, time);
             overlays::set_modified_ns(task, &stat, modified_ns);
         }
         _ => {}
     }
+
     if let Some(stat) = record::on_disk(task, stat) {
         record::touch(task, stat.st_ino, modified.is_none());
         if accessed.is_none_or(|time| time.tv_nsec != UTIME_OMIT) {
-            let accessed_ns = accessed.map_or(0, |time| stored_time(task, time));
+            // An atime of zero follows the mtime.
+            let accessed_ns = accessed.map_or(0, |time| encode_timestamp(task, time));
             task.files.set_accessed_ns(stat.st_ino, accessed_ns);
         }
         if let Some(modified) = modified.filter(|time| time.tv_nsec != UTIME_OMIT) {
-            record::file(task, stat.st_ino).modified_ns = stored_time(task, modified);
+            record::file(task, stat.st_ino).modified_ns = encode_timestamp(task, modified);
         }
     }
 }
 
-/// The seconds that ext4 can store: from the year 1901 to 2446.
-const SECONDS: core::ops::RangeInclusive<i64> = -(1 << 31)..=(1 << 34) - (1 << 31) - 1;
+/// The timestamps that ext4 can store, in seconds since 1970: from the year 1901 to 2446.
+const EXT4_SECONDS: RangeInclusive<i64> = -(1 << 31)..=(1 << 34) - (1 << 31) - 1;
 
-/// The model's times are unsigned, and zero means that a file has none. So it stores the earliest time of ext4 as this
-/// number, which lies behind the latest one, and the times up to 1970 after it.
-const EARLY_NS: u64 = 0xe000_0000_0000_0000;
+/// The encoding of ext4's earliest file timestamp, in 1901.
+///
+/// The model stores timestamps as unsigned nanoseconds, and zero means "not set". So the times from 1901 up to and
+/// including the Unix epoch count up from this value, which is beyond the latest time that ext4 can store.
+const EARLY_TIMESTAMP_BASE_NS: u64 = 0xe000_0000_0000_0000;
 
-/// Returns the model's form of a time that a program gives to a file.
-fn stored_time(task: &Task, time: Timespec) -> u64 {
+/// Converts a file timestamp from the program into the unsigned form that the model stores. It is clamped to the range
+/// of ext4, and times up to the Unix epoch are encoded from [`EARLY_TIMESTAMP_BASE_NS`] on.
+fn encode_timestamp(task: &Task, time: Timespec) -> u64 {
     if !task.has(Fix::EarlyFileTimes) {
         return time.ns();
     }
-    let time = Timespec { tv_sec: time.tv_sec.clamp(*SECONDS.start(), *SECONDS.end()), ..time };
+    let time = Timespec { tv_sec: time.tv_sec.clamp(*EXT4_SECONDS.start(), *EXT4_SECONDS.end()), ..time };
     if time.tv_sec >= 0 && time.ns() > 0 {
         return time.ns();
     }
-    EARLY_NS + Timespec { tv_sec: time.tv_sec - SECONDS.start(), ..time }.ns()
+    EARLY_TIMESTAMP_BASE_NS + Timespec { tv_sec: time.tv_sec - EXT4_SECONDS.start(), ..time }.ns()
 }
 
-/// Returns the time that a number of the model stands for.
-pub fn shown_time(task: &Task, stored_ns: u64) -> Timespec {
-    match stored_ns.checked_sub(EARLY_NS).filter(|_| task.has(Fix::EarlyFileTimes)).map(Timespec::of) {
-        Some(time) => Timespec { tv_sec: time.tv_sec + SECONDS.start(), ..time },
-        None => Timespec::of(stored_ns),
+/// Converts a file timestamp from the model's form into the one that `stat` reports. This reverses
+/// [`encode_timestamp`].
+pub fn decode_timestamp(task: &Task, stored_ns: u64) -> Timespec {
+    match stored_ns.checked_sub(EARLY_TIMESTAMP_BASE_NS) {
+        Some(since_earliest_ns) if task.has(Fix::EarlyFileTimes) => {
+            let time = Timespec::of(since_earliest_ns);
+            Timespec { tv_sec: time.tv_sec + EXT4_SECONDS.start(), ..time }
+        }
+        _ => Timespec::of(stored_ns),
     }
 }

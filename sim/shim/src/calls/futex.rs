@@ -1,4 +1,7 @@
-//! Calls with which threads wait for each other: futexes and semaphores.
+//! Futexes and System V semaphores, with which threads and processes wait for each other.
+//!
+//! Futexes are fully simulated, so the seed decides which waiter wakes up. Semaphores are real, and the shim retries a
+//! non-blocking form of the call until it succeeds.
 
 use super::shared;
 use crate::{
@@ -7,52 +10,58 @@ use crate::{
     prelude::*,
 };
 
-/// The place of a futex. In shared memory, all processes mean the same one.
-fn key(task: &Task, word: Ptr<u32>) -> Key {
-    let own = Key { memory: task.kernel.schedule.process().into(), place: word.address() as u64 };
-    shared::find(task, word.address()).unwrap_or(own)
+/// Returns the key that identifies the futex at `word`. In shared memory, all processes get the same key, wherever they
+/// mapped it. Otherwise the key consists of the process and the address.
+fn futex_key(task: &Task, word: Ptr<u32>) -> Key {
+    let private_key = Key { memory: task.kernel.schedule.process().into(), place: word.address() as u64 };
+    shared::shared_futex_key(task, word.address()).unwrap_or(private_key)
 }
 
-/// Operations that requeue take a number in place of `timeout`.
+/// Handles `futex`. For the requeue operations, `timeout` is not a pointer, but the most waiters to move to `word2`.
+/// `value3` is the bit set or the expected value, depending on the operation.
 pub fn futex(
     task: &mut Task,
     word: Ptr<u32>,
     operation: u32,
     value: u32,
     timeout: Ptr<Timespec>,
-    second: Ptr<u32>,
-    third: u32,
+    word2: Ptr<u32>,
+    value3: u32,
 ) -> Result<u32> {
     match operation & !(FUTEX_PRIVATE_FLAG | FUTEX_CLOCK_REALTIME) {
         FUTEX_WAIT => wait(task, word, value, FUTEX_BITSET_MATCH_ANY, waits::after_timeout(task, timeout)?),
         FUTEX_WAIT_BITSET => {
-            let at = |time: Timespec| waits::at(task, time.ns(), operation & FUTEX_CLOCK_REALTIME != 0);
-            let until_ns = timeout.load_optional()?.map_or(NEVER, at);
-            wait(task, word, value, third, until_ns)
+            // Unlike that of `FUTEX_WAIT`, this timeout is absolute.
+            let is_wall_clock = operation & FUTEX_CLOCK_REALTIME != 0;
+            let until_ns = timeout.load_optional()?.map_or(NEVER, |time| waits::at(task, time.ns(), is_wall_clock));
+            wait(task, word, value, value3, until_ns)
         }
         FUTEX_WAKE => Ok(wake(task, word, FUTEX_BITSET_MATCH_ANY, value)),
-        FUTEX_WAKE_BITSET => Ok(wake(task, word, third, value)),
-        FUTEX_CMP_REQUEUE if word.load()? != third => Err(EAGAIN),
+        FUTEX_WAKE_BITSET => Ok(wake(task, word, value3, value)),
+        FUTEX_CMP_REQUEUE if word.load()? != value3 => Err(EAGAIN),
         command @ (FUTEX_REQUEUE | FUTEX_CMP_REQUEUE) => {
-            let (woken, from, to) =
-                (wake(task, word, FUTEX_BITSET_MATCH_ANY, value), key(task, word), key(task, second));
+            let woken = wake(task, word, FUTEX_BITSET_MATCH_ANY, value);
+            let from = futex_key(task, word);
+            let to = futex_key(task, word2);
             let moved = task.schedule().requeue_futex(from, to, timeout.address() as u32);
-            Ok(woken + if command == FUTEX_CMP_REQUEUE { moved } else { 0 })
+            Ok(if command == FUTEX_CMP_REQUEUE { woken + moved } else { woken })
         }
-        // C libraries ask with these whether the kernel has inheritance of priority.
+        // C libraries use these to probe whether the kernel supports priority inheritance.
         FUTEX_LOCK_PI | FUTEX_UNLOCK_PI => Err(ENOSYS),
         other => turn::unsupported(task, [other as usize, 0]),
     }
 }
 
-fn wait(task: &mut Task, word: Ptr<u32>, value: u32, bits: u32, until_ns: u64) -> Result<u32> {
-    let wait = Wait { kind: WaitKind::Futex, bits, key: key(task, word) };
-    while word.load()? == value {
+/// Blocks on the futex at `word` until a wake-up matches `bits`, or until the simulated time `until_ns`. Fails with
+/// `EAGAIN` if the word does not hold `expected`. The seed may also cause a spurious wake-up.
+fn wait(task: &mut Task, word: Ptr<u32>, expected: u32, bits: u32, until_ns: u64) -> Result<u32> {
+    let wait = Wait { kind: WaitKind::Futex, bits, key: futex_key(task, word) };
+    while word.load()? == expected {
         if deadlines::wakes_spuriously(task) {
             return Ok(0);
         }
         waits::wait(task, wait, until_ns, Signals::with_limit(until_ns))?;
-        // A signal without a handler does not end the wait.
+        // A signal that did not fail the call with `EINTR` is no wake-up, so the wait starts again.
         if !task.thread().interrupted {
             return Ok(0);
         }
@@ -60,26 +69,35 @@ fn wait(task: &mut Task, word: Ptr<u32>, value: u32, bits: u32, until_ns: u64) -
     Err(EAGAIN)
 }
 
-/// Wakes up to `most` threads. Returns their number.
-pub fn wake(task: &mut Task, word: Ptr<u32>, bits: u32, most: u32) -> u32 {
-    let key = key(task, word);
-    task.schedule().wake_futex(key, bits, most)
+/// Wakes up to `max_waiters` threads that wait on the futex at `word` with any of `bits`. Returns how many it woke.
+pub fn wake(task: &mut Task, word: Ptr<u32>, bits: u32, max_waiters: u32) -> u32 {
+    let key = futex_key(task, word);
+    task.schedule().wake_futex(key, bits, max_waiters)
 }
 
 pub fn semop(task: &mut Task, set: i32, operations: Ptr<Sembuf>, count: u32) -> Result {
     semtimedop(task, set, operations, count, Ptr::NULL)
 }
 
-/// The operations say themselves whether they wait.
+/// Applies the semaphore operations with `IPC_NOWAIT` added, so that the real call never blocks. If the program set
+/// that flag on none of them, the call waits in the model and retries.
 pub fn semtimedop(task: &mut Task, set: i32, operations: Ptr<Sembuf>, count: u32, timeout: Ptr<Timespec>) -> Result {
-    let mut all = [Sembuf::ZERO; 64];
-    let all = all.get_mut(..count as usize).ok_or(EINVAL)?;
-    operations.read(all)?;
-    let busy: &[_] = if all.iter().all(|operation| operation.sem_flg & IPC_NOWAIT == 0) { &[Err(EAGAIN)] } else { &[] };
-    all.iter_mut().for_each(|operation| operation.sem_flg |= IPC_NOWAIT);
-    // SAFETY: the call only reads the operations.
-    let attempt = |_: &mut Task| unsafe { sys!(__NR_semop, set, lend(all.as_ptr()), count) };
-    let result = waits::retry(task, (waits::after_timeout(task, timeout)?, Signals::End), busy, attempt);
+    const OPERATIONS_MAX: usize = 64;
+
+    let mut buffer = [Sembuf::ZERO; OPERATIONS_MAX];
+    let copied = buffer.get_mut(..count as usize).ok_or(EINVAL)?;
+    operations.read(copied)?;
+
+    let may_block = copied.iter().all(|operation| operation.sem_flg & IPC_NOWAIT == 0);
+    let results_to_retry: &[_] = if may_block { &[Err(EAGAIN)] } else { &[] };
+    for operation in copied.iter_mut() {
+        operation.sem_flg |= IPC_NOWAIT;
+    }
+
+    let until_ns = waits::after_timeout(task, timeout)?;
+    // SAFETY: the call only reads the `count` operations.
+    let attempt = |_: &mut Task| unsafe { sys!(__NR_semop, set, lend(copied.as_ptr()), count) };
+    let result = waits::retry(task, (until_ns, Signals::End), results_to_retry, attempt);
     task.schedule().changed();
     result
 }

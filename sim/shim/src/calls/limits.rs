@@ -1,38 +1,49 @@
-//! The limits of processes, as programs see them. They are the same on every computer.
+//! Resource limits (`getrlimit`, `setrlimit` and `prlimit64`).
 //!
-//! The model keeps them, and the real limits of memory and of the size of files follow as far as they can. The others
-//! have no effect: the real kernel would count real time, or processes outside of the run. `open_files` has the limit
-//! of descriptors.
+//! Programs must see the same limits on every host, so the model stores them. The real limits on memory, file size and
+//! open files follow the simulated ones as far as the host allows. The other limits have no effect, because the real
+//! kernel would count real time, or processes outside the run. See also `open_files`.
 
 use super::{open_files, proc};
 use crate::{prelude::*, start};
 
-const NONE: usize = usize::MAX;
+/// The value of a resource limit that is unlimited.
+const RLIM_INFINITY: usize = usize::MAX;
 
-/// The limits at the start of a program, by number: the name, the soft and the hard value, and the unit.
-const ALL: [(&str, [usize; 2], &str); RLIM_NLIMITS] = [
-    ("cpu time", [NONE; 2], "seconds"),
-    ("file size", [NONE; 2], "bytes"),
-    ("data size", [NONE; 2], "bytes"),
-    ("stack size", [8 << 20, NONE], "bytes"),
-    ("core file size", [0, NONE], "bytes"),
-    ("resident set", [NONE; 2], "bytes"),
-    ("processes", [1 << 17; 2], "processes"),
-    ("open files", [0; 2], "files"),
-    ("locked memory", [8 << 20; 2], "bytes"),
-    ("address space", [NONE; 2], "bytes"),
-    ("file locks", [NONE; 2], "locks"),
-    ("pending signals", [1 << 17; 2], "signals"),
-    ("msgqueue size", [819_200; 2], "bytes"),
-    ("nice priority", [0; 2], ""),
-    ("realtime priority", [0; 2], ""),
-    ("realtime timeout", [NONE; 2], "us"),
+/// A resource that can be limited: its row in `/proc/PID/limits`, and its initial limits.
+struct Resource {
+    name: &'static str,
+    /// The soft and the hard limit of a program that the harness starts.
+    initial: [usize; 2],
+    unit: &'static str,
+}
+
+/// The name, unit and initial limits of each resource, indexed by its `RLIMIT_*` number.
+const RESOURCES: [Resource; RLIM_NLIMITS] = [
+    Resource { name: "cpu time", initial: [RLIM_INFINITY; 2], unit: "seconds" },
+    Resource { name: "file size", initial: [RLIM_INFINITY; 2], unit: "bytes" },
+    Resource { name: "data size", initial: [RLIM_INFINITY; 2], unit: "bytes" },
+    Resource { name: "stack size", initial: [8 << 20, RLIM_INFINITY], unit: "bytes" },
+    Resource { name: "core file size", initial: [0, RLIM_INFINITY], unit: "bytes" },
+    Resource { name: "resident set", initial: [RLIM_INFINITY; 2], unit: "bytes" },
+    Resource { name: "processes", initial: [1 << 17; 2], unit: "processes" },
+    // These values are unused, because the schedule stores the limits on open files.
+    Resource { name: "open files", initial: [0; 2], unit: "files" },
+    Resource { name: "locked memory", initial: [8 << 20; 2], unit: "bytes" },
+    Resource { name: "address space", initial: [RLIM_INFINITY; 2], unit: "bytes" },
+    Resource { name: "file locks", initial: [RLIM_INFINITY; 2], unit: "locks" },
+    Resource { name: "pending signals", initial: [1 << 17; 2], unit: "signals" },
+    Resource { name: "msgqueue size", initial: [819_200; 2], unit: "bytes" },
+    Resource { name: "nice priority", initial: [0; 2], unit: "" },
+    Resource { name: "realtime priority", initial: [0; 2], unit: "" },
+    Resource { name: "realtime timeout", initial: [RLIM_INFINITY; 2], unit: "us" },
 ];
 
-/// The harness has started this process.
+// RENAME begin -> set_initial_limits
+/// Sets the initial resource limits of a process that the harness started. Its children inherit them.
 pub fn begin(task: &mut Task) {
     let process = task.schedule().process() as usize;
-    task.outside.limits[process] = ALL.map(|(_, values, _)| values);
+    task.outside.limits[process] = RESOURCES.map(|resource| resource.initial);
 }
 
 pub fn getrlimit(task: &mut Task, resource: u32, out: Ptr<Rlimit>) -> Result<()> {
@@ -44,75 +55,98 @@ pub fn setrlimit(task: &mut Task, resource: u32, new: Ptr<Rlimit>) -> Result<()>
 }
 
 pub fn prlimit64(task: &mut Task, pid: u32, resource: u32, new: Ptr<Rlimit>, old: Ptr<Rlimit>) -> Result<()> {
-    proc::need_own(task, pid as i32)?;
+    proc::check_same_machine(task, pid as i32)?;
     let process = if pid == 0 { task.schedule().process() } else { task.schedule().process_of(pid).ok_or(ESRCH)? };
-    let [rlim_cur, rlim_max] = of(task, process, resource).ok_or(EINVAL)?;
+    let [old_soft, old_hard] = simulated_limits(task, process, resource).ok_or(EINVAL)?;
+
     if let Some(new) = new.load_optional()? {
-        let most = if resource == RLIMIT_NOFILE { open_files::MOST } else { NONE };
         if new.rlim_cur > new.rlim_max {
             return Err(EINVAL);
         }
-        if new.rlim_max > if task.identity().is_root() { most } else { rlim_max } {
+        // Only root may raise a hard limit.
+        let system_max = if resource == RLIMIT_NOFILE { open_files::HARD_LIMIT_MAX } else { RLIM_INFINITY };
+        let allowed_max = if task.identity().is_root() { system_max } else { old_hard };
+        if new.rlim_max > allowed_max {
             return Err(EPERM);
         }
+
         if [RLIMIT_AS, RLIMIT_DATA, RLIMIT_FSIZE, RLIMIT_NOFILE, RLIMIT_STACK].contains(&resource) {
-            let most = real_limit(resource)?.rlim_max;
-            let of_shim = if task.has(Fix::MemoryLimits) { start::mapped_bytes(resource) } else { 0 };
-            let real = Rlimit { rlim_cur: new.rlim_cur.saturating_add(of_shim).min(most), rlim_max: most };
-            // SAFETY: the call only reads the structure.
-            unsafe { sys!(__NR_prlimit64, pid, resource, lend(&real), 0) }?;
+            set_real_soft_limit(task, pid, resource, new.rlim_cur)?;
         }
         match resource {
             RLIMIT_NOFILE => task.schedule().open_files[process as usize] = [new.rlim_cur as u32, new.rlim_max as u32],
             _ => task.outside.limits[process as usize][resource as usize] = [new.rlim_cur, new.rlim_max],
         }
     }
-    old.store_optional(Rlimit { rlim_cur, rlim_max })
+    old.store_optional(Rlimit { rlim_cur: old_soft, rlim_max: old_hard })
 }
 
-fn of(task: &mut Task, process: u32, resource: u32) -> Option<[usize; 2]> {
+/// Makes the real kernel enforce a soft limit on the process `pid`, as far as the real hard limit allows. The shim's
+/// own mappings are added to a memory limit, so that the program can use all of it.
+fn set_real_soft_limit(task: &Task, pid: u32, resource: u32, soft: usize) -> Result<()> {
+    let real_hard = real_limit(resource)?.rlim_max;
+    let shim_bytes = if task.has(Fix::MemoryLimits) { start::mapped_bytes(resource) } else { 0 };
+    let limit = Rlimit { rlim_cur: soft.saturating_add(shim_bytes).min(real_hard), rlim_max: real_hard };
+    // SAFETY: the call only reads the structure.
+    unsafe { sys!(__NR_prlimit64, pid, resource, lend(&limit), 0) }?;
+    Ok(())
+}
+
+/// Returns the soft and the hard limit that the process in the slot `process` sees, or `None` for an unknown resource.
+fn simulated_limits(task: &mut Task, process: u32, resource: u32) -> Option<[usize; 2]> {
     match resource {
         RLIMIT_NOFILE => Some(task.schedule().open_files[process as usize].map(|limit| limit as usize)),
         _ => task.outside.limits[process as usize].get(resource as usize).copied(),
     }
 }
 
+/// Returns the limit that the real kernel enforces on this process, which may differ from the one the program sees.
 pub fn real_limit(resource: u32) -> Result<Rlimit> {
-    // SAFETY: the call writes a `struct rlimit`.
+    // SAFETY: the call writes one `struct rlimit`.
     unsafe { real::fetch(|limit| sys!(__NR_getrlimit, resource, limit)) }
 }
 
-/// Whether the program has limited its own data. The real limit is then the program's, and not that of the machine.
+/// Returns whether the program has set its own `RLIMIT_DATA`. The real limit then enforces that value, instead of the
+/// default cap on a simulated process's memory.
 pub fn has_data_limit(task: &mut Task) -> bool {
     let process = task.schedule().process();
-    task.has(Fix::MemoryLimits) && of(task, process, RLIMIT_DATA).is_some_and(|[soft, _]| soft != NONE)
+    task.has(Fix::MemoryLimits)
+        && simulated_limits(task, process, RLIMIT_DATA).is_some_and(|[soft, _]| soft != RLIM_INFINITY)
 }
 
-/// Makes a real call that gives the shim memory, or makes code writable. The limits of the program do not stop it.
+// RENAME exempt -> without_memory_limits
+/// Makes a real call that maps memory for the shim or makes code writable, regardless of the program's memory limits.
+///
+/// If the call fails with `ENOMEM`, it is repeated once, with the soft limits temporarily raised to the hard ones.
 pub fn exempt(call: impl Fn() -> Result) -> Result {
     let result = call();
     if result != Err(ENOMEM) {
         return result;
     }
-    let set = |resource: u32, limit: Rlimit| {
+
+    let set_limit = |resource: u32, limit: Rlimit| {
         // SAFETY: the call only reads the structure.
         let _ = unsafe { sys!(__NR_setrlimit, resource, lend(&limit)) };
     };
-    let limits = [(RLIMIT_AS, real_limit(RLIMIT_AS)?), (RLIMIT_DATA, real_limit(RLIMIT_DATA)?)];
-    limits.into_iter().for_each(|(resource, limit)| set(resource, Rlimit { rlim_cur: limit.rlim_max, ..limit }));
+    let saved = [(RLIMIT_AS, real_limit(RLIMIT_AS)?), (RLIMIT_DATA, real_limit(RLIMIT_DATA)?)];
+    for (resource, limit) in saved {
+        set_limit(resource, Rlimit { rlim_cur: limit.rlim_max, ..limit });
+    }
     let result = call();
-    limits.into_iter().for_each(|(resource, limit)| set(resource, limit));
+    for (resource, limit) in saved {
+        set_limit(resource, limit);
+    }
     result
 }
 
-/// Writes the file `limits` of the process at a position.
-pub fn describe(task: &mut Task, process: u32, text: &mut proc::Text) {
-    writeln!(text, "{:26}{:21}{:21}{:10}", "Limit", "Soft Limit", "Hard Limit", "Units");
-    for (resource, (name, _, unit)) in (0..).zip(ALL) {
-        write!(text, "Max {name:22}");
-        for value in of(task, process, resource).into_iter().flatten() {
-            if value == NONE { write!(text, "{:21}", "unlimited") } else { write!(text, "{value:<21}") }
+/// Writes the contents of `/proc/PID/limits` for the process in the slot `process`.
+pub fn write_proc_limits(task: &mut Task, process: u32, out: &mut proc::FileWriter) {
+    writeln!(out, "{:26}{:21}{:21}{:10}", "Limit", "Soft Limit", "Hard Limit", "Units");
+    for (resource, Resource { name, unit, .. }) in (0..).zip(RESOURCES) {
+        write!(out, "Max {name:22}");
+        for value in simulated_limits(task, process, resource).into_iter().flatten() {
+            if value == RLIM_INFINITY { write!(out, "{:21}", "unlimited") } else { write!(out, "{value:<21}") }
         }
-        writeln!(text, "{unit:10}");
+        writeln!(out, "{unit:10}");
     }
 }

@@ -1,19 +1,23 @@
-//! Files that programs change through memory.
+//! `mmap` and related calls, and the detection of writes through shared file mappings.
 //!
-//! No call tells of such a change. So the shim keeps a copy of each writable shared mapping of a
-//! file on the simulated disk, and compares both before it writes anything into the record. Changes
-//! thus have their place among the operations.
+//! A write through a mapping involves no system call, but the disk model must see it. So the shim keeps a *shadow copy*
+//! of each writable shared mapping of a file on the simulated disk, and compares the two before it adds anything to the
+//! record. The differences thus appear in the right order relative to the other file operations.
 //!
-//! Of a large mapping, the shim compares only the pages that the harness lists; see `pages` of the model. After each
-//! comparison it drops the mapping's entries of the page table, so that the table shows the pages that a program or the
-//! kernel touches next. It reports the changes that no table shows, such as those by `write`. Write protection would
-//! find fewer pages, but the real kernel could then not write into the mapping, as in `read`.
+//! For a large mapping, the shim compares only the pages that the harness lists as touched; see `kernel::pages`. After
+//! each comparison, the shim drops the mapping's page table entries, so that the table shows which pages the program or
+//! the kernel touches next. It also tells the harness about changes that no page table shows, such as those by `write`.
+//!
+//! Write protection would flag fewer pages, but the real kernel could then not write into the mapping, as `read` does.
 
 use core::ops::Range;
 
-use super::shared::{self, List};
+use super::{
+    limits,
+    shared::{self, SlotTable},
+};
 use crate::{
-    code,
+    busy, code,
     kernel::{
         full::MAPPINGS,
         pages::{Request, UNWATCHED},
@@ -23,325 +27,407 @@ use crate::{
     prelude::*,
 };
 
-/// The shim compares all pages of a mapping up to this length, because that costs about as much as a question.
-const SMALL_BYTES: usize = 32 * PAGE_SIZE;
+/// A file mapping up to this length is compared with its shadow copy in full, because that costs about as much as
+/// asking the harness which pages were touched.
+const SMALL_MAPPING_BYTES: usize = 32 * PAGE_SIZE;
 
-/// The shared mappings of the disk in one process.
-pub type Mappings = List<Mapping, MAPPINGS>;
+/// One process's shared mappings of files on the simulated disk.
+pub type Mappings = SlotTable<Mapping, MAPPINGS>;
 
-/// A shared mapping of the disk.
+/// A `MAP_SHARED` mapping of a file on the simulated disk, which the shim tracks to detect writes through memory.
 #[derive(Clone, Copy)]
 #[repr(C)]
 pub struct Mapping {
-    at: Ptr<u8>,
-    /// Zero if the place is free.
+    /// The start of the mapping in the program's memory.
+    start: Ptr<u8>,
+    /// The length in bytes, or zero if this slot of the table is free.
     length: usize,
+    /// The file offset that is mapped at `start`.
     offset: usize,
     inode: u64,
-    /// The address of the copy, or zero if the program can only read.
-    copy: usize,
-    /// Its number for the harness, or [`UNWATCHED`].
-    watch: u64,
-    /// Not zero if a part of the range is missing, so that other memory can take its place.
+    /// The address of the shadow copy, which holds the contents as of the last comparison. Zero for a read-only
+    /// mapping.
+    shadow: usize,
+    /// The id under which the harness watches this mapping's page table entries, or [`UNWATCHED`].
+    watch_id: u64,
+    /// Non-zero if part of the range is not mapped, as after `MADV_DONTFORK`. Other memory may move into the gap, so
+    /// the page table entries of the range must not be dropped again. This is no `bool`, because the type must be
+    /// [`Plain`].
     has_gap: usize,
 }
 
-// SAFETY: it consists of numbers of one size.
+// SAFETY: all fields are 64-bit integers or pointers, so there is no padding, and any bit pattern is valid.
 unsafe impl Plain for Mapping {
     const HAS_POINTERS: bool = true;
 }
 
 impl Mapping {
-    fn overlaps(&self, range: Bytes) -> bool {
-        let own = self.at.address();
-        let other = range.at.address();
-        self.length != 0 && own < other.saturating_add(range.length.max(1)) && other < own + self.length
+    /// Returns whether this is an unused slot in the table of mappings.
+    fn is_free(&self) -> bool {
+        self.length == 0
     }
 
-    /// The bytes of the file that it shows.
-    fn in_file(&self) -> Range<usize> {
+    /// Returns whether the mapping overlaps a range of memory. An empty range counts as one byte.
+    fn overlaps(&self, range: Bytes) -> bool {
+        let start = self.start.address();
+        let range_start = range.at.address();
+        !self.is_free() && start < range_start.saturating_add(range.length.max(1)) && range_start < start + self.length
+    }
+
+    /// Returns the range of file offsets that is mapped.
+    fn file_range(&self) -> Range<usize> {
         self.offset..self.offset + self.length
+    }
+
+    /// Returns the file offset that is mapped at `address`, clamped to the mapped range.
+    fn clamped_file_offset(&self, address: usize) -> usize {
+        self.offset + address.saturating_sub(self.start.address()).min(self.length)
     }
 }
 
-pub fn mmap(task: &mut Task, wanted: Bytes, protection: u32, flags: u32, fd: Fd, offset: usize) -> Result {
-    const LARGE: usize = 1 << 28;
-    let length = wanted.length;
+pub fn mmap(task: &mut Task, requested: Bytes, protection: u32, flags: u32, fd: Fd, offset: usize) -> Result {
+    /// A `MAP_NORESERVE` mapping of at least this size does not count towards the default memory limit.
+    const LARGE_RESERVATION_BYTES: usize = 1 << 28;
+
+    let length = requested.length;
     let is_shared = flags & MAP_SHARED_VALIDATE != MAP_PRIVATE;
-    let file = if is_shared && flags & MAP_ANONYMOUS == 0 { real::fstat(fd).ok() } else { None };
-    if flags & MAP_FIXED != 0 && flags & MAP_ANONYMOUS != 0 && protection & PROT_WRITE != 0 {
-        crate::busy::notice_growth(task, length);
+    let is_anonymous = flags & MAP_ANONYMOUS != 0;
+    let is_fixed = flags & MAP_FIXED != 0;
+    let is_writable = protection & PROT_WRITE != 0;
+    let shared_file = if is_shared && !is_anonymous { real::fstat(fd).ok() } else { None };
+
+    if is_fixed && is_anonymous && is_writable {
+        busy::notice_growth(task, length);
     }
-    if flags & MAP_FIXED != 0 {
-        forget(task, wanted);
+    if is_fixed {
+        untrack_range(task, requested);
     }
-    if (flags & MAP_NORESERVE != 0 && length >= LARGE || flags & MAP_STACK != 0) && !super::limits::has_data_limit(task)
-    {
-        // The limit of memory counts what a program only reserves, such as the stacks of its threads.
-        // SAFETY: the first call writes a `struct rlimit`, and the second reads one.
-        let _ = unsafe {
-            let limit: Rlimit = real::fetch(|limit| sys!(__NR_getrlimit, RLIMIT_DATA, limit))?;
-            let rlim_cur = limit.rlim_cur.saturating_add(length).min(limit.rlim_max);
-            sys!(__NR_setrlimit, RLIMIT_DATA, lend(&Rlimit { rlim_cur, ..limit }))
-        };
+    // The real data limit also counts memory that a program only reserves, such as the stacks of its threads.
+    let is_reservation = (flags & MAP_NORESERVE != 0 && length >= LARGE_RESERVATION_BYTES) || flags & MAP_STACK != 0;
+    if is_reservation && !limits::has_data_limit(task) {
+        raise_real_data_limit(length)?;
     }
+
     let address = task.forward()?;
-    if !is_shared && flags & MAP_ANONYMOUS == 0 && protection & PROT_EXEC != 0 {
-        // SAFETY: the kernel has just given the address to the program.
-        code::patch(task, fd, Bytes { at: unsafe { Ptr::at(address) }, length }, offset, protection);
+    // SAFETY: the kernel has just given this address to the program.
+    let start = unsafe { Ptr::at(address) };
+
+    if !is_shared && !is_anonymous && protection & PROT_EXEC != 0 {
+        code::patch(task, fd, Bytes { at: start, length }, offset, protection);
     }
     if is_shared {
-        task.local.places.shares_memory |= protection & PROT_WRITE != 0;
-        shared::add(task, address, length, file.map(|stat| (stat.st_dev, stat.st_ino)), offset);
+        task.local.places.shares_memory |= is_writable;
+        shared::add_region(task, address, length, shared_file.map(|stat| (stat.st_dev, stat.st_ino)), offset);
     }
-    if let Some(stat) = file.filter(|stat| record::is_on_disk(task, stat)) {
+    if let Some(stat) = shared_file.filter(|stat| record::is_on_disk(task, stat)) {
         record::file(task, stat.st_ino).size = stat.st_size;
-        // SAFETY: the kernel has just given the address to the program.
-        let at = unsafe { Ptr::at(address) };
-        let mapping = Mapping { at, length, offset, inode: stat.st_ino, copy: 0, watch: UNWATCHED, has_gap: 0 };
-        let mapping = if protection & PROT_WRITE != 0 { with_copy(task, mapping, Some(fd)) } else { Ok(mapping) };
-        if !mapping.is_ok_and(|mapping| task.local.mappings.add(mapping, |known| known.length == 0)) {
+        let mapping = Mapping { start, length, offset, inode: stat.st_ino, shadow: 0, watch_id: UNWATCHED, has_gap: 0 };
+        let mapping = if is_writable { attach_shadow(task, mapping, Some(fd)) } else { Ok(mapping) };
+        if !mapping.is_ok_and(|mapping| task.local.mappings.add(mapping, Mapping::is_free)) {
             turn::full(task, Table::Mappings);
         }
     }
     Ok(address)
 }
 
-/// Gives a mapping a copy of what its file contains now. `fd` is the file if the program is mapping it.
-fn with_copy(task: &mut Task, mapping: Mapping, fd: Option<Fd>) -> Result<Mapping> {
-    // Processes that share the mapping share the copy, too, and such memory has no limit.
-    let map = || real::map_anonymous(0, mapping.length, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_NORESERVE);
-    let copy = super::limits::exempt(map)?;
-    let mut mapping = Mapping { copy, ..mapping };
-    mapping.watch = announce(task, mapping, fd);
-    each_page(task, mapping, |_, at, copy| match fd {
-        // A read through the mapping would fill a hole.
-        Some(fd) => _ = real::pread(fd, copy, mapping.offset + at),
-        None => _ = mapping.at.element(at).read(copy),
+/// Raises the real soft `RLIMIT_DATA` by `bytes`, as far as the hard limit allows.
+fn raise_real_data_limit(bytes: usize) -> Result<()> {
+    let limit = limits::real_limit(RLIMIT_DATA)?;
+    let raised = Rlimit { rlim_cur: limit.rlim_cur.saturating_add(bytes).min(limit.rlim_max), ..limit };
+    // SAFETY: the call only reads the structure.
+    let _ = unsafe { sys!(__NR_setrlimit, RLIMIT_DATA, lend(&raised)) };
+    Ok(())
+}
+
+/// Starts tracking writes to a file mapping: allocates a shadow copy with the file's current contents, and registers
+/// the mapping with the harness. Returns the updated mapping. `fd` is the file's descriptor during `mmap`, and else
+/// `None`.
+fn attach_shadow(task: &mut Task, mut mapping: Mapping, fd: Option<Fd>) -> Result<Mapping> {
+    // Child processes that inherit the mapping share its shadow too. Shared memory also does not count as data for
+    // `RLIMIT_DATA`.
+    let map_shadow = || real::map_anonymous(0, mapping.length, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_NORESERVE);
+    mapping.shadow = limits::exempt(map_shadow)?;
+    mapping.watch_id = register_with_harness(task, mapping, fd);
+
+    for_each_suspect_page(task, mapping, |_, page_offset, shadow_page| match fd {
+        // Prefer `pread`, because a read through the mapping would fill a hole in the file.
+        Some(fd) => _ = real::pread(fd, shadow_page, mapping.offset + page_offset),
+        None => _ = mapping.start.element(page_offset).read(shadow_page),
     });
-    drop_page_table(&mut mapping);
+    drop_page_table_entries(&mut mapping);
     Ok(mapping)
 }
 
-/// Tells the harness about a writable mapping. Returns its number.
-fn announce(task: &mut Task, mapping: Mapping, fd: Option<Fd>) -> u64 {
-    if mapping.length <= SMALL_BYTES {
-        ask(task, Request::MapSmall, mapping.inode, mapping.in_file());
+/// Tells the harness about a new writable file mapping. Returns the id under which the harness watches it, which is
+/// [`UNWATCHED`] for a small mapping.
+fn register_with_harness(task: &mut Task, mapping: Mapping, fd: Option<Fd>) -> u64 {
+    if mapping.length <= SMALL_MAPPING_BYTES {
+        send_page_request(task, Request::MapSmall, mapping.inode, mapping.file_range());
         return UNWATCHED;
     }
     let pages = &mut *task.pages;
     pages.note_mapped(mapping.inode);
-    (pages.address, pages.descriptor) = (mapping.at.address() as u64, fd.map_or(-1, |fd| fd.0));
-    ask(task, Request::Map, mapping.inode, mapping.in_file());
+    pages.address = mapping.start.address() as u64;
+    pages.descriptor = fd.map_or(-1, |fd| fd.0);
+    send_page_request(task, Request::Map, mapping.inode, mapping.file_range());
     task.pages.watch
 }
 
-/// Makes a request about the pages with some bytes of a file.
-fn ask(task: &mut Task, request: Request, inode: u64, bytes: Range<usize>) {
+/// Sends the harness a request about the pages that cover the byte range `bytes` of a mapped file, and waits until it
+/// has been handled. Any response is in `task.pages`.
+fn send_page_request(task: &mut Task, request: Request, inode: u64, bytes: Range<usize>) {
     let pages = &mut *task.pages;
-    (pages.request, pages.inode) = (request, inode);
+    pages.request = request;
+    pages.inode = inode;
     pages.range = [bytes.start / PAGE_SIZE, bytes.end.div_ceil(PAGE_SIZE)].map(|page| page as u64);
     turn::ask_harness(task, LISTS_PAGES);
 }
 
-/// Reports bytes of a file that may have changed, although no page table shows it.
+/// Tells the harness that a byte range of a file may have changed in a way that no page table shows, as by `write`. The
+/// next comparison of a large mapping of that file with its shadow copy then includes those pages.
 pub fn note_change(task: &mut Task, inode: u64, bytes: Range<usize>) {
     if !bytes.is_empty() && task.pages.may_be_mapped(inode) {
-        ask(task, Request::Change, inode, bytes);
+        send_page_request(task, Request::Change, inode, bytes);
     }
 }
 
-/// The child of `fork` has the mappings of its parent, but a page table of its own.
-pub fn inherit(task: &mut Task) {
+/// Registers the watched file mappings with the harness again in the child of a `fork`, which inherits the mappings but
+/// has a page table of its own.
+pub fn register_inherited_mappings(task: &mut Task) {
     for index in 0..task.local.mappings.len() {
         let mut mapping = task.local.mappings[index];
-        if mapping.length != 0 && mapping.watch != UNWATCHED {
-            mapping.watch = announce(task, mapping, None);
-            // This finds the gaps that `MADV_DONTFORK` leaves, before the child can fill them.
-            drop_page_table(&mut mapping);
+        if !mapping.is_free() && mapping.watch_id != UNWATCHED {
+            mapping.watch_id = register_with_harness(task, mapping, None);
+            // This detects the gaps that `MADV_DONTFORK` leaves, before the child can map anything into them.
+            drop_page_table_entries(&mut mapping);
             task.local.mappings[index] = mapping;
         }
     }
 }
 
-/// Drops the entries of a watched mapping from the page table. The file keeps the data.
-fn drop_page_table(mapping: &mut Mapping) {
-    if mapping.watch != UNWATCHED && mapping.length > SMALL_BYTES && mapping.has_gap == 0 {
-        // SAFETY: the range is a shared mapping of a file, whose contents this advice does not change.
-        let dropped = unsafe { sys!(__NR_madvise, mapping.at.address(), mapping.length, MADV_DONTNEED) };
-        mapping.has_gap = dropped.is_err().into();
+/// Drops the page table entries of a large, watched file mapping, so that the harness can see which pages are touched
+/// from now on. The file keeps the data. If part of the range is unmapped, this sets `has_gap`.
+fn drop_page_table_entries(mapping: &mut Mapping) {
+    if mapping.watch_id != UNWATCHED && mapping.length > SMALL_MAPPING_BYTES && mapping.has_gap == 0 {
+        // SAFETY: the range is a shared file mapping, whose contents `MADV_DONTNEED` does not change.
+        let result = unsafe { sys!(__NR_madvise, mapping.start.address(), mapping.length, MADV_DONTNEED) };
+        mapping.has_gap = result.is_err().into();
     }
 }
 
-/// Frees the copy of a mapping that ends.
-fn release(task: &mut Task, mapping: Mapping) {
-    if mapping.copy != 0 {
-        // SAFETY: `with_copy` mapped this range. No slice of it exists, and the callers replace the entry.
-        let _ = unsafe { sys!(__NR_munmap, mapping.copy, mapping.length) };
+/// Frees the shadow copy of a file mapping that is going away, and tells the harness to stop watching it. The caller
+/// must then replace the mapping's entry in the table.
+fn release_shadow(task: &mut Task, mapping: Mapping) {
+    if mapping.shadow != 0 {
+        // SAFETY: `attach_shadow` mapped this range. No slice of it exists, and the callers replace the entry.
+        let _ = unsafe { sys!(__NR_munmap, mapping.shadow, mapping.length) };
     }
-    if mapping.watch != UNWATCHED {
-        task.pages.watch = mapping.watch;
-        ask(task, Request::Unmap, mapping.inode, mapping.in_file());
+    if mapping.watch_id != UNWATCHED {
+        task.pages.watch = mapping.watch_id;
+        send_page_request(task, Request::Unmap, mapping.inode, mapping.file_range());
     }
 }
 
-/// Calls `visit` with the offset in the mapping and the copy of each page that may differ from its copy.
-fn each_page(task: &mut Task, mapping: Mapping, mut visit: impl FnMut(&mut Task, usize, &mut [u8])) {
-    let size = task.files.get(mapping.inode).map_or(0, |file| file.size as usize);
-    let length = mapping.length.min(size.saturating_sub(mapping.offset));
-    // SAFETY: `with_copy` mapped the memory. Only this function uses it, and no other thread runs while it does.
-    let copy = unsafe { core::slice::from_raw_parts_mut(mapping.copy as *mut u8, length) };
-    let mut visit = |task: &mut Task, at: usize| visit(task, at, &mut copy[at..length.min(at + PAGE_SIZE)]);
-    if mapping.length <= SMALL_BYTES {
-        return (0..length).step_by(PAGE_SIZE).for_each(|at| visit(task, at));
-    }
-    let mut next = Some((Request::List, mapping.offset));
-    while let Some((request, from)) = next {
-        task.pages.watch = mapping.watch;
-        ask(task, request, mapping.inode, from..mapping.offset + length);
-        let mut position = 0;
-        while let Some(page) = task.pages.get(position) {
-            visit(task, page as usize * PAGE_SIZE - mapping.offset);
-            position += 1;
+/// Calls `visit` for each page of a file mapping that may differ from its shadow copy, up to the end of the file. For a
+/// small mapping, that is every page. `visit` gets the page's offset in the mapping, and its part of the shadow copy.
+fn for_each_suspect_page(task: &mut Task, mapping: Mapping, mut visit: impl FnMut(&mut Task, usize, &mut [u8])) {
+    let file_size = task.files.get(mapping.inode).map_or(0, |file| file.size as usize);
+    let length = mapping.length.min(file_size.saturating_sub(mapping.offset));
+    // SAFETY: `attach_shadow` mapped the memory. Only this function uses it, and no other thread runs while it does.
+    let shadow = unsafe { core::slice::from_raw_parts_mut(mapping.shadow as *mut u8, length) };
+    let mut visit_page = |task: &mut Task, page_offset: usize| {
+        visit(task, page_offset, &mut shadow[page_offset..length.min(page_offset + PAGE_SIZE)]);
+    };
+
+    if mapping.length <= SMALL_MAPPING_BYTES {
+        for page_offset in (0..length).step_by(PAGE_SIZE) {
+            visit_page(task, page_offset);
         }
-        next = task.pages.rest().map(|page| (Request::ListMore, page as usize * PAGE_SIZE));
+        return;
+    }
+
+    // The harness returns a long list of pages in several batches.
+    let mut request = Request::List;
+    let mut batch_start = mapping.offset;
+    loop {
+        task.pages.watch = mapping.watch_id;
+        send_page_request(task, request, mapping.inode, batch_start..mapping.offset + length);
+        let mut index = 0;
+        while let Some(page) = task.pages.get(index) {
+            visit_page(task, page as usize * PAGE_SIZE - mapping.offset);
+            index += 1;
+        }
+        let Some(next_page) = task.pages.rest() else { return };
+        request = Request::ListMore;
+        batch_start = next_page as usize * PAGE_SIZE;
     }
 }
 
-/// Writes down every change since the last call.
+/// Records for the disk model everything that changed in this process's shared file mappings since the last comparison.
 pub fn record_changes(task: &mut Task) {
     for index in 0..task.local.mappings.len() {
         let mapping = task.local.mappings[index];
-        if mapping.length != 0 && mapping.copy != 0 {
-            record_mapping(task, mapping);
-            drop_page_table(&mut task.local.mappings[index]);
+        if !mapping.is_free() && mapping.shadow != 0 {
+            record_changed_pages(task, mapping);
+            drop_page_table_entries(&mut task.local.mappings[index]);
         }
     }
 }
 
-/// Writes down the part of each page that changed.
+/// Compares one file mapping with its shadow copy, and brings the copy up to date. For each page that differs, it
+/// records one write, from the first to the last changed byte.
 #[inline(never)]
-fn record_mapping(task: &mut Task, mapping: Mapping) {
-    let mut page = [0; PAGE_SIZE];
+fn record_changed_pages(task: &mut Task, mapping: Mapping) {
+    let mut page_buffer = [0; PAGE_SIZE];
+    // The file range from the first to the last page that could not be read.
     let mut unreadable = None::<Range<usize>>;
-    each_page(task, mapping, |task, at, copy| {
-        let now = &mut page[..copy.len()];
-        if mapping.at.element(at).read(now).is_err() {
-            let offset = mapping.offset + at;
-            unreadable.get_or_insert(offset..offset).end = offset + PAGE_SIZE;
-        } else if now != copy {
-            let differs = |index: &usize| now[*index] != copy[*index];
-            let first = (0..now.len()).find(differs).unwrap_or(0);
-            let last = (0..now.len()).rfind(differs).unwrap_or(0);
-            copy.copy_from_slice(now);
-            let words = [mapping.inode, (mapping.offset + at + first) as u64, 0];
-            record::push_as_is(task, Kind::WriteThroughMemory, words, &[&now[first..=last]]);
+    for_each_suspect_page(task, mapping, |task, page_offset, shadow_page| {
+        let file_offset = mapping.offset + page_offset;
+        let current = &mut page_buffer[..shadow_page.len()];
+        if mapping.start.element(page_offset).read(current).is_err() {
+            unreadable.get_or_insert(file_offset..file_offset).end = file_offset + PAGE_SIZE;
+        } else if current != shadow_page {
+            let differs = |index: &usize| current[*index] != shadow_page[*index];
+            let first = (0..current.len()).find(differs).unwrap_or(0);
+            let last = (0..current.len()).rfind(differs).unwrap_or(0);
+            shadow_page.copy_from_slice(current);
+            let words = [mapping.inode, (file_offset + first) as u64, 0];
+            record::push_as_is(task, Kind::WriteThroughMemory, words, &[&current[first..=last]]);
         }
     });
-    // These pages need their comparison later, for example after `mprotect`.
+    // Unreadable pages must be compared later, for example after `mprotect` has made them readable again.
     note_change(task, mapping.inode, unreadable.unwrap_or_default());
 }
 
-/// Some kinds of advice drop entries of the page table, or punch a hole.
+/// Forwards `madvise`. Some kinds of advice drop page table entries or punch a hole, which would hide a change. So any
+/// mapped file pages in the range are first marked for comparison with their shadow copy.
 pub fn madvise(task: &mut Task, range: Bytes) -> Result {
-    note_changes_in(task, range);
+    note_changes_in_memory_range(task, range);
     task.forward()
 }
 
-/// Reports the bytes of files that a range of memory shows.
-fn note_changes_in(task: &mut Task, range: Bytes) {
+/// Tells the harness that all file pages that are mapped in a range of this process's memory may have changed.
+fn note_changes_in_memory_range(task: &mut Task, range: Bytes) {
     for index in 0..task.local.mappings.len() {
         let mapping = task.local.mappings[index];
         if mapping.overlaps(range) {
-            let [start, end] = [range.at.address(), range.at.address().saturating_add(range.length)]
-                .map(|address| mapping.offset + address.saturating_sub(mapping.at.address()).min(mapping.length));
+            let start = mapping.clamped_file_offset(range.at.address());
+            let end = mapping.clamped_file_offset(range.at.address().saturating_add(range.length));
             note_change(task, mapping.inode, start..end);
         }
     }
 }
 
-pub fn msync(task: &mut Task, range: Bytes, flags: Flags<{ MS_SYNC | MS_ASYNC | MS_INVALIDATE }>) -> Result<()> {
+/// Records an `MS_SYNC` as a sync of the corresponding range of the file. Only the first mapping of the simulated disk
+/// that overlaps `range` is synced. No real call is made.
+pub fn msync(task: &mut Task, range: Bytes, Flags(flags): Flags<{ MS_SYNC | MS_ASYNC | MS_INVALIDATE }>) -> Result<()> {
     if !range.at.address().is_multiple_of(PAGE_SIZE) {
         return Err(EINVAL);
     }
-    let synced = task.local.mappings.iter().find(|mapping| flags.0 & MS_SYNC != 0 && mapping.overlaps(range));
-    if let Some(&Mapping { at, offset, inode, .. }) = synced {
-        let start = offset + range.at.address().saturating_sub(at.address());
+    if flags & MS_SYNC != 0
+        && let Some(&mapping) = task.local.mappings.iter().find(|mapping| mapping.overlaps(range))
+    {
+        let start = mapping.offset + range.at.address().saturating_sub(mapping.start.address());
         record::wait_for_sync(task, true);
-        record::meet_faults(task, inode, Affected::Sync)?;
+        record::meet_faults(task, mapping.inode, Affected::Sync)?;
         let end = start + range.length.next_multiple_of(PAGE_SIZE);
-        record::push(task, Kind::Sync, [inode, start as u64, end as u64], &[]);
+        record::push(task, Kind::Sync, [mapping.inode, start as u64, end as u64], &[]);
     }
     Ok(())
 }
 
 pub fn munmap(task: &mut Task, range: Bytes) -> Result {
-    forget(task, range);
+    untrack_range(task, range);
     task.forward()
 }
 
-/// A range of memory gets another content. Parts of a mapping at its ends can go.
-fn forget(task: &mut Task, range: Bytes) {
-    let begin = range.at.address();
-    let end = begin.wrapping_add(range.length.next_multiple_of(PAGE_SIZE));
-    task.local.armed.forget(begin, end);
-    task.local.places.forget(begin, end);
-    task.local.regions.forget(begin, end).unwrap_or_else(|| turn::full(task, Table::Regions));
+/// Prepares for a range of memory to be unmapped or replaced. It records pending writes through file mappings, and
+/// removes the range from the tables of breakpoints, stall points, shared regions and file mappings.
+///
+/// A file mapping may lose its start or its end. Removing its middle is not supported, and ends the run.
+fn untrack_range(task: &mut Task, range: Bytes) {
+    let start = range.at.address();
+    let end = start.wrapping_add(range.length.next_multiple_of(PAGE_SIZE));
+    task.local.armed.forget(start, end);
+    task.local.places.forget(start, end);
+    if task.local.regions.remove_range(start, end).is_none() {
+        turn::full(task, Table::Regions);
+    }
     record_changes(task);
-    note_changes_in(task, range);
+    note_changes_in_memory_range(task, range);
+
     for index in 0..task.local.mappings.len() {
         let mut mapping = task.local.mappings[index];
-        let own = mapping.at.address();
-        let whole = mapping.length.next_multiple_of(PAGE_SIZE);
-        match (begin <= own, own + whole <= end) {
-            _ if whole == 0 || end <= own || own + whole <= begin => continue,
+        let mapping_start = mapping.start.address();
+        let mapping_end = mapping_start + mapping.length.next_multiple_of(PAGE_SIZE);
+        if mapping.is_free() || end <= mapping_start || mapping_end <= start {
+            continue;
+        }
+
+        let loses_start = start <= mapping_start;
+        let loses_end = mapping_end <= end;
+        match (loses_start, loses_end) {
             (true, true) => {
-                release(task, mapping);
+                release_shadow(task, mapping);
                 mapping.length = 0;
             }
-            (false, true) => mapping.length = begin - own,
+            (false, true) => mapping.length = start - mapping_start,
             (true, false) => {
-                let cut = end - own;
-                (mapping.at, mapping.offset, mapping.length) =
-                    (mapping.at.element(cut), mapping.offset + cut, mapping.length - cut);
-                mapping.copy += if mapping.copy == 0 { 0 } else { cut };
+                let removed = end - mapping_start;
+                mapping.start = mapping.start.element(removed);
+                mapping.offset += removed;
+                mapping.length -= removed;
+                if mapping.shadow != 0 {
+                    mapping.shadow += removed;
+                }
             }
-            (false, false) => turn::unsupported(task, [begin, range.length]),
+            (false, false) => turn::unsupported(task, [start, range.length]),
         }
         task.local.mappings[index] = mapping;
     }
 }
 
+/// Forwards `mremap`, and updates the tables of file mappings and shared regions. Remapping only part of a shared
+/// mapping of the simulated disk is not supported, and ends the run.
 pub fn mremap(task: &mut Task, range: Bytes, new_length: usize) -> Result {
-    let pages = |length: usize| length.div_ceil(PAGE_SIZE);
-    let is_whole = |it: &Mapping| it.at.address() == range.at.address() && pages(it.length) == pages(range.length);
-    refuse_if_mapped(task, range, |mapping| !is_whole(mapping));
-    let whole = task.local.mappings.iter().position(|mapping| mapping.length != 0 && is_whole(mapping));
-    if whole.is_some() {
+    let is_exactly_range = |mapping: &Mapping| {
+        mapping.start.address() == range.at.address()
+            && mapping.length.div_ceil(PAGE_SIZE) == range.length.div_ceil(PAGE_SIZE)
+    };
+    reject_overlapping_mappings(task, range, |mapping| !is_exactly_range(mapping));
+    let tracked_index = task.local.mappings.iter().position(|mapping| !mapping.is_free() && is_exactly_range(mapping));
+    if tracked_index.is_some() {
         record_changes(task);
     }
+
     let address = task.forward()?;
-    if let Some(index) = whole {
+
+    if let Some(index) = tracked_index {
         let old = task.local.mappings[index];
-        // SAFETY: the kernel has just given the address to the program.
-        let at = unsafe { Ptr::at(address) };
-        release(task, old);
-        let moved = Mapping { at, length: new_length, ..old };
-        let moved = if old.copy == 0 { Ok(moved) } else { with_copy(task, moved, None) };
+        // SAFETY: the kernel has just given this address to the program.
+        let start = unsafe { Ptr::at(address) };
+        release_shadow(task, old);
+        let moved = Mapping { start, length: new_length, ..old };
+        let moved = if old.shadow == 0 { Ok(moved) } else { attach_shadow(task, moved, None) };
         task.local.mappings[index] = moved.unwrap_or_else(|_| turn::full(task, Table::Mappings));
     }
-    let moved = task.local.regions.remap(range.at.address(), range.length, address, new_length);
-    Ok(moved.map_or_else(|| turn::full(task, Table::Regions), |()| address))
+    if task.local.regions.remap(range.at.address(), range.length, address, new_length).is_none() {
+        turn::full(task, Table::Regions);
+    }
+    Ok(address)
 }
 
-/// A mapping that was read-only has no copy to compare with.
+/// Forwards `mprotect`. Making a read-only shared mapping of the simulated disk writable ends the run, because that
+/// mapping has no shadow copy with which to detect writes.
 pub fn mprotect(task: &mut Task, range: Bytes, protection: u32) -> Result {
-    refuse_if_mapped(task, range, |mapping| protection & PROT_WRITE != 0 && mapping.copy == 0);
+    reject_overlapping_mappings(task, range, |mapping| protection & PROT_WRITE != 0 && mapping.shadow == 0);
     task.forward()
 }
 
-fn refuse_if_mapped(task: &mut Task, range: Bytes, concerns: impl Fn(&Mapping) -> bool) {
-    if task.local.mappings.iter().any(|mapping| mapping.overlaps(range) && concerns(mapping)) {
+/// Ends the run with an "unsupported call" error if `range` overlaps a shared mapping of the simulated disk for which
+/// `is_unsupported` returns true.
+fn reject_overlapping_mappings(task: &mut Task, range: Bytes, is_unsupported: impl Fn(&Mapping) -> bool) {
+    if task.local.mappings.iter().any(|mapping| mapping.overlaps(range) && is_unsupported(mapping)) {
         turn::unsupported(task, [range.at.address(), range.length]);
     }
 }

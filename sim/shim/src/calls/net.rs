@@ -1,30 +1,36 @@
-//! Sockets with addresses. Each is a real Unix socket to the harness, which carries the bytes; see
-//! the kernel model's `net`.
+//! Network sockets: TCP, UDP and Netlink.
+//!
+//! Each one is backed by a real Unix socket that is connected to the harness. The harness holds the other end, the
+//! *wire*, and forwards the data at simulated times. Buffering and readiness thus come from the real kernel, while the
+//! model stores addresses, states and errors; see `kernel::net`.
 //!
 //! | module | contents |
 //! |---|---|
-//! | `names` | addresses in the form that programs use, `bind` and names |
+//! | `addresses` | `sockaddr` conversion, `bind`, `getsockname` and `getpeername` |
 //! | `connect` | `connect`, `listen`, `accept` and `shutdown` |
-//! | `renewal` | replaces the real socket of a refused connection |
-//! | `streams` | TCP: bytes |
-//! | `datagrams` | UDP and Netlink: datagrams |
-//! | `options` | options of sockets |
-//! | `groups` | options of multicast |
-//! | `lists` | the lists of sockets in `/proc/net` |
-//! | `interfaces` | calls that describe network interfaces |
+//! | `reconnect` | replaces the real socket after a refused connection |
+//! | `streams` | sends and receives on TCP sockets |
+//! | `datagrams` | sends and receives on UDP and Netlink sockets |
+//! | `control` | the control messages of a received datagram |
+//! | `options` | `setsockopt` and `getsockopt` |
+//! | `multicast` | the socket options for multicast |
+//! | `message_reports` | reports traffic between machines to a plan step that waits for it |
+//! | `proc_net` | the socket tables in `/proc/net` |
+//! | `interfaces` | the `ioctl` requests that describe network interfaces |
 
+pub mod addresses;
 pub mod connect;
 pub mod control;
 mod datagrams;
-mod groups;
 pub mod interfaces;
-pub mod lists;
-mod messages;
-pub mod names;
+mod message_reports;
+mod multicast;
 pub mod options;
-mod renewal;
+pub mod proc_net;
+mod reconnect;
 mod streams;
 
+use self::message_reports::{Direction, report_message};
 use super::users::EFFECTIVE;
 use crate::{
     kernel::{
@@ -37,100 +43,144 @@ use crate::{
     prelude::*,
 };
 
-/// Real calls neither wait nor raise a signal.
-const QUIETLY: u32 = MSG_DONTWAIT | MSG_NOSIGNAL;
+/// The flags for sending on a real socket, so that the call neither blocks nor raises `SIGPIPE`.
+const REAL_SEND_FLAGS: u32 = MSG_DONTWAIT | MSG_NOSIGNAL;
 
-/// The flags of calls that send and receive. As on Linux, each direction ignores those of the other one.
-const FLAGS: u32 =
-    QUIETLY | MSG_MORE | MSG_EOR | MSG_DONTROUTE | MSG_CONFIRM | MSG_PEEK | MSG_TRUNC | MSG_WAITALL | MSG_CMSG_CLOEXEC;
+/// The `MSG_*` flags that programs may pass when they send or receive on a network socket. As on Linux, each direction
+/// ignores the flags of the other one.
+const SUPPORTED_MSG_FLAGS: u32 = MSG_DONTWAIT
+    | MSG_NOSIGNAL
+    | MSG_MORE
+    | MSG_EOR
+    | MSG_DONTROUTE
+    | MSG_CONFIRM
+    | MSG_PEEK
+    | MSG_TRUNC
+    | MSG_WAITALL
+    | MSG_CMSG_CLOEXEC;
 
-/// A socket with an address: its descriptor, and its slot in the model.
+/// The index of the interface `lo` on every simulated machine.
+const LO_INDEX: u32 = 1;
+
+/// The index of the interface `eth0`, which leads to the other machines.
+const ETH0_INDEX: u32 = 2;
+
+/// A handle to a simulated TCP, UDP or Netlink socket of the calling process.
 #[derive(Clone, Copy)]
-pub struct Inet {
+pub struct NetSocket {
+    /// The program's descriptor, which refers to the real Unix socket that leads to the harness.
     fd: Fd,
+    /// The socket's index in the model's socket table.
     pub slot: u32,
 }
 
-impl Inet {
-    /// The model's part of the socket.
-    pub fn get<'a>(self, task: &'a mut Task) -> &'a mut Socket {
+impl NetSocket {
+    /// Returns the socket's simulated state: its addresses, connection state, options and pending error.
+    pub fn model<'a>(self, task: &'a mut Task) -> &'a mut Socket {
         &mut task.net.sockets[self.slot as usize]
     }
 
-    /// Tells the harness something.
-    fn note(self, task: &mut Task, kind: Kind, bytes: usize) {
-        task.net.note(&mut task.kernel.schedule, kind, self.slot, bytes as u64);
+    /// Queues an event on this socket, such as a connection attempt, for the harness. For an event that sends data,
+    /// `amount` is the number of bytes or datagrams.
+    fn notify_harness(self, task: &mut Task, kind: Kind, amount: usize) {
+        task.net.note(&mut task.kernel.schedule, kind, self.slot, amount as u64);
     }
 
-    /// Fails with the error of the socket, once. It also disappears from the real socket, so that `poll` does not
-    /// report it again.
+    /// Returns the socket's pending error as `Err`, and clears it, as reading `SO_ERROR` does.
     fn take_error(self, task: &mut Task) -> Result<()> {
-        let own = self.get(task);
-        let error @ 1.. = core::mem::take(&mut own.error) else { return Ok(()) };
-        if matches!(own.state, State::Refused | State::Broken) {
+        let model = self.model(task);
+        let error @ 1.. = core::mem::take(&mut model.error) else { return Ok(()) };
+        if matches!(model.state, State::Refused | State::Broken) {
+            // Clear the real socket's error too, so that `poll` does not report it again.
             let _ = real::getsockopt::<i32>(self.fd, SO_ERROR);
         }
         Err(Errno(error as u16))
     }
 
-    /// Waits for `POLLIN` or `POLLOUT`, as long as the options of the socket allow.
-    fn wait(self, task: &mut Task, event: u16) -> Result<()> {
-        let ns = self.get(task).timeouts_ns[usize::from(event == POLLOUT)];
-        waits::until_ready(task, self.fd, event, if ns == 0 { NEVER } else { waits::after(task, ns) })
+    /// Waits until the socket is ready for `event`, which is `POLLIN` or `POLLOUT`. Fails with `EAGAIN` when the
+    /// socket's `SO_RCVTIMEO` or `SO_SNDTIMEO` expires. A non-blocking socket does not wait.
+    fn wait_until_ready(self, task: &mut Task, event: u16) -> Result<()> {
+        let timeout_ns = self.model(task).timeouts_ns[usize::from(event == POLLOUT)];
+        let until_ns = if timeout_ns == 0 { NEVER } else { waits::after(task, timeout_ns) };
+        waits::until_ready(task, self.fd, event, until_ns)
     }
 
-    /// A real call has failed with `EAGAIN`. Waits, unless the program does not want to.
-    fn wait_again(self, task: &mut Task, event: u16, flags: u32) -> Result<()> {
-        if flags & MSG_DONTWAIT == 0 && real::blocks(self.fd) { self.wait(task, event) } else { Err(EAGAIN) }
+    /// Returns whether a call with these `MSG_*` flags may block: it lacks `MSG_DONTWAIT`, and the socket is blocking.
+    fn may_block(self, flags: u32) -> bool {
+        flags & MSG_DONTWAIT == 0 && real::blocks(self.fd)
+    }
+
+    /// Handles `EAGAIN` from a real call. If the program's call may block, this waits for `event`, and the caller
+    /// should then try again. Otherwise it passes on the `EAGAIN`.
+    fn wait_if_blocking(self, task: &mut Task, event: u16, flags: u32) -> Result<()> {
+        if self.may_block(flags) { self.wait_until_ready(task, event) } else { Err(EAGAIN) }
     }
 }
 
-/// The entry of a descriptor in the table of this process. A child of `vfork` shares the memory, but not the
-/// descriptors.
-fn known<'a>(task: &'a mut Task, fd: Fd) -> Option<&'a mut u16> {
+/// In the process's cache of socket descriptors, the entry for a descriptor that has not been looked up yet.
+const CACHE_UNKNOWN: u16 = 0;
+
+/// In the process's cache of socket descriptors, the entry for a descriptor that is not a network socket.
+const CACHE_NO_SOCKET: u16 = 1;
+
+/// In the process's cache of socket descriptors, the entry for a network socket is its slot plus this value.
+const CACHE_FIRST_SLOT: u16 = 2;
+
+/// Returns the entry for `fd` in the process's cache from descriptors to socket slots, which saves an `fstat` per call.
+/// The child of a `vfork` cannot use the cache, because it shares its parent's memory but not its descriptors.
+fn cache_entry<'a>(task: &'a mut Task, fd: Fd) -> Option<&'a mut u16> {
     if task.owns_memory() { task.local.sockets.get_mut(fd.index()) } else { None }
 }
 
-/// A descriptor gets another meaning.
-pub fn forget(task: &mut Task, fd: Fd) {
-    known(task, fd).into_iter().for_each(|known| *known = 0);
+/// Forgets which socket, if any, `fd` referred to. Call this when the descriptor is closed, replaced or newly assigned.
+pub fn invalidate_cache(task: &mut Task, fd: Fd) {
+    if let Some(entry) = cache_entry(task, fd) {
+        *entry = CACHE_UNKNOWN;
+    }
 }
 
-/// The socket behind a descriptor, if it has an address.
-pub fn find(task: &mut Task, fd: Fd) -> Option<Inet> {
+/// Returns the simulated network socket that `fd` refers to, or `None` for any other file, including a Unix socket.
+pub fn find(task: &mut Task, fd: Fd) -> Option<NetSocket> {
     if task.net.used == 0 {
         return None;
     }
-    if let Some(known @ 1..) = known(task, fd).copied() {
-        // The harness frees the slot of a connection that has ended in both directions, although a program may still
-        // have its descriptor. Another socket may have the slot by now.
-        let is_same = |slot: &u16| task.net.sockets[usize::from(*slot)].inode as u32 == task.local.inodes[fd.index()];
-        return known.checked_sub(2).filter(is_same).map(|slot| Inet { fd, slot: slot.into() });
+
+    if let Some(cached) = cache_entry(task, fd).copied()
+        && cached != CACHE_UNKNOWN
+    {
+        let slot = cached.checked_sub(CACHE_FIRST_SLOT)?;
+        // The harness frees the slot of a connection that is shut down in both directions, even if a program still has
+        // its descriptor. So the slot may belong to another socket by now.
+        let is_same_socket = task.net.sockets[usize::from(slot)].inode as u32 == task.local.inodes[fd.index()];
+        return is_same_socket.then_some(NetSocket { fd, slot: slot.into() });
     }
+
     let stat = real::fstat(fd).ok()?;
     let slot = if stat.is(S_IFSOCK) { task.net.find(stat.st_ino) } else { None };
-    if let Some(known) = known(task, fd) {
-        *known = slot.map_or(1, |slot| slot as u16 + 2);
+    if let Some(entry) = cache_entry(task, fd) {
+        *entry = slot.map_or(CACHE_NO_SOCKET, |slot| slot as u16 + CACHE_FIRST_SLOT);
         task.local.inodes[fd.index()] = stat.st_ino as u32;
     }
-    slot.map(|slot| Inet { fd, slot })
+    slot.map(|slot| NetSocket { fd, slot })
 }
 
-/// The key for a wait that concerns only this descriptor.
+// RENAME key -> wait_key
+/// Returns the scheduler key for a wait on `fd` alone. For a network socket, only changes to that socket then wake the
+/// thread. Any other descriptor gives [`Key::NONE`], with which every change on the machine does.
 pub fn key(task: &mut Task, fd: Fd) -> Key {
-    find(task, fd).map_or(Key::NONE, |socket| Key::of_socket(socket.get(task).inode))
+    find(task, fd).map_or(Key::NONE, |socket| Key::of_socket(socket.model(task).inode))
 }
 
-/// Answers `socket` for all families but `AF_UNIX`.
-pub fn make(task: &mut Task, family: u32, kind: u32, number: u32) -> Result {
+/// Implements `socket` for every family except `AF_UNIX`. Network sockets are available only in a cluster.
+pub fn create_socket(task: &mut Task, family: u32, type_and_flags: u32, protocol_number: u32) -> Result {
     let family = u16::try_from(family).map_err(|_| EAFNOSUPPORT)?;
-    let protocol = match (family, kind & SOCK_TYPE_MASK, number) {
+    let protocol = match (family, type_and_flags & SOCK_TYPE_MASK, protocol_number) {
         (AF_INET | AF_INET6, SOCK_STREAM, 0 | IPPROTO_TCP) => Protocol::Stream,
         (AF_INET | AF_INET6, SOCK_DGRAM, 0 | IPPROTO_UDP | IPPROTO_UDPLITE) => Protocol::Datagram,
         (AF_NETLINK, SOCK_DGRAM | SOCK_RAW, 0 | NETLINK_SOCK_DIAG) => Protocol::Interfaces,
         (AF_INET | AF_INET6, SOCK_STREAM | SOCK_DGRAM, _) => return Err(EPROTONOSUPPORT),
         (AF_NETLINK, SOCK_DGRAM | SOCK_RAW, _) => return Err(EPROTONOSUPPORT),
-        // Raw sockets need a right that programs do not have.
+        // Raw sockets need a capability that programs do not have.
         (AF_INET | AF_INET6, SOCK_RAW, 1..) => return Err(EPERM),
         (AF_INET | AF_INET6, ..=SOCK_PACKET, _) | (AF_NETLINK, ..) => return Err(ESOCKTNOSUPPORT),
         (AF_INET | AF_INET6, ..) => return Err(EINVAL),
@@ -139,28 +189,36 @@ pub fn make(task: &mut Task, family: u32, kind: u32, number: u32) -> Result {
     if !task.kernel.settings.cluster {
         return Err(EAFNOSUPPORT);
     }
-    let fd = make_real(task, protocol, kind & !SOCK_TYPE_MASK)?;
+
+    let fd = open_real_socket(task, protocol, type_and_flags & !SOCK_TYPE_MASK)?;
     let host = task.schedule().host();
     let Some(slot) = task.net.add(host, real::fstat(fd)?.st_ino, protocol) else { turn::full(task, Table::Sockets) };
-    let socket = Inet { fd, slot };
+    let socket = NetSocket { fd, slot };
+
     let user = task.identity().users[EFFECTIVE];
-    let own = socket.get(task);
-    (own.user, own.asks_for_sockets) = (user, family == AF_NETLINK && number == NETLINK_SOCK_DIAG);
-    (own.is_v6, own.local.ip) = if family == AF_INET6 { (true, ANY) } else { (false, ANY_V4) };
-    forget(task, fd);
-    socket.note(task, Kind::Made, 0);
+    let model = socket.model(task);
+    model.user = user;
+    model.asks_for_sockets = family == AF_NETLINK && protocol_number == NETLINK_SOCK_DIAG;
+    model.is_v6 = family == AF_INET6;
+    model.local.ip = if model.is_v6 { ANY } else { ANY_V4 };
+
+    invalidate_cache(task, fd);
+    socket.notify_harness(task, Kind::Made, 0);
     Ok(fd.index())
 }
 
-/// Makes the real socket, which leads to the harness.
-fn make_real(task: &mut Task, protocol: Protocol, flags: u32) -> Result<Fd> {
-    let (kind, path) =
+/// Creates the real Unix socket that backs a network socket, and connects it to the harness. `flags` may contain
+/// `SOCK_NONBLOCK` and `SOCK_CLOEXEC`.
+fn open_real_socket(task: &mut Task, protocol: Protocol, flags: u32) -> Result<Fd> {
+    let (socket_type, path) =
         if protocol == Protocol::Stream { (SOCK_STREAM, b"/machine/wire") } else { (SOCK_SEQPACKET, b"/machine/post") };
-    let fd = real::descriptor(real::socket(AF_UNIX, kind | flags, 0)?);
-    // The default depends on the computer. Linux doubles the number.
-    let size = REAL_BUFFER_BYTES as u32 / 2;
-    // SAFETY: the call only reads the number.
-    unsafe { sys!(__NR_setsockopt, fd, SOL_SOCKET, SO_SNDBUF, lend(&size), u32::BYTES) }?;
+    let fd = real::descriptor(real::socket(AF_UNIX, socket_type | flags, 0)?);
+
+    // The default buffer size depends on the host, so set a fixed one. Linux doubles the value.
+    let buffer_size = REAL_BUFFER_BYTES as u32 / 2;
+    // SAFETY: the call only reads the integer.
+    unsafe { sys!(__NR_setsockopt, fd, SOL_SOCKET, SO_SNDBUF, lend(&buffer_size), u32::BYTES) }?;
+
     let mut address = SockaddrUn { sun_family: AF_UNIX, ..Plain::ZERO };
     address.sun_path[..path.len()].copy_from_slice(path);
     // SAFETY: the call only reads the address.
@@ -170,53 +228,76 @@ fn make_real(task: &mut Task, protocol: Protocol, flags: u32) -> Result<Fd> {
     Ok(fd)
 }
 
-/// A message that a program has received.
+/// The result of receiving on a network socket.
 pub struct Received {
+    /// The number of bytes to report to the program.
     pub count: usize,
-    /// Only datagrams have one.
+    /// The source address of a datagram, or `None` for TCP.
     pub sender: Option<Address>,
-    /// The address to which a datagram was sent.
-    pub to: u128,
+    /// The IP address to which a datagram was sent, or [`ANY`] for TCP.
+    pub destination: u128,
+    /// The output flags for `msg_flags`, such as `MSG_TRUNC`.
     pub flags: u32,
 }
 
-pub fn receive(task: &mut Task, socket: Inet, buffers: Buffers, flags: u32) -> Result<Received> {
-    let received = match flags & !FLAGS {
-        0 if socket.get(task).protocol != Protocol::Stream => datagrams::receive(task, socket, buffers, flags)?,
-        0 => Received { count: streams::receive(task, socket, buffers, flags)?, sender: None, to: ANY, flags: 0 },
-        // There are never urgent bytes, nor errors in the queue.
+impl Received {
+    /// Describes `count` bytes that come with no addresses or flags, as on a TCP socket.
+    fn without_addresses(count: usize) -> Self {
+        Self { count, sender: None, destination: ANY, flags: 0 }
+    }
+}
+
+/// Receives data on a network socket into the program's buffers. This is the common part of all receiving calls.
+pub fn receive(task: &mut Task, socket: NetSocket, buffers: Buffers, flags: u32) -> Result<Received> {
+    match flags & !SUPPORTED_MSG_FLAGS {
+        0 => {}
+        // There is never any urgent data, and the error queue is always empty.
         MSG_OOB => return Err(EINVAL),
         MSG_ERRQUEUE => return Err(EAGAIN),
         _ => return Err(EOPNOTSUPP),
+    }
+
+    let received = if socket.model(task).protocol == Protocol::Stream {
+        Received::without_addresses(streams::receive(task, socket, buffers, flags)?)
+    } else {
+        datagrams::receive(task, socket, buffers, flags)?
     };
     if received.count > 0 && flags & MSG_PEEK == 0 {
-        let sender = received.sender.unwrap_or(socket.get(task).peer);
-        messages::note(task, messages::Way::Received, sender.ip);
+        let sender = received.sender.unwrap_or(socket.model(task).peer);
+        report_message(task, Direction::Received, sender.ip);
     }
     Ok(received)
 }
 
-/// `to` is the address, which only datagrams need.
-pub fn send(task: &mut Task, socket: Inet, buffers: Buffers, flags: u32, to: Bytes) -> Result {
-    match socket.get(task).protocol {
-        _ if flags & !FLAGS != 0 => Err(EOPNOTSUPP),
-        Protocol::Stream => streams::send(task, socket, buffers, flags).inspect(|_| {
-            let peer = socket.get(task).peer;
-            messages::note(task, messages::Way::Sent, peer.ip);
-        }),
-        Protocol::Datagram | Protocol::Interfaces => datagrams::send(task, socket, buffers, flags, to),
+/// Sends the program's buffers on a network socket. This is the common part of all sending calls. `destination` is the
+/// program's `sockaddr`, which may be null, and is ignored for TCP.
+pub fn send(task: &mut Task, socket: NetSocket, buffers: Buffers, flags: u32, destination: Bytes) -> Result {
+    if flags & !SUPPORTED_MSG_FLAGS != 0 {
+        return Err(EOPNOTSUPP);
+    }
+    match socket.model(task).protocol {
+        Protocol::Stream => {
+            let sent = streams::send(task, socket, buffers, flags)?;
+            let peer = socket.model(task).peer;
+            report_message(task, Direction::Sent, peer.ip);
+            Ok(sent)
+        }
+        Protocol::Datagram | Protocol::Interfaces => datagrams::send(task, socket, buffers, flags, destination),
     }
 }
 
-/// Lets the harness free the ports of sockets that programs have closed, and take the datagrams that they have sent.
-fn catch_up(task: &mut Task) {
+/// Lets the harness run now if it has socket events to process. It then frees the ports of closed sockets, and takes
+/// the datagrams that were sent. Call this before anything that depends on that state.
+fn let_harness_catch_up(task: &mut Task) {
     if task.net.has_closed || task.net.noted > 0 {
         task.schedule().harness_ns = task.now_ns();
         turn::pass(task);
     }
 }
 
-/// A descriptor was closed, or the like. The harness looks whether it was the last one of a socket.
+// RENAME closed -> schedule_close_check
+/// Asks the harness to check soon whether any network socket lost its last descriptor or was shut down. Call this for
+/// every call that may close a descriptor.
 pub fn closed(task: &mut Task) {
     if task.net.used > 0 {
         task.net.has_closed = true;
@@ -225,20 +306,25 @@ pub fn closed(task: &mut Task) {
     }
 }
 
-/// The call closes a descriptor, or shuts it down. The other end of a connection within the host sees that at once.
-pub fn closes(task: &mut Task, fd: Fd) {
-    if !task.has(Fix::InstantLoopback) {
-        return;
-    }
-    let slot = real::fstat(fd).ok().filter(|stat| stat.is(S_IFSOCK)).and_then(|stat| task.net.find(stat.st_ino));
-    // A socket that listens has no peer, but its queue may have such connections.
-    let is_local = |socket: &Socket| socket.protocol == Protocol::Stream && socket.other_host() == Some(socket.host);
-    if slot.is_some_and(|slot| is_local(&task.net.sockets[slot as usize])) {
-        task.schedule().deliver_locally();
+/// Prepares for closing or shutting down `fd`. If it is a TCP connection within this machine, the harness runs at the
+/// end of the call, so that the peer sees the close at once, as on Linux.
+pub fn deliver_close_locally(task: &mut Task, fd: Fd) {
+    if task.has(Fix::InstantLoopback)
+        && let Ok(stat) = real::fstat(fd)
+        && stat.is(S_IFSOCK)
+        && let Some(slot) = task.net.find(stat.st_ino)
+    {
+        let socket = &task.net.sockets[slot as usize];
+        // A listener has no peer, and counts as local too, because its accept queue may hold local connections.
+        if socket.protocol == Protocol::Stream && socket.other_host() == Some(socket.host) {
+            task.schedule().deliver_locally();
+        }
     }
 }
 
-/// The call closes any number of descriptors, among which may be the end of a connection within the host.
+// RENAME closes_many -> deliver_bulk_close_locally
+/// Lets the harness run at the end of a call that closes an unknown set of descriptors, such as `close_range` or
+/// `execve`. One of them may be a connection within this machine, whose peer must see the close at once.
 pub fn closes_many(task: &mut Task) {
     if task.net.used > 0 {
         task.schedule().deliver_locally();

@@ -1,21 +1,23 @@
-//! The limit of open files, as programs see it.
+//! Reconciles the simulated limit on open files with the real one.
 //!
-//! Servers such as TiKV demand a limit that few computers allow, and use a small part of it. So the model keeps the
-//! limit, and the real one follows as far as it can. The run ends if a process needs more than the real one.
+//! Servers such as TiKV demand a limit that few hosts allow, but use only a small part of it. So the model stores the
+//! limit that programs see, and the real limit follows it as far as it can. If a process needs more descriptors than
+//! the real limit allows, the run ends.
 
 use super::limits::real_limit;
 use crate::{kernel::process::OPEN_FILES_MAX, prelude::*};
 
-/// The highest limit that root can set.
-pub const MOST: usize = OPEN_FILES_MAX as usize;
+/// The highest `RLIMIT_NOFILE` that root can set on a simulated machine.
+pub const HARD_LIMIT_MAX: usize = OPEN_FILES_MAX as usize;
 
-/// A call has failed with `EMFILE`. Ends the run if the limit that the program sees does not explain it.
-pub fn notice_limit(task: &mut Task) {
+/// Ends the run if a call failed with `EMFILE` only because the real limit on open files is lower than the limit that
+/// the program sees. The program would not get that error on Linux.
+pub fn end_run_if_real_limit_hit(task: &mut Task) {
     let process = task.schedule().process() as usize;
-    let seen = task.schedule().open_files[process][0] as usize;
-    // `inotify_init` has this error for another limit, too.
-    let is_full = real::open(AT_FDCWD, c"/", O_PATH, 0).map(real::close) == Err(EMFILE);
-    if is_full && real_limit(RLIMIT_NOFILE).is_ok_and(|real| real.rlim_cur < seen) {
+    let simulated_soft_limit = task.schedule().open_files[process][0] as usize;
+    // `inotify_init` returns `EMFILE` for another limit too, so test whether the descriptors have really run out.
+    let is_out_of_descriptors = real::open(AT_FDCWD, c"/", O_PATH, 0).map(real::close) == Err(EMFILE);
+    if is_out_of_descriptors && real_limit(RLIMIT_NOFILE).is_ok_and(|limit| limit.rlim_cur < simulated_soft_limit) {
         turn::full(task, Table::Descriptors);
     }
 }

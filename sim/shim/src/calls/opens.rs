@@ -1,6 +1,10 @@
-//! Calls that open files. Files are those of the real file system, which belongs to this machine alone.
+//! `open`, `openat` and `creat`.
+//!
+//! Files are real, and the writable ones are on file systems that belong to the machine alone. The handlers check
+//! permissions, generate the changing files in `/proc`, keep FIFOs from blocking, and record the creation or truncation
+//! of a file on the simulated disk.
 
-use super::{folders::Name, net, overlays, proc, rights, space, statfs, syncs};
+use super::{directories::DiskEntry, net, overlays, permissions, proc, space, statfs, syncs};
 use crate::prelude::*;
 
 pub fn open(task: &mut Task, path: Ptr<u8>, flags: u32, mode: u32) -> Result<Fd> {
@@ -12,45 +16,60 @@ pub fn creat(task: &mut Task, path: Ptr<u8>, mode: u32) -> Result<Fd> {
 }
 
 pub fn openat(task: &mut Task, path: Path, flags: u32, mode: u32) -> Result<Fd> {
-    if rights::is_limited(task) && flags & O_CREAT != 0 && path.stat(0).is_err() {
-        rights::need_name(task, path)?;
+    if permissions::is_unprivileged(task) && flags & O_CREAT != 0 && path.stat(0).is_err() {
+        permissions::check_entry_change(task, path)?;
     } else {
-        let reads = if flags & O_ACCMODE != O_WRONLY { R_OK } else { 0 };
-        let writes = if flags & (O_ACCMODE | O_TRUNC) != O_RDONLY { W_OK } else { 0 };
-        rights::need_file(task, path, if flags & O_PATH != 0 { 0 } else { reads | writes })?;
+        permissions::check_path_access(task, path, required_access(flags))?;
     }
-    rights::making(task, path, |task| open_file(task, path, flags, mode))
+    permissions::own_if_created(task, path, |task| open_permitted(task, path, flags, mode))
 }
 
-fn open_file(task: &mut Task, path: Path, mut flags: u32, mode: u32) -> Result<Fd> {
+/// Returns the permissions, as `R_OK` and `W_OK` bits, that are needed to open an existing file with these flags.
+fn required_access(flags: u32) -> u32 {
+    if flags & O_PATH != 0 {
+        return 0;
+    }
+    let read = if flags & O_ACCMODE != O_WRONLY { R_OK } else { 0 };
+    let write = if flags & (O_ACCMODE | O_TRUNC) != O_RDONLY { W_OK } else { 0 };
+    read | write
+}
+
+/// Does the work of `openat` after the permission check: handles the special paths, or opens the real file and records
+/// the effects.
+fn open_permitted(task: &mut Task, path: Path, mut flags: u32, mode: u32) -> Result<Fd> {
     if flags & __O_TMPFILE != 0 {
-        // Programs then make a file with a name.
+        // The disk model needs a name for every file. Programs fall back to creating a named one.
         return Err(EOPNOTSUPP);
     }
-    let mut copy = [0; PATH_MAX];
-    let text = &*path.text.text(&mut copy)?;
+
+    let mut path_buffer = [0; PATH_MAX];
+    let text = &*path.text.text(&mut path_buffer)?;
     if text == b"/dev/tty" {
         // No process has a terminal.
         return Err(ENXIO);
     }
-    if let Some(list) = net::lists::open(task, text) {
-        return list;
+    if let Some(result) = net::proc_net::open(task, text) {
+        return result;
     }
-    if let Some(opened) = proc::open(task, path, text, flags) {
-        return opened;
+    if let Some(result) = proc::open(task, path, text, flags) {
+        return result;
     }
-    let may_wait = task.files.has_fifos && flags & (O_NONBLOCK | O_PATH) == 0 && flags & O_ACCMODE != O_RDWR;
-    let changes = flags & (O_CREAT | O_TRUNC) != 0;
+
     let before = path.stat(0).ok();
-    if flags & O_PATH == 0 && before.is_some_and(|stat| stat.is(S_IFIFO) && is_of_host(task, path, &stat)) {
-        // A read-only mount does not keep a program from the server at the other end.
-        return Err(EACCES);
+    if let Some(fifo) = before.filter(|stat| stat.is(S_IFIFO)) {
+        if flags & O_PATH == 0 && is_host_fifo(task, path, &fifo) {
+            // A read-only mount would not keep the program from reaching the host's process at the other end.
+            return Err(EACCES);
+        }
+        let may_block = flags & (O_NONBLOCK | O_PATH) == 0 && flags & O_ACCMODE != O_RDWR;
+        if may_block && task.files.has_fifos {
+            return open_fifo(task, path, flags);
+        }
     }
-    if may_wait && before.is_some_and(|stat| stat.is(S_IFIFO)) {
-        return open_fifo(task, path, flags);
-    }
+
     let mut opened = real::open(path.directory, path.text, flags, mode);
     if opened == Err(EINVAL) && flags & O_DIRECT != 0 {
+        // The real file system may not support `O_DIRECT`.
         flags &= !O_DIRECT;
         opened = real::open(path.directory, path.text, flags, mode);
     }
@@ -58,64 +77,75 @@ fn open_file(task: &mut Task, path: Path, mut flags: u32, mode: u32) -> Result<F
     if flags & O_PATH == 0 {
         witness::opened(task, fd, text);
     }
-    if changes && before.is_none() {
-        overlays::touch_directory(task, path);
+
+    let may_modify = flags & (O_CREAT | O_TRUNC) != 0;
+    if may_modify && before.is_none() {
+        overlays::touch_parent(task, path);
     }
-    if changes && (before.is_none() || flags & O_TRUNC != 0) {
+    if may_modify && (before.is_none() || flags & O_TRUNC != 0) {
         overlays::touch(task, || real::fstat(fd));
     }
     task.kernel.has_direct_files |= flags & O_DIRECT != 0;
-    if (changes || task.kernel.has_write_errors)
-        && let Some(now) = record::on_disk(task, real::fstat(fd))
+
+    if (may_modify || task.kernel.has_write_errors)
+        && let Some(after) = record::on_disk(task, real::fstat(fd))
     {
-        if task.kernel.has_write_errors && (now.is(S_IFREG) || now.is(S_IFDIR)) {
-            syncs::know_errors(task, fd, now.st_ino);
+        if task.kernel.has_write_errors && (after.is(S_IFREG) || after.is(S_IFDIR)) {
+            // A new descriptor does not report earlier sync errors.
+            syncs::mark_errors_seen(task, fd, after.st_ino);
         }
-        if changes {
-            record_open(task, path, flags, before, &now);
+        if may_modify {
+            record_creation_or_truncation(task, path, flags, before, &after);
         }
     }
     Ok(fd)
 }
 
-/// Whether a FIFO belongs to the host. Those of the run are on its own file systems, or in writable overlays.
-fn is_of_host(task: &Task, path: Path, stat: &Stat) -> bool {
-    let own = [task.kernel.settings.disk, task.kernel.settings.system];
-    !own.contains(&stat.st_dev) && statfs::is_read_only(path)
+/// Returns whether a FIFO belongs to the host. The run's own FIFOs are on its file systems or in writable overlays.
+fn is_host_fifo(task: &Task, path: Path, stat: &Stat) -> bool {
+    let machine_devices = [task.kernel.settings.disk, task.kernel.settings.system];
+    !machine_devices.contains(&stat.st_dev) && statfs::is_on_read_only_mount(path)
 }
 
-/// Writes down that a file is new, or empty again.
-fn record_open(task: &mut Task, path: Path, flags: u32, before: Option<Stat>, now: &Stat) {
+/// Records for the disk model that `open` created or truncated a file on the simulated disk. `before` describes the
+/// file before the call, and is `None` if it did not exist.
+fn record_creation_or_truncation(task: &mut Task, path: Path, flags: u32, before: Option<Stat>, after: &Stat) {
     match before {
         None => {
-            let is_link = flags & O_EXCL == 0 && path.stat(AT_SYMLINK_NOFOLLOW).is_ok_and(|stat| stat.is(S_IFLNK));
-            match Name::of(task, path) {
-                Some(name) if !is_link => name.create(task, now),
-                // The new file is where a broken link points to.
+            let is_symlink = flags & O_EXCL == 0 && path.stat(AT_SYMLINK_NOFOLLOW).is_ok_and(|stat| stat.is(S_IFLNK));
+            match DiskEntry::for_path(task, path) {
+                Some(entry) if !is_symlink => entry.record_creation(task, after),
+                // The file was created through a dangling symlink, so `path` is not the name that must be recorded.
                 _ => turn::unsupported(task, [0; 2]),
             }
         }
-        Some(before) if flags & O_TRUNC != 0 && now.is(S_IFREG) => {
-            record::touch(task, now.st_ino, true);
-            space::cut(task, now.st_ino, 0);
+        Some(before) if flags & O_TRUNC != 0 && after.is(S_IFREG) => {
+            record::touch(task, after.st_ino, true);
+            space::truncate_blocks(task, after.st_ino, 0);
             if before.st_size > 0 {
-                record::resize(task, now.st_ino, 0);
+                record::resize(task, after.st_ino, 0);
             }
         }
         Some(_) => {}
     }
 }
 
-/// Opens a named pipe for one direction, which waits until the other end is open, too.
+/// Opens a FIFO for either reading or writing, and waits in the model until its other end is open too. The real call
+/// uses `O_NONBLOCK`, which is cleared afterwards.
 fn open_fifo(task: &mut Task, path: Path, flags: u32) -> Result<Fd> {
+    // A writer gets `ENXIO` until there is a reader.
     let attempt = |_: &mut Task| real::open(path.directory, path.text, flags | O_NONBLOCK, 0).map(Fd::word);
     let fd = real::descriptor(waits::retry(task, FOR_EVER, &[Err(ENXIO)], attempt)?);
     task.schedule().changed();
-    // The real kernel reports the end of the file only after there was a writer. Without an event, the pipe is empty,
-    // so the read takes no byte.
+
+    // A reader's open succeeds at once, so probe for a writer. `poll` reports data or a hang-up only if there was one.
+    // Otherwise the pipe is empty, so the read consumes nothing, and it fails with `EAGAIN` only if a writer exists.
     let has_writer = || real::poll(fd, POLLIN, 0) != Ok(0) || real::read(fd, &mut [0]) == Err(EAGAIN);
     while flags & O_ACCMODE == O_RDONLY && !has_writer() {
-        waits::change(task, NEVER, Signals::Restart).inspect_err(|_| real::close(fd))?;
+        if let Err(error) = waits::change(task, NEVER, Signals::Restart) {
+            real::close(fd);
+            return Err(error);
+        }
     }
     real::set_status(fd, flags);
     Ok(fd)

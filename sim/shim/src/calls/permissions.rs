@@ -1,9 +1,14 @@
-//! The owners of files, and the rights of a user who is not root. The real kernel takes each process for root.
+//! File ownership, and permission checks for users other than root.
+//!
+//! To the real kernel, every simulated process is root. So the model stores the owner of each file, and the handlers
+//! call the `check_*` functions here before they make a real call. This module also contains the handlers that do
+//! little else than check a permission or assign an owner.
 
 use super::{
-    overlays, proc,
+    directories::last_component,
+    overlays, proc, report_missing,
     stat::is_nameless,
-    users::{EFFECTIVE, SAME},
+    users::{EFFECTIVE, UNCHANGED},
 };
 use crate::{
     kernel::{
@@ -13,109 +18,149 @@ use crate::{
     prelude::*,
 };
 
-/// The key of a file among the owners. The files of the real machine have none, and belong to root.
-pub fn key(task: &Task, stat: &Stat) -> Option<u64> {
+/// Returns the key under which a file's owner and extended attributes are stored. Only files on the simulated disk and
+/// on the machine's own root file system have one. The host's files do not.
+pub fn file_key(task: &Task, stat: &Stat) -> Option<u64> {
     let is_on_disk = record::is_on_disk(task, stat);
     (is_on_disk || stat.st_dev == task.kernel.settings.system).then(|| user::file(stat.st_ino, is_on_disk))
 }
 
-pub fn owner_of(task: &Task, stat: &Stat) -> Owner {
+/// Returns the simulated user and group that own a file, given its real `stat`.
+pub fn file_owner(task: &Task, stat: &Stat) -> Owner {
     if stat.st_dev == task.outside.proc {
-        // Each user may look at the descriptors of processes, which the real kernel shows only to their owner.
-        let own = &task.users.identities[task.kernel.schedule.process() as usize];
-        return [own.users[EFFECTIVE], own.groups[EFFECTIVE]];
+        // The real procfs shows a process's descriptors only to their owner. Treating the caller as the owner lets
+        // every user see them.
+        let identity = &task.users.identities[task.kernel.schedule.process() as usize];
+        return [identity.users[EFFECTIVE], identity.groups[EFFECTIVE]];
     }
-    match key(task, stat) {
-        Some(file) => task.users.owner(file),
+    match file_key(task, stat) {
+        Some(key) => task.users.owner(key),
         None if is_nameless(stat) => task.nameless.owner(stat.st_ino, stat.st_mode & S_IFMT),
-        None => overlays::owner(task, stat),
+        None => overlays::host_file_owner(task, stat),
     }
 }
 
-fn give(task: &mut Task, stat: &Stat, owner: Owner) {
-    match key(task, stat) {
-        Some(file) if !task.users.give(file, owner) => turn::full(task, Table::Files),
-        None if is_nameless(stat) => task.nameless.give(stat.st_ino, stat.st_mode & S_IFMT, owner),
-        _ => {}
+/// Stores the simulated owner of a file, pipe or socket in the model, without a permission check. The host's files are
+/// left unchanged.
+fn store_owner(task: &mut Task, stat: &Stat, owner: Owner) {
+    if let Some(key) = file_key(task, stat) {
+        if !task.users.give(key, owner) {
+            turn::full(task, Table::Files);
+        }
+    } else if is_nameless(stat) {
+        task.nameless.give(stat.st_ino, stat.st_mode & S_IFMT, owner);
     }
 }
 
-/// The user owns a new file.
-pub fn own_new(task: &mut Task, stat: &Stat) {
-    let own = *task.identity();
-    if !own.is_root() {
-        give(task, stat, [own.users[EFFECTIVE], own.groups[EFFECTIVE]]);
+/// Makes the caller's effective user and group the owner of a new file. Root needs no entry, because it is the default.
+pub fn take_ownership(task: &mut Task, stat: &Stat) {
+    let identity = *task.identity();
+    if !identity.is_root() {
+        store_owner(task, stat, [identity.users[EFFECTIVE], identity.groups[EFFECTIVE]]);
     }
 }
 
-/// The user owns the pipe, the socket or the file in memory behind a new descriptor.
-pub fn own_descriptor(task: &mut Task, fd: Fd) {
-    if is_limited(task)
+/// Makes the caller the owner of the new pipe, socket or memfd behind `fd`.
+pub fn take_ownership_of_fd(task: &mut Task, fd: Fd) {
+    if is_unprivileged(task)
         && let Ok(stat) = real::fstat(fd)
     {
-        own_new(task, &stat);
+        take_ownership(task, &stat);
     }
 }
 
-pub fn pipe(task: &mut Task, ends: Ptr<[u32; 2]>) -> Result<()> {
+/// Runs `operation`, which may create a file at `path`. If it does, the caller becomes the file's owner.
+pub fn own_if_created<T>(task: &mut Task, path: Path, operation: impl FnOnce(&mut Task) -> Result<T>) -> Result<T> {
+    let needs_owner = is_unprivileged(task) && path.stat(AT_SYMLINK_NOFOLLOW).is_err();
+    let result = operation(task)?;
+    if needs_owner && let Ok(stat) = path.stat(AT_SYMLINK_NOFOLLOW) {
+        take_ownership(task, &stat);
+    }
+    Ok(result)
+}
+
+pub fn pipe(task: &mut Task, fds: Ptr<[u32; 2]>) -> Result<()> {
+    forward_pair_creation(task, fds)
+}
+
+// The handler forwards the original call, so the real kernel still sees the flags of `pipe2`.
+pub use self::pipe as pipe2;
+
+pub fn socketpair(task: &mut Task, _family: u32, _kind: u32, _protocol: u32, fds: Ptr<[u32; 2]>) -> Result<()> {
+    forward_pair_creation(task, fds)
+}
+
+/// Forwards a `pipe` or `socketpair` call that writes two new descriptors to `fds`, and makes the caller their owner.
+fn forward_pair_creation(task: &mut Task, fds: Ptr<[u32; 2]>) -> Result<()> {
     task.forward()?;
-    ends.load()?.into_iter().for_each(|end| own_descriptor(task, real::descriptor(end as usize)));
+    for fd in fds.load()? {
+        take_ownership_of_fd(task, real::descriptor(fd as usize));
+    }
     Ok(())
 }
 
-pub use self::pipe as pipe2;
-
-pub fn socketpair(task: &mut Task, _family: u32, _kind: u32, _protocol: u32, ends: Ptr<[u32; 2]>) -> Result<()> {
-    pipe(task, ends)
-}
-
+/// Forwards `memfd_create`, and makes the caller the owner of the new file.
 pub fn memfd_create(task: &mut Task) -> Result {
-    task.forward().inspect(|fd| own_descriptor(task, real::descriptor(*fd)))
+    let fd = task.forward()?;
+    take_ownership_of_fd(task, real::descriptor(fd));
+    Ok(fd)
 }
 
-/// The mode of a file for the record, with a user in the upper half.
-pub fn mode_with(stat: &Stat, user: u32) -> u64 {
+/// Packs a file's mode and its owning user into one word for the disk model: the mode in bits 0 to 15, and the user in
+/// bits 16 to 31.
+pub fn pack_mode_and_user(stat: &Stat, user: u32) -> u64 {
     (stat.st_mode & 0xffff | user << 16).into()
 }
 
-/// Writes down the mode and the owner of a file on the disk.
-pub fn record_mode(task: &mut Task, stat: &Stat) {
-    record::push(task, Kind::Mode, [stat.st_ino, mode_with(stat, owner_of(task, stat)[0]), 0], &[]);
+/// Records the current mode and owning user of a file on the simulated disk for the disk model.
+pub fn record_mode_and_owner(task: &mut Task, stat: &Stat) {
+    let [user, _] = file_owner(task, stat);
+    record::push(task, Kind::Mode, [stat.st_ino, pack_mode_and_user(stat, user), 0], &[]);
 }
 
 pub fn chown(task: &mut Task, path: Ptr<u8>, user: u32, group: u32) -> Result<()> {
-    set_owner(task, &Path::cwd(path).stat(0)?, [user, group])
+    change_owner(task, &Path::cwd(path).stat(0)?, [user, group])
 }
 
 pub fn lchown(task: &mut Task, path: Ptr<u8>, user: u32, group: u32) -> Result<()> {
-    set_owner(task, &Path::cwd(path).stat(AT_SYMLINK_NOFOLLOW)?, [user, group])
+    change_owner(task, &Path::cwd(path).stat(AT_SYMLINK_NOFOLLOW)?, [user, group])
 }
 
 pub fn fchown(task: &mut Task, fd: Fd, user: u32, group: u32) -> Result<()> {
-    set_owner(task, &real::fstat(fd)?, [user, group])
+    change_owner(task, &real::fstat(fd)?, [user, group])
 }
 
-const LOOKUPS: u32 = AT_SYMLINK_NOFOLLOW | AT_EMPTY_PATH;
+/// The flags that `fchownat` accepts.
+const FCHOWNAT_FLAGS: u32 = AT_SYMLINK_NOFOLLOW | AT_EMPTY_PATH;
 
-pub fn fchownat(task: &mut Task, path: Path, user: u32, group: u32, flags: Flags<LOOKUPS>) -> Result<()> {
-    set_owner(task, &path.stat(flags.0)?, [user, group])
+pub fn fchownat(task: &mut Task, path: Path, user: u32, group: u32, Flags(flags): Flags<FCHOWNAT_FLAGS>) -> Result<()> {
+    change_owner(task, &path.stat(flags)?, [user, group])
 }
 
-fn set_owner(task: &mut Task, stat: &Stat, wanted: Owner) -> Result<()> {
-    if key(task, stat).is_none() && !is_nameless(stat) {
-        let is_same = wanted.iter().zip(owner_of(task, stat)).all(|(id, before)| *id == SAME || *id == before);
-        return if is_same && overlays::has(task, stat) { Ok(()) } else { Err(EROFS) };
+/// Implements the `chown` family in the model, without a real call. Either id in `requested` may be [`UNCHANGED`].
+fn change_owner(task: &mut Task, stat: &Stat, requested: Owner) -> Result<()> {
+    let old @ [old_user, old_group] = file_owner(task, stat);
+    let user = if requested[0] == UNCHANGED { old_user } else { requested[0] };
+    let group = if requested[1] == UNCHANGED { old_group } else { requested[1] };
+    let new = [user, group];
+
+    // The owner of a host file is fixed. In an overlay, a call that changes nothing still succeeds.
+    if file_key(task, stat).is_none() && !is_nameless(stat) {
+        return if new == old && overlays::is_overlay_file(task, stat) { Ok(()) } else { Err(EROFS) };
     }
-    let (before, own) = (owner_of(task, stat), task.identity());
-    let owner @ [user, group] = [0, 1].map(|part| if wanted[part] == SAME { before[part] } else { wanted[part] });
-    let keeps_user = own.users[EFFECTIVE] == before[0] && user == before[0];
-    if !(own.is_root() || keeps_user && (group == before[1] || own.is_in(group))) {
+
+    // Without root, only the owner may call this, and only to switch to one of their own groups.
+    let caller = task.identity();
+    let is_owner_keeping_file = caller.users[EFFECTIVE] == old_user && user == old_user;
+    let is_allowed = caller.is_root() || (is_owner_keeping_file && (group == old_group || caller.is_in(group)));
+    if !is_allowed {
         return Err(EPERM);
     }
-    if owner != before {
-        give(task, stat, owner);
+
+    if new != old {
+        store_owner(task, stat, new);
         if record::is_on_disk(task, stat) {
-            record_mode(task, stat);
+            record_mode_and_owner(task, stat);
         }
     }
     Ok(())
@@ -126,22 +171,30 @@ pub fn access(task: &mut Task, path: Ptr<u8>, mode: u32) -> Result {
 }
 
 pub fn faccessat(task: &mut Task, path: Path, mode: u32) -> Result {
-    need_file(task, path, mode & (R_OK | W_OK | X_OK))?;
+    check_path_access(task, path, mode & (R_OK | W_OK | X_OK))?;
     task.forward()
 }
 
+// The permission check is the same, and the real kernel handles the flags of `faccessat2`.
+pub use self::faccessat as faccessat2;
+
 pub fn chdir(task: &mut Task, path: Ptr<u8>) -> Result {
-    access(task, path, X_OK)
+    check_path_access(task, Path::cwd(path), X_OK)?;
+    task.forward()
 }
 
-/// Entry points call it to change their user. Another root would lack the files of the simulation.
+/// Accepts a `chroot` to the current root, which container entry points use to switch users. Any other root would lack
+/// the simulation's files, so it is reported as unsupported.
 pub fn chroot(task: &mut Task, path: Ptr<u8>) -> Result {
-    let (wanted, root) = (Path::cwd(path).stat(0)?, real::stat(AT_FDCWD, c"/", 0)?);
-    match (wanted.st_dev, wanted.st_ino) == (root.st_dev, root.st_ino) {
-        _ if is_limited(task) => Err(EPERM),
-        true => Ok(0),
-        false => super::missing(task, ENOSYS),
+    let requested = Path::cwd(path).stat(0)?;
+    let root = real::stat(AT_FDCWD, c"/", 0)?;
+    if is_unprivileged(task) {
+        return Err(EPERM);
     }
+    if requested.st_dev == root.st_dev && requested.st_ino == root.st_ino {
+        return Ok(0);
+    }
+    report_missing(task, ENOSYS)
 }
 
 pub fn readlink(task: &mut Task, path: Ptr<u8>, out: Bytes) -> Result {
@@ -149,72 +202,90 @@ pub fn readlink(task: &mut Task, path: Ptr<u8>, out: Bytes) -> Result {
 }
 
 pub fn readlinkat(task: &mut Task, path: Path, out: Bytes) -> Result {
-    need_file(task, path, 0)?;
+    check_path_access(task, path, 0)?;
     proc::read_link(task, path, out)
 }
 
-// It needs the same rights, and the real kernel does the rest.
-pub use self::faccessat as faccessat2;
-
-/// Whether the process lacks some rights.
-pub fn is_limited(task: &mut Task) -> bool {
+/// Returns whether the calling process runs as a simulated user other than root, so that permission checks apply.
+pub fn is_unprivileged(task: &mut Task) -> bool {
     task.users.has_others && !task.identity().is_root()
 }
 
-/// Fails unless the user may use a file in this way, such as `R_OK`.
-pub fn need_file(task: &mut Task, path: Path, wanted: u32) -> Result<()> {
-    proc::prepare(task, path);
-    walk(task, path, 0)?.and_then(|(_, file)| file).map_or(Ok(()), |file| need(task, &file, wanted))
+/// Fails with `EACCES` unless the caller may search the directories in `path`, and has `access` to the file. `access`
+/// is a combination of `R_OK`, `W_OK` and `X_OK`, or zero. A missing file passes, so that the real call reports it.
+///
+/// This also refreshes the link `/proc/PID` if the path leads through it, so even root's lookups must call it.
+pub fn check_path_access(task: &mut Task, path: Path, access: u32) -> Result<()> {
+    proc::refresh_process_link(task, path);
+    match search_path(task, path, 0)? {
+        Some(ResolvedPath { file: Some(file), .. }) => check_access(task, &file, access),
+        _ => Ok(()),
+    }
 }
 
-/// Fails unless the user owns a file.
-pub fn need_owner(task: &mut Task, path: Path) -> Result<()> {
-    walk(task, path, 0)?.and_then(|(_, file)| file).map_or(Ok(()), |file| need_to_own(task, &file))
+/// Fails unless the caller is root, or may search the directories in `path` and owns the file. A missing file passes.
+pub fn check_path_owner(task: &mut Task, path: Path) -> Result<()> {
+    match search_path(task, path, 0)? {
+        Some(ResolvedPath { file: Some(file), .. }) => check_owner(task, &file),
+        _ => Ok(()),
+    }
 }
 
-/// Fails unless the user may add or remove a name.
-pub fn need_name(task: &mut Task, path: Path) -> Result<()> {
-    let Some((folder, file)) = walk(task, path, AT_SYMLINK_NOFOLLOW)? else { return Ok(()) };
-    need(task, &folder, W_OK | X_OK)?;
-    // In a folder with the sticky bit, users remove only files of their own.
-    let file = file.filter(|_| folder.st_mode & S_ISVTX != 0);
-    file.map_or(Ok(()), |file| need_to_own(task, &folder).or(need_to_own(task, &file)))
+/// Fails unless the caller may create, remove or rename the directory entry `path`. That requires write and search
+/// permission on its directory.
+pub fn check_entry_change(task: &mut Task, path: Path) -> Result<()> {
+    let Some(ResolvedPath { parent, file }) = search_path(task, path, AT_SYMLINK_NOFOLLOW)? else { return Ok(()) };
+    check_access(task, &parent, W_OK | X_OK)?;
+    match file {
+        // In a sticky directory, only the owner of the directory or of the file may remove it.
+        Some(file) if parent.st_mode & S_ISVTX != 0 => check_owner(task, &parent).or(check_owner(task, &file)),
+        _ => Ok(()),
+    }
 }
 
-pub fn need_to_own(task: &mut Task, stat: &Stat) -> Result<()> {
-    if is_limited(task) && owner_of(task, stat)[0] != task.identity().users[EFFECTIVE] { Err(EPERM) } else { Ok(()) }
+/// Fails with `EPERM` unless the caller is root or owns the file.
+pub fn check_owner(task: &mut Task, stat: &Stat) -> Result<()> {
+    if is_unprivileged(task) && file_owner(task, stat)[0] != task.identity().users[EFFECTIVE] {
+        return Err(EPERM);
+    }
+    Ok(())
 }
 
-pub fn need(task: &mut Task, stat: &Stat, wanted: u32) -> Result<()> {
-    let owner = owner_of(task, stat);
-    if task.identity().may(owner, stat.st_mode, wanted) { Ok(()) } else { Err(EACCES) }
+/// Fails with `EACCES` unless the file's mode and simulated owner grant the caller `access`, which is a combination of
+/// `R_OK`, `W_OK` and `X_OK`.
+pub fn check_access(task: &mut Task, stat: &Stat, access: u32) -> Result<()> {
+    let owner = file_owner(task, stat);
+    if task.identity().may(owner, stat.st_mode, access) { Ok(()) } else { Err(EACCES) }
 }
 
-/// Walks along a path, and fails where the user may not go on. Returns the last folder and the file. There are none for
-/// root, or if the real call will fail anyway.
-fn walk(task: &mut Task, path: Path, flags: u32) -> Result<Option<(Stat, Option<Stat>)>> {
-    if !is_limited(task) {
+/// The end of a path whose directories the caller may search: what is left for a permission check to look at.
+struct ResolvedPath {
+    /// The directory that contains the last component.
+    parent: Stat,
+    /// The file itself, if it exists.
+    file: Option<Stat>,
+}
+
+/// Checks that the caller may search each directory that `path` names, and fails with `EACCES` otherwise. The last
+/// component is looked up with the `newfstatat` flags `stat_flags`.
+///
+/// Returns `None` if there is nothing more to check, because the caller is root, or because the real call will fail
+/// anyway.
+fn search_path(task: &mut Task, path: Path, stat_flags: u32) -> Result<Option<ResolvedPath>> {
+    if !is_unprivileged(task) {
         return Ok(None);
     }
-    let mut copy = [0; PATH_MAX];
-    let Ok((last, _)) = path.text.text(&mut copy).map(|text| super::folders::last_part(text)) else { return Ok(None) };
-    let mut folder = real::stat(path.directory, c".", 0);
-    for end in 1..=last {
-        if copy[end - 1] == b'/' {
-            folder = path.stat_of_prefix(&mut copy, end);
-            let Ok(folder) = folder else { return Ok(None) };
-            need(task, &folder, X_OK)?;
+    let mut buffer = [0; PATH_MAX];
+    let Ok(text) = path.text.text(&mut buffer) else { return Ok(None) };
+    let name_start = last_component(text).start;
+
+    let mut parent = real::stat(path.directory, c".", 0);
+    for prefix_length in 1..=name_start {
+        if buffer[prefix_length - 1] == b'/' {
+            parent = path.stat_of_prefix(&mut buffer, prefix_length);
+            let Ok(directory) = parent else { return Ok(None) };
+            check_access(task, &directory, X_OK)?;
         }
     }
-    Ok(folder.ok().map(|folder| (folder, path.stat(flags).ok())))
-}
-
-/// Makes a call that may make a file, which the user then owns.
-pub fn making<T>(task: &mut Task, path: Path, make: impl FnOnce(&mut Task) -> Result<T>) -> Result<T> {
-    let is_new = is_limited(task) && path.stat(AT_SYMLINK_NOFOLLOW).is_err();
-    let result = make(task)?;
-    if is_new && let Ok(stat) = path.stat(AT_SYMLINK_NOFOLLOW) {
-        own_new(task, &stat);
-    }
-    Ok(result)
+    Ok(parent.ok().map(|parent| ResolvedPath { parent, file: path.stat(stat_flags).ok() }))
 }

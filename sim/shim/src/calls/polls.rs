@@ -1,158 +1,205 @@
-//! Calls that wait for any of several descriptors.
+//! `poll`, `select` and epoll, which wait for any of several descriptors.
+//!
+//! Readiness comes from the real kernel. Each handler makes the real call with a zero timeout, and waits in the model
+//! between attempts. It also tells the scheduler which sockets the process polls, so that the scheduler can skip the
+//! thread while none of them can have become ready; see `kernel::pollers`.
 
 use super::net;
 use crate::{kernel::schedule::Key, prelude::*};
 
-/// Repeats a real call that does not wait until it finds something, with another signal mask if there is one.
-fn wait(task: &mut Task, until_ns: u64, mask: Ptr<u64>, attempt: impl Fn() -> Result) -> Result {
-    wait_for(task, Key::NONE, until_ns, mask, attempt)
-}
-
-fn wait_for(task: &mut Task, key: Key, until_ns: u64, mask: Ptr<u64>, attempt: impl Fn() -> Result) -> Result {
-    let limits = (until_ns, Signals::End);
+/// Repeats the non-blocking real call `attempt` until it finds a ready descriptor, fails, or the simulated time reaches
+/// `until_ns`. A signal handler ends the wait with `EINTR`. If `mask` is not null, it is the signal mask meanwhile.
+///
+/// With the `key` of a socket, only a change to that socket causes another attempt. With [`Key::NONE`], any change on
+/// the machine may.
+fn poll_until_ready(task: &mut Task, key: Key, until_ns: u64, mask: Ptr<u64>, attempt: impl Fn() -> Result) -> Result {
     let attempt = |task: &mut Task| {
         if key == Key::NONE {
             task.schedule().begin_idleness();
         }
         attempt()
     };
+    let limits = (until_ns, Signals::End);
     let result = delivery::with_mask(task, mask, |task| waits::retry_for(task, key, limits, &[Ok(0)], attempt));
+
     let schedule = task.schedule();
     schedule.pollers.end_idleness(schedule.process());
     result
 }
 
-/// Tells the schedule that the process polls a descriptor; see `pollers` of the model.
-fn note_polled(task: &mut Task, fd: Fd) {
+/// Tells the scheduler that this process polls `fd`, if it is a network socket. Traffic on that socket then counts as a
+/// reason to run the process's polling thread again.
+fn register_polled_socket(task: &mut Task, fd: Fd) {
     if let Some(socket) = net::find(task, fd) {
         task.schedule().poll_socket(socket.slot);
     }
 }
 
-/// Servers with a thread for each connection poll one socket.
-fn wait_for_list(task: &mut Task, all: Ptr<Pollfd>, count: u32, until_ns: u64, mask: Ptr<u64>) -> Result {
-    let key = if count == 1 { net::key(task, Fd(all.load()?.fd)) } else { Key::NONE };
+/// Implements `poll` and `ppoll`: waits until one of `count` descriptors is ready, or until the simulated time
+/// `until_ns`.
+fn wait_for_pollfds(task: &mut Task, pollfds: Ptr<Pollfd>, count: u32, until_ns: u64, mask: Ptr<u64>) -> Result {
+    // Servers with a thread per connection poll a single socket. Such a thread need not wake up for anything else.
+    let key = if count == 1 { net::key(task, Fd(pollfds.load()?.fd)) } else { Key::NONE };
     if key == Key::NONE {
-        let listed = (0..count as usize).map_while(|index| all.element(index).load().ok()).take(DESCRIPTORS);
-        listed.for_each(|entry| note_polled(task, Fd(entry.fd)));
+        for index in 0..DESCRIPTORS.min(count as usize) {
+            let Ok(pollfd) = pollfds.element(index).load() else { break };
+            register_polled_socket(task, Fd(pollfd.fd));
+        }
     }
-    wait_for(task, key, until_ns, mask, || real::poll_all(all, count, 0))
+    poll_until_ready(task, key, until_ns, mask, || real::poll_all(pollfds, count, 0))
 }
 
-/// Writes the time until the end of a wait into its argument. Linux ignores a failure to do so.
-fn store_left<T: Plain>(task: &Task, until_ns: u64, timeout: Ptr<T>, of: fn(u64) -> T) {
+/// Writes the time that remains until `until_ns` back to a call's timeout argument. Like Linux, it ignores a bad
+/// address.
+fn store_remaining_time<T: Plain>(task: &Task, until_ns: u64, timeout: Ptr<T>, from_ns: fn(u64) -> T) {
     if until_ns != NEVER {
-        let _ = timeout.store(of(until_ns.saturating_sub(task.now_ns())));
+        let _ = timeout.store(from_ns(until_ns.saturating_sub(task.now_ns())));
     }
 }
 
-/// The end of a wait that lasts some milliseconds, or for ever if the number is negative.
-fn after_ms(task: &Task, timeout_ms: i32) -> u64 {
+/// Converts a timeout in milliseconds into a deadline in simulated nanoseconds. A negative timeout gives [`NEVER`].
+fn deadline_after_ms(task: &Task, timeout_ms: i32) -> u64 {
     u64::try_from(timeout_ms).map_or(NEVER, |ms| waits::after(task, ms * 1_000_000))
 }
 
-pub fn poll(task: &mut Task, all: Ptr<Pollfd>, count: u32, timeout_ms: i32) -> Result {
-    wait_for_list(task, all, count, after_ms(task, timeout_ms), Ptr::NULL)
+pub fn poll(task: &mut Task, pollfds: Ptr<Pollfd>, count: u32, timeout_ms: i32) -> Result {
+    wait_for_pollfds(task, pollfds, count, deadline_after_ms(task, timeout_ms), Ptr::NULL)
 }
 
-pub fn ppoll(task: &mut Task, all: Ptr<Pollfd>, count: u32, timeout: Ptr<Timespec>, mask: Ptr<u64>) -> Result {
+pub fn ppoll(task: &mut Task, pollfds: Ptr<Pollfd>, count: u32, timeout: Ptr<Timespec>, mask: Ptr<u64>) -> Result {
     let until_ns = waits::after_timeout(task, timeout)?;
-    let result = wait_for_list(task, all, count, until_ns, mask);
-    store_left(task, until_ns, timeout, Timespec::of);
+    let result = wait_for_pollfds(task, pollfds, count, until_ns, mask);
+    store_remaining_time(task, until_ns, timeout, Timespec::of);
     result
 }
 
-/// The bit of a descriptor in `own_epolls`, or zero if it has none. A child of `vfork` sees the bits of its parent.
-fn epoll_bit(task: &Task, fd: Fd) -> u64 {
+/// Returns the bit for `fd` in the process's 64-bit set of epoll instances that no other process shares.
+///
+/// Returns zero for a descriptor above 63, and in the child of a `vfork`, where the set is that of the parent.
+fn private_epoll_bit(task: &Task, fd: Fd) -> u64 {
     if task.owns_memory() { 1u64.unbounded_shl(fd.0 as u32) } else { 0 }
 }
 
+/// Handles `epoll_create` and `epoll_create1`, and notes that no other process shares the new instance yet.
 pub fn epoll_create(task: &mut Task) -> Result {
-    task.forward().inspect(|fd| task.local.own_epolls |= epoll_bit(task, real::descriptor(*fd)))
+    let fd = task.forward()?;
+    task.local.own_epolls |= private_epoll_bit(task, real::descriptor(fd));
+    Ok(fd)
 }
 
-/// A descriptor gets another meaning.
-pub fn forget(task: &mut Task, fd: Fd) {
-    task.local.own_epolls &= !epoll_bit(task, fd);
+/// Removes a descriptor that is being closed or replaced from the process's set of unshared epoll instances.
+pub fn forget_epoll(task: &mut Task, fd: Fd) {
+    task.local.own_epolls &= !private_epoll_bit(task, fd);
 }
 
 pub fn epoll_ctl(task: &mut Task, epoll: Fd, _operation: u32, fd: Fd) -> Result {
-    if task.local.own_epolls & epoll_bit(task, epoll) == 0 {
+    if task.local.own_epolls & private_epoll_bit(task, epoll) == 0 {
+        // Another process may be waiting on this instance, so the scheduler can no longer tell what that one polls.
         let schedule = task.schedule();
         schedule.pollers.share_descriptors(1 << schedule.host());
     }
-    note_polled(task, fd);
+    register_polled_socket(task, fd);
+
     let result = task.forward()?;
+    // If the descriptor is ready already, a thread in `epoll_wait` must wake up.
     if task.schedule().pollers.control_wakes && real::poll(epoll, POLLIN, 0) != Ok(0) {
         task.schedule().changed();
     }
     Ok(result)
 }
 
-pub fn epoll_wait(task: &mut Task, fd: Fd, events: Ptr<u8>, most: i32, timeout_ms: i32) -> Result {
-    epoll_pwait(task, fd, events, most, timeout_ms, Ptr::NULL)
+pub fn epoll_wait(task: &mut Task, epoll: Fd, events: Ptr<u8>, max_events: i32, timeout_ms: i32) -> Result {
+    epoll_pwait(task, epoll, events, max_events, timeout_ms, Ptr::NULL)
 }
 
-pub fn epoll_pwait(task: &mut Task, fd: Fd, events: Ptr<u8>, most: i32, timeout_ms: i32, mask: Ptr<u64>) -> Result {
-    wait(task, after_ms(task, timeout_ms), mask, || real::epoll_wait(fd, events, most, 0))
+pub fn epoll_pwait(
+    task: &mut Task,
+    epoll: Fd,
+    events: Ptr<u8>,
+    max_events: i32,
+    timeout_ms: i32,
+    mask: Ptr<u64>,
+) -> Result {
+    let until_ns = deadline_after_ms(task, timeout_ms);
+    poll_until_ready(task, Key::NONE, until_ns, mask, || real::epoll_wait(epoll, events, max_events, 0))
 }
 
 pub fn epoll_pwait2(
     task: &mut Task,
-    fd: Fd,
-    out: Ptr<u8>,
-    most: i32,
+    epoll: Fd,
+    events: Ptr<u8>,
+    max_events: i32,
     timeout: Ptr<Timespec>,
     mask: Ptr<u64>,
 ) -> Result {
-    wait(task, waits::after_timeout(task, timeout)?, mask, || real::epoll_wait(fd, out, most, 0))
+    let until_ns = waits::after_timeout(task, timeout)?;
+    poll_until_ready(task, Key::NONE, until_ns, mask, || real::epoll_wait(epoll, events, max_events, 0))
 }
 
-/// An `fd_set`.
-type Set = Ptr<u64>;
+/// A pointer to an `fd_set` in the program's memory, which may be null.
+type FdSetPtr = Ptr<u64>;
 
-pub fn select(task: &mut Task, count: u32, reads: Set, writes: Set, errors: Set, timeout: Ptr<Timeval>) -> Result {
-    let until_ns = waits::after(task, timeout.load_optional()?.map_or(NEVER, |time| time.timespec().ns()));
-    let result = wait_for_sets(task, count, [reads, writes, errors], until_ns, Ptr::NULL);
-    store_left(task, until_ns, timeout, Timeval::of);
+pub fn select(
+    task: &mut Task,
+    fd_limit: u32,
+    read_fds: FdSetPtr,
+    write_fds: FdSetPtr,
+    except_fds: FdSetPtr,
+    timeout: Ptr<Timeval>,
+) -> Result {
+    let timeout_ns = timeout.load_optional()?.map_or(NEVER, |time| time.timespec().ns());
+    let until_ns = waits::after(task, timeout_ns);
+    let result = wait_for_fd_sets(task, fd_limit, [read_fds, write_fds, except_fds], until_ns, Ptr::NULL);
+    store_remaining_time(task, until_ns, timeout, Timeval::of);
     result
 }
 
 pub fn pselect6(
     task: &mut Task,
-    count: u32,
-    reads: Set,
-    writes: Set,
-    errors: Set,
+    fd_limit: u32,
+    read_fds: FdSetPtr,
+    write_fds: FdSetPtr,
+    except_fds: FdSetPtr,
     timeout: Ptr<Timespec>,
     mask: Ptr<Ptr<u64>>,
 ) -> Result {
-    let (until_ns, mask) = (waits::after_timeout(task, timeout)?, mask.load_optional()?.unwrap_or(Ptr::NULL));
-    let result = wait_for_sets(task, count, [reads, writes, errors], until_ns, mask);
-    store_left(task, until_ns, timeout, Timespec::of);
+    let until_ns = waits::after_timeout(task, timeout)?;
+    let mask = mask.load_optional()?.unwrap_or(Ptr::NULL);
+    let result = wait_for_fd_sets(task, fd_limit, [read_fds, write_fds, except_fds], until_ns, mask);
+    store_remaining_time(task, until_ns, timeout, Timespec::of);
     result
 }
 
-/// The real call changes the sets, so each attempt begins with copies.
-fn wait_for_sets(task: &mut Task, count: u32, sets: [Set; 3], until_ns: u64, mask: Ptr<u64>) -> Result {
-    let (words, mut wanted) = (count.div_ceil(u64::BITS) as usize, [[0; __FD_SETSIZE / 64]; 3]);
-    if count as usize > __FD_SETSIZE {
+/// Implements `select` and `pselect6`: waits until a descriptor below `fd_limit` in one of the sets is ready, or until
+/// the simulated time `until_ns`. The real call overwrites the sets, so they are restored before each attempt.
+fn wait_for_fd_sets(task: &mut Task, fd_limit: u32, sets: [FdSetPtr; 3], until_ns: u64, mask: Ptr<u64>) -> Result {
+    if fd_limit as usize > __FD_SETSIZE {
         return Err(EINVAL);
     }
-    let given = || sets.into_iter().enumerate().filter(|(_, set)| !set.is_null());
-    given().try_for_each(|(index, set)| set.read(&mut wanted[index][..words]))?;
-    for word in 0..words {
-        let bits = wanted.iter().fold(0, |bits, set| bits | set[word]);
-        let listed = (0..64).filter(|bit| bits >> bit & 1 != 0);
-        listed.for_each(|bit| note_polled(task, real::descriptor(word * 64 + bit)));
+    let words = fd_limit.div_ceil(u64::BITS) as usize;
+    let given_sets = || sets.into_iter().enumerate().filter(|(_, set)| !set.is_null());
+    let mut saved = [[0; __FD_SETSIZE / 64]; 3];
+    for (index, set) in given_sets() {
+        set.read(&mut saved[index][..words])?;
     }
-    let reset = || given().try_for_each(|(index, set)| set.write(&wanted[index][..words]));
-    let result = wait(task, until_ns, mask, || {
-        let mut none = Timeval::ZERO;
-        reset()?;
-        // SAFETY: the sets belong to the program. The call reads the time, and writes what is left of it.
-        unsafe { sys!(__NR_select, count, sets[0], sets[1], sets[2], lend(&raw mut none)) }
+
+    for word in 0..words {
+        let in_any_set = saved.iter().fold(0, |bits, set| bits | set[word]);
+        for bit in (0..64).filter(|bit| in_any_set >> bit & 1 != 0) {
+            register_polled_socket(task, real::descriptor(word * 64 + bit));
+        }
+    }
+
+    let restore_sets = || given_sets().try_for_each(|(index, set)| set.write(&saved[index][..words]));
+    let result = poll_until_ready(task, Key::NONE, until_ns, mask, || {
+        let mut zero_timeout = Timeval::ZERO;
+        restore_sets()?;
+        // SAFETY: the sets belong to the program. The call reads the timeout, and writes back what is left of it.
+        unsafe { sys!(__NR_select, fd_limit, sets[0], sets[1], sets[2], lend(&raw mut zero_timeout)) }
     });
-    // The manual: an error leaves the sets as they are.
-    result.or_else(|error| reset().and(Err(error)))
+    if result.is_err() {
+        // select(2) guarantees that an error leaves the sets unmodified.
+        restore_sets()?;
+    }
+    result
 }

@@ -1,315 +1,391 @@
-//! The parts of `/proc` that change while a machine runs: its processes, its uptime and random numbers.
+//! The parts of `/proc` that change while a machine runs: its processes, its uptime and its random UUIDs.
 //!
-//! The `/proc` of a machine is a plain folder; see `root` of the crate `machine`. `self` and the numbers of processes
-//! are links into the real `/proc`. From there, programs get only links, descriptors, arguments and names. `texts`
-//! writes the files that would tell about the real computer. All others are those of the process 1, which is made.
+//! A machine's `/proc` is an ordinary directory of synthetic files; see `root` in the `machine` crate. In it, `self`
+//! and the PIDs are symlinks into the real procfs, which is mounted at [`REAL_PROC`]. A file of a process comes from
+//! one of three sources:
 //!
-//! A container with a masked `/proc` cannot mount a new one. The real `/proc` then has the *outer* numbers of the
-//! container, and not those of the machine.
+//! * Links, descriptors, arguments and names come from the real procfs.
+//! * The `contents` module generates the files that would reveal details of the host, such as `stat` and `maps`.
+//! * All other files are taken from `/proc/1`, which is synthetic.
+//!
+//! A container with a masked `/proc` cannot mount a new procfs. The real one then shows the container's *outer* PIDs,
+//! and not the *inner* ones that the machine's programs know, so this module translates between them.
 
-mod texts;
+mod contents;
 
-use core::ffi::CStr;
+use core::{ffi::CStr, fmt};
 
-pub use self::texts::Text;
+pub use self::contents::FileWriter;
+use super::directories::{last_component, listing::dirent_names};
 use crate::{
     kernel::{outside::REAL_PROC, schedule::State},
     prelude::*,
 };
 
-/// A process or a thread.
+/// The process or thread that a directory in `/proc` describes. Its ids are the ones that programs see.
 #[derive(Clone, Copy)]
-pub struct Subject {
-    /// The position of the process.
+pub struct Target {
+    /// The slot of the process in the model's process table.
     process: u32,
+    pid: u32,
+    /// The thread id. For a whole process, it equals `pid`.
+    tid: u32,
+}
+
+/// The ids under which the real procfs lists a thread and its process. In a container, they can differ from the ids
+/// that programs see.
+#[derive(Clone, Copy)]
+struct OuterIds {
     pid: u32,
     tid: u32,
 }
 
-/// The room for a path. Longer ones lead through a link such as `cwd`, which the real kernel follows.
-type Buffer = [u8; 256];
+/// A buffer for a path below `/proc`. A longer path leads through a link such as `cwd`, which the real kernel follows.
+type PathBuffer = [u8; 256];
 
-/// Opens a file of `/proc`, unless the real kernel can do it.
+/// Opens a file in `/proc` that the shim must generate or redirect. `text` is a copy of the path in `path`.
+///
+/// Returns `None` if the path is outside `/proc`, or if the real kernel can open it as it is.
 #[inline(never)]
 pub fn open(task: &mut Task, path: Path, text: &[u8], flags: u32) -> Option<Result<Fd>> {
     let mut buffer = [0; _];
-    let (first, rest) = split(below_proc(task, path.directory, text, &mut buffer)?);
-    let mut subject = match (first, rest) {
-        ("uptime", "") => return Some(texts::uptime(task)),
-        ("sys", "kernel/random/uuid") => return Some(texts::uuid(task)),
-        _ => named(task, first)?,
+    let (first, mut below_target) = split_first(path_below_proc(task, path.directory, text, &mut buffer)?);
+    let mut target = match (first, below_target) {
+        ("uptime", "") => return Some(contents::open_uptime(task)),
+        ("sys", "kernel/random/uuid") => return Some(contents::open_uuid(task)),
+        _ => find_by_name(task, first)?,
     };
-    let (mut name, mut more) = split(rest);
+
+    // Descend into `task/TID`.
     let mut is_thread = first == "thread-self";
-    if name == "task" && !more.is_empty() {
-        let (thread, rest) = split(more);
-        let found = thread.parse().ok().and_then(|tid| find(task, tid)).filter(|found| found.pid == subject.pid);
-        let Some(found) = found else { return Some(Err(ENOENT)) };
-        (subject, (name, more), is_thread) = (found, split(rest), true);
+    if let ("task", below_task) = split_first(below_target)
+        && !below_task.is_empty()
+    {
+        let (tid, below_thread) = split_first(below_task);
+        let thread = tid.parse().ok().and_then(|tid| find_by_id(task, tid));
+        let Some(thread) = thread.filter(|thread| thread.pid == target.pid) else { return Some(Err(ENOENT)) };
+        target = thread;
+        below_target = below_thread;
+        is_thread = true;
     }
-    let slash = if more.is_empty() { "" } else { "/" };
-    let open = |path: core::fmt::Arguments<'_>| real::open(AT_FDCWD, real::format(&mut [0; 320], path), flags, 0);
-    let is_real = matches!(name, "cmdline" | "comm" | "cwd" | "environ" | "exe" | "fd" | "mem" | "root" | "..");
-    Some(match name {
-        _ if is_real && !is_thread => return None,
-        // A descriptor with `O_PATH` gives no contents.
-        _ if is_real || matches!(name, "" | "task") || flags & O_PATH != 0 => {
-            outer_thread(subject).ok_or(ENOENT).and_then(|[pid, tid]| match is_thread {
-                true => open(format_args!("{REAL_PROC}/{pid}/task/{tid}/{name}{slash}{more}")),
-                false => open(format_args!("{REAL_PROC}/{pid}/{name}{slash}{more}")),
-            })
-        }
-        _ => texts::of_process(task, subject, name, more)
-            .unwrap_or_else(|| open(format_args!("/proc/1/{name}{slash}{more}"))),
-    })
+
+    let (name, rest) = split_first(below_target);
+    let is_passed_through =
+        matches!(name, "cmdline" | "comm" | "cwd" | "environ" | "exe" | "fd" | "mem" | "root" | "..");
+    if is_passed_through && !is_thread {
+        return None;
+    }
+
+    let slash = if rest.is_empty() { "" } else { "/" };
+    let open_real = |path: fmt::Arguments<'_>| real::open(AT_FDCWD, real::format(&mut [0; 320], path), flags, 0);
+    // An `O_PATH` descriptor gives no access to the contents, so it may refer to the real file.
+    if is_passed_through || matches!(name, "" | "task") || flags & O_PATH != 0 {
+        let Some(OuterIds { pid, tid }) = outer_ids(target) else { return Some(Err(ENOENT)) };
+        return Some(if is_thread {
+            open_real(format_args!("{REAL_PROC}/{pid}/task/{tid}/{name}{slash}{rest}"))
+        } else {
+            open_real(format_args!("{REAL_PROC}/{pid}/{name}{slash}{rest}"))
+        });
+    }
+
+    let generated = contents::open_process_file(task, target, name, rest);
+    Some(generated.unwrap_or_else(|| open_real(format_args!("/proc/1/{name}{slash}{rest}"))))
 }
 
-/// Makes a call with a file whose path the real kernel does not find, because it has the number of a thread.
+/// Runs `call` on an `O_PATH` descriptor for a path in `/proc` that the real kernel did not find, because it contains
+/// an inner thread id. The `stat` calls use this as a fallback. Fails with `ENOENT` for any path that [`open`]
+/// declines.
 #[inline(never)]
-pub fn with_file<T>(task: &mut Task, path: Path, flags: u32, call: impl FnOnce(Fd) -> Result<T>) -> Result<T> {
-    let mut copy = [0; PATH_MAX];
-    let text = path.text.text(&mut copy)?;
-    let flags = O_PATH | O_CLOEXEC | if flags & AT_SYMLINK_NOFOLLOW != 0 { O_NOFOLLOW } else { 0 };
-    let fd = open(task, path, text, flags).ok_or(ENOENT)??;
+pub fn with_proc_file<T>(task: &mut Task, path: Path, at_flags: u32, call: impl FnOnce(Fd) -> Result<T>) -> Result<T> {
+    let mut path_buffer = [0; PATH_MAX];
+    let text = path.text.text(&mut path_buffer)?;
+    let no_follow = if at_flags & AT_SYMLINK_NOFOLLOW != 0 { O_NOFOLLOW } else { 0 };
+    let fd = open(task, path, text, O_PATH | O_CLOEXEC | no_follow).ok_or(ENOENT)??;
     let result = call(fd);
     real::close(fd);
     result
 }
 
-/// The first part of a path, and the rest.
-fn split(path: &str) -> (&str, &str) {
+/// Splits a path into its first component and the rest, which is empty if there is no slash.
+fn split_first(path: &str) -> (&str, &str) {
     path.split_once('/').unwrap_or((path, ""))
 }
 
-/// The path from `/proc` on, with the numbers of the machine and without empty parts. `None` if it is not there.
-fn below_proc<'a>(task: &Task, directory: Fd, text: &[u8], buffer: &'a mut Buffer) -> Option<&'a str> {
-    let mut link: Buffer = [0; _];
-    let folder = if text.starts_with(b"/") {
+/// Resolves `text` against `directory`, and returns the part below `/proc`, such as `12/task/13/stat`. Returns `None`
+/// if the path is neither in the machine's `/proc` nor in the real procfs, or if it does not fit into `buffer`.
+///
+/// The result has no empty or `.` components, and outer PIDs from the real procfs are translated into inner ones.
+fn path_below_proc<'a>(task: &Task, directory: Fd, text: &[u8], buffer: &'a mut PathBuffer) -> Option<&'a str> {
+    let mut base_buffer: PathBuffer = [0; _];
+    let base = if text.starts_with(b"/") {
         &[]
     } else {
         let device = real::stat(directory, c"", AT_EMPTY_PATH).ok()?.st_dev;
-        [task.outside.proc, task.outside.made].contains(&device).then_some(())?;
-        let mut name = [0; 48];
-        let name = match directory {
-            AT_FDCWD => real::format(&mut name, format_args!("{REAL_PROC}/self/cwd")),
-            Fd(fd) => real::format(&mut name, format_args!("{REAL_PROC}/self/fd/{fd}")),
+        if device != task.outside.proc && device != task.outside.made {
+            return None;
+        }
+        let mut link = [0; 48];
+        let link = match directory {
+            AT_FDCWD => real::format(&mut link, format_args!("{REAL_PROC}/self/cwd")),
+            Fd(fd) => real::format(&mut link, format_args!("{REAL_PROC}/self/fd/{fd}")),
         };
-        real::readlink(name, &mut link)
+        real::readlink(link, &mut base_buffer)
     };
-    let parts = |path| <[u8]>::split(path, |byte| *byte == b'/').filter(|part| !matches!(*part, b"" | b"."));
-    let known = if folder.is_empty() { usize::MAX } else { parts(folder).count() };
-    let mut all = parts(folder).chain(parts(text)).enumerate();
-    let is_real = match all.next()?.1 {
+
+    let split = |path| <[u8]>::split(path, |byte| *byte == b'/').filter(|component| !matches!(*component, b"" | b"."));
+    // In a relative path, only the base comes from the real kernel. The program wrote the rest, with inner ids.
+    let outer_components = if base.is_empty() { usize::MAX } else { split(base).count() };
+    let mut components = split(base).chain(split(text)).enumerate();
+    let is_in_real_proc = match components.next()?.1 {
         b"proc" => false,
-        b"machine" if all.next()?.1 == b"proc" => true,
+        b"machine" if components.next()?.1 == b"proc" => true,
         _ => return None,
     };
-    let (mut length, mut follows_task) = (0, true);
-    for (position, part) in all {
-        let (part, mut piece) = (str::from_utf8(part).ok()?, [0; size_of::<Buffer>()]);
+
+    let mut length = 0;
+    // Only the first component and the one after `task` can be ids.
+    let mut may_be_id = true;
+    for (index, component) in components {
+        let component = str::from_utf8(component).ok()?;
+        let is_outer_id = is_in_real_proc && may_be_id && index < outer_components;
         let slash = if length == 0 { "" } else { "/" };
-        let piece = match part.parse().ok().filter(|_| is_real && follows_task && position < known) {
-            Some(outer) => real::format(&mut piece, format_args!("{slash}{}", inner(outer)?)),
-            None => real::format(&mut piece, format_args!("{slash}{part}")),
+        let mut piece = [0; size_of::<PathBuffer>()];
+        let piece = match component.parse() {
+            Ok(outer) if is_outer_id => real::format(&mut piece, format_args!("{slash}{}", inner_id(outer)?)),
+            _ => real::format(&mut piece, format_args!("{slash}{component}")),
         };
         buffer.get_mut(length..length + piece.count_bytes())?.copy_from_slice(piece.to_bytes());
-        (length, follows_task) = (length + piece.count_bytes(), part == "task");
+        length += piece.count_bytes();
+        may_be_id = component == "task";
     }
     str::from_utf8(&buffer[..length]).ok()
 }
 
-/// The process or thread behind a name in `/proc`.
-fn named(task: &mut Task, name: &str) -> Option<Subject> {
-    let number = match name {
+/// Finds the process or thread on this machine for a top-level name in `/proc`: `self`, `thread-self` or an id.
+fn find_by_name(task: &mut Task, name: &str) -> Option<Target> {
+    let id = match name {
         "self" => task.process().pid,
         "thread-self" => task.thread().tid,
         _ => name.parse().ok()?,
     };
-    find(task, number)
+    find_by_id(task, id)
 }
 
-/// The process or thread of this machine with a number. The process may have ended.
-fn find(task: &Task, number: u32) -> Option<Subject> {
+/// Finds the process or thread with this id, if it is on the caller's machine. The process may have exited.
+fn find_by_id(task: &Task, id: u32) -> Option<Target> {
     let schedule = &task.kernel.schedule;
-    let process = position_of(task, number)?;
-    let found = &schedule.processes[process as usize];
-    (found.host == schedule.host()).then_some(Subject { process, pid: found.pid, tid: number })
+    let slot = process_slot(task, id)?;
+    let process = &schedule.processes[slot as usize];
+    (process.host == schedule.host()).then_some(Target { process: slot, pid: process.pid, tid: id })
 }
 
-/// The position of the process that has this number, or a thread with it.
-fn position_of(task: &Task, number: u32) -> Option<u32> {
+/// Returns the table slot of the process, on any machine, whose PID is `id` or that has a live thread with that id.
+fn process_slot(task: &Task, id: u32) -> Option<u32> {
+    if let Some((slot, _)) = live_threads(task).find(|(_, tid)| *tid == id) {
+        return Some(slot);
+    }
     let schedule = &task.kernel.schedule;
-    let thread = threads(task).find(|(_, tid)| *tid == number).map(|(process, _)| process);
-    thread.or_else(|| (0..schedule.processes_used).find(|at| schedule.processes[*at as usize].pid == number))
+    (0..schedule.processes_used).find(|slot| schedule.processes[*slot as usize].pid == id)
 }
 
-/// The threads of all machines: the position of the process, and the number.
-fn threads<'a>(task: &'a Task) -> impl Iterator<Item = (u32, u32)> + 'a {
-    let all = task.kernel.schedule.threads[..task.kernel.schedule.threads_used as usize].iter();
-    all.filter(|thread| !matches!(thread.state, State::Free | State::Ended)).map(|thread| (thread.process, thread.tid))
-}
-
-/// Fails if a number names a process of another machine. The real kernel knows those, too.
-pub fn need_own(task: &Task, number: i32) -> Result<()> {
+/// Iterates over the live threads of all machines. Each item is the slot of the thread's process, and the thread id.
+fn live_threads<'a>(task: &'a Task) -> impl Iterator<Item = (u32, u32)> + 'a {
     let schedule = &task.kernel.schedule;
-    let process = (number > 0).then(|| position_of(task, number as u32)).flatten();
-    if process.is_some_and(|at| schedule.processes[at as usize].host != schedule.host()) { Err(ESRCH) } else { Ok(()) }
+    schedule.threads[..schedule.threads_used as usize]
+        .iter()
+        .filter(|thread| !matches!(thread.state, State::Free | State::Ended))
+        .map(|thread| (thread.process, thread.tid))
 }
 
-/// The handler of calls whose first argument is a process, and which the real kernel answers.
+/// Iterates over the ids of the live threads of the process in the slot `process`.
+pub fn thread_ids<'a>(task: &'a Task, process: u32) -> impl Iterator<Item = u32> + 'a {
+    live_threads(task).filter(move |(slot, _)| *slot == process).map(|(_, tid)| tid)
+}
+
+/// Fails with `ESRCH` if `id` is that of a process or thread on another simulated machine. The real kernel knows the
+/// processes of all machines, so it would accept the id.
+pub fn check_same_machine(task: &Task, id: i32) -> Result<()> {
+    let schedule = &task.kernel.schedule;
+    if id > 0
+        && let Some(slot) = process_slot(task, id as u32)
+        && schedule.processes[slot as usize].host != schedule.host()
+    {
+        return Err(ESRCH);
+    }
+    Ok(())
+}
+
+/// The handler for calls that take a PID as their first argument, and that the real kernel can execute unchanged. It
+/// fails with `ESRCH` if the process is on another machine.
 pub fn forward(task: &mut Task, pid: i32) -> Result {
-    need_own(task, pid)?;
+    check_same_machine(task, pid)?;
     task.forward()
 }
 
-/// The last number in a line of a real file.
-fn field(path: core::fmt::Arguments<'_>, name: &str) -> Option<u32> {
-    let mut found = None;
-    texts::lines(real::format(&mut [0; 64], path), |line| {
-        if let Some(rest) = line.strip_prefix(name) {
-            found = rest.split_ascii_whitespace().next_back().and_then(|number| number.parse().ok());
+/// Reads a file in the real procfs, and returns the last number on the line that starts with `prefix`.
+fn read_numeric_field(path: fmt::Arguments<'_>, prefix: &str) -> Option<u32> {
+    let mut value = None;
+    contents::for_each_line(real::format(&mut [0; 64], path), |line| {
+        if let Some(numbers) = line.strip_prefix(prefix) {
+            value = numbers.split_ascii_whitespace().next_back().and_then(|number| number.parse().ok());
         }
     })
     .ok()?;
-    found
+    value
 }
 
-/// The number that the machine has for a process or a thread.
-pub fn inner(outer: u32) -> Option<u32> {
-    field(format_args!("{REAL_PROC}/{outer}/status"), "NSpid:")
+/// Translates a process or thread id from the real procfs into the id that the simulated programs see.
+fn inner_id(outer: u32) -> Option<u32> {
+    read_numeric_field(format_args!("{REAL_PROC}/{outer}/status"), "NSpid:")
 }
 
-/// The outer number of the process behind a descriptor of `pidfd_open`.
-fn outer_behind(Fd(fd): Fd) -> Option<u32> {
-    field(format_args!("{REAL_PROC}/self/fdinfo/{fd}"), "Pid:")
+/// Returns the PID under which the real procfs lists the process that a pidfd refers to.
+fn outer_pid_for_pidfd(Fd(fd): Fd) -> Option<u32> {
+    read_numeric_field(format_args!("{REAL_PROC}/self/fdinfo/{fd}"), "Pid:")
 }
 
-/// The outer number of a process, unless its parent has waited for its end.
-fn outer(pid: u32) -> Option<u32> {
-    let fd = real::pidfd_open(pid, 0).map(real::descriptor).ok()?;
-    let found = outer_behind(fd);
-    real::close(fd);
-    found
+/// Translates a PID that programs see into the one in the real procfs. Returns `None` once the process has been reaped.
+fn outer_pid(pid: u32) -> Option<u32> {
+    let pidfd = real::pidfd_open(pid, 0).map(real::descriptor).ok()?;
+    let outer = outer_pid_for_pidfd(pidfd);
+    real::close(pidfd);
+    outer
 }
 
-/// The outer numbers of a process and its thread.
-fn outer_thread(Subject { pid, tid, .. }: Subject) -> Option<[u32; 2]> {
-    let process = outer(pid)?;
-    let is_it = |outer| field(format_args!("{REAL_PROC}/{process}/task/{outer}/status"), "NSpid:") == Some(tid);
-    let guess = process.wrapping_add(tid).wrapping_sub(pid);
-    if tid == pid || is_it(guess) {
-        return Some([process, guess]);
+/// Returns the ids under which the real procfs lists a thread and its process.
+fn outer_ids(target: Target) -> Option<OuterIds> {
+    let pid = outer_pid(target.pid)?;
+    let is_target = |tid: u32| {
+        read_numeric_field(format_args!("{REAL_PROC}/{pid}/task/{tid}/status"), "NSpid:") == Some(target.tid)
+    };
+
+    // Guess that the thread id is as far from the PID as it is inside the machine. That saves a search if it is right.
+    let guess = pid.wrapping_add(target.tid).wrapping_sub(target.pid);
+    if target.tid == target.pid || is_target(guess) {
+        return Some(OuterIds { pid, tid: guess });
     }
+
     let mut found = None;
-    numbers(real::format(&mut [0; 48], format_args!("{REAL_PROC}/{process}/task")), |outer| {
-        found = found.or_else(|| is_it(outer).then_some([process, outer]));
+    for_each_numeric_entry(real::format(&mut [0; 48], format_args!("{REAL_PROC}/{pid}/task")), |tid| {
+        if found.is_none() && is_target(tid) {
+            found = Some(OuterIds { pid, tid });
+        }
     });
     found
 }
 
-/// Goes through the names in a folder that are numbers.
-fn numbers(folder: &CStr, mut each: impl FnMut(u32)) {
-    let Ok(fd) = real::open(AT_FDCWD, folder, O_DIRECTORY | O_CLOEXEC, 0) else { return };
-    let mut entries = [0; 1024];
-    while let Ok(length @ 1..) = real::getdents(fd, &mut entries) {
-        super::folders::names(&entries[..length]).filter_map(|(_, name)| number(name)).for_each(&mut each);
+/// Calls `visit` for each entry of a real directory whose name is a decimal number, such as a PID.
+fn for_each_numeric_entry(directory: &CStr, mut visit: impl FnMut(u32)) {
+    let Ok(fd) = real::open(AT_FDCWD, directory, O_DIRECTORY | O_CLOEXEC, 0) else { return };
+    let mut dirents = [0; 1024];
+    while let Ok(length @ 1..) = real::getdents(fd, &mut dirents) {
+        for number in dirent_names(&dirents[..length]).filter_map(|(_, name)| parse_number(name)) {
+            visit(number);
+        }
     }
     real::close(fd);
 }
 
-pub fn number(name: &[u8]) -> Option<u32> {
+/// Parses a file name as a decimal number, such as a PID or a descriptor in `/proc`.
+pub fn parse_number(name: &[u8]) -> Option<u32> {
     str::from_utf8(name).ok()?.parse().ok()
 }
 
-/// The number of the process behind a descriptor of `pidfd_open`, or of its folder in `/proc`.
-pub fn process_behind(task: &Task, fd: Fd) -> Option<u32> {
-    match below_proc(task, fd, b"", &mut [0; _]) {
-        Some(folder) => folder.parse().ok(),
-        None => inner(outer_behind(fd)?),
+/// Returns the PID, as programs see it, of the process that `fd` refers to. `fd` is a pidfd or an open `/proc/PID`.
+pub fn pid_for_fd(task: &Task, fd: Fd) -> Option<u32> {
+    match path_below_proc(task, fd, b"", &mut [0; _]) {
+        Some(directory) => directory.parse().ok(),
+        None => inner_id(outer_pid_for_pidfd(fd)?),
     }
 }
 
-/// A call is about to look up a path. If it leads to a process, the link to its folder must be up to date.
+/// Creates or removes the symlink `/proc/PID` if `path` leads through it, so that the real kernel resolves the path
+/// correctly. These links are updated only on demand, so call this before a real lookup.
 #[inline(never)]
-pub fn prepare(task: &mut Task, path: Path) {
-    let mut copy = [0; PATH_MAX];
-    let Ok(text) = path.text.text(&mut copy) else { return };
-    let may_lead_there = text.strip_prefix(b"/proc/").unwrap_or(text).first().is_some_and(u8::is_ascii_digit);
-    if may_lead_there
-        && let Some(Ok(number)) = below_proc(task, path.directory, text, &mut [0; _]).map(|path| split(path).0.parse())
+pub fn refresh_process_link(task: &mut Task, path: Path) {
+    let mut path_buffer = [0; PATH_MAX];
+    let Ok(text) = path.text.text(&mut path_buffer) else { return };
+    // This cheap test rules out almost all paths.
+    let may_start_with_pid = text.strip_prefix(b"/proc/").unwrap_or(text).first().is_some_and(u8::is_ascii_digit);
+    if may_start_with_pid
+        && let Some(below_proc) = path_below_proc(task, path.directory, text, &mut [0; _])
+        && let Ok(id) = split_first(below_proc).0.parse()
     {
-        link(number, find(task, number));
+        set_process_link(id, find_by_id(task, id));
     }
 }
 
-/// Makes the link to the folder of a process, or removes it. The folder of the process 1 is no link, and stays.
-fn link(number: u32, subject: Option<Subject>) {
-    let mut name = [0; 24];
-    let name = real::format(&mut name, format_args!("/proc/{number}"));
-    let _ = real::unlink(name);
-    if let Some([_, outer]) = subject.and_then(outer_thread) {
-        let _ = real::symlink(real::format(&mut [0; 32], format_args!("{REAL_PROC}/{outer}")), name);
+/// Points the symlink `/proc/ID` at the directory of `target` in the real procfs, or removes the link if there is no
+/// such process. `/proc/1` is a directory and not a link, so it stays.
+fn set_process_link(id: u32, target: Option<Target>) {
+    let mut link = [0; 24];
+    let link = real::format(&mut link, format_args!("/proc/{id}"));
+    let _ = real::unlink(link);
+    if let Some(OuterIds { tid, .. }) = target.and_then(outer_ids) {
+        let _ = real::symlink(real::format(&mut [0; 32], format_args!("{REAL_PROC}/{tid}")), link);
     }
 }
 
-/// The entries of a folder in `/proc`.
+/// The source from which `getdents64` takes the entries of a directory in `/proc`.
 pub enum Listing {
-    /// Its own. Numbers are folders, and keep their order.
-    Processes,
-    /// Those of the process 1.
+    /// `/proc` itself is listed, with the process symlinks shown as directories, in numeric order.
+    ProcRoot,
+    /// The directory of a process or a thread is listed with the entries of the synthetic `/proc/1`.
     Process,
-    /// The threads of the process at this position.
+    /// `/proc/PID/task` is listed from the model, for the process in this slot.
     Threads(u32),
-    /// Those of the real kernel, as they are.
+    /// Any other directory of a process, such as `fd`, is listed by the real kernel, in the real order.
     Real,
 }
 
-/// Prepares the listing of a folder, if it is a special one.
+/// Decides how to list the directory `fd`, if it is `/proc` or belongs to a process there. For `/proc` itself, this
+/// first recreates the symlinks for the machine's processes.
 #[inline(never)]
-pub fn listing(task: &mut Task, fd: Fd) -> Option<Listing> {
+pub fn prepare_listing(task: &mut Task, fd: Fd) -> Option<Listing> {
     let mut buffer = [0; _];
-    let (first, rest) = split(below_proc(task, fd, b"", &mut buffer)?);
+    let (first, rest) = split_first(path_below_proc(task, fd, b"", &mut buffer)?);
     if first.is_empty() {
-        numbers(c"/proc", |number| link(number, None));
-        for process in 0..task.schedule().processes_used {
-            let found = task.schedule().processes[process as usize];
-            if found.host == task.schedule().host() && found.pid != 0 {
-                link(found.pid, Some(Subject { process, pid: found.pid, tid: found.pid }));
+        for_each_numeric_entry(c"/proc", |id| set_process_link(id, None));
+        for slot in 0..task.schedule().processes_used {
+            let process = task.schedule().processes[slot as usize];
+            if process.host == task.schedule().host() && process.pid != 0 {
+                set_process_link(process.pid, Some(Target { process: slot, pid: process.pid, tid: process.pid }));
             }
         }
-        return Some(Listing::Processes);
+        return Some(Listing::ProcRoot);
     }
-    let subject = named(task, first)?;
-    Some(match split(rest) {
-        ("task", "") => Listing::Threads(subject.process),
+
+    let target = find_by_name(task, first)?;
+    Some(match split_first(rest) {
+        ("task", "") => Listing::Threads(target.process),
         ("", _) => Listing::Process,
         ("task", thread) if !thread.contains('/') => Listing::Process,
         _ => Listing::Real,
     })
 }
 
-/// The numbers of the threads of a process.
-pub fn threads_of<'a>(task: &'a Task, process: u32) -> impl Iterator<Item = u32> + 'a {
-    threads(task).filter(move |(owner, _)| *owner == process).map(|(_, tid)| tid)
+/// Returns whether the file `stat` at `path` is one of the symlinks that stand for `/proc/PID`. Programs must see such
+/// a link as the directory itself.
+pub fn is_process_link(task: &Task, path: Path, stat: &Stat) -> bool {
+    let ends_in_number = |text: &mut [u8]| parse_number(&text[last_component(text)]).is_some();
+    stat.st_dev == task.outside.made && stat.is(S_IFLNK) && path.text.text(&mut [0; _]).is_ok_and(ends_in_number)
 }
 
-/// Whether a file is the link to the folder of a process. Programs take it for the folder itself.
-pub fn is_link_of_process(task: &Task, path: Path, stat: &Stat) -> bool {
-    let is_number = |text: &mut [u8]| {
-        let (begin, end) = super::folders::last_part(text);
-        number(&text[begin..end]).is_some()
-    };
-    stat.st_dev == task.outside.made && stat.is(S_IFLNK) && path.text.text(&mut [0; _]).is_ok_and(is_number)
-}
-
-/// Reads a link. A target in the real `/proc` gets the form that it has on Linux.
+/// Forwards `readlink` or `readlinkat`, and rewrites targets that would reveal the simulation.
+///
+/// A target in the real procfs gets the form that it has on Linux, and `socket:[N]` and `pipe:[N]` get the simulated
+/// inode number.
 pub fn read_link(task: &mut Task, path: Path, out: Bytes) -> Result {
     let length = task.forward()?;
-    let (mut target, mut text, mut buffer) = ([0; 64], [0; 80], [0; _]);
-    let Some(target) = target.get_mut(..length) else { return Ok(length) };
+    let mut target_buffer = [0; 64];
+    // Only short targets are candidates for rewriting.
+    let Some(target) = target_buffer.get_mut(..length) else { return Ok(length) };
     out.at.read(target)?;
-    let (pid, tid) = (task.process().pid, task.thread().tid);
-    let text = match target.strip_prefix(REAL_PROC.as_bytes()) {
+
+    let pid = task.process().pid;
+    let tid = task.thread().tid;
+    let mut rewritten = [0; 80];
+    let rewritten = match target.strip_prefix(REAL_PROC.as_bytes()) {
         None => {
             let kind = match target.split(|byte| *byte == b'[').next() {
                 Some(b"socket:") => "socket",
@@ -317,39 +393,51 @@ pub fn read_link(task: &mut Task, path: Path, out: Bytes) -> Result {
                 _ => return Ok(length),
             };
             let Ok(file) = path.stat(0) else { return Ok(length) };
-            real::format(
-                &mut text,
-                format_args!("{kind}:[{}]", task.nameless.inode(file.st_ino, file.st_mode & S_IFMT)),
-            )
+            let inode = task.nameless.inode(file.st_ino, file.st_mode & S_IFMT);
+            real::format(&mut rewritten, format_args!("{kind}:[{inode}]"))
         }
-        Some(b"/self") => real::format(&mut text, format_args!("{pid}")),
-        Some(b"/thread-self") => real::format(&mut text, format_args!("{pid}/task/{tid}")),
-        _ if path.stat(AT_SYMLINK_NOFOLLOW).is_ok_and(|stat| is_link_of_process(task, path, &stat)) => {
-            return Err(EINVAL);
+        Some(b"/self") => real::format(&mut rewritten, format_args!("{pid}")),
+        Some(b"/thread-self") => real::format(&mut rewritten, format_args!("{pid}/task/{tid}")),
+        // On Linux, `/proc/PID` is no symlink.
+        _ if path.stat(AT_SYMLINK_NOFOLLOW).is_ok_and(|stat| is_process_link(task, path, &stat)) => return Err(EINVAL),
+        _ => {
+            let mut buffer = [0; _];
+            let below_proc = path_below_proc(task, AT_FDCWD, target, &mut buffer).unwrap_or("");
+            real::format(&mut rewritten, format_args!("/proc/{below_proc}"))
         }
-        _ => real::format(
-            &mut text,
-            format_args!("/proc/{}", below_proc(task, AT_FDCWD, target, &mut buffer).unwrap_or("")),
-        ),
     };
-    let text = &text.to_bytes()[..text.count_bytes().min(out.length)];
-    out.at.write(text).map(|()| text.len())
+
+    let truncated = &rewritten.to_bytes()[..rewritten.count_bytes().min(out.length)];
+    out.at.write(truncated)?;
+    Ok(truncated.len())
 }
 
-/// The current folder may be that of a process.
+/// Forwards `getcwd`, unless the working directory is below `/proc`. The real path would then lead into the real
+/// procfs, so the program gets the equivalent path in its own `/proc`.
 pub fn getcwd(task: &mut Task, out: Bytes) -> Result {
-    let (mut buffer, mut text) = ([0; _], [0; 80]);
-    let Some(path) = below_proc(task, AT_FDCWD, b"", &mut buffer).filter(|path| !path.is_empty()) else {
+    let mut buffer = [0; _];
+    let Some(below_proc) = path_below_proc(task, AT_FDCWD, b"", &mut buffer).filter(|path| !path.is_empty()) else {
         return task.forward();
     };
-    let text = real::format(&mut text, format_args!("/proc/{path}")).to_bytes_with_nul();
-    if text.len() > out.length { Err(ERANGE) } else { out.at.write(text).map(|()| text.len()) }
+
+    let mut path = [0; 80];
+    let path = real::format(&mut path, format_args!("/proc/{below_proc}")).to_bytes_with_nul();
+    if path.len() > out.length {
+        return Err(ERANGE);
+    }
+    out.at.write(path)?;
+    Ok(path.len())
 }
 
-/// Opens a file with a text.
-pub fn text_file(write: impl FnOnce(&mut Text) -> Result<()>) -> Result<Fd> {
-    let mut text = Text::new()?;
-    let written = write(&mut text);
-    let file = text.finish();
-    written.inspect_err(|_| real::close(file)).map(|()| file)
+/// Creates an in-memory file that stands in for a file in `/proc`, and lets `write` fill it. Returns a descriptor that
+/// is positioned at its start.
+pub fn open_generated(write: impl FnOnce(&mut FileWriter) -> Result<()>) -> Result<Fd> {
+    let mut writer = FileWriter::new()?;
+    let result = write(&mut writer);
+    let fd = writer.finish();
+    if let Err(error) = result {
+        real::close(fd);
+        return Err(error);
+    }
+    Ok(fd)
 }

@@ -1,4 +1,4 @@
-//! Calls that read from files, pipes and sockets.
+//! The `read` family of calls, for files, pipes and sockets.
 
 use super::{net, unix};
 use crate::prelude::*;
@@ -19,24 +19,35 @@ pub fn preadv(task: &mut Task, fd: Fd, buffers: Buffers, offset: usize) -> Resul
     read_at(task, fd, buffers, Some(offset))
 }
 
-pub fn preadv2(task: &mut Task, fd: Fd, buffers: Buffers, offset: i64, _upper: usize, flags: u32) -> Result {
-    read_at(task, fd, buffers, offset_with(offset, flags)?)
+pub fn preadv2(task: &mut Task, fd: Fd, buffers: Buffers, offset: i64, _offset_high: usize, flags: u32) -> Result {
+    read_at(task, fd, buffers, check_v2_arguments(offset, flags)?)
 }
 
-/// The offset of `preadv2` and `pwritev2`, if the machine knows their flags.
-pub fn offset_with(offset: i64, flags: u32) -> Result<Option<usize>> {
-    let is_known = flags & !(RWF_HIPRI | RWF_DSYNC | RWF_SYNC | RWF_APPEND) == 0;
-    if is_known { Ok((offset != -1).then_some(offset as usize)) } else { Err(EOPNOTSUPP) }
+/// Checks the flags of `preadv2` or `pwritev2`, and returns the call's offset. The offset -1, which selects the
+/// descriptor's own offset, becomes `None`. Unsupported flags fail with `EOPNOTSUPP`.
+pub fn check_v2_arguments(offset: i64, flags: u32) -> Result<Option<usize>> {
+    if flags & !(RWF_HIPRI | RWF_DSYNC | RWF_SYNC | RWF_APPEND) != 0 {
+        return Err(EOPNOTSUPP);
+    }
+    Ok((offset != -1).then_some(offset as usize))
 }
 
-/// `offset` is `None` if the call reads at the position of the descriptor.
+/// Implements all read calls, according to the kind of file behind `fd`. An `offset` of `None` reads at the
+/// descriptor's own offset. For files and pipes, the program's original call is forwarded, so the arguments must
+/// describe that call.
 fn read_at(task: &mut Task, fd: Fd, buffers: Buffers, offset: Option<usize>) -> Result {
-    if let Some(socket) = net::find(task, fd).filter(|_| offset.is_none()) {
+    if let Some(socket) = net::find(task, fd)
+        && offset.is_none()
+    {
         return net::receive(task, socket, buffers, 0).map(|received| received.count);
     }
+
     let stat = real::fstat(fd)?;
+    // `/dev/random` and `/dev/urandom` return bytes from the run's seeded stream.
     if record::is_special(task, &stat, task.kernel.settings.random) {
-        buffers.parts().try_for_each(|part| part.fill(|bytes| task.kernel.random.fill(bytes)))?;
+        for part in buffers.parts() {
+            part.fill(|bytes| task.kernel.random.fill(bytes))?;
+        }
         return Ok(buffers.length());
     }
     if stat.is(S_IFSOCK) {
@@ -45,7 +56,7 @@ fn read_at(task: &mut Task, fd: Fd, buffers: Buffers, offset: Option<usize>) -> 
     if !stat.is(S_IFREG) {
         waits::until_ready(task, fd, POLLIN, NEVER)?;
         let result = task.forward();
-        // A read makes room in a pipe, or in an eventfd. Only its eight bytes tell an eventfd from a signalfd.
+        // A read can make a pipe or an eventfd writable. Only the 8-byte result tells an eventfd from a signalfd.
         if stat.is(S_IFIFO) || result == Ok(u64::BYTES) {
             task.schedule().changed();
         } else {
@@ -53,21 +64,29 @@ fn read_at(task: &mut Task, fd: Fd, buffers: Buffers, offset: Option<usize>) -> 
         }
         return result;
     }
-    check_alignment(task, fd, offset, buffers.length())?;
+
+    check_direct_io_alignment(task, fd, offset, buffers.length())?;
     let count = task.forward()?;
     if record::is_on_disk(task, &stat)
         && let Some(costs) = task.kernel.own_costs()
     {
-        (costs.reads, costs.read_bytes) = (costs.reads + 1, costs.read_bytes + count as u64);
+        costs.reads += 1;
+        costs.read_bytes += count as u64;
     }
     Ok(count)
 }
 
-/// A call on a file that was opened with `O_DIRECT` must be for whole sectors.
-pub fn check_alignment(task: &Task, fd: Fd, offset: Option<usize>, length: usize) -> Result<()> {
-    const SECTOR: usize = 512;
+/// Fails with `EINVAL` if `fd` uses `O_DIRECT`, and the offset or the length of a read or write is not a multiple of
+/// the sector size. An `offset` of `None` means the descriptor's own offset.
+pub fn check_direct_io_alignment(task: &Task, fd: Fd, offset: Option<usize>, length: usize) -> Result<()> {
+    const SECTOR_BYTES: usize = 512;
+
     if !task.kernel.has_direct_files || real::status(fd)? & O_DIRECT == 0 {
         return Ok(());
     }
-    if (offset.map_or_else(|| real::position(fd), Ok)? | length).is_multiple_of(SECTOR) { Ok(()) } else { Err(EINVAL) }
+    let offset = match offset {
+        Some(offset) => offset,
+        None => real::position(fd)?,
+    };
+    if offset.is_multiple_of(SECTOR_BYTES) && length.is_multiple_of(SECTOR_BYTES) { Ok(()) } else { Err(EINVAL) }
 }

@@ -1,5 +1,8 @@
-//! Memory that processes share, for futexes. Two processes mean the same futex if the same byte of the
-//! same file, or of the same anonymous memory, lies behind their addresses.
+//! Tracks shared memory, so that futexes work across processes.
+//!
+//! Processes can map the same memory at different addresses. They mean the same futex if their addresses refer to the
+//! same offset in the same file, System V segment or anonymous shared mapping. So each process keeps a table that
+//! translates its addresses into that form.
 
 use core::ops::{Deref, DerefMut};
 
@@ -8,126 +11,151 @@ use crate::{
     prelude::*,
 };
 
-/// A table with room for `N` entries. It shows only the places that were ever used, so most programs look at none.
-pub struct List<T, const N: usize> {
+/// A table of up to `N` entries that needs no allocator. The entry type defines which value marks a free slot.
+///
+/// It dereferences to the slots that have ever been used, including freed ones. That slice is empty in most programs,
+/// so scanning it is cheap.
+pub struct SlotTable<T, const N: usize> {
+    /// The number of slots that have ever been used.
     used: usize,
-    all: [T; N],
+    slots: [T; N],
 }
 
-impl<T: Plain, const N: usize> List<T, N> {
-    pub const NONE: Self = Self { used: 0, all: Plain::ZERO };
+impl<T: Plain, const N: usize> SlotTable<T, N> {
+    /// An empty table.
+    pub const NONE: Self = Self { used: 0, slots: Plain::ZERO };
 
-    /// Puts an entry into the first free place. Returns false if there is none.
+    /// Puts `entry` into the first slot that `is_free` accepts, or else into a new one. Returns false if the table is
+    /// full.
     pub fn add(&mut self, entry: T, is_free: impl Fn(&T) -> bool) -> bool {
-        let place = self.iter().position(is_free).unwrap_or(self.used);
-        if place < N {
-            (self.all[place], self.used) = (entry, self.used.max(place + 1));
+        let index = self.iter().position(is_free).unwrap_or(self.used);
+        if index >= N {
+            return false;
         }
-        place < N
+        self.slots[index] = entry;
+        self.used = self.used.max(index + 1);
+        true
     }
 }
 
-impl<T, const N: usize> Deref for List<T, N> {
+impl<T, const N: usize> Deref for SlotTable<T, N> {
     type Target = [T];
 
     fn deref(&self) -> &[T] {
-        &self.all[..self.used]
+        &self.slots[..self.used]
     }
 }
 
-impl<T, const N: usize> DerefMut for List<T, N> {
+impl<T, const N: usize> DerefMut for SlotTable<T, N> {
     fn deref_mut(&mut self) -> &mut [T] {
-        &mut self.all[..self.used]
+        &mut self.slots[..self.used]
     }
 }
 
-/// The shared mappings of one process. Its functions return `None` if the table is full.
-pub type Regions = List<Region, REGIONS>;
+/// The shared memory regions of one process, which are used to identify futexes across processes.
+pub type Regions = SlotTable<Region, REGIONS>;
 
+/// A range of one process's addresses that maps shared memory: a file, a System V segment or anonymous memory.
 #[derive(Clone, Copy)]
 #[repr(C)]
 pub struct Region {
-    begin: usize,
-    /// Equal to the beginning if the place is free.
+    start: usize,
+    /// The first address after the region. It equals `start` if this slot of the table is free.
     end: usize,
-    /// The identity of the memory, as in the key of a futex.
+    /// Identifies the underlying memory in all processes, as the `memory` field of a futex's [`Key`].
     memory: u64,
+    /// The offset in that memory that is mapped at `start`.
     offset: usize,
 }
 
-// SAFETY: it consists of numbers of one size.
+// SAFETY: all fields are 64-bit integers, so there is no padding, and any bit pattern is valid.
 unsafe impl Plain for Region {}
 
+impl Region {
+    /// Returns whether this is an unused slot in the table of regions.
+    fn is_free(&self) -> bool {
+        self.start == self.end
+    }
+}
+
 impl Regions {
+    /// Adds a region. Returns `None` if the table is full.
     fn insert(&mut self, region: Region) -> Option<()> {
-        self.add(region, |known| known.begin == known.end).then_some(())
+        self.add(region, Region::is_free).then_some(())
     }
 
-    fn around(&self, address: usize) -> Option<Region> {
-        self.iter().find(|region| (region.begin..region.end).contains(&address)).copied()
+    /// Returns the region that contains `address`.
+    fn containing(&self, address: usize) -> Option<Region> {
+        self.iter().find(|region| (region.start..region.end).contains(&address)).copied()
     }
 
-    /// A range of memory gets another content.
-    pub fn forget(&mut self, begin: usize, end: usize) -> Option<()> {
+    /// Removes the addresses `start..end` from all regions, because they are being unmapped or replaced. This can split
+    /// a region in two. Returns `None` if the table has no room for that.
+    pub fn remove_range(&mut self, start: usize, end: usize) -> Option<()> {
         for index in 0..self.len() {
             let region = self[index];
-            if begin < region.end && region.begin < end && region.begin != region.end {
-                self[index].end = region.begin.max(begin);
+            if start < region.end && region.start < end && !region.is_free() {
+                self[index].end = region.start.max(start);
                 if end < region.end {
-                    self.insert(Region { begin: end, offset: region.offset + end - region.begin, ..region })?;
+                    self.insert(Region { start: end, offset: region.offset + end - region.start, ..region })?;
                 }
             }
         }
         Some(())
     }
 
-    /// A mapping gets another place or length.
+    /// Applies an `mremap` that moved `length` bytes at `from` to `new_length` bytes at `to`, if they are shared
+    /// memory. Returns `None` if the table is full.
     pub fn remap(&mut self, from: usize, length: usize, to: usize, new_length: usize) -> Option<()> {
-        let Some(region) = self.around(from) else { return Some(()) };
+        let Some(region) = self.containing(from) else { return Some(()) };
         let end = to + new_length.next_multiple_of(PAGE_SIZE);
-        self.forget(from, from + length.next_multiple_of(PAGE_SIZE))?;
-        self.forget(to, end)?;
-        self.insert(Region { begin: to, end, offset: region.offset + from - region.begin, ..region })
+        self.remove_range(from, from + length.next_multiple_of(PAGE_SIZE))?;
+        self.remove_range(to, end)?;
+        self.insert(Region { start: to, end, offset: region.offset + from - region.start, ..region })
     }
 }
 
-/// Notes a shared mapping. `file` is the device and the inode, or `None` for anonymous memory.
-pub fn add(task: &mut Task, begin: usize, length: usize, file: Option<(u64, u64)>, offset: usize) {
-    const FILE: u64 = 1 << 63;
+/// Registers a new shared mapping at `start`, so that futexes in it work across processes. `file` is the device and the
+/// inode of the mapped file, or `None` for new anonymous memory.
+pub fn add_region(task: &mut Task, start: usize, length: usize, file: Option<(u64, u64)>, offset: usize) {
+    /// This bit keeps the ids of files apart from those of anonymous memory, which come from a counter.
+    const FILE_BACKED: u64 = 1 << 63;
+
     let memory = match file {
-        Some((device, inode)) => FILE | SHARED | (device & 0xffff) << 40 | inode & 0xff_ffff_ffff,
+        Some((device, inode)) => FILE_BACKED | SHARED | (device & 0xffff) << 40 | inode & 0xff_ffff_ffff,
         None => {
             task.schedule().shared_memories += 1;
             SHARED | task.schedule().shared_memories
         }
     };
-    let region = Region { begin, end: begin + length.next_multiple_of(PAGE_SIZE), memory, offset };
-    task.local.regions.insert(region).unwrap_or_else(|| turn::full(task, Table::Regions));
+    let region = Region { start, end: start + length.next_multiple_of(PAGE_SIZE), memory, offset };
+    if task.local.regions.insert(region).is_none() {
+        turn::full(task, Table::Regions);
+    }
 }
 
-/// The memory behind an address and the place in it, if processes can share it.
-pub fn find(task: &Task, address: usize) -> Option<Key> {
-    let region = task.local.regions.around(address)?;
-    Some(Key { memory: region.memory, place: (address - region.begin + region.offset) as u64 })
+/// Returns the process-independent key for a futex at `address`, or `None` if the address is not in shared memory.
+pub fn shared_futex_key(task: &Task, address: usize) -> Option<Key> {
+    let region = task.local.regions.containing(address)?;
+    Some(Key { memory: region.memory, place: (address - region.start + region.offset) as u64 })
 }
 
 pub fn shmat(task: &mut Task, segment: u32) -> Result {
-    /// No file has this device.
-    const SEGMENTS: u64 = 0xffff;
+    /// A device number that no file has. A System V segment is registered as a file on it, with its id as the inode.
+    const SEGMENT_DEVICE: u64 = 0xffff;
+
     let address = task.forward()?;
-    // SAFETY: the call writes a `struct shmid_ds`.
-    let description: ShmidDs = unsafe { real::fetch(|out| sys!(__NR_shmctl, segment, IPC_STAT, out)) }?;
+    // SAFETY: the call writes one `struct shmid_ds`.
+    let status: ShmidDs = unsafe { real::fetch(|out| sys!(__NR_shmctl, segment, IPC_STAT, out)) }?;
     task.local.places.shares_memory = true;
-    add(task, address, description.shm_segsz, Some((SEGMENTS, segment.into())), 0);
+    add_region(task, address, status.shm_segsz, Some((SEGMENT_DEVICE, segment.into())), 0);
     Ok(address)
 }
 
 pub fn shmdt(task: &mut Task, address: usize) -> Result {
-    let mut regions = task.local.regions.iter_mut();
-    regions
-        .find(|region| region.begin == address && region.end != address)
-        .into_iter()
-        .for_each(|region| region.end = address);
+    if let Some(region) = task.local.regions.iter_mut().find(|region| region.start == address && !region.is_free()) {
+        region.end = region.start;
+    }
     task.forward()
 }
 
@@ -136,11 +164,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_place_in_shared_memory_keeps_its_offset_through_holes_and_moves() {
+    fn offsets_in_shared_memory_survive_partial_unmaps_and_remaps() {
         let mut regions = Regions::NONE;
-        let offset = |regions: &Regions, at| regions.around(at).map(|region| region.offset + at - region.begin);
-        regions.insert(Region { begin: 0x10000, end: 0x14000, memory: SHARED, offset: 0 });
-        regions.forget(0x11000, 0x12000);
+        let offset = |regions: &Regions, at| regions.containing(at).map(|region| region.offset + at - region.start);
+        regions.insert(Region { start: 0x10000, end: 0x14000, memory: SHARED, offset: 0 });
+        regions.remove_range(0x11000, 0x12000);
         assert_eq!([0x10008, 0x11008, 0x12008].map(|at| offset(&regions, at)), [Some(8), None, Some(0x2008)]);
         regions.remap(0x13000, 1, 0x50000, 0x2000);
         assert_eq!([0x13008, 0x51008].map(|at| offset(&regions, at)), [None, Some(0x4008)]);

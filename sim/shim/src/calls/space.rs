@@ -1,174 +1,220 @@
-//! The space of the disk: calls that reserve it, and how much of it is free.
+//! Space on the simulated disk: `fallocate`, the behaviour of a full disk, and the amount of free space.
 //!
-//! The real files lie in memory. So reserved space is only a number in the model, and reads as a hole.
+//! The real files are in memory. So space that `fallocate` reserves exists only in the model, and the real file has a
+//! hole there.
 //!
-//! A full disk acts as ext4 does: it refuses the calls that need a new block, and no others. Databases rely on that
-//! when they allocate their logs ahead.
+//! A full disk behaves as ext4 does: it rejects the calls that need a new block, and no others. Databases rely on that
+//! when they preallocate their logs.
 
 use core::{ffi::CStr, ops::Range};
 
-use super::folders::{D_NAME, names};
+use super::{
+    directories::listing::{D_NAME, dirent_names},
+    maps,
+};
 use crate::{
     kernel::{fault::Effect, record::Kind},
     prelude::*,
 };
 
-/// The size of a disk, as programs see it. It is large, because servers refuse to work on a small one.
+/// The size of the simulated disk that programs see. It is large, because some servers refuse to run on a small disk.
 pub const DISK_BYTES: u64 = 100 << 30;
+
+/// The block size of the simulated disk's file system, which is its unit of allocation.
 const BLOCK_BYTES: u64 = PAGE_SIZE as u64;
 
 /// The unit of `st_blocks`.
 const SECTOR_BYTES: u64 = 512;
 
+/// The `fallocate` mode that punches a hole. Linux requires both flags for that.
+const PUNCH_HOLE_MODE: u32 = FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE;
+
+/// Allocates, zeroes or frees a range of a file. On the simulated disk, the allocation is tracked only in the model, so
+/// that it uses no memory.
 pub fn fallocate(task: &mut Task, fd: Fd, mode: u32, offset: u64, length: u64) -> Result {
-    /// Smaller reservations fit, which saves a look at all files.
-    const LARGE: u64 = 1 << 28;
-    const PUNCHES: u32 = FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE;
-    let stat = record::on_disk(task, real::fstat(fd)).filter(|stat| stat.is(S_IFREG));
-    let Some(stat @ Stat { st_ino, st_size, .. }) = stat else { return task.forward() };
-    let end = offset.wrapping_add(length);
-    let how = mode & !FALLOC_FL_KEEP_SIZE;
-    match how {
-        _ if (offset as i64) < 0 || length as i64 <= 0 => return Err(EINVAL),
-        _ if how != 0 && how != FALLOC_FL_ZERO_RANGE && mode != PUNCHES => return Err(EOPNOTSUPP),
-        _ if real::status(fd)? & O_ACCMODE == O_RDONLY => return Err(EBADF),
-        _ if (end as i64) < 0 => return Err(EFBIG),
-        _ => {}
-    }
-    let has_blocks = is_full(task) && (mode == PUNCHES || allocated_end(task, fd, st_ino, offset..end)? == end);
-    meet_write_faults(task, st_ino, has_blocks)?;
-    let before = used_by(task, &stat);
-    let reserved = match mode {
-        PUNCHES => task.files.reserved(st_ino).saturating_sub(length / BLOCK_BYTES * BLOCK_BYTES),
-        _ => before.max((before + length).min(end).next_multiple_of(BLOCK_BYTES)),
+    /// A smaller allocation is assumed to fit on the disk, because computing the free space means visiting every file.
+    const CHECKED_ALLOCATION_BYTES: u64 = 1 << 28;
+
+    let Some(stat) = record::on_disk(task, real::fstat(fd)).filter(|stat| stat.is(S_IFREG)) else {
+        return task.forward();
     };
-    let more = reserved.saturating_sub(before);
-    if more >= LARGE && more > free_bytes(task) {
+    let inode = stat.st_ino;
+    let end = offset.wrapping_add(length);
+    let punches_hole = mode == PUNCH_HOLE_MODE;
+    let operation = mode & !FALLOC_FL_KEEP_SIZE;
+
+    if (offset as i64) < 0 || length as i64 <= 0 {
+        return Err(EINVAL);
+    }
+    if operation != 0 && operation != FALLOC_FL_ZERO_RANGE && !punches_hole {
+        return Err(EOPNOTSUPP);
+    }
+    if real::status(fd)? & O_ACCMODE == O_RDONLY {
+        return Err(EBADF);
+    }
+    if (end as i64) < 0 {
+        return Err(EFBIG);
+    }
+
+    let fits_on_full_disk = is_full(task) && (punches_hole || first_unallocated(task, fd, inode, offset..end)? == end);
+    apply_write_faults(task, inode, fits_on_full_disk)?;
+
+    // The total for the file is an estimate, which does not look at the blocks that the range already has.
+    let used_before = allocated_bytes(task, &stat);
+    let reserved = if punches_hole {
+        task.files.reserved(inode).saturating_sub(round_down_to_block(length))
+    } else {
+        used_before.max((used_before + length).min(end).next_multiple_of(BLOCK_BYTES))
+    };
+    let growth = reserved.saturating_sub(used_before);
+    if growth >= CHECKED_ALLOCATION_BYTES && growth > free_bytes(task) {
         return Err(ENOSPC);
     }
-    if how != 0 {
-        record_zeros(task, fd, st_ino, offset, end.min(st_size))?;
-        real::fallocate(fd, PUNCHES, offset, length)?;
-        super::maps::note_change(task, st_ino, offset as usize..end as usize);
+
+    if operation != 0 {
+        // Both zeroing and punching become a hole in the real file.
+        record_zeroing(task, fd, inode, offset..end.min(stat.st_size))?;
+        real::fallocate(fd, PUNCH_HOLE_MODE, offset, length)?;
+        maps::note_change(task, inode, offset as usize..end as usize);
     }
-    record::touch(task, st_ino, true);
-    if mode & FALLOC_FL_KEEP_SIZE == 0 && end > st_size {
+    record::touch(task, inode, true);
+    if mode & FALLOC_FL_KEEP_SIZE == 0 && end > stat.st_size {
         real::ftruncate(fd, end)?;
-        record::resize(task, st_ino, end);
+        record::resize(task, inode, end);
     }
-    task.files.reserve(st_ino, reserved);
-    // A hole frees only whole blocks.
-    let blocks = match mode {
-        PUNCHES => offset.next_multiple_of(BLOCK_BYTES)..start_of_block(end),
-        _ => start_of_block(offset)..end.next_multiple_of(BLOCK_BYTES),
+
+    task.files.reserve(inode, reserved);
+    // A hole frees only the blocks that it covers completely, while an allocation includes partial blocks.
+    let blocks = if punches_hole {
+        offset.next_multiple_of(BLOCK_BYTES)..round_down_to_block(end)
+    } else {
+        round_down_to_block(offset)..end.next_multiple_of(BLOCK_BYTES)
     };
-    if task.has(Fix::AllocatedBlocks) && !task.extents.set(st_ino, blocks, mode != PUNCHES) {
+    if task.has(Fix::AllocatedBlocks) && !task.extents.set(inode, blocks, !punches_hole) {
         turn::full(task, Table::Extents);
     }
     Ok(0)
 }
 
-/// A file that has changed is cut to a length, and loses the blocks behind it.
-pub fn cut(task: &mut Task, inode: u64, length: u64) {
+/// Releases the space that `fallocate` reserved beyond `length`, because the file was truncated to that length.
+pub fn truncate_blocks(task: &mut Task, inode: u64, length: u64) {
     task.files.reserve_at_most(inode, length);
     task.extents.cut(inode, length.next_multiple_of(BLOCK_BYTES));
 }
 
-/// Lets the faults of the disk affect a write of `length` bytes. `offset` is `None` for the position of the descriptor.
-/// Returns the number of bytes that fit.
-pub fn admit_write(
-    task: &mut Task,
-    (fd, stat): (Fd, &Stat),
-    offset: Option<usize>,
-    length: usize,
-    flags: u32,
-) -> Result {
+/// Applies the injected disk faults to a write of `length` bytes, and returns how many bytes may be written. On a full
+/// disk, that is only the leading part that goes to blocks that the file already has.
+///
+/// An `offset` of `None` means the descriptor's own offset. `flags` are those of `pwritev2`.
+pub fn admit_write(task: &mut Task, fd: Fd, stat: &Stat, offset: Option<usize>, length: usize, flags: u32) -> Result {
     if !is_full(task) {
-        return meet_write_faults(task, stat.st_ino, false).map(|()| length);
+        apply_write_faults(task, stat.st_ino, false)?;
+        return Ok(length);
     }
-    let begin = match offset {
-        _ if real::status(fd)? & O_APPEND != 0 || flags & RWF_APPEND != 0 => stat.st_size,
+
+    let appends = real::status(fd)? & O_APPEND != 0 || flags & RWF_APPEND != 0;
+    let start = match offset {
+        _ if appends => stat.st_size,
         Some(offset) => offset as u64,
         None => real::position(fd)? as u64,
     };
-    let fitting = allocated_end(task, fd, stat.st_ino, begin..begin.saturating_add(length as u64))? - begin;
-    meet_write_faults(task, stat.st_ino, fitting > 0 || length == 0).map(|()| fitting as usize)
+    let fitting = first_unallocated(task, fd, stat.st_ino, start..start.saturating_add(length as u64))? - start;
+    apply_write_faults(task, stat.st_ino, fitting > 0 || length == 0)?;
+    Ok(fitting as usize)
 }
 
-/// Fails if the disk is full. The call needs a block for a new entry of the directory with this inode.
-pub fn admit_block(task: &mut Task, directory: u64) -> Result<()> {
-    record::meet_faults_among(task, directory, |effect| effect == Effect::DiskIsFull)
+/// Fails with `ENOSPC` if a disk-full fault is active, for a call that needs a block for something new in the directory
+/// `directory_inode`. Other write faults do not apply.
+pub fn admit_new_block(task: &mut Task, directory_inode: u64) -> Result<()> {
+    record::meet_faults_among(task, directory_inode, |effect| effect == Effect::DiskIsFull)
 }
 
-/// Whether the disk has no free block, and tells the calls that need one from others.
+/// Returns whether a disk-full fault is active on this machine, so that calls must check whether they need a new block.
+///
+/// Under older versions of the simulated kernel, this is always false, and a full disk rejects every write instead.
 pub fn is_full(task: &Task) -> bool {
     task.has(Fix::AllocatedBlocks) && task.kernel.has_disk_fault(Effect::DiskIsFull)
 }
 
-fn meet_write_faults(task: &mut Task, inode: u64, has_blocks: bool) -> Result<()> {
-    let is_possible =
-        |effect: Effect| effect.affects() == Affected::Write && !(has_blocks && effect == Effect::DiskIsFull);
-    record::meet_faults_among(task, inode, is_possible)
+/// Fails with `EIO` or `ENOSPC` if an injected write fault affects this call. If `fits_on_full_disk` is set, the call
+/// needs no new block, so a disk-full fault does not apply.
+fn apply_write_faults(task: &mut Task, inode: u64, fits_on_full_disk: bool) -> Result<()> {
+    let applies =
+        |effect: Effect| effect.affects() == Affected::Write && !(fits_on_full_disk && effect == Effect::DiskIsFull);
+    record::meet_faults_among(task, inode, applies)
 }
 
-/// Returns the first byte of a range that has no block, or the end of the range.
-fn allocated_end(task: &Task, fd: Fd, inode: u64, range: Range<u64>) -> Result<u64> {
-    let position = real::position(fd)?;
-    let has_block =
-        |at: u64| task.extents.is_allocated(inode, at) || real::lseek(fd, at as usize, SEEK_DATA) == Ok(at as usize);
-    let missing = (start_of_block(range.start)..range.end).step_by(PAGE_SIZE).find(|at| !has_block(*at));
-    real::lseek(fd, position, SEEK_SET)?;
-    Ok(missing.map_or(range.end, |at| at.max(range.start)))
+/// Returns the first offset in `range` for which the file has no block on the simulated disk, or `range.end` if it is
+/// all allocated. A block is allocated if the real file has data there, or if `fallocate` reserved it.
+fn first_unallocated(task: &Task, fd: Fd, inode: u64, range: Range<u64>) -> Result<u64> {
+    // `SEEK_DATA` moves the program's file offset, so that must be restored.
+    let saved_position = real::position(fd)?;
+    let is_allocated = |offset: u64| {
+        task.extents.is_allocated(inode, offset) || real::lseek(fd, offset as usize, SEEK_DATA) == Ok(offset as usize)
+    };
+    let mut block_offsets = (round_down_to_block(range.start)..range.end).step_by(PAGE_SIZE);
+    let first_hole = block_offsets.find(|offset| !is_allocated(*offset));
+    real::lseek(fd, saved_position, SEEK_SET)?;
+    Ok(first_hole.map_or(range.end, |offset| offset.max(range.start)))
 }
 
-fn start_of_block(offset: u64) -> u64 {
-    offset / BLOCK_BYTES * BLOCK_BYTES
+fn round_down_to_block(bytes: u64) -> u64 {
+    bytes / BLOCK_BYTES * BLOCK_BYTES
 }
 
-/// Writes down that a range gets zeros. Its holes have them already.
-fn record_zeros(task: &mut Task, fd: Fd, inode: u64, mut at: u64, end: u64) -> Result {
-    let position = real::position(fd)?;
-    while let Some(data) =
-        real::lseek(fd, at as usize, SEEK_DATA).ok().map(|data| data as u64).filter(|data| *data < end)
+/// Records for the disk model that `fallocate` zeroes a range of a file, as one write of zeros per block. Holes are
+/// skipped, because they already read as zeros.
+fn record_zeroing(task: &mut Task, fd: Fd, inode: u64, range: Range<u64>) -> Result<()> {
+    // `SEEK_DATA` moves the program's file offset, so that must be restored.
+    let saved_position = real::position(fd)?;
+    let mut offset = range.start;
+    while let Ok(data_start) = real::lseek(fd, offset as usize, SEEK_DATA).map(|start| start as u64)
+        && data_start < range.end
     {
-        at = end.min((data + 1).next_multiple_of(BLOCK_BYTES));
-        record::push(task, Kind::Write, [inode, data, 0], &[&[0; PAGE_SIZE][..(at - data) as usize]]);
+        let data_end = range.end.min((data_start + 1).next_multiple_of(BLOCK_BYTES));
+        let zeros = &[0; PAGE_SIZE][..(data_end - data_start) as usize];
+        record::push(task, Kind::Write, [inode, data_start, 0], &[zeros]);
+        offset = data_end;
     }
-    real::lseek(fd, position, SEEK_SET)
+    real::lseek(fd, saved_position, SEEK_SET)?;
+    Ok(())
 }
 
-/// The bytes that a file of the disk takes.
-fn used_by(task: &Task, real: &Stat) -> u64 {
-    (real.st_blocks * SECTOR_BYTES).max(task.files.reserved(real.st_ino))
+/// Returns the space that a file takes on the simulated disk: its real blocks, or its reserved space if that is more.
+fn allocated_bytes(task: &Task, real_stat: &Stat) -> u64 {
+    (real_stat.st_blocks * SECTOR_BYTES).max(task.files.reserved(real_stat.st_ino))
 }
 
-/// `st_blocks` of a file of the disk.
-pub fn blocks(task: &Task, real: &Stat) -> u64 {
-    used_by(task, real) / SECTOR_BYTES
+/// Returns the `st_blocks` that programs see for a file on the simulated disk, including space from `fallocate`.
+pub fn allocated_sectors(task: &Task, real_stat: &Stat) -> u64 {
+    allocated_bytes(task, real_stat) / SECTOR_BYTES
 }
 
-/// The free bytes of this host's disk.
+/// Returns the free space on this machine's disk, ignoring any disk-full fault. This visits every file, so it is slow.
 pub fn free_bytes(task: &Task) -> u64 {
-    DISK_BYTES.saturating_sub(used_below(task, AT_FDCWD, c"/disk", 0))
+    DISK_BYTES.saturating_sub(directory_tree_bytes(task, AT_FDCWD, c"/disk", 0))
 }
 
-/// The bytes of a folder with all its files.
-fn used_below(task: &Task, parent: Fd, name: &CStr, depth: u32) -> u64 {
-    /// The stack has no room for more.
+/// Returns the disk space used by the directory `name` in `parent`, and by everything below it, as `du` does. `depth`
+/// is the current level of recursion.
+fn directory_tree_bytes(task: &Task, parent: Fd, name: &CStr, depth: u32) -> u64 {
+    /// Deeper directories are not counted, because the shim's stack has no room for more recursion.
     const DEPTH_MAX: u32 = 24;
-    let Ok(folder) = real::open(parent, name, O_DIRECTORY, 0) else { return 0 };
-    let mut entries = [0; 512];
-    let mut sum = BLOCK_BYTES;
-    while let Ok(end @ 1..) = real::getdents(folder, &mut entries) {
-        for (at, _) in names(&entries[..end]).filter(|(_, name)| !matches!(*name, b"." | b"..")) {
-            let name = CStr::from_bytes_until_nul(&entries[at + D_NAME..]).unwrap_or_default();
-            sum += match real::stat(folder, name, AT_SYMLINK_NOFOLLOW) {
-                Ok(file) if !file.is(S_IFDIR) => used_by(task, &file) / file.st_nlink.max(1),
-                Ok(_) if depth < DEPTH_MAX => used_below(task, folder, name, depth + 1),
+
+    let Ok(directory) = real::open(parent, name, O_DIRECTORY, 0) else { return 0 };
+    let mut dirents = [0; 512];
+    let mut total = BLOCK_BYTES;
+    while let Ok(length @ 1..) = real::getdents(directory, &mut dirents) {
+        for (offset, _) in dirent_names(&dirents[..length]).filter(|(_, name)| !matches!(*name, b"." | b"..")) {
+            let name = CStr::from_bytes_until_nul(&dirents[offset + D_NAME..]).unwrap_or_default();
+            total += match real::stat(directory, name, AT_SYMLINK_NOFOLLOW) {
+                // Each hard link counts for its share of the file.
+                Ok(file) if !file.is(S_IFDIR) => allocated_bytes(task, &file) / file.st_nlink.max(1),
+                Ok(_) if depth < DEPTH_MAX => directory_tree_bytes(task, directory, name, depth + 1),
                 _ => 0,
             };
         }
     }
-    real::close(folder);
-    sum
+    real::close(directory);
+    total
 }

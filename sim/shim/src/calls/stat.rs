@@ -1,93 +1,122 @@
-//! Calls that describe files. The real answers contain times of the real clock and numbers that differ from run to
-//! run, or from one file system to the next.
+//! The `stat` family of calls, and `statx`.
+//!
+//! The real results contain real timestamps, and numbers that differ between runs or between the host's file systems.
+//! So the handlers make the real call, and then replace those fields with simulated values.
 
-use super::{files, overlays, proc, rights, space};
+use super::{files, overlays, permissions, proc, space};
 use crate::{
     kernel::{EPOCH_NS, File},
     prelude::*,
 };
 
-/// The device numbers that programs see: `/dev/sda1` and `/dev/sda2`.
-const DISK: u64 = device(8, 1);
-const OTHERS: u64 = device(8, 2);
+/// The device number that programs see for files on the simulated disk: that of `/dev/sda1`.
+const DISK_DEVICE: u64 = makedev(8, 1);
 
-const SECOND_NS: u64 = 1_000_000_000;
+/// The device number that programs see for all files that are not on the simulated disk: that of `/dev/sda2`.
+const OTHER_DEVICE: u64 = makedev(8, 2);
 
-/// `makedev`.
-pub const fn device(major: u32, minor: u32) -> u64 {
+/// Combines a major and a minor number into an `st_dev` value, as `makedev(3)` does.
+pub const fn makedev(major: u32, minor: u32) -> u64 {
     (minor as u64 & 0xff) | (major as u64) << 8 | (minor as u64 & !0xff) << 12
 }
 
-/// The device and the inode that programs see for a file.
-pub fn identity(task: &mut Task, device: u64, inode: u64) -> (u64, u64) {
-    if device == task.kernel.settings.disk { (DISK, inode) } else { (OTHERS, task.outside.inode(device, inode)) }
+/// Translates a file's real device and inode into the ones that programs see. Files on the simulated disk keep their
+/// inode. All others are numbered in the order in which programs first encounter them.
+pub fn visible_device_and_inode(task: &mut Task, device: u64, inode: u64) -> (u64, u64) {
+    if device == task.kernel.settings.disk {
+        (DISK_DEVICE, inode)
+    } else {
+        (OTHER_DEVICE, task.outside.inode(device, inode))
+    }
 }
 
-/// Whether a file that is not on the disk is a pipe, a socket or a file in memory. These have no name, and no file
-/// system of the computer.
+/// Returns whether a file outside the simulated disk is a pipe, a socket, or a file without links such as a memfd. The
+/// model keeps the inode numbers and owners of these in a separate table.
 pub fn is_nameless(real: &Stat) -> bool {
     real.is(S_IFIFO) || real.is(S_IFSOCK) || real.st_nlink == 0
 }
 
-/// Removes the traces of the real file system from the description of a file.
-fn plain(task: &mut Task, real: Stat) -> Stat {
+/// Replaces the fields of a real `stat` that depend on the host's file system: the inode, the link count, the block
+/// size, the block count and the size of a directory. Which of them need that depends on where the file is.
+fn normalize_layout(task: &mut Task, real: Stat) -> Stat {
     if record::is_on_disk(task, &real) {
-        return Stat { st_blocks: space::blocks(task, &real), ..real };
+        return Stat { st_blocks: space::allocated_sectors(task, &real), ..real };
     }
+
+    let is_on_machine_root = real.st_dev == task.kernel.settings.system;
     if is_nameless(&real) {
-        let is_own = real.st_dev == task.kernel.settings.system;
-        return if is_own {
-            real
-        } else {
-            Stat { st_ino: task.nameless.inode(real.st_ino, real.st_mode & S_IFMT), ..real }
-        };
+        if is_on_machine_root {
+            return real;
+        }
+        return Stat { st_ino: task.nameless.inode(real.st_ino, real.st_mode & S_IFMT), ..real };
     }
-    let st_ino = identity(task, real.st_dev, real.st_ino).1;
+
+    let (_, st_ino) = visible_device_and_inode(task, real.st_dev, real.st_ino);
     let st_blksize = PAGE_SIZE as u64;
-    if real.st_dev == task.kernel.settings.system && !real.is(S_IFDIR) {
+    if is_on_machine_root && !real.is(S_IFDIR) {
         return Stat { st_ino, st_blksize, ..real };
     }
     if real.st_dev == task.outside.proc {
-        // The links of `task` count its threads, and those of the real `/proc` itself all processes.
-        return Stat {
-            st_ino,
-            st_blksize,
-            st_size: 0,
-            st_nlink: if real.st_ino == 1 { 1 } else { real.st_nlink },
-            ..real
-        };
+        // The link count of a `task` directory counts its threads, and stays. That of the procfs root, inode 1, counts
+        // all processes, so it is hidden.
+        let st_nlink = if real.st_ino == 1 { 1 } else { real.st_nlink };
+        return Stat { st_ino, st_blksize, st_size: 0, st_nlink, ..real };
     }
-    // With one link, a folder says nothing about the number of its subfolders.
+
+    // For a directory, a link count of 1 means that the number of subdirectories is unknown.
     let st_size = if real.is(S_IFDIR) { st_blksize } else { real.st_size };
-    Stat { st_ino, st_blksize, st_nlink: 1, st_size, st_blocks: st_size.next_multiple_of(st_blksize) / 512, ..real }
+    let st_blocks = st_size.next_multiple_of(st_blksize) / 512;
+    Stat { st_ino, st_blksize, st_nlink: 1, st_size, st_blocks, ..real }
 }
 
-/// The description that programs get.
-fn steady(task: &mut Task, real: Stat) -> Stat {
+/// Converts a real `stat` into the one that programs see, with simulated timestamps, owner, device and inode. The
+/// result is the same in every run and on every host.
+fn simulate_stat(task: &mut Task, real: Stat) -> Stat {
     let is_on_disk = record::is_on_disk(task, &real);
-    let is_real = real.is(S_IFREG) && real.st_dev != task.outside.proc;
     let host = task.kernel.schedule.host();
-    let changed_ns = if is_nameless(&real) { None } else { overlays::modified_ns(task, &real) };
-    let shown_ns = changed_ns.or(task.outside.modified_ns(host, real.st_mtime.ns()).filter(|_| is_real));
-    let start_ns = shown_ns.map_or(EPOCH_NS, |ns| ns.max(1));
-    let start = File { size: 0, modified_ns: start_ns, changed_ns: start_ns, errors: 0 };
-    let known = task.files.get(real.st_ino).filter(|_| is_on_disk).unwrap_or(start);
-    // The harness sets the times of the files with which the machine starts. The real kernel gives a named pipe the
-    // real time at each write.
-    let first_ns = match real.st_mtime.ns() {
+
+    // A file outside the disk has a fixed time, unless a test changed it in an overlay, or this machine may see the
+    // mtimes of the host's regular files.
+    let overlay_ns = if is_nameless(&real) { None } else { overlays::modified_ns(task, &real) };
+    let has_real_mtime = real.is(S_IFREG) && real.st_dev != task.outside.proc;
+    let host_ns = task.outside.modified_ns(host, real.st_mtime.ns()).filter(|_| has_real_mtime);
+    let off_disk_ns = overlay_ns.or(host_ns).map_or(EPOCH_NS, |ns| ns.max(1));
+    let off_disk = File { size: 0, modified_ns: off_disk_ns, changed_ns: off_disk_ns, errors: 0 };
+    let times = task.files.get(real.st_ino).filter(|_| is_on_disk).unwrap_or(off_disk);
+
+    // A file on the disk has zero times in the model until it changes. Its real mtime applies until then, because the
+    // harness set that when the machine started. A FIFO is the exception: each write gives it the real time.
+    let initial_ns = match real.st_mtime.ns() {
         _ if real.is(S_IFIFO) => EPOCH_NS,
         ns @ 1.. if task.outside.test.dates(host).is_some() => ns,
         ns => ns.max(EPOCH_NS),
     };
-    let [st_uid, st_gid] = rights::owner_of(task, &real);
-    let time = |ns: u64| files::shown_time(task, if ns == 0 { first_ns } else { ns });
-    let st_mtime = time(known.modified_ns);
-    let st_ctime = time(known.changed_ns);
-    let is_random = record::is_special(task, &real, task.kernel.settings.random);
-    let st_mode = if is_random { real.st_mode & !S_IFMT | S_IFCHR } else { real.st_mode };
-    let st_dev = if is_on_disk { DISK } else { OTHERS };
-    let st_atime = task.files.accessed_ns(real.st_ino).filter(|_| is_on_disk).map_or(st_mtime, time);
-    Stat { st_dev, st_mode, st_uid, st_gid, st_atime, st_mtime, st_ctime, ..plain(task, real) }
+    let timestamp = |ns: u64| files::decode_timestamp(task, if ns == 0 { initial_ns } else { ns });
+    let st_mtime = timestamp(times.modified_ns);
+    let st_ctime = timestamp(times.changed_ns);
+    let st_atime = task.files.accessed_ns(real.st_ino).filter(|_| is_on_disk).map_or(st_mtime, timestamp);
+
+    let [st_uid, st_gid] = permissions::file_owner(task, &real);
+    // `/dev/random` and `/dev/urandom` must look like devices, although the real file is not one.
+    let is_random_device = record::is_special(task, &real, task.kernel.settings.random);
+    let st_mode = if is_random_device { real.st_mode & !S_IFMT | S_IFCHR } else { real.st_mode };
+    let st_dev = if is_on_disk { DISK_DEVICE } else { OTHER_DEVICE };
+    Stat { st_dev, st_mode, st_uid, st_gid, st_atime, st_mtime, st_ctime, ..normalize_layout(task, real) }
+}
+
+/// Converts the real `stat` of an open descriptor into the one that programs see.
+///
+/// It differs from [`simulate_stat`] for the file through which a cluster's programs send notes to the harness. That
+/// file looks like a terminal, so that the C library flushes each line. For a regular file, the library would hold back
+/// the lines of a program that never flushes or exits.
+fn simulate_fstat(task: &mut Task, real: Stat) -> Stat {
+    const UNIX98_PTY_SLAVE_MAJOR: u32 = 136;
+
+    let stat = simulate_stat(task, real);
+    if !record::is_notes_of_cluster(task, &real) {
+        return stat;
+    }
+    Stat { st_mode: stat.st_mode & !S_IFMT | S_IFCHR, st_rdev: makedev(UNIX98_PTY_SLAVE_MAJOR, 0), ..stat }
 }
 
 pub fn stat(task: &mut Task, path: Ptr<u8>, out: Ptr<Stat>) -> Result<()> {
@@ -99,79 +128,94 @@ pub fn lstat(task: &mut Task, path: Ptr<u8>, out: Ptr<Stat>) -> Result<()> {
 }
 
 pub fn fstat(task: &mut Task, fd: Fd, out: Ptr<Stat>) -> Result<()> {
-    out.store(of_descriptor(task, real::fstat(fd)?))
-}
-
-/// The description of an open file. The notes look like a terminal, for which the C library writes each line at once.
-/// For a regular file, it would keep the lines of a program that never flushes or exits.
-fn of_descriptor(task: &mut Task, real: Stat) -> Stat {
-    const UNIX98_PTY_SLAVE_MAJOR: u32 = 136;
-    let seen = steady(task, real);
-    if !record::is_notes_of_cluster(task, &real) {
-        return seen;
-    }
-    Stat { st_mode: seen.st_mode & !S_IFMT | S_IFCHR, st_rdev: device(UNIX98_PTY_SLAVE_MAJOR, 0), ..seen }
+    out.store(simulate_fstat(task, real::fstat(fd)?))
 }
 
 pub fn newfstatat(task: &mut Task, path: Path, out: Ptr<Stat>, flags: u32) -> Result<()> {
-    rights::need_file(task, path, 0)?;
-    let stat = match path.stat(flags) {
-        Err(ENOENT) => proc::with_file(task, path, flags, real::fstat),
-        other => other,
-    }?;
-    let stat = if proc::is_link_of_process(task, path, &stat) { path.stat(0)? } else { stat };
-    let seen = if flags & AT_EMPTY_PATH != 0 { of_descriptor(task, stat) } else { steady(task, stat) };
-    let is_module = stat.is(S_IFREG) && !record::is_on_disk(task, &stat) && is_installed_module(path);
-    out.store(if is_module {
-        Stat { st_mtime: Timespec::of(stat.st_mtime.ns() / SECOND_NS * SECOND_NS), ..seen }
-    } else {
-        seen
-    })
+    permissions::check_path_access(task, path, 0)?;
+    let mut real = match path.stat(flags) {
+        Err(ENOENT) => proc::with_proc_file(task, path, flags, real::fstat)?,
+        result => result?,
+    };
+    // `/proc/PID` is really a symlink, but must look like a directory even to `lstat`.
+    if proc::is_process_link(task, path, &real) {
+        real = path.stat(0)?;
+    }
+
+    let mut stat = if flags & AT_EMPTY_PATH != 0 { simulate_fstat(task, real) } else { simulate_stat(task, real) };
+    if real.is(S_IFREG) && !record::is_on_disk(task, &real) && is_installed_python_module(path) {
+        let whole_seconds_ns = real.st_mtime.ns() / SECOND_NS * SECOND_NS;
+        stat.st_mtime = Timespec::of(whole_seconds_ns);
+    }
+    out.store(stat)
 }
 
-/// Whether a path is that of an installed module of Python. It keeps the second of its last change, which its compiled
-/// form has, too. With any other time, Python compiles its whole library at each start, which takes four times as long.
+/// Returns whether `path` names a `.py` file in a Python library directory. `stat` reports the real mtime of such a
+/// file, in whole seconds.
+///
+/// Python compares that time with the one stored in the compiled module. With any other time, it would recompile its
+/// whole library at each start, which takes four times as long.
 #[inline(never)]
-pub fn is_installed_module(path: Path) -> bool {
-    const LIBRARY: &[u8] = b"/lib/python";
-    let is_one = |text: &mut [u8]| text.ends_with(b".py") && text.windows(LIBRARY.len()).any(|part| part == LIBRARY);
-    path.text.text(&mut [0; PATH_MAX]).is_ok_and(is_one)
+pub fn is_installed_python_module(path: Path) -> bool {
+    const LIBRARY_DIRECTORY: &[u8] = b"/lib/python";
+
+    let mut buffer = [0; PATH_MAX];
+    let Ok(text) = path.text.text(&mut buffer) else { return false };
+    text.ends_with(b".py") && text.windows(LIBRARY_DIRECTORY.len()).any(|window| window == LIBRARY_DIRECTORY)
 }
 
 pub fn statx(task: &mut Task, path: Path, flags: u32, mask: u32, out: Ptr<Statx>) -> Result<()> {
-    rights::need_file(task, path, 0)?;
+    permissions::check_path_access(task, path, 0)?;
     match task.forward() {
-        Err(ENOENT) => proc::with_file(task, path, flags, |fd| real::statx(fd, c"", AT_EMPTY_PATH, mask, out)),
-        other => other,
-    }?;
-    let mut statx = out.load()?;
-    let found = Stat {
-        st_dev: device(statx.stx_dev_major, statx.stx_dev_minor),
-        st_mode: statx.stx_mode.into(),
-        ..Plain::ZERO
+        Err(ENOENT) => proc::with_proc_file(task, path, flags, |fd| real::statx(fd, c"", AT_EMPTY_PATH, mask, out))?,
+        result => result?,
     };
-    if proc::is_link_of_process(task, path, &found) {
+    let mut real = out.load()?;
+    // `/proc/PID` is really a symlink, but must look like a directory even with `AT_SYMLINK_NOFOLLOW`.
+    if proc::is_process_link(task, path, &stat_from_statx(&real)) {
         real::statx(path.directory, path.text, flags & !AT_SYMLINK_NOFOLLOW, mask, out)?;
-        statx = out.load()?;
+        real = out.load()?;
     }
-    let st_dev = device(statx.stx_dev_major, statx.stx_dev_minor);
-    let st_mode = statx.stx_mode.into();
-    let st_ino = statx.stx_ino;
-    let st_nlink = statx.stx_nlink.into();
-    let st_mtime = statx.stx_mtime;
-    let st_size = statx.stx_size;
-    let st_blocks = statx.stx_blocks;
-    let st_blksize = statx.stx_blksize.into();
-    let real = Stat { st_dev, st_mode, st_ino, st_nlink, st_mtime, st_size, st_blocks, st_blksize, ..Plain::ZERO };
-    let stat = steady(task, Stat { st_uid: statx.stx_uid, st_gid: statx.stx_gid, ..real });
-    (statx.stx_ino, statx.stx_nlink, statx.stx_size) = (stat.st_ino, stat.st_nlink as u32, stat.st_size);
-    (statx.stx_blocks, statx.stx_blksize) = (stat.st_blocks, stat.st_blksize as u32);
-    // File systems differ in the further fields that they fill.
-    (statx.stx_attributes, statx.stx_attributes_mask, statx.rest) = (0, 0, Plain::ZERO);
-    statx.stx_mask = STATX_BASIC_STATS | STATX_BTIME | STATX_MNT_ID;
-    (statx.stx_mode, statx.stx_uid, statx.stx_gid) = (stat.st_mode as u16, stat.st_uid, stat.st_gid);
-    (statx.stx_dev_major, statx.stx_dev_minor, statx.stx_mnt_id) =
-        (stat.st_dev as u32 >> 8, stat.st_dev as u32 & 0xff, 1);
-    (statx.stx_atime, statx.stx_mtime, statx.stx_ctime) = (stat.st_atime, stat.st_mtime, stat.st_ctime);
-    out.store(Statx { stx_btime: Timespec::of(EPOCH_NS), ..statx })
+
+    let stat = simulate_stat(task, stat_from_statx(&real));
+    out.store(Statx {
+        stx_mask: STATX_BASIC_STATS | STATX_BTIME | STATX_MNT_ID,
+        stx_ino: stat.st_ino,
+        stx_nlink: stat.st_nlink as u32,
+        stx_size: stat.st_size,
+        stx_blocks: stat.st_blocks,
+        stx_blksize: stat.st_blksize as u32,
+        stx_mode: stat.st_mode as u16,
+        stx_uid: stat.st_uid,
+        stx_gid: stat.st_gid,
+        stx_dev_major: stat.st_dev as u32 >> 8,
+        stx_dev_minor: stat.st_dev as u32 & 0xff,
+        stx_mnt_id: 1,
+        stx_atime: stat.st_atime,
+        stx_mtime: stat.st_mtime,
+        stx_ctime: stat.st_ctime,
+        stx_btime: Timespec::of(EPOCH_NS),
+        // File systems differ in which of the remaining fields they fill.
+        stx_attributes: 0,
+        stx_attributes_mask: 0,
+        rest: Plain::ZERO,
+        ..real
+    })
+}
+
+/// Copies the fields of a real `statx` result that [`simulate_stat`] reads into a [`Stat`]. The others are zero.
+fn stat_from_statx(statx: &Statx) -> Stat {
+    Stat {
+        st_dev: makedev(statx.stx_dev_major, statx.stx_dev_minor),
+        st_ino: statx.stx_ino,
+        st_nlink: statx.stx_nlink.into(),
+        st_mode: statx.stx_mode.into(),
+        st_uid: statx.stx_uid,
+        st_gid: statx.stx_gid,
+        st_size: statx.stx_size,
+        st_blksize: statx.stx_blksize.into(),
+        st_blocks: statx.stx_blocks,
+        st_mtime: statx.stx_mtime,
+        ..Plain::ZERO
+    }
 }

@@ -1,70 +1,98 @@
-//! Calls that sync files, and the errors of the disk that programs learn of by them.
+//! `fsync` and related calls, and the disk errors that they report.
 //!
-//! If Linux cannot write a file, each descriptor that was open then gets the error once, with its next sync. The
-//! model counts the errors of a file. The real kernel keeps the last one that a descriptor has seen, as a setting
-//! that belongs to the descriptor and its copies: the signal for asynchronous input, which nothing sends here.
+//! No real sync is made. A handler waits for the simulated duration, applies injected faults, and records the sync for
+//! the disk model.
+//!
+//! If Linux fails to write back a file, each descriptor that was open at the time gets the error once, from its next
+//! sync. To simulate that, the model keeps an error counter per file, and each open file stores the last value that it
+//! has seen. That value must be shared by duplicated descriptors, so it lives in the real kernel, in the `F_SETSIG`
+//! setting. The setting is otherwise unused, because nothing sends signals for asynchronous I/O here.
 
 use crate::{kernel::record::Kind, prelude::*};
 
-/// The setting has so many values besides zero.
-const NUMBERS: u32 = 60;
+/// A file's counter of failed syncs wraps from this value back to 1. The counter is stored with `F_SETSIG`, so it must
+/// be a valid signal number.
+const ERROR_COUNTER_MAX: u32 = 60;
+
+/// The data that a sync call makes durable.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SyncScope {
+    /// One file with its metadata, as for `fsync`.
+    File,
+    /// The data of one file, as for `fdatasync`.
+    FileData,
+    /// The whole disk, as for `syncfs`.
+    Disk,
+}
 
 pub fn fsync(task: &mut Task, fd: Fd) -> Result<()> {
-    sync_file(task, fd, |inode| (Kind::Sync, [inode, 0, 0]))
+    sync_descriptor(task, fd, SyncScope::File)
 }
 
 pub fn fdatasync(task: &mut Task, fd: Fd) -> Result<()> {
-    sync_file(task, fd, |inode| (Kind::Sync, [inode, 1, 0]))
+    sync_descriptor(task, fd, SyncScope::FileData)
 }
 
 pub fn syncfs(task: &mut Task, fd: Fd) -> Result<()> {
-    sync_file(task, fd, |_| (Kind::SyncAll, [0; 3]))
+    sync_descriptor(task, fd, SyncScope::Disk)
 }
 
+/// Records a sync of the whole simulated disk. Unlike `syncfs`, it does not wait for the disk, and cannot fail.
 pub fn sync(task: &mut Task) -> Result<()> {
     record::push(task, Kind::SyncAll, [0; 3], &[]);
     Ok(())
 }
 
-/// The manual: it gives no promise after a power loss.
+/// Does nothing, because according to its man page, `sync_file_range` guarantees nothing after a power loss.
 pub fn sync_file_range(_: &mut Task, _: Fd, _: i64, _: i64, _: Flags<SYNC_FILE_RANGE_WRITE_AND_WAIT>) -> Result<()> {
     Ok(())
 }
 
-/// `entry` makes the entry of the record of an inode.
-fn sync_file(task: &mut Task, fd: Fd, entry: fn(u64) -> (Kind, [u64; 3])) -> Result<()> {
+/// Implements `fsync`, `fdatasync` and `syncfs`. On the simulated disk, it waits as long as the sync takes, and then
+/// either fails or records the sync. It fails if a fault is injected, or if `fd` has not yet reported an earlier one.
+fn sync_descriptor(task: &mut Task, fd: Fd, scope: SyncScope) -> Result<()> {
     let stat = real::fstat(fd)?;
     if !record::is_on_disk(task, &stat) {
-        // A real sync would cost time, and means nothing for the files of the machine itself.
+        // A real sync would take real time, and means nothing for files outside the simulated disk.
         return if stat.is(S_IFREG) || stat.is(S_IFDIR) { Ok(()) } else { Err(EINVAL) };
     }
-    let (kind, words) = entry(stat.st_ino);
-    // After a crash, PostgreSQL syncs a thousand files that have not changed.
-    record::wait_for_sync(task, kind == Kind::SyncAll || task.files.is_dirty(stat.st_ino));
-    if let Err(error) = record::meet_faults(task, stat.st_ino, Affected::Sync) {
+    let inode = stat.st_ino;
+
+    // Syncing a clean file takes no time. After a crash, PostgreSQL syncs a thousand files that have not changed.
+    record::wait_for_sync(task, scope == SyncScope::Disk || task.files.is_dirty(inode));
+
+    if let Err(error) = record::meet_faults(task, inode, Affected::Sync) {
         task.kernel.has_write_errors = true;
-        let file = record::file(task, stat.st_ino);
-        file.errors = file.errors % NUMBERS + 1;
-        know_errors(task, fd, stat.st_ino);
+        let file = record::file(task, inode);
+        file.errors = file.errors % ERROR_COUNTER_MAX + 1;
+        mark_errors_seen(task, fd, inode);
         return Err(error);
     }
-    if task.kernel.has_write_errors && known_errors(fd) != Ok(record::file(task, stat.st_ino).errors as usize) {
-        know_errors(task, fd, stat.st_ino);
+    if task.kernel.has_write_errors && last_seen_error(fd) != Ok(record::file(task, inode).errors as usize) {
+        mark_errors_seen(task, fd, inode);
         return Err(EIO);
     }
-    task.files.set_dirty(stat.st_ino, false);
+
+    task.files.set_dirty(inode, false);
+    let (kind, words) = match scope {
+        SyncScope::File => (Kind::Sync, [inode, 0, 0]),
+        SyncScope::FileData => (Kind::Sync, [inode, 1, 0]),
+        SyncScope::Disk => (Kind::SyncAll, [0; 3]),
+    };
     record::push(task, kind, words, &[]);
     Ok(())
 }
 
-/// The number of errors that a descriptor knows.
-fn known_errors(fd: Fd) -> Result {
-    // SAFETY: this command takes numbers, and touches no memory.
+/// Returns the value of the file's counter of failed syncs that `fd` last saw. If the counter has moved on since, the
+/// next sync on `fd` must fail.
+fn last_seen_error(fd: Fd) -> Result {
+    // SAFETY: this command takes only integers, and touches no memory.
     unsafe { sys!(__NR_fcntl, fd, F_GETSIG) }
 }
 
-/// The descriptor knows all errors so far.
-pub fn know_errors(task: &mut Task, fd: Fd, inode: u64) {
-    // SAFETY: this command takes numbers, and touches no memory.
+/// Marks all failed syncs of the file `inode` so far as seen by `fd`, so that a later sync on `fd` does not report
+/// them.
+pub fn mark_errors_seen(task: &mut Task, fd: Fd, inode: u64) {
+    // SAFETY: this command takes only integers, and touches no memory.
     let _ = unsafe { sys!(__NR_fcntl, fd, F_SETSIG, record::file(task, inode).errors) };
 }

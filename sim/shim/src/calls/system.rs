@@ -1,7 +1,11 @@
-//! Calls that describe the computer, and settings of a process. The real answers would differ from run to run.
+//! Calls that describe the machine or configure a process, such as `uname`, `getrandom` and `prctl`.
+//!
+//! The real results would differ between runs or between hosts, so they are replaced with fixed or simulated values.
 
+use super::{report_missing, time};
 use crate::prelude::*;
 
+/// Forwards `uname`, and replaces the host's kernel release and version with fixed ones.
 pub fn uname(task: &mut Task, out: Ptr<Utsname>) -> Result<()> {
     task.forward()?;
     let mut names = out.load()?;
@@ -12,72 +16,90 @@ pub fn uname(task: &mut Task, out: Ptr<Utsname>) -> Result<()> {
     out.store(names)
 }
 
+/// Reports the simulated uptime, and fixed memory figures: 8 GiB, of which half is free.
 pub fn sysinfo(task: &mut Task, out: Ptr<Sysinfo>) -> Result<()> {
     let uptime = task.clock().monotonic_ns(task.now_ns()) / SECOND_NS;
     out.store(Sysinfo { uptime, totalram: 8 << 30, freeram: 4 << 30, mem_unit: 1, ..Plain::ZERO })
 }
 
+/// Fills the buffer from the run's seeded random stream.
 pub fn getrandom(task: &mut Task, out: Bytes, _: Flags<{ GRND_NONBLOCK | GRND_RANDOM | GRND_INSECURE }>) -> Result {
-    out.fill(|bytes| task.kernel.random.fill(bytes)).map(|()| out.length)
+    out.fill(|bytes| task.kernel.random.fill(bytes))?;
+    Ok(out.length)
 }
 
+/// Always reports CPU 0 on NUMA node 0. The call is counted, to detect loops that do nothing else.
 pub fn getcpu(task: &mut Task, cpu: Ptr<u32>, node: Ptr<u32>) -> Result<()> {
-    super::time::count(task);
+    time::count(task);
     cpu.store_optional(0).and(node.store_optional(0))
 }
 
+/// Reports that the process may run on all of the simulated CPUs.
 pub fn sched_getaffinity(task: &mut Task, _pid: i32, length: u32, out: Ptr<u8>) -> Result {
     if (length as usize) < u64::BYTES {
         return Err(EINVAL);
     }
     Bytes { at: out, length: length as usize }.fill(|bytes| bytes.fill(0))?;
-    out.store((1 << task.kernel.settings.processors()) - 1).map(|()| u64::BYTES)
+    out.store((1 << task.kernel.settings.processors()) - 1)?;
+    Ok(u64::BYTES)
 }
 
-pub fn sched_getattr(_: &mut Task, _pid: i32, out: Ptr<[u32; 12]>, size: u32, _: Flags<0>) -> Result<()> {
-    // The structure begins with its size. Zeroes are the usual policy.
+/// Always reports the default scheduling policy and priority.
+pub fn sched_getattr(_: &mut Task, _pid: i32, out: Ptr<[u32; 12]>, capacity: u32, _: Flags<0>) -> Result<()> {
+    // `struct sched_attr` begins with its size. Zeros in all other fields mean the defaults.
     let mut attributes = [0; 12];
-    attributes[0] = size_of_val(&attributes) as u32;
-    if size < attributes[0] { Err(EINVAL) } else { out.store(attributes) }
+    let size = size_of_val(&attributes) as u32;
+    attributes[0] = size;
+    if capacity < size { Err(EINVAL) } else { out.store(attributes) }
 }
 
+/// Always reports a nice value of 0.
 pub fn getpriority(_: &mut Task) -> Result {
-    /// The kernel returns this number less the nice value.
+    /// The `getpriority` system call returns this number minus the nice value.
     const NZERO: usize = 20;
     Ok(NZERO)
 }
 
+/// Reports the simulated CPU time as user time, and a fixed peak memory use. For children, everything is zero.
 pub fn getrusage(task: &mut Task, who: i32, out: Ptr<Rusage>) -> Result<()> {
-    const RESIDENT_KIB: u64 = 2000;
+    const MAX_RESIDENT_KIB: u64 = 2000;
+
     let ru_utime = match who {
-        RUSAGE_SELF | RUSAGE_THREAD => Timeval::of(super::time::worked_ns(task, 0, who == RUSAGE_SELF)),
+        RUSAGE_SELF | RUSAGE_THREAD => Timeval::of(time::cpu_time_ns(task, 0, who == RUSAGE_SELF)),
         RUSAGE_CHILDREN => return out.store(Plain::ZERO),
         _ => return Err(EINVAL),
     };
-    out.store(Rusage { ru_utime, ru_maxrss: RESIDENT_KIB, ..Plain::ZERO })
+    out.store(Rusage { ru_utime, ru_maxrss: MAX_RESIDENT_KIB, ..Plain::ZERO })
 }
 
-/// The real answer depends on the memory and the page cache of the computer.
-pub fn mincore(task: &mut Task, _address: usize, length: usize, pages: Ptr<u8>) -> Result<()> {
+/// Reports all pages as resident, because the real result depends on the host's memory and page cache. The real call
+/// only validates the arguments.
+pub fn mincore(task: &mut Task, _address: usize, length: usize, residency: Ptr<u8>) -> Result<()> {
     task.forward()?;
-    Bytes { at: pages, length: length.div_ceil(PAGE_SIZE) }.fill(|bytes| bytes.fill(1))
+    Bytes { at: residency, length: length.div_ceil(PAGE_SIZE) }.fill(|bytes| bytes.fill(1))
 }
 
-/// The command of `semctl` and `shmctl` that returns a structure with real times.
-const IPC_STAT: u32 = 2;
-
-/// The times are the words 6 to 9 of `struct semid_ds`.
-pub fn semctl(task: &mut Task, _set: i32, _number: i32, command: u32, out: Ptr<u64>) -> Result {
+/// Forwards `semctl`, and zeroes the real timestamps in the result of `IPC_STAT`.
+pub fn semctl(task: &mut Task, _set: i32, _semaphore: i32, command: u32, out: Ptr<u64>) -> Result {
     let result = task.forward()?;
-    if command == IPC_STAT { out.element(6).write(&[0; 4]).map(|()| result) } else { Ok(result) }
+    if command == IPC_STAT {
+        // The times are in the words 6 to 9 of `struct semid_ds`.
+        out.element(6).write(&[0; 4])?;
+    }
+    Ok(result)
 }
 
-/// The times are the words 7 to 9 of `struct shmid_ds`.
+/// Forwards `shmctl`, and zeroes the real timestamps in the result of `IPC_STAT`.
 pub fn shmctl(task: &mut Task, _segment: i32, command: u32, out: Ptr<u64>) -> Result {
     let result = task.forward()?;
-    if command == IPC_STAT { out.element(7).write(&[0; 3]).map(|()| result) } else { Ok(result) }
+    if command == IPC_STAT {
+        // The times are in the words 7 to 9 of `struct shmid_ds`.
+        out.element(7).write(&[0; 3])?;
+    }
+    Ok(result)
 }
 
+/// Returns the machine's uptime in clock ticks. The program's `struct tms` is left unchanged.
 pub fn times(task: &mut Task) -> Result<u64> {
     const USER_HZ: u64 = 100;
     Ok(task.clock().monotonic_ns(task.now_ns()) / (SECOND_NS / USER_HZ))
@@ -85,8 +107,11 @@ pub fn times(task: &mut Task) -> Result<u64> {
 
 pub fn prctl(task: &mut Task, option: u32, value: u64) -> Result {
     match option {
+        // These options are simulated.
         PR_SET_PDEATHSIG if value <= _NSIG.into() => task.process().orphan_signal = value as u32,
         PR_SET_KEEPCAPS => task.identity().keeps_rights = value != 0 && task.identity().may_change(),
+
+        // These go to the real kernel.
         PR_SET_NAME | PR_GET_NAME | PR_GET_DUMPABLE | PR_SET_DUMPABLE | PR_CAPBSET_READ | PR_GET_SECUREBITS => {
             return task.forward();
         }
@@ -94,14 +119,18 @@ pub fn prctl(task: &mut Task, option: u32, value: u64) -> Result {
             return task.forward();
         }
         PR_SET_THP_DISABLE | PR_GET_THP_DISABLE => return task.forward(),
+
+        // These return 0 and have no effect.
         PR_GET_KEEPCAPS | PR_CAPBSET_DROP | PR_SET_SECUREBITS | PR_CAP_AMBIENT => {}
         PR_SET_TIMERSLACK | PR_GET_TIMERSLACK | PR_SET_VMA => {}
-        // Many kernels do not know them. Some would switch off the shim.
+
+        // Many kernels lack the remaining options, and some of them would disable the shim.
         _ => return Err(EINVAL),
     }
     Ok(0)
 }
 
+/// Forwards the `arch_prctl` options that get or set the FS and GS base registers. All others are unsupported.
 pub fn arch_prctl(task: &mut Task, option: u32) -> Result {
-    if matches!(option, ARCH_SET_GS..=ARCH_GET_GS) { task.forward() } else { super::missing(task, ENOSYS) }
+    if matches!(option, ARCH_SET_GS..=ARCH_GET_GS) { task.forward() } else { report_missing(task, ENOSYS) }
 }

@@ -1,17 +1,21 @@
-//! The table of system calls. CONTRIBUTING.md says how to add one.
+//! The table of all Linux system calls, and how the shim treats each one. CONTRIBUTING.md explains how to add a call.
 //!
-//! A row of `answered` has the call, its handler, its [`Support`], and its [`Mark`]s. `build.rs` reads this file, too,
-//! and looks up the numbers.
+//! * A row in `answered` lists the call, its handler, its [`Support`] level and any [`Tag`]s.
+//! * A row in `refused` lists calls that always fail, as they do on some real systems, with the error and the reason.
+//! * `missing` lists the calls that are not implemented.
+//!
+//! The strings are product text: users see them in `reenact list calls` and in error messages. `build.rs` also includes
+//! this file, with its own definition of `calls!`, to generate the constants for the call numbers.
 
 calls! {
     answered {
         // Time.
-        __NR_clock_gettime => time::clock_gettime, Partly("CPU time is the simulated time of calls"), Looks;
-        __NR_gettimeofday => time::gettimeofday, Full, Looks;
-        __NR_time => time::time, Full, Looks;
+        __NR_clock_gettime => time::clock_gettime, Partly("CPU time is the simulated time of calls"), Query;
+        __NR_gettimeofday => time::gettimeofday, Full, Query;
+        __NR_time => time::time, Full, Query;
         __NR_clock_getres => time::clock_getres, Full;
-        __NR_nanosleep => time::nanosleep, Full, Fast, Inward;
-        __NR_clock_nanosleep => time::clock_nanosleep, Full, Inward;
+        __NR_nanosleep => time::nanosleep, Full, Fast, Local;
+        __NR_clock_nanosleep => time::clock_nanosleep, Full, Local;
         __NR_alarm => timers::alarm, Full;
         __NR_setitimer => timers::setitimer, Partly("timers of CPU time count all time");
         __NR_getitimer => timers::getitimer, Full;
@@ -35,14 +39,14 @@ calls! {
         __NR_set_tid_address => threads::set_tid_address, Full;
         __NR_set_robust_list => threads::set_robust_list, Full;
         __NR_get_robust_list => threads::get_robust_list, Partly("only of the calling thread");
-        __NR_sched_yield => threads::sched_yield, Full, Looks, Inward;
-        __NR_futex => futex::futex, Partly("no `FUTEX_WAKE_OP` and no inheritance of priority"), Fast, Inward;
+        __NR_sched_yield => threads::sched_yield, Full, Query, Local;
+        __NR_futex => futex::futex, Partly("no `FUTEX_WAKE_OP` and no inheritance of priority"), Fast, Local;
         __NR_semop => futex::semop, Partly("at most 64 operations");
         __NR_semtimedop => futex::semtimedop, Partly("at most 64 operations");
         __NR_wait4 => children::wait4, Partly("the use of resources is zero");
         __NR_waitid => children::waitid, Partly("the use of resources is zero");
-        __NR_getpid => forward, Full, Looks;
-        __NR_gettid => forward, Full, Looks;
+        __NR_getpid => forward, Full, Query;
+        __NR_gettid => forward, Full, Query;
         __NR_getppid => forward, Full;
         __NR_getpgrp => forward, Full;
         __NR_getpgid => proc::forward, Full;
@@ -56,14 +60,14 @@ calls! {
         __NR_semget => forward, Full;
         __NR_semctl => system::semctl, Partly("all times are zero");
 
-        // The computer.
+        // System information, limits and scheduling.
         __NR_uname => system::uname, Full;
         __NR_sysinfo => system::sysinfo, Partly("the figures are fixed");
         __NR_getrandom => system::getrandom, Full;
         __NR_getcpu => system::getcpu, Full;
         __NR_sched_getaffinity => system::sched_getaffinity, Full;
         __NR_getpriority => system::getpriority, Full;
-        __NR_getrusage => system::getrusage, Partly("only the time of calls counts, and not that of children"), Looks;
+        __NR_getrusage => system::getrusage, Partly("only the time of calls counts, and not that of children"), Query;
         __NR_times => system::times, Partly("it leaves the structure as it is");
         __NR_prctl => system::prctl, Partly("settings of rights have no effect; rare ones fail");
         __NR_arch_prctl => system::arch_prctl, Partly("only the registers FS and GS");
@@ -84,7 +88,7 @@ calls! {
         __NR_ioprio_set => ignore, Partly("the seed alone orders threads");
         __NR_ioprio_get => ignore, Partly("the seed alone orders threads");
 
-        // Users.
+        // Users and permissions.
         __NR_getuid => users::getuid, Full;
         __NR_geteuid => users::geteuid, Full;
         __NR_getgid => users::getgid, Full;
@@ -101,17 +105,17 @@ calls! {
         __NR_setfsuid => users::setfsuid, Partly("it changes nothing");
         __NR_setfsgid => users::setfsgid, Partly("it changes nothing");
         __NR_setgroups => users::setgroups, Partly("it keeps 15 groups");
-        __NR_chown => rights::chown, Full;
-        __NR_lchown => rights::lchown, Full;
-        __NR_fchown => rights::fchown, Full;
-        __NR_fchownat => rights::fchownat, Full;
-        __NR_access => rights::access, Full;
-        __NR_faccessat => rights::faccessat, Full;
-        __NR_faccessat2 => rights::faccessat2, Full;
-        __NR_chdir => rights::chdir, Full;
-        __NR_chroot => rights::chroot, Partly("only to the present root");
-        __NR_readlink => rights::readlink, Full;
-        __NR_readlinkat => rights::readlinkat, Full;
+        __NR_chown => permissions::chown, Full;
+        __NR_lchown => permissions::lchown, Full;
+        __NR_fchown => permissions::fchown, Full;
+        __NR_fchownat => permissions::fchownat, Full;
+        __NR_access => permissions::access, Full;
+        __NR_faccessat => permissions::faccessat, Full;
+        __NR_faccessat2 => permissions::faccessat2, Full;
+        __NR_chdir => permissions::chdir, Full;
+        __NR_chroot => permissions::chroot, Partly("only to the present root");
+        __NR_readlink => permissions::readlink, Full;
+        __NR_readlinkat => permissions::readlinkat, Full;
         __NR_statfs => statfs::statfs, Partly("the sizes are fixed");
         __NR_umask => forward, Full;
         __NR_capget => forward, Partly("capabilities have no effect");
@@ -119,11 +123,11 @@ calls! {
 
         // Signals.
         __NR_rt_sigaction => signals::rt_sigaction, Partly("the shim keeps SIGSYS, signal 63 and single steps"), Fast;
-        __NR_rt_sigprocmask => signals::rt_sigprocmask, Full, Inward;
-        __NR_sigaltstack => signals::sigaltstack, Full, Inward;
+        __NR_rt_sigprocmask => signals::rt_sigprocmask, Full, Local;
+        __NR_sigaltstack => signals::sigaltstack, Full, Local;
         __NR_kill => signals::kill, Full;
         __NR_tkill => signals::tkill, Full;
-        __NR_tgkill => signals::tgkill, Full, Inward;
+        __NR_tgkill => signals::tgkill, Full, Local;
         __NR_rt_sigqueueinfo => signals::rt_sigqueueinfo, Full;
         __NR_rt_tgsigqueueinfo => signals::rt_tgsigqueueinfo, Full;
         __NR_pidfd_send_signal => signals::pidfd_send_signal, Full;
@@ -133,21 +137,21 @@ calls! {
         __NR_pause => signals::pause, Full;
         __NR_signalfd => forward, Partly("not for SIGTRAP, SIGSEGV and other signals of faults");
         __NR_signalfd4 => forward, Partly("not for SIGTRAP, SIGSEGV and other signals of faults");
-        // It never gets here: `traps` gives it to `frames`.
+        // This row is never dispatched, because `traps` passes the call straight to `frames`.
         __NR_rt_sigreturn => ignore, Full;
 
         // Memory.
-        __NR_mmap => maps::mmap, Partly("no `MAP_FIXED` in the middle of a shared mapping of the disk"), Inward;
-        __NR_munmap => maps::munmap, Partly("not the middle of a shared mapping of the disk"), Inward;
+        __NR_mmap => maps::mmap, Partly("no `MAP_FIXED` in the middle of a shared mapping of the disk"), Local;
+        __NR_munmap => maps::munmap, Partly("not the middle of a shared mapping of the disk"), Local;
         __NR_mremap => maps::mremap, Partly("not for a part of a shared mapping of the disk");
-        __NR_mprotect => maps::mprotect, Partly("a read-only shared mapping of the disk stays read-only"), Inward;
+        __NR_mprotect => maps::mprotect, Partly("a read-only shared mapping of the disk stays read-only"), Local;
         __NR_msync => maps::msync, Full;
         __NR_shmat => shared::shmat, Full;
         __NR_shmdt => shared::shmdt, Full;
         __NR_shmget => forward, Full;
         __NR_shmctl => system::shmctl, Partly("all times are zero");
-        __NR_brk => forward, Full, Inward;
-        __NR_madvise => maps::madvise, Full, Inward;
+        __NR_brk => forward, Full, Local;
+        __NR_madvise => maps::madvise, Full, Local;
         __NR_mlock => ignore, Partly("the machine has no swap, so it locks nothing");
         __NR_mlock2 => ignore, Partly("the machine has no swap, so it locks nothing");
         __NR_munlock => ignore, Partly("the machine has no swap, so it locks nothing");
@@ -162,30 +166,30 @@ calls! {
         __NR_dup => descriptors::dup, Full;
         __NR_dup2 => descriptors::dup2, Full;
         __NR_dup3 => descriptors::dup3, Full;
-        __NR_fcntl => descriptors::fcntl, Partly("no leases and no signals"), Fast, Looks;
+        __NR_fcntl => descriptors::fcntl, Partly("no leases and no signals"), Fast, Query;
         __NR_flock => descriptors::flock, Full;
         __NR_ioctl => descriptors::ioctl, Partly("no terminals, extents or flags of files");
         __NR_inotify_init => descriptors::inotify, Full;
         __NR_inotify_init1 => descriptors::inotify, Full;
         __NR_inotify_add_watch => descriptors::inotify, Full;
         __NR_inotify_rm_watch => descriptors::inotify, Full;
-        __NR_poll => polls::poll, Full, Fast, Looks;
-        __NR_ppoll => polls::ppoll, Full, Fast, Looks;
-        __NR_select => polls::select, Partly("at most 1,024 descriptors"), Looks;
-        __NR_pselect6 => polls::pselect6, Partly("at most 1,024 descriptors"), Looks;
-        __NR_epoll_wait => polls::epoll_wait, Full, Fast, Looks;
-        __NR_epoll_pwait => polls::epoll_pwait, Full, Fast, Looks;
-        __NR_epoll_pwait2 => polls::epoll_pwait2, Full, Looks;
+        __NR_poll => polls::poll, Full, Fast, Query;
+        __NR_ppoll => polls::ppoll, Full, Fast, Query;
+        __NR_select => polls::select, Partly("at most 1,024 descriptors"), Query;
+        __NR_pselect6 => polls::pselect6, Partly("at most 1,024 descriptors"), Query;
+        __NR_epoll_wait => polls::epoll_wait, Full, Fast, Query;
+        __NR_epoll_pwait => polls::epoll_pwait, Full, Fast, Query;
+        __NR_epoll_pwait2 => polls::epoll_pwait2, Full, Query;
         __NR_epoll_create => polls::epoll_create, Full;
         __NR_epoll_create1 => polls::epoll_create, Full;
-        __NR_epoll_ctl => polls::epoll_ctl, Full, Fast, Looks;
-        __NR_pipe => rights::pipe, Full;
-        __NR_pipe2 => rights::pipe2, Full;
+        __NR_epoll_ctl => polls::epoll_ctl, Full, Fast, Query;
+        __NR_pipe => permissions::pipe, Full;
+        __NR_pipe2 => permissions::pipe2, Full;
         __NR_eventfd => forward, Full;
         __NR_eventfd2 => forward, Full;
-        __NR_memfd_create => rights::memfd_create, Full;
+        __NR_memfd_create => permissions::memfd_create, Full;
 
-        // The contents of files.
+        // File contents.
         __NR_open => opens::open, Partly("no `O_TMPFILE`, and no new file behind a link");
         __NR_openat => opens::openat, Partly("no `O_TMPFILE`, and no new file behind a link"), Fast;
         __NR_creat => opens::creat, Partly("no new file behind a link");
@@ -210,31 +214,31 @@ calls! {
         __NR_lseek => forward, Full, Fast;
         __NR_fadvise64 => forward, Full;
         __NR_readahead => forward, Full;
-        __NR_sendfile => copies::sendfile, Full;
-        __NR_copy_file_range => copies::copy_file_range, Full;
+        __NR_sendfile => file_copies::sendfile, Full;
+        __NR_copy_file_range => file_copies::copy_file_range, Full;
         __NR_io_setup => aio::io_setup, Full;
         __NR_io_destroy => aio::io_destroy, Full;
         __NR_io_submit => aio::io_submit, Partly("each operation ends within the call; no `IOCB_CMD_POLL`");
-        __NR_io_getevents => aio::io_getevents, Full, Looks;
+        __NR_io_getevents => aio::io_getevents, Full, Query;
         __NR_io_cancel => aio::io_cancel, Full;
         __NR_io_uring_setup => aio::io_uring_setup, Refused("ENOSYS", "programs then use other calls; the log says so");
 
-        // The names and properties of files.
-        __NR_getdents64 => folders::getdents64, Full, Fast;
-        __NR_rename => folders::rename, Full;
-        __NR_renameat => folders::renameat, Full;
-        __NR_renameat2 => folders::renameat2, Partly("no `RENAME_WHITEOUT`");
-        __NR_unlink => folders::unlink, Full;
-        __NR_unlinkat => folders::unlinkat, Full;
-        __NR_rmdir => folders::rmdir, Full;
-        __NR_mkdir => folders::mkdir, Full;
-        __NR_mkdirat => folders::mkdirat, Full;
-        __NR_mknod => folders::mknod, Partly("no devices");
-        __NR_mknodat => folders::mknodat, Partly("no devices");
-        __NR_link => folders::link, Full;
-        __NR_linkat => folders::linkat, Full;
-        __NR_symlink => folders::symlink, Full;
-        __NR_symlinkat => folders::symlinkat, Full;
+        // Directories and file metadata.
+        __NR_getdents64 => directories::getdents64, Full, Fast;
+        __NR_rename => directories::rename, Full;
+        __NR_renameat => directories::renameat, Full;
+        __NR_renameat2 => directories::renameat2, Partly("no `RENAME_WHITEOUT`");
+        __NR_unlink => directories::unlink, Full;
+        __NR_unlinkat => directories::unlinkat, Full;
+        __NR_rmdir => directories::rmdir, Full;
+        __NR_mkdir => directories::mkdir, Full;
+        __NR_mkdirat => directories::mkdirat, Full;
+        __NR_mknod => directories::mknod, Partly("no devices");
+        __NR_mknodat => directories::mknodat, Partly("no devices");
+        __NR_link => directories::link, Full;
+        __NR_linkat => directories::linkat, Full;
+        __NR_symlink => directories::symlink, Full;
+        __NR_symlinkat => directories::symlinkat, Full;
         __NR_chmod => files::chmod, Full;
         __NR_fchmod => files::fchmod, Full;
         __NR_fchmodat => files::fchmodat, Full;
@@ -272,14 +276,14 @@ calls! {
         __NR_getsockname => sockets::getsockname, Full;
         __NR_getpeername => sockets::getpeername, Full;
         __NR_setsockopt => sockets::setsockopt, Partly("most options of TCP and UDP are only stored"), Fast;
-        __NR_getsockopt => sockets::getsockopt, Full, Fast, Looks;
+        __NR_getsockopt => sockets::getsockopt, Full, Fast, Query;
         __NR_sendto => sockets::sendto, Partly("no urgent bytes; `MSG_MORE` has no effect"), Fast;
         __NR_sendmsg => sockets::sendmsg, Partly("no urgent bytes; `MSG_MORE` has no effect"), Fast;
         __NR_sendmmsg => sockets::sendmmsg, Partly("no urgent bytes; `MSG_MORE` has no effect");
         __NR_recvfrom => sockets::recvfrom, Full, Fast;
         __NR_recvmsg => sockets::recvmsg, Full, Fast;
         __NR_recvmmsg => sockets::recvmmsg, Full;
-        __NR_socketpair => rights::socketpair, Full;
+        __NR_socketpair => permissions::socketpair, Full;
     }
 
     refused {

@@ -1,26 +1,34 @@
-//! Calls that read clocks, and that sleep.
+//! Calls that read clocks or sleep.
+//!
+//! Programs usually read clocks through the vDSO, which runs these handlers without a system call. Computation takes no
+//! simulated time, so a loop that polls a clock would never end. Each read therefore advances the clock a little.
 
 use crate::{busy, prelude::*, spins};
 
-/// The simulated time that reading a clock takes. Loops that wait for a time need it.
-const READ_NS: u64 = 50;
+/// The simulated time that one clock read takes. Without it, a loop that waits for a certain time would never end.
+const CLOCK_READ_NS: u64 = 50;
 
-/// After so many reads without a call in between, each takes longer. The real work between two of them takes no
-/// simulated time, so the loop would need millions.
-const READS: u64 = 256;
+/// After each this many clock reads without a system call, a read takes another [`CLOCK_READ_NS`] longer. The work
+/// between reads takes no simulated time, so a loop that waits for a time would otherwise need millions of them.
+const READS_PER_SLOWDOWN: u64 = 256;
 
-/// A longer row of reads without a call is a loop. The runtime of Go makes rows of some hundred in its usual work.
-const LONG_ROW: u64 = 4096;
+/// A thread that reads a clock, the cycle counter or the CPU number more often than this without a system call is taken
+/// to be in a busy loop. In normal work, the Go runtime makes a few hundred such reads in a row.
+const BUSY_LOOP_READS: u64 = 4096;
 
-/// The thread reads the counter of cycles, or the number of the processor. Returns by how much its row is too long.
+// RENAME count -> count_cpu_read
+/// Counts one read of the cycle counter or of the CPU number by this thread. Returns by how much such reads since its
+/// last system call exceed [`BUSY_LOOP_READS`], which is zero unless the thread is in a busy loop.
 pub fn count(task: &mut Task) -> u64 {
     spins::forget(task);
-    let own = frames::running(task);
-    own.counts += 1;
-    own.counts.saturating_sub(LONG_ROW)
+    let thread_state = frames::running(task);
+    thread_state.counts += 1;
+    thread_state.counts.saturating_sub(BUSY_LOOP_READS)
 }
 
-/// A read takes its time. Some threads wait in a loop that makes no other call, so others may run.
+// RENAME spend -> spend_cpu_time
+/// Advances simulated time by `ns` of work by this thread, and lets other threads run if its time slice is over. This
+/// keeps a loop without system calls from starving them.
 pub fn spend(task: &mut Task, ns: u64) {
     task.schedule().work(ns);
     if task.schedule().is_slice_over() {
@@ -28,61 +36,75 @@ pub fn spend(task: &mut Task, ns: u64) {
     }
 }
 
-/// Whether a signal waits for a thread that only reads clocks.
+/// Returns whether this thread is in a busy loop of clock reads while a signal is pending for it. Reads through the
+/// vDSO deliver no signals, so the caller must then make a system call.
 pub fn misses_signal(task: &mut Task) -> bool {
-    frames::running(task).reads > LONG_ROW && task.schedule().open_signals() != 0
+    frames::running(task).reads > BUSY_LOOP_READS && task.schedule().open_signals() != 0
 }
 
-/// The time of a clock.
-fn read(task: &mut Task, clock: u32) -> u64 {
-    let (calls, (calls_before, reads)) = (task.schedule().calls, task.local.clock_reads);
-    let reads = if calls == calls_before { reads + 1 } else { 0 };
-    task.local.clock_reads = (calls, reads);
+/// Returns the simulated time on the clock with the id `clock`, in nanoseconds. The read itself takes simulated time,
+/// and may let other threads run. Unknown ids read the monotonic clock.
+fn read_clock(task: &mut Task, clock: u32) -> u64 {
+    /// The extra time that a clock read takes after a busy loop of `getcpu` or `rdtsc`. .NET doubles the length of such
+    /// a loop, and then that of a loop of plain work, until each takes more than a microsecond.
+    const CALIBRATION_LOOP_NS: u64 = 1_000;
+    /// In the id of another task's CPU clock, the bit that selects a thread instead of a process.
+    const CPUCLOCK_PERTHREAD_MASK: u32 = 4;
+
+    // Count this process's reads since the last system call of any thread.
+    let calls = task.schedule().calls;
+    let (calls_at_last_read, earlier_reads) = task.local.clock_reads;
+    let consecutive_reads = if calls == calls_at_last_read { earlier_reads + 1 } else { 0 };
+    task.local.clock_reads = (calls, consecutive_reads);
     spins::forget(task);
     busy::notice_read(task);
-    // .NET doubles a loop of `getcpu`, and then one of plain work, until each takes more than a microsecond.
-    let own = frames::running(task);
-    own.reads += 1;
-    let more_ns = if own.counts > LONG_ROW { 1_000 } else { 0 };
-    spend(task, READ_NS * (1 + reads / READS) + more_ns);
+
+    let thread_state = frames::running(task);
+    thread_state.reads += 1;
+    let extra_ns = if thread_state.counts > BUSY_LOOP_READS { CALIBRATION_LOOP_NS } else { 0 };
+    spend(task, CLOCK_READ_NS * (1 + consecutive_reads / READS_PER_SLOWDOWN) + extra_ns);
+
     match clock {
         CLOCK_REALTIME | CLOCK_REALTIME_COARSE | CLOCK_TAI => task.clock().wall_ns(task.now_ns()),
-        CLOCK_PROCESS_CPUTIME_ID => worked_ns(task, 0, true),
-        CLOCK_THREAD_CPUTIME_ID => worked_ns(task, 0, false),
-        // A negative clock has the number of a process, or with this bit that of a thread.
-        _ if (clock as i32) < 0 => worked_ns(task, !clock >> 3, clock & 4 == 0),
+        CLOCK_PROCESS_CPUTIME_ID => cpu_time_ns(task, 0, true),
+        CLOCK_THREAD_CPUTIME_ID => cpu_time_ns(task, 0, false),
+        // A negative id names a CPU clock. Its upper bits hold the complement of the PID or thread id.
+        _ if (clock as i32) < 0 => cpu_time_ns(task, !clock >> 3, clock & CPUCLOCK_PERTHREAD_MASK == 0),
         _ => task.clock().monotonic_ns(task.now_ns()),
     }
 }
 
-/// The processor time of a thread or of its process: the simulated time of their calls. Zero is this thread.
-pub fn worked_ns(task: &Task, tid: u32, is_whole: bool) -> u64 {
+/// Returns the simulated CPU time of the thread `tid`, or of its whole process. That is the time spent in system calls
+/// and clock reads. A `tid` of 0 means the calling thread, and an unknown thread gives 0.
+pub fn cpu_time_ns(task: &Task, tid: u32, whole_process: bool) -> u64 {
     let schedule = &task.kernel.schedule;
-    let is_meant = |slot: &u32| schedule.threads[*slot as usize].tid == tid;
-    let slot = if tid == 0 { Some(schedule.holder) } else { (0..schedule.threads_used).find(is_meant) };
-    slot.map_or(0, |slot| schedule.worked_ns(slot, is_whole))
+    let has_tid = |slot: &u32| schedule.threads[*slot as usize].tid == tid;
+    let slot = if tid == 0 { Some(schedule.holder) } else { (0..schedule.threads_used).find(has_tid) };
+    slot.map_or(0, |slot| schedule.worked_ns(slot, whole_process))
 }
 
 pub fn clock_gettime(task: &mut Task, clock: u32, out: Ptr<Timespec>) -> Result<()> {
-    out.store(Timespec::of(read(task, clock)))
+    out.store(Timespec::of(read_clock(task, clock)))
 }
 
-pub fn gettimeofday(task: &mut Task, out: Ptr<Timeval>, zone: Ptr<[i32; 2]>) -> Result<()> {
-    out.store_optional(Timeval::of(read(task, CLOCK_REALTIME)))?;
-    zone.store_optional([0; 2])
+pub fn gettimeofday(task: &mut Task, out: Ptr<Timeval>, timezone: Ptr<[i32; 2]>) -> Result<()> {
+    out.store_optional(Timeval::of(read_clock(task, CLOCK_REALTIME)))?;
+    timezone.store_optional([0; 2])
 }
 
 pub fn time(task: &mut Task, out: Ptr<i64>) -> Result<i64> {
-    let seconds = Timespec::of(read(task, CLOCK_REALTIME)).tv_sec;
-    out.store_optional(seconds).map(|()| seconds)
+    let seconds = Timespec::of(read_clock(task, CLOCK_REALTIME)).tv_sec;
+    out.store_optional(seconds)?;
+    Ok(seconds)
 }
 
+/// Reports a resolution of one nanosecond for every clock.
 pub fn clock_getres(_: &mut Task, _clock: u32, out: Ptr<Timespec>) -> Result<()> {
     out.store_optional(Timespec::of(1))
 }
 
-pub fn nanosleep(task: &mut Task, time: Ptr<Timespec>, rest: Ptr<Timespec>) -> Result<()> {
-    clock_nanosleep(task, CLOCK_MONOTONIC, Flags(0), time, rest)
+pub fn nanosleep(task: &mut Task, duration: Ptr<Timespec>, remaining: Ptr<Timespec>) -> Result<()> {
+    clock_nanosleep(task, CLOCK_MONOTONIC, Flags(0), duration, remaining)
 }
 
 pub fn clock_nanosleep(
@@ -90,17 +112,21 @@ pub fn clock_nanosleep(
     clock: u32,
     Flags(flags): Flags<TIMER_ABSTIME>,
     time: Ptr<Timespec>,
-    rest: Ptr<Timespec>,
+    remaining: Ptr<Timespec>,
 ) -> Result<()> {
-    let (ns, is_relative) = (time.load()?.checked_ns()?, flags & TIMER_ABSTIME == 0);
+    let ns = time.load()?.checked_ns()?;
+    let is_relative = flags & TIMER_ABSTIME == 0;
     let until_ns = if is_relative { waits::after(task, ns) } else { waits::at(task, ns, clock == CLOCK_REALTIME) };
     loop {
         match waits::wait(task, waits::TIME, until_ns, Signals::End) {
+            // The thread woke up early without running a signal handler, so it goes back to sleep.
+            Ok(()) => {}
             Err(ETIMEDOUT) => return Ok(()),
             Err(EINTR) if is_relative => {
-                return rest.store_optional(Timespec::of(until_ns.saturating_sub(task.now_ns()))).and(Err(EINTR));
+                remaining.store_optional(Timespec::of(until_ns.saturating_sub(task.now_ns())))?;
+                return Err(EINTR);
             }
-            other => other?,
+            Err(error) => return Err(error),
         }
     }
 }

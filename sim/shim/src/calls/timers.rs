@@ -1,7 +1,9 @@
-//! Timers that send signals, and those with a descriptor.
+//! Interval timers (`alarm`, `setitimer`), POSIX timers (`timer_create`) and timer descriptors (`timerfd_create`).
 //!
-//! A `timerfd` is a real `eventfd`: reading it has the same result. The model counts how often its time
-//! has come, and a process that has the descriptor writes the number into it before it looks.
+//! All three kinds are entries in the model's timer table, and run on simulated time.
+//!
+//! A `timerfd` is really an `eventfd`, which reads the same way. The model counts the expirations. A process that has
+//! the descriptor adds that count to the `eventfd` before each system call, and after each wait.
 
 use crate::{
     kernel::{
@@ -11,171 +13,228 @@ use crate::{
     prelude::*,
 };
 
-/// `struct itimerval` and `struct itimerspec`: the interval, and the time until the next signal.
-type Micros = Ptr<[Timeval; 2]>;
-type Nanos = Ptr<[Timespec; 2]>;
+/// A pointer to the program's `struct itimerval`: the interval, followed by the time until the next expiration.
+type ItimervalPtr = Ptr<[Timeval; 2]>;
 
-fn add(task: &mut Task, alarm: Alarm) -> Option<usize> {
+/// A pointer to the program's `struct itimerspec`: the interval, followed by the time of the next expiration.
+type ItimerspecPtr = Ptr<[Timespec; 2]>;
+
+/// Adds a timer that belongs to the calling process to the model, and returns its slot, or `None` if the table is full.
+fn add_timer(task: &mut Task, timer: Alarm) -> Option<usize> {
     let process = task.schedule().process();
-    task.schedule().add_alarm(Alarm { process, ..alarm })
+    task.schedule().add_alarm(Alarm { process, ..timer })
 }
 
-/// The interval timer of this process with this clock.
-fn interval(task: &mut Task, clock: u32) -> Result {
-    let signal = match clock {
+/// Returns the slot of this process's interval timer of the kind `which`, such as `ITIMER_REAL`. The timer is created
+/// on first use.
+fn interval_timer_slot(task: &mut Task, which: u32) -> Result {
+    let signal = match which {
         ITIMER_REAL => SIGALRM,
         ITIMER_VIRTUAL => SIGVTALRM,
         ITIMER_PROF => SIGPROF,
         _ => return Err(EINVAL),
     };
     let process = task.schedule().process();
-    let is_own = |alarm: &Alarm| alarm.process == process && alarm.purpose == Use::Interval && alarm.clock == clock;
-    let found = task.schedule().known_alarms().iter().position(is_own);
-    let found = found.or_else(|| add(task, Alarm { clock, signal, ..Alarm::NONE }));
-    Ok(found.unwrap_or_else(|| turn::full(task, Table::Timers)))
+    let is_match = |timer: &Alarm| timer.process == process && timer.purpose == Use::Interval && timer.clock == which;
+    if let Some(slot) = task.schedule().known_alarms().iter().position(is_match) {
+        return Ok(slot);
+    }
+    let Some(slot) = add_timer(task, Alarm { clock: which, signal, ..Alarm::NONE }) else {
+        turn::full(task, Table::Timers)
+    };
+    Ok(slot)
 }
 
-/// Sets an interval timer, or stops it if the time is zero. Returns what it had left, and its interval.
-fn set_interval(task: &mut Task, clock: u32, after_ns: u64, every_ns: u64) -> Result<[u64; 2]> {
-    let (place, at_ns) = (interval(task, clock)?, if after_ns == 0 { NEVER } else { waits::after(task, after_ns) });
-    Ok(task.schedule().set_alarm(place, at_ns, every_ns))
+/// Arms the interval timer `which` to expire after `delay_ns` and then every `interval_ns`, or disarms it if `delay_ns`
+/// is zero. Returns the old setting, as the remaining time and the interval in nanoseconds.
+fn set_interval_timer(task: &mut Task, which: u32, delay_ns: u64, interval_ns: u64) -> Result<[u64; 2]> {
+    let slot = interval_timer_slot(task, which)?;
+    let expires_ns = if delay_ns == 0 { NEVER } else { waits::after(task, delay_ns) };
+    Ok(task.schedule().set_alarm(slot, expires_ns, interval_ns))
 }
 
 pub fn alarm(task: &mut Task, seconds: u32) -> Result<u64> {
-    Ok(set_interval(task, ITIMER_REAL, u64::from(seconds) * SECOND_NS, 0)?[0].div_ceil(SECOND_NS))
+    let [remaining_ns, _] = set_interval_timer(task, ITIMER_REAL, u64::from(seconds) * SECOND_NS, 0)?;
+    Ok(remaining_ns.div_ceil(SECOND_NS))
 }
 
-pub fn setitimer(task: &mut Task, clock: u32, new: Micros, old: Micros) -> Result<()> {
-    let [every, after] = new.load_optional()?.unwrap_or(Plain::ZERO).map(|time| time.timespec().checked_ns());
-    let [left_ns, every_ns] = set_interval(task, clock, after?, every?)?;
-    old.store_optional([every_ns, left_ns].map(Timeval::of))
+pub fn setitimer(task: &mut Task, which: u32, new: ItimervalPtr, old: ItimervalPtr) -> Result<()> {
+    let [interval, delay] = new.load_optional()?.unwrap_or(Plain::ZERO);
+    let delay_ns = delay.timespec().checked_ns()?;
+    let interval_ns = interval.timespec().checked_ns()?;
+    let [old_remaining_ns, old_interval_ns] = set_interval_timer(task, which, delay_ns, interval_ns)?;
+    old.store_optional([old_interval_ns, old_remaining_ns].map(Timeval::of))
 }
 
-pub fn getitimer(task: &mut Task, clock: u32, out: Micros) -> Result<()> {
-    let place = interval(task, clock)?;
-    let [left_ns, every_ns] = task.schedule().alarm_left(place);
-    out.store([every_ns, left_ns].map(Timeval::of))
+pub fn getitimer(task: &mut Task, which: u32, out: ItimervalPtr) -> Result<()> {
+    let slot = interval_timer_slot(task, which)?;
+    let [remaining_ns, interval_ns] = task.schedule().alarm_left(slot);
+    out.store([interval_ns, remaining_ns].map(Timeval::of))
 }
 
+/// Creates a POSIX timer. The id that the program gets is the timer's slot in the model.
 pub fn timer_create(task: &mut Task, clock: u32, event: Ptr<Sigevent>, out: Ptr<u32>) -> Result<()> {
-    let usual = Sigevent { sigev_signo: SIGALRM, sigev_notify: SIGEV_SIGNAL, ..Plain::ZERO };
-    let (wanted, schedule) = (event.load_optional()?.unwrap_or(usual), task.schedule());
-    let (signal, thread) = match wanted.sigev_notify {
+    let default_event = Sigevent { sigev_signo: SIGALRM, sigev_notify: SIGEV_SIGNAL, ..Plain::ZERO };
+    let request = event.load_optional()?.unwrap_or(default_event);
+
+    let (signal, thread) = match request.sigev_notify {
         SIGEV_NONE => (0, FREE),
-        _ if !(1..=_NSIG).contains(&wanted.sigev_signo) => return Err(EINVAL),
-        SIGEV_SIGNAL => (wanted.sigev_signo, FREE),
+        _ if !(1..=_NSIG).contains(&request.sigev_signo) => return Err(EINVAL),
+        SIGEV_SIGNAL => (request.sigev_signo, FREE),
         SIGEV_THREAD_ID => {
-            let mut threads = schedule.threads[..schedule.threads_used as usize].iter();
-            let meant = (wanted.sigev_notify_thread_id, schedule.process());
-            (wanted.sigev_signo, threads.position(|thread| (thread.tid, thread.process) == meant).ok_or(EINVAL)? as u32)
+            let schedule = task.schedule();
+            let process = schedule.process();
+            let thread_slot = schedule.threads[..schedule.threads_used as usize]
+                .iter()
+                .position(|thread| thread.tid == request.sigev_notify_thread_id && thread.process == process)
+                .ok_or(EINVAL)?;
+            (request.sigev_signo, thread_slot as u32)
         }
         _ => return Err(EINVAL),
     };
-    let place = add(task, Alarm { purpose: Use::Timer, clock, signal, thread, ..Alarm::NONE }).ok_or(EAGAIN)?;
-    task.schedule().alarms[place].value = if event.is_null() { place as u64 } else { wanted.sigev_value };
-    out.store(place as u32)
+
+    let slot = add_timer(task, Alarm { purpose: Use::Timer, clock, signal, thread, ..Alarm::NONE }).ok_or(EAGAIN)?;
+    // By default, the signal carries the timer's id.
+    task.schedule().alarms[slot].value = if event.is_null() { slot as u64 } else { request.sigev_value };
+    out.store(slot as u32)
 }
 
-/// The place of the timer that `timer_create` gave this number.
-fn own(task: &mut Task, timer: u32) -> Result {
+/// Returns the slot of the POSIX timer `id`. Fails with `EINVAL` unless this process created it with `timer_create`.
+fn posix_timer_slot(task: &mut Task, id: u32) -> Result {
     let process = task.schedule().process();
-    let alarm = task.schedule().alarms.get(timer as usize);
-    alarm.filter(|alarm| alarm.process == process && alarm.purpose == Use::Timer).map(|_| timer as usize).ok_or(EINVAL)
+    match task.schedule().alarms.get(id as usize) {
+        Some(timer) if timer.process == process && timer.purpose == Use::Timer => Ok(id as usize),
+        _ => Err(EINVAL),
+    }
 }
 
-fn set(task: &mut Task, place: usize, is_absolute: bool, new: Nanos, old: Nanos) -> Result<()> {
-    let [every, at] = new.load()?.map(Timespec::checked_ns);
-    let is_wall = matches!(task.schedule().alarms[place].clock, CLOCK_REALTIME | CLOCK_REALTIME_ALARM);
-    let at_ns = match at? {
+/// Arms or disarms the POSIX timer or `timerfd` in `slot` according to `new`, and writes its old setting to `old`.
+fn set_timer(task: &mut Task, slot: usize, is_absolute: bool, new: ItimerspecPtr, old: ItimerspecPtr) -> Result<()> {
+    let [interval, expiration] = new.load()?;
+    let is_wall_clock = matches!(task.schedule().alarms[slot].clock, CLOCK_REALTIME | CLOCK_REALTIME_ALARM);
+    let expires_ns = match expiration.checked_ns()? {
         0 => NEVER,
-        ns if is_absolute => waits::at(task, ns, is_wall).max(1),
+        ns if is_absolute => waits::at(task, ns, is_wall_clock).max(1),
         ns => waits::after(task, ns),
     };
-    let [left_ns, every_ns] = task.schedule().set_alarm(place, at_ns, every?);
-    old.store_optional([every_ns, left_ns].map(Timespec::of))
+    let [old_remaining_ns, old_interval_ns] = task.schedule().set_alarm(slot, expires_ns, interval.checked_ns()?);
+    old.store_optional([old_interval_ns, old_remaining_ns].map(Timespec::of))
 }
 
-fn get(task: &mut Task, place: usize, out: Nanos) -> Result<()> {
-    let [left_ns, every_ns] = task.schedule().alarm_left(place);
-    out.store([every_ns, left_ns].map(Timespec::of))
+/// Writes the interval and the remaining time of the POSIX timer or `timerfd` in `slot` to `out`.
+fn get_timer(task: &mut Task, slot: usize, out: ItimerspecPtr) -> Result<()> {
+    let [remaining_ns, interval_ns] = task.schedule().alarm_left(slot);
+    out.store([interval_ns, remaining_ns].map(Timespec::of))
 }
 
-pub fn timer_settime(task: &mut Task, timer: u32, flags: Flags<TIMER_ABSTIME>, new: Nanos, old: Nanos) -> Result<()> {
-    own(task, timer).and_then(|place| set(task, place, flags.0 != 0, new, old))
+pub fn timer_settime(
+    task: &mut Task,
+    id: u32,
+    Flags(flags): Flags<TIMER_ABSTIME>,
+    new: ItimerspecPtr,
+    old: ItimerspecPtr,
+) -> Result<()> {
+    let slot = posix_timer_slot(task, id)?;
+    set_timer(task, slot, flags & TIMER_ABSTIME != 0, new, old)
 }
 
-pub fn timer_gettime(task: &mut Task, timer: u32, out: Nanos) -> Result<()> {
-    own(task, timer).and_then(|place| get(task, place, out))
+pub fn timer_gettime(task: &mut Task, id: u32, out: ItimerspecPtr) -> Result<()> {
+    let slot = posix_timer_slot(task, id)?;
+    get_timer(task, slot, out)
 }
 
-pub fn timer_getoverrun(task: &mut Task, timer: u32) -> Result<u32> {
-    own(task, timer).map(|place| task.schedule().alarms[place].count.saturating_sub(1))
+pub fn timer_getoverrun(task: &mut Task, id: u32) -> Result<u32> {
+    let slot = posix_timer_slot(task, id)?;
+    Ok(task.schedule().alarms[slot].count.saturating_sub(1))
 }
 
-pub fn timer_delete(task: &mut Task, timer: u32) -> Result<()> {
-    own(task, timer).map(|place| task.schedule().alarms[place] = Alarm::NONE)
+pub fn timer_delete(task: &mut Task, id: u32) -> Result<()> {
+    let slot = posix_timer_slot(task, id)?;
+    task.schedule().alarms[slot] = Alarm::NONE;
+    Ok(())
 }
 
-pub fn timerfd_create(task: &mut Task, clock: u32, flags: Flags<{ TFD_CLOEXEC | TFD_NONBLOCK }>) -> Result {
+/// Creates a timer in the model, and a real `eventfd` that stands in for its descriptor.
+pub fn timerfd_create(task: &mut Task, clock: u32, Flags(flags): Flags<{ TFD_CLOEXEC | TFD_NONBLOCK }>) -> Result {
     if ![CLOCK_REALTIME, CLOCK_MONOTONIC, CLOCK_BOOTTIME, CLOCK_REALTIME_ALARM, CLOCK_BOOTTIME_ALARM].contains(&clock) {
         return Err(EINVAL);
     }
-    let fd = real::eventfd2(0, flags.0)?;
-    let place = add(task, Alarm { purpose: Use::Descriptor, clock, ..Alarm::NONE });
-    let Some(place) = place.filter(|_| fd < DESCRIPTORS) else { turn::full(task, Table::Timers) };
-    (task.local.has_timers, task.local.timers[fd]) = (true, place as u16 + 1);
+    let fd = real::eventfd2(0, flags)?;
+    let slot = add_timer(task, Alarm { purpose: Use::Descriptor, clock, ..Alarm::NONE });
+    let Some(slot) = slot.filter(|_| fd < DESCRIPTORS) else { turn::full(task, Table::Timers) };
+    task.local.has_timers = true;
+    // This table stores the slot plus one, because zero means "no timer".
+    task.local.timers[fd] = slot as u16 + 1;
     Ok(fd)
 }
 
-/// The place of a descriptor's timer.
-fn behind(task: &Task, fd: Fd) -> Result {
-    let place = task.local.timers.get(fd.index()).and_then(|timer| timer.checked_sub(1));
-    place.map(usize::from).ok_or_else(|| real::status(fd).err().unwrap_or(EINVAL))
+/// Returns the slot of the timer behind a `timerfd`. Fails with `EBADF` if `fd` is not open, and with `EINVAL` if it is
+/// another kind of descriptor.
+fn timerfd_slot(task: &Task, fd: Fd) -> Result {
+    if let Some(slot) = task.local.timers.get(fd.index()).and_then(|entry| entry.checked_sub(1)) {
+        return Ok(slot.into());
+    }
+    real::status(fd)?;
+    Err(EINVAL)
 }
 
-type Settings = Flags<{ TFD_TIMER_ABSTIME | TFD_TIMER_CANCEL_ON_SET }>;
-
-pub fn timerfd_settime(task: &mut Task, fd: Fd, flags: Settings, new: Nanos, old: Nanos) -> Result<()> {
-    set(task, behind(task, fd)?, flags.0 & TFD_TIMER_ABSTIME != 0, new, old)?;
-    // Expirations that the program has not read are forgotten.
+pub fn timerfd_settime(
+    task: &mut Task,
+    fd: Fd,
+    Flags(flags): Flags<{ TFD_TIMER_ABSTIME | TFD_TIMER_CANCEL_ON_SET }>,
+    new: ItimerspecPtr,
+    old: ItimerspecPtr,
+) -> Result<()> {
+    set_timer(task, timerfd_slot(task, fd)?, flags & TFD_TIMER_ABSTIME != 0, new, old)?;
+    // Discard the expirations that the program has not read yet.
     if real::poll(fd, POLLIN, 0) == Ok(1) {
         let _ = real::read(fd, &mut [0; 8]);
     }
     Ok(())
 }
 
-pub fn timerfd_gettime(task: &mut Task, fd: Fd, out: Nanos) -> Result<()> {
-    get(task, behind(task, fd)?, out)
+pub fn timerfd_gettime(task: &mut Task, fd: Fd, out: ItimerspecPtr) -> Result<()> {
+    get_timer(task, timerfd_slot(task, fd)?, out)
 }
 
-/// Writes into each descriptor how often its time has come.
+// RENAME fill_descriptors -> post_timerfd_expirations
+/// Moves the new expirations of each of this process's `timerfd`s from the model into the real `eventfd` that stands in
+/// for it, which makes the descriptor readable.
 pub fn fill_descriptors(task: &mut Task) {
     if !task.local.has_timers {
         return;
     }
-    for (timer, alarm) in (1..).zip(task.kernel.schedule.known_alarms()) {
-        if alarm.purpose == Use::Descriptor
-            && alarm.process != FREE
-            && alarm.count != 0
-            && let Some(fd) = task.local.timers.iter().position(|known| *known == timer)
+    for (slot_plus_one, timer) in (1..).zip(task.kernel.schedule.known_alarms()) {
+        if timer.purpose == Use::Descriptor
+            && timer.process != FREE
+            && timer.count != 0
+            && let Some(fd) = task.local.timers.iter().position(|entry| *entry == slot_plus_one)
         {
-            real::write(real::descriptor(fd), u64::from(core::mem::take(&mut alarm.count)).bytes());
+            let expirations = u64::from(core::mem::take(&mut timer.count));
+            real::write(real::descriptor(fd), expirations.bytes());
         }
     }
 }
 
-/// A descriptor gets another meaning: that of `from`, or none.
-pub fn replace(task: &mut Task, fd: Fd, from: Option<Fd>) {
+/// Updates the process's table of `timerfd`s after `fd` became a duplicate of `source`, or was closed if that is
+/// `None`.
+///
+/// If `fd` was the last descriptor of a timer that this process created, the timer is deleted.
+pub fn rebind_descriptor(task: &mut Task, fd: Fd, source: Option<Fd>) {
     if !task.local.has_timers || !task.owns_memory() || fd.index() >= DESCRIPTORS {
         return;
     }
-    let (timers, schedule) = (&mut task.local.timers, &mut task.kernel.schedule);
-    let meaning = from.and_then(|from| timers.get(from.index()).copied()).unwrap_or(0);
-    let before = core::mem::replace(&mut timers[fd.index()], meaning);
-    if before != 0
-        && !timers.contains(&before)
-        && schedule.alarms[usize::from(before) - 1].process == schedule.process()
-    {
-        schedule.alarms[usize::from(before) - 1] = Alarm::NONE;
+    // An entry is the timer's slot plus one, or zero for a descriptor without a timer.
+    let entries = &mut task.local.timers;
+    let new_entry = source.and_then(|source| entries.get(source.index()).copied()).unwrap_or(0);
+    let old_entry = core::mem::replace(&mut entries[fd.index()], new_entry);
+    if old_entry == 0 || entries.contains(&old_entry) {
+        return;
+    }
+
+    let schedule = &mut task.kernel.schedule;
+    let slot = usize::from(old_entry) - 1;
+    if schedule.alarms[slot].process == schedule.process() {
+        schedule.alarms[slot] = Alarm::NONE;
     }
 }

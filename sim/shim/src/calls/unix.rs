@@ -1,43 +1,63 @@
-//! Unix sockets: those between processes of one host. They are real sockets, but a real call must
-//! never wait, because no other thread has the turn then.
+//! Unix domain sockets, which connect the processes of one machine.
+//!
+//! These sockets are real. But a real call must never block, because no other thread can run while the caller has the
+//! turn. So the handlers make non-blocking calls, and wait in the model between attempts. They also keep programs from
+//! reaching the host's own sockets.
 
-use super::{note_isolation, overlays, rights, users::EFFECTIVE, writes::partial};
+use core::ffi::CStr;
+
+use super::{note_isolation_error, overlays, permissions, users::EFFECTIVE, writes::partial_result};
 use crate::prelude::*;
 
-/// Makes a real call that does not wait, but may end the wait of another thread.
-pub fn forward(task: &mut Task) -> Result<()> {
+/// Forwards a call on a Unix socket that cannot block, and wakes the machine's waiting threads, because the call may
+/// have made one of their descriptors ready.
+pub fn forward_and_wake(task: &mut Task) -> Result<()> {
     task.schedule().changed();
     task.forward().map(drop)
 }
 
-/// Repeats a real call that does not wait, unless the program does not want to wait either. `option` is the one that
-/// limits the time: `SO_RCVTIMEO` or `SO_SNDTIMEO`.
-fn retry(task: &mut Task, fd: Fd, flags: u32, option: u32, mut attempt: impl FnMut(&mut Task) -> Result) -> Result {
-    let mut until_ns = None;
+/// Emulates a blocking call on a Unix socket by repeating the non-blocking real call `attempt` while it fails with
+/// `EAGAIN`. If the socket is non-blocking, or `flags` contains `MSG_DONTWAIT`, there is only one attempt.
+///
+/// `timeout_option` names the socket option that limits the wait: `SO_RCVTIMEO` or `SO_SNDTIMEO`.
+fn retry_while_blocked(
+    task: &mut Task,
+    fd: Fd,
+    flags: u32,
+    timeout_option: u32,
+    mut attempt: impl FnMut(&mut Task) -> Result,
+) -> Result {
+    // The timeout is read only if the call has to wait.
+    let mut deadline_ns = None;
     loop {
         let result = attempt(task);
         if result != Err(EAGAIN) || flags & MSG_DONTWAIT != 0 || !real::blocks(fd) {
             task.schedule().changed();
             return result;
         }
-        let until_ns = *until_ns.get_or_insert_with(|| {
-            match real::getsockopt(fd, option).map(|time: Timeval| time.timespec().ns()) {
-                Ok(ns @ 1..) => task.now_ns().saturating_add(ns),
-                _ => NEVER,
-            }
-        });
+        let until_ns = *deadline_ns.get_or_insert_with(|| socket_deadline(task, fd, timeout_option));
         waits::change(task, until_ns, Signals::with_limit(until_ns))?;
     }
 }
 
-/// Repeats the real call, which has no flag against waiting.
-pub fn without_blocking(task: &mut Task, fd: Fd, option: u32) -> Result {
+/// Returns the simulated time at which a wait that starts now exceeds a Unix socket's `SO_RCVTIMEO` or `SO_SNDTIMEO`,
+/// or [`NEVER`] if that option is not set.
+fn socket_deadline(task: &Task, fd: Fd, timeout_option: u32) -> u64 {
+    match real::getsockopt(fd, timeout_option).map(|timeout: Timeval| timeout.timespec().ns()) {
+        Ok(timeout_ns @ 1..) => task.now_ns().saturating_add(timeout_ns),
+        _ => NEVER,
+    }
+}
+
+/// Forwards `accept` or `connect` on a Unix socket, and does any waiting in the model. These calls have no flag like
+/// `MSG_DONTWAIT`, so a blocking socket is switched to `O_NONBLOCK` for the duration of each attempt.
+pub fn forward_without_blocking(task: &mut Task, fd: Fd, timeout_option: u32) -> Result {
     let status = real::status(fd).unwrap_or(O_NONBLOCK);
     if status & O_NONBLOCK != 0 {
         task.schedule().changed();
         return task.forward();
     }
-    retry(task, fd, 0, option, |task| {
+    retry_while_blocked(task, fd, 0, timeout_option, |task| {
         real::set_status(fd, status | O_NONBLOCK);
         let result = task.forward();
         real::set_status(fd, status);
@@ -45,115 +65,131 @@ pub fn without_blocking(task: &mut Task, fd: Fd, option: u32) -> Result {
     })
 }
 
-/// The file that an address names. Other addresses are names of the network namespace, or none.
-fn file_of(address: Bytes) -> Option<Stat> {
-    let mut name = SockaddrUn::ZERO;
-    address.at.read(&mut name.bytes_mut()[..address.length.min(SockaddrUn::BYTES)]).ok()?;
-    if name.sun_family != AF_UNIX || name.sun_path[0] == 0 {
+/// Stats the file that the program's `sockaddr_un` names. Returns `None` for an abstract or empty address, for another
+/// address family, and for a missing file.
+fn stat_socket_path(sockaddr: Bytes) -> Option<Stat> {
+    let mut address = SockaddrUn::ZERO;
+    sockaddr.at.read(&mut address.bytes_mut()[..sockaddr.length.min(SockaddrUn::BYTES)]).ok()?;
+    if address.sun_family != AF_UNIX || address.sun_path[0] == 0 {
         return None;
     }
-    // The path may fill its field, without a zero byte.
+    // The path may fill its whole field without a NUL, so copy it to a larger buffer.
     let mut path = [0; SockaddrUn::BYTES];
-    path[..name.sun_path.len()].copy_from_slice(&name.sun_path);
-    real::stat(AT_FDCWD, core::ffi::CStr::from_bytes_until_nul(&path).ok()?, 0).ok()
+    path[..address.sun_path.len()].copy_from_slice(&address.sun_path);
+    real::stat(AT_FDCWD, CStr::from_bytes_until_nul(&path).ok()?, 0).ok()
 }
 
-/// Refuses an address that leads out of the machine. The real kernel would connect to a socket of the real machine,
-/// even if its file system is read-only.
-fn stay_inside(task: &mut Task, address: Bytes) -> Result<()> {
-    let own = [task.kernel.settings.disk, task.kernel.settings.system];
-    let outside = file_of(address).filter(|stat| !own.contains(&stat.st_dev));
-    // A socket that the run has made in an overlay is its own.
-    if outside.is_none_or(|stat| overlays::modified_ns(task, &stat).is_some()) {
+/// Fails with `ECONNREFUSED` if `sockaddr` names a Unix socket that belongs to the host. The real kernel would connect
+/// to it even through a read-only mount.
+fn refuse_host_socket(task: &mut Task, sockaddr: Bytes) -> Result<()> {
+    let Some(stat) = stat_socket_path(sockaddr) else { return Ok(()) };
+    let is_on_machine = [task.kernel.settings.disk, task.kernel.settings.system].contains(&stat.st_dev);
+    // A socket in an overlay has a simulated mtime if this run created it.
+    if is_on_machine || overlays::modified_ns(task, &stat).is_some() {
         return Ok(());
     }
-    note_isolation(task, ECONNREFUSED);
+    note_isolation_error(task, ECONNREFUSED);
     Err(ECONNREFUSED)
 }
 
-pub fn bind(task: &mut Task, address: Bytes) -> Result<()> {
+/// Forwards `bind` on a Unix socket. If that creates a socket file, it gets its simulated owner and mtime.
+pub fn bind(task: &mut Task, sockaddr: Bytes) -> Result<()> {
     task.forward()?;
-    if let Some(stat) = file_of(address) {
-        rights::own_new(task, &stat);
+    if let Some(stat) = stat_socket_path(sockaddr) {
+        permissions::take_ownership(task, &stat);
         overlays::touch(task, || Ok(stat));
     }
     Ok(())
 }
 
-pub fn connect(task: &mut Task, fd: Fd, address: Bytes) -> Result<()> {
-    stay_inside(task, address)?;
-    without_blocking(task, fd, SO_SNDTIMEO).map(drop)
+/// Implements `connect` on a Unix socket. Connections to the host's sockets are refused.
+pub fn connect(task: &mut Task, fd: Fd, sockaddr: Bytes) -> Result<()> {
+    refuse_host_socket(task, sockaddr)?;
+    forward_without_blocking(task, fd, SO_SNDTIMEO).map(drop)
 }
 
-/// The real kernel does not know the user at the other end.
-pub fn option(task: &mut Task, option: (u32, u32), out: Room) -> Result<()> {
-    forward(task)?;
-    if option == (SOL_SOCKET, SO_PEERCRED)
-        && out.length.load()? as usize == Ucred::BYTES
-        && let Ucred { pid, .. } = out.at.cast().load()?
-        && let Some(process) = task.schedule().process_of(pid)
-    {
-        let peer = task.users.identities[process as usize];
-        out.at.cast().store(Ucred { pid, uid: peer.users[EFFECTIVE], gid: peer.groups[EFFECTIVE] })?;
+/// Forwards `getsockopt` on a Unix socket. For `SO_PEERCRED`, it substitutes the peer's simulated user and group, which
+/// the real kernel does not know.
+pub fn getsockopt(task: &mut Task, level: u32, option: u32, out: Room) -> Result<()> {
+    forward_and_wake(task)?;
+    if level == SOL_SOCKET && option == SO_PEERCRED && out.length.load()? as usize == Ucred::BYTES {
+        let Ucred { pid, .. } = out.at.cast().load()?;
+        if let Some(process) = task.schedule().process_of(pid) {
+            let peer = task.users.identities[process as usize];
+            out.at.cast().store(Ucred { pid, uid: peer.users[EFFECTIVE], gid: peer.groups[EFFECTIVE] })?;
+        }
     }
     Ok(())
 }
 
-pub fn receive_from(task: &mut Task, fd: Fd, bytes: Bytes, flags: u32, sender: Room) -> Result {
-    let (real, mut total) = (flags & !MSG_WAITALL | MSG_DONTWAIT, 0);
+/// Implements `recvfrom` on a Unix socket. On a stream socket, it emulates `MSG_WAITALL` by receiving repeatedly.
+pub fn recvfrom(task: &mut Task, fd: Fd, buffer: Bytes, flags: u32, sender: Room) -> Result {
+    let real_flags = flags & !MSG_WAITALL | MSG_DONTWAIT;
+    let mut total = 0;
     loop {
-        let rest = bytes.split(total).1;
-        let attempt = |_: &mut Task| real::recvfrom(fd, rest.at, rest.length, real, sender.at, sender.length);
-        match retry(task, fd, flags, SO_RCVTIMEO, attempt) {
+        let (_, unfilled) = buffer.split(total);
+        let attempt =
+            |_: &mut Task| real::recvfrom(fd, unfilled.at, unfilled.length, real_flags, sender.at, sender.length);
+        match retry_while_blocked(task, fd, flags, SO_RCVTIMEO, attempt) {
             Ok(count @ 1..) => total += count,
-            end => return partial(total, end),
+            eof_or_error => return partial_result(total, eof_or_error),
         }
-        let wants_more = flags & (MSG_WAITALL | MSG_PEEK) == MSG_WAITALL && total < bytes.length;
+        let wants_more = flags & (MSG_WAITALL | MSG_PEEK) == MSG_WAITALL && total < buffer.length;
         if !wants_more || real::getsockopt(fd, SO_TYPE) != Ok(SOCK_STREAM) {
             return Ok(total);
         }
     }
 }
 
-pub fn receive_message(task: &mut Task, fd: Fd, message: Ptr<Msghdr>, flags: u32) -> Result {
-    retry(task, fd, flags, SO_RCVTIMEO, |_| real::recvmsg_at(fd, message, flags & !MSG_WAITALL | MSG_DONTWAIT))
+/// Implements `recvmsg` on a Unix socket. `MSG_WAITALL` is ignored.
+pub fn recvmsg(task: &mut Task, fd: Fd, message: Ptr<Msghdr>, flags: u32) -> Result {
+    let real_flags = flags & !MSG_WAITALL | MSG_DONTWAIT;
+    retry_while_blocked(task, fd, flags, SO_RCVTIMEO, |_| real::recvmsg_at(fd, message, real_flags))
 }
 
+/// Implements `read` and `readv` on a Unix socket.
 pub fn read(task: &mut Task, fd: Fd, buffers: Buffers) -> Result {
-    retry(task, fd, 0, SO_RCVTIMEO, |_| real::receive_into(fd, buffers, MSG_DONTWAIT))
+    retry_while_blocked(task, fd, 0, SO_RCVTIMEO, |_| real::receive_into(fd, buffers, MSG_DONTWAIT))
 }
 
-/// Sends `buffers` with the address and the descriptors of `message`. A stream takes a part of the bytes, and the rest
-/// follows.
-pub fn send(task: &mut Task, fd: Fd, buffers: Buffers, flags: u32, message: Msghdr) -> Result {
-    stay_inside(task, Bytes { at: message.msg_name, length: message.msg_namelen as usize })?;
-    if message.msg_control.length > 0 {
-        // The receiver may get an epoll instance, and may be on any host.
+/// Sends `buffers` on a Unix socket, with the destination address and the control messages from `header`.
+///
+/// A stream socket may accept only part of the data at first. A blocking call then sends the rest without the header.
+pub fn send(task: &mut Task, fd: Fd, buffers: Buffers, flags: u32, header: Msghdr) -> Result {
+    refuse_host_socket(task, Bytes { at: header.msg_name, length: header.msg_namelen as usize })?;
+    if header.msg_control.length > 0 {
+        // The message may pass an epoll instance to a process on any machine. The scheduler can then no longer tell
+        // which descriptors a thread polls.
         task.schedule().pollers.share_descriptors(u64::MAX);
     }
+
     let (msg_iov, msg_iovlen) = match &buffers {
-        // SAFETY: the call only reads the one range.
+        // SAFETY: the call only reads this one `iovec`, which outlives it.
         Buffers::One(bytes) => (unsafe { lend(bytes) }, 1),
         Buffers::Many { array, count, .. } => (*array, *count),
     };
-    let (message, real) = (Msghdr { msg_iov, msg_iovlen, ..message }, flags | MSG_DONTWAIT | MSG_NOSIGNAL);
-    let first = retry(task, fd, flags, SO_SNDTIMEO, |_| real::sendmsg(fd, &message, real));
-    if first == Err(EPIPE) && flags & MSG_NOSIGNAL == 0 {
+    let header = Msghdr { msg_iov, msg_iovlen, ..header };
+    let real_flags = flags | MSG_DONTWAIT | MSG_NOSIGNAL;
+    let result = retry_while_blocked(task, fd, flags, SO_SNDTIMEO, |_| real::sendmsg(fd, &header, real_flags));
+    if result == Err(EPIPE) && flags & MSG_NOSIGNAL == 0 {
         delivery::break_pipe(task);
     }
-    let (mut total, mut before) = (first?, 0);
+    let mut total = result?;
     if total == buffers.length() || flags & MSG_DONTWAIT != 0 || !real::blocks(fd) {
-        return first;
+        return Ok(total);
     }
+
+    // `part_start` is the offset of the current part within all of the data.
+    let mut part_start = 0;
     for part in buffers.parts() {
-        while total < before + part.length {
-            let rest = part.split(total - before).1;
-            match retry(task, fd, flags, SO_SNDTIMEO, |_| real::send(fd, &[rest], real)) {
+        while total < part_start + part.length {
+            let (_, unsent) = part.split(total - part_start);
+            match retry_while_blocked(task, fd, flags, SO_SNDTIMEO, |_| real::send(fd, &[unsent], real_flags)) {
                 Ok(count @ 1..) => total += count,
                 _ => return Ok(total),
             }
         }
-        before += part.length;
+        part_start += part.length;
     }
     Ok(total)
 }

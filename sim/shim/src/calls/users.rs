@@ -1,17 +1,22 @@
-//! Calls for the numbers of users and groups; see the kernel model's `user`.
+//! Calls that get and set user and group ids.
+//!
+//! To the real kernel, all simulated processes belong to one user. The ids that they see exist only in the model; see
+//! `kernel::user`.
 
 use crate::{
     kernel::user::{GROUPS, Identity},
     prelude::*,
 };
 
-/// The places of the numbers in an [`Identity`].
-const REAL: usize = 0;
+/// The index of the real id in the user or group ids of an [`Identity`].
+pub const REAL: usize = 0;
+/// The index of the effective id in the user or group ids of an [`Identity`].
 pub const EFFECTIVE: usize = 1;
+/// The index of the saved id in the user or group ids of an [`Identity`].
 const SAVED: usize = 2;
 
-/// The argument for a number that stays.
-pub const SAME: u32 = u32::MAX;
+/// The argument -1, which tells calls such as `setresuid` and `chown` to leave a user or group id as it is.
+pub const UNCHANGED: u32 = u32::MAX;
 
 pub fn getuid(task: &mut Task) -> Result<u32> {
     Ok(task.identity().users[REAL])
@@ -29,72 +34,96 @@ pub fn getegid(task: &mut Task) -> Result<u32> {
     Ok(task.identity().groups[EFFECTIVE])
 }
 
-// Files have no users of their own, so these calls only return the number before.
+// The model has no separate file system ids, so these calls only return the previous id, which is the effective one.
 pub use self::{getegid as setfsgid, geteuid as setfsuid};
 
 pub fn getresuid(task: &mut Task, real: Ptr<u32>, effective: Ptr<u32>, saved: Ptr<u32>) -> Result<()> {
-    [real, effective, saved].into_iter().zip(task.identity().users).try_for_each(|(place, id)| place.store(id))
+    let ids = task.identity().users;
+    real.store(ids[REAL])?;
+    effective.store(ids[EFFECTIVE])?;
+    saved.store(ids[SAVED])
 }
 
 pub fn getresgid(task: &mut Task, real: Ptr<u32>, effective: Ptr<u32>, saved: Ptr<u32>) -> Result<()> {
-    [real, effective, saved].into_iter().zip(task.identity().groups).try_for_each(|(place, id)| place.store(id))
+    let ids = task.identity().groups;
+    real.store(ids[REAL])?;
+    effective.store(ids[EFFECTIVE])?;
+    saved.store(ids[SAVED])
 }
 
-pub fn getgroups(task: &mut Task, room: u32, out: Ptr<u32>) -> Result<u32> {
-    let own = task.identity();
-    match room {
-        0 => Ok(own.more),
-        _ if room < own.more => Err(EINVAL),
-        _ => out.write(&own.more_groups[..own.more as usize]).map(|()| own.more),
+pub fn getgroups(task: &mut Task, capacity: u32, out: Ptr<u32>) -> Result<u32> {
+    let identity = task.identity();
+    let count = identity.more;
+    // A capacity of zero asks only for the number of groups.
+    if capacity != 0 {
+        if capacity < count {
+            return Err(EINVAL);
+        }
+        out.write(&identity.more_groups[..count as usize])?;
     }
+    Ok(count)
 }
 
-/// Changes the identity. `change` returns whether the process may do that.
-fn change(task: &mut Task, change: impl FnOnce(&mut Identity) -> bool) -> Result<()> {
-    let is_allowed = change(task.identity());
+/// Changes the calling process's user or group ids with `update`, which returns whether the change is permitted. Fails
+/// with `EPERM` if it is not. Once any process is no longer plain root, this turns on file permission checks.
+fn update_identity(task: &mut Task, update: impl FnOnce(&mut Identity) -> bool) -> Result<()> {
+    let is_permitted = update(task.identity());
     task.users.has_others |= *task.identity() != Identity::default();
-    if is_allowed { Ok(()) } else { Err(EPERM) }
+    if is_permitted { Ok(()) } else { Err(EPERM) }
 }
 
+/// Sets the supplementary groups. Only the first [`GROUPS`] are kept, and any others are silently dropped.
 pub fn setgroups(task: &mut Task, count: u32, groups: Ptr<u32>) -> Result<()> {
-    let mut wanted = Identity { more: count.min(GROUPS as u32), ..*task.identity() };
-    groups.read(&mut wanted.more_groups[..wanted.more as usize])?;
-    change(task, |own| own.may_change().then(|| *own = wanted).is_some())
+    let mut updated = Identity { more: count.min(GROUPS as u32), ..*task.identity() };
+    groups.read(&mut updated.more_groups[..updated.more as usize])?;
+    update_identity(task, |identity| {
+        let is_permitted = identity.may_change();
+        if is_permitted {
+            *identity = updated;
+        }
+        is_permitted
+    })
 }
 
 pub fn setuid(task: &mut Task, id: u32) -> Result<()> {
-    change(task, |own| own.set(false, id))
+    update_identity(task, |identity| identity.set(false, id))
 }
 
 pub fn setgid(task: &mut Task, id: u32) -> Result<()> {
-    change(task, |own| own.set(true, id))
+    update_identity(task, |identity| identity.set(true, id))
 }
 
 pub fn setresuid(task: &mut Task, real: u32, effective: u32, saved: u32) -> Result<()> {
-    change(task, |own| own.set_each(false, [real, effective, saved]))
+    update_identity(task, |identity| identity.set_each(false, [real, effective, saved]))
 }
 
 pub fn setresgid(task: &mut Task, real: u32, effective: u32, saved: u32) -> Result<()> {
-    change(task, |own| own.set_each(true, [real, effective, saved]))
+    update_identity(task, |identity| identity.set_each(true, [real, effective, saved]))
 }
 
 pub fn setreuid(task: &mut Task, real: u32, effective: u32) -> Result<()> {
-    change(task, |own| own.set_each(false, with_saved(own.users, real, effective)))
+    update_identity(task, |identity| identity.set_each(false, with_saved_id(identity.users, real, effective)))
 }
 
 pub fn setregid(task: &mut Task, real: u32, effective: u32) -> Result<()> {
-    change(task, |own| own.set_each(true, with_saved(own.groups, real, effective)))
+    update_identity(task, |identity| identity.set_each(true, with_saved_id(identity.groups, real, effective)))
 }
 
-/// The saved number follows the effective one, unless the real one stays and the effective one only returns to it.
-fn with_saved(before: [u32; 3], real: u32, effective: u32) -> [u32; 3] {
-    let follows = real != SAME || effective != SAME && effective != before[REAL];
-    let after = if effective == SAME { before[EFFECTIVE] } else { effective };
-    [real, effective, if follows { after } else { SAME }]
+/// Turns the two arguments of `setreuid` or `setregid` into the three of `setresuid`, given the `current` ids.
+///
+/// The saved id becomes the new effective id if the real id is set, or if the effective id is set to something other
+/// than the current real id.
+fn with_saved_id(current: [u32; 3], real: u32, effective: u32) -> [u32; 3] {
+    let updates_saved = real != UNCHANGED || (effective != UNCHANGED && effective != current[REAL]);
+    let new_effective = if effective == UNCHANGED { current[EFFECTIVE] } else { effective };
+    [real, effective, if updates_saved { new_effective } else { UNCHANGED }]
 }
 
-/// Whether the running process may send a signal to another one.
+/// Returns whether the caller may send a signal to the process in the slot `process`. It may if it is root, or if its
+/// real or effective user is the target's real or saved user.
 pub fn may_signal(task: &mut Task, process: u32) -> bool {
-    let (own, other) = (*task.identity(), task.users.identities[process as usize].users);
-    own.is_root() || own.users[..SAVED].iter().any(|user| [other[REAL], other[SAVED]].contains(user))
+    let sender = *task.identity();
+    let target = task.users.identities[process as usize].users;
+    let matches_target = |user: u32| user == target[REAL] || user == target[SAVED];
+    sender.is_root() || matches_target(sender.users[REAL]) || matches_target(sender.users[EFFECTIVE])
 }

@@ -1,4 +1,7 @@
-//! Calls that write to files, to the output, and to pipes and sockets.
+//! The `write` family of calls, for files, standard output, pipes and sockets.
+//!
+//! A write to the simulated disk goes to the real file, and is also recorded with its data, so that the disk model can
+//! decide what survives a power loss. A write to standard output or standard error is only recorded.
 
 use core::ops::Range;
 
@@ -21,28 +24,27 @@ pub fn pwritev(task: &mut Task, fd: Fd, buffers: Buffers, offset: usize) -> Resu
     write_at(task, fd, buffers, Some(offset), 0)
 }
 
-pub fn pwritev2(task: &mut Task, fd: Fd, buffers: Buffers, offset: i64, _upper: usize, flags: u32) -> Result {
-    write_at(task, fd, buffers, reads::offset_with(offset, flags)?, flags)
+pub fn pwritev2(task: &mut Task, fd: Fd, buffers: Buffers, offset: i64, _offset_high: usize, flags: u32) -> Result {
+    write_at(task, fd, buffers, reads::check_v2_arguments(offset, flags)?, flags)
 }
 
-/// `offset` is `None` if the call writes at the position of the descriptor. `flags` are those of `pwritev2`.
+/// Implements all write calls, according to the kind of file behind `fd`. An `offset` of `None` writes at the
+/// descriptor's own offset, and `flags` are those of `pwritev2`. For files and pipes, the program's original call may
+/// be forwarded, so the arguments must describe that call.
 fn write_at(task: &mut Task, fd: Fd, buffers: Buffers, offset: Option<usize>, flags: u32) -> Result {
-    if let Some(socket) = net::find(task, fd).filter(|_| offset.is_none()) {
+    if let Some(socket) = net::find(task, fd)
+        && offset.is_none()
+    {
         return net::send(task, socket, buffers, 0, Bytes::ZERO);
     }
+
     let stat = real::fstat(fd)?;
-    // The file tells the stream, because a shell moves descriptors for `>&2` and `2>&1`.
-    let settings = &task.kernel.settings;
-    let special = match () {
-        () if stat.st_dev != settings.system => None,
-        () if stat.st_ino == settings.notes => Some((Kind::Note, fd.0 as u64)),
-        () if stat.st_ino == settings.output => Some((Kind::Output, 1)),
-        () => (stat.st_ino == task.outside.errors).then_some((Kind::Output, 2)),
-    };
-    if let Some((kind, stream)) = special {
+    if let Some((kind, stream)) = captured_stream(task, fd, &stat) {
         maps::record_changes(task);
-        buffers.parts().try_for_each(|part| record::push_from(task, kind, [stream, 0, 0], &[part]))?;
-        // A note may be a failure, which ends the run at this moment.
+        for part in buffers.parts() {
+            record::push_from(task, kind, [stream, 0, 0], &[part])?;
+        }
+        // A note may report a failure, which must end the run at once. So the harness runs right after this call.
         task.kernel.pace.has_news |= kind == Kind::Note && task.kernel.settings.cluster;
         return Ok(buffers.length());
     }
@@ -50,92 +52,151 @@ fn write_at(task: &mut Task, fd: Fd, buffers: Buffers, offset: Option<usize>, fl
         return if offset.is_none() { unix::send(task, fd, buffers, 0, Msghdr::ZERO) } else { Err(ESPIPE) };
     }
     if !stat.is(S_IFREG) {
-        return write_in_turns(task, fd, buffers, offset.is_some());
+        return write_pipe_or_device(task, fd, buffers, offset.is_some());
     }
-    let is_on_disk = record::is_on_disk(task, &stat);
+    write_regular_file(task, fd, &stat, buffers, offset, flags)
+}
+
+/// Checks whether a file is one whose writes go to the harness instead: standard output, standard error, or the file
+/// for notes to the harness. If so, returns the kind of record entry and the stream number to record.
+///
+/// The file identifies the stream, and the descriptor does not, because shells move descriptors for `>&2` and `2>&1`.
+fn captured_stream(task: &Task, fd: Fd, stat: &Stat) -> Option<(Kind, u64)> {
+    let settings = &task.kernel.settings;
+    if stat.st_dev != settings.system {
+        None
+    } else if stat.st_ino == settings.notes {
+        Some((Kind::Note, fd.0 as u64))
+    } else if stat.st_ino == settings.output {
+        Some((Kind::Output, 1))
+    } else if stat.st_ino == task.outside.errors {
+        Some((Kind::Output, 2))
+    } else {
+        None
+    }
+}
+
+/// Performs the current write call on a regular file, which `stat` describes as it was before. On the simulated disk,
+/// it first applies injected faults, and afterwards records the data. A synchronous write also waits as long as a sync.
+fn write_regular_file(
+    task: &mut Task,
+    fd: Fd,
+    stat: &Stat,
+    buffers: Buffers,
+    offset: Option<usize>,
+    flags: u32,
+) -> Result {
+    let is_on_disk = record::is_on_disk(task, stat);
     let length = buffers.length();
-    let fitting = if is_on_disk { space::admit_write(task, (fd, &stat), offset, length, flags)? } else { length };
-    reads::check_alignment(task, fd, offset, length)?;
-    let count = if fitting < length { write_short(fd, buffers, fitting, offset, flags) } else { task.forward() }?;
-    if count > 0 && is_on_disk {
-        let status = real::status(fd)?;
-        let end = match offset {
-            Some(_) if status & O_APPEND != 0 || flags & RWF_APPEND != 0 => real::fstat(fd)?.st_size as usize,
-            Some(offset) => offset + count,
-            None => real::position(fd)?,
-        };
-        let is_durable = status & O_DSYNC != 0 || flags & (RWF_DSYNC | RWF_SYNC) != 0;
-        record::file(task, stat.st_ino).size = stat.st_size.max(end as u64);
-        record_pages(task, stat.st_ino, end - count..end, is_durable, buffers)?;
-        record::touch(task, stat.st_ino, true);
-        if is_durable {
-            record::wait_for_sync(task, true);
-        }
-    } else if count > 0 {
-        overlays::touch(task, || Ok(stat));
+    let admitted = if is_on_disk { space::admit_write(task, fd, stat, offset, length, flags)? } else { length };
+    reads::check_direct_io_alignment(task, fd, offset, length)?;
+
+    let count = if admitted < length { write_short(fd, buffers, admitted, offset, flags)? } else { task.forward()? };
+    if count == 0 {
+        return Ok(0);
+    }
+    if !is_on_disk {
+        overlays::touch(task, || Ok(*stat));
+        return Ok(count);
+    }
+
+    let status = real::status(fd)?;
+    let end = match offset {
+        // On Linux, an append ignores the offset.
+        Some(_) if status & O_APPEND != 0 || flags & RWF_APPEND != 0 => real::fstat(fd)?.st_size as usize,
+        Some(offset) => offset + count,
+        None => real::position(fd)?,
+    };
+    let is_durable = status & O_DSYNC != 0 || flags & (RWF_DSYNC | RWF_SYNC) != 0;
+    record::file(task, stat.st_ino).size = stat.st_size.max(end as u64);
+    record_write(task, stat.st_ino, end - count..end, is_durable, buffers)?;
+    record::touch(task, stat.st_ino, true);
+    if is_durable {
+        record::wait_for_sync(task, true);
     }
     Ok(count)
 }
 
-/// Writes at most `most` bytes of the first buffer that has any, because the disk has no blocks for more.
-fn write_short(fd: Fd, buffers: Buffers, most: usize, offset: Option<usize>, flags: u32) -> Result {
-    let part = buffers.parts().find(|part| part.length > 0).ok_or(EFAULT)?.split(most).0;
-    // SAFETY: the call only reads the range and the program's bytes. The offset -1 stands for the position.
-    unsafe { sys!(__NR_pwritev2, fd, lend(&part), 1, offset.unwrap_or(usize::MAX), 0, flags) }
+/// Performs a short write on a full disk: writes at most `max_bytes` from the first non-empty buffer.
+fn write_short(fd: Fd, buffers: Buffers, max_bytes: usize, offset: Option<usize>, flags: u32) -> Result {
+    let first = buffers.parts().find(|part| part.length > 0).ok_or(EFAULT)?;
+    let (iovec, _) = first.split(max_bytes);
+    // The offset -1 selects the descriptor's own offset.
+    let offset = offset.unwrap_or(usize::MAX);
+    // SAFETY: the call only reads the `iovec`, and the program's bytes that it describes.
+    unsafe { sys!(__NR_pwritev2, fd, lend(&iovec), 1, offset, 0, flags) }
 }
 
-/// Writes down a write. The real kernel writes page after page, and a power loss can come between two of them.
-fn record_pages(task: &mut Task, inode: u64, range: Range<usize>, is_durable: bool, buffers: Buffers) -> Result<()> {
+/// Records for the disk model that the data in `buffers` was written to `range` of a file. There is one entry per page,
+/// because Linux writes page by page, and a power loss can come between two pages.
+fn record_write(task: &mut Task, inode: u64, range: Range<usize>, is_durable: bool, buffers: Buffers) -> Result<()> {
+    /// A flag of a recorded write: the data was durable when the call returned.
+    const DURABLE: u64 = 1;
+    /// A flag of a recorded write: further entries from the same call follow.
+    const CONTINUES: u64 = 2;
+
     maps::note_change(task, inode, range.clone());
     maps::record_changes(task);
-    // The parts of the next entry lie between `begin` and `at`.
-    let mut parts = [Bytes::ZERO; 64];
-    let mut used = 0;
-    let mut begin = range.start;
-    let mut at = range.start;
+
+    // `pieces[..piece_count]` is the data for the next entry, which covers the file offsets `entry_start..offset`.
+    let mut pieces = [Bytes::ZERO; 64];
+    let mut piece_count = 0;
+    let mut entry_start = range.start;
+    let mut offset = range.start;
     for part in buffers.parts() {
-        let mut rest = part.split(range.end - at).0;
-        while rest.length > 0 {
-            (parts[used], rest) = rest.split(PAGE_SIZE - at % PAGE_SIZE);
-            (at, used) = (at + parts[used].length, used + 1);
-            if at == range.end || at.is_multiple_of(PAGE_SIZE) || used == parts.len() {
-                let marks = u64::from(is_durable) | u64::from(at < range.end) << 1;
-                record::push_from(task, Kind::Write, [inode, begin as u64, marks], &parts[..used])?;
-                (begin, used) = (at, 0);
+        // After a short write, only the beginning of the buffers counts.
+        let (mut unrecorded, _) = part.split(range.end - offset);
+        while unrecorded.length > 0 {
+            let (piece, rest) = unrecorded.split(PAGE_SIZE - offset % PAGE_SIZE);
+            unrecorded = rest;
+            pieces[piece_count] = piece;
+            piece_count += 1;
+            offset += piece.length;
+
+            if offset == range.end || offset.is_multiple_of(PAGE_SIZE) || piece_count == pieces.len() {
+                let durable = if is_durable { DURABLE } else { 0 };
+                let continues = if offset < range.end { CONTINUES } else { 0 };
+                let words = [inode, entry_start as u64, durable | continues];
+                record::push_from(task, Kind::Write, words, &pieces[..piece_count])?;
+                entry_start = offset;
+                piece_count = 0;
             }
         }
     }
     Ok(())
 }
 
-/// Writes to a pipe or the like. A real write of many bytes would wait for a reader, which has no turn then. So they go
-/// in pieces, each of which fits at once. No other write comes between the bytes of a small one.
-fn write_in_turns(task: &mut Task, fd: Fd, buffers: Buffers, has_offset: bool) -> Result {
-    let write = |task: &mut Task, piece: Option<Bytes>| {
-        let real = |task: &mut Task| {
-            piece.map_or_else(|| task.forward(), |piece| real::write_from(fd, piece.at, piece.length))
-        };
-        let written = waits::until_ready(task, fd, POLLOUT, NEVER).and_then(|()| real(task));
-        task.schedule().changed();
-        if written == Err(EPIPE) {
-            delivery::break_pipe(task);
-        }
-        written
-    };
+/// Performs the current write call on a pipe, an `eventfd` or a device, and does any waiting in the model.
+///
+/// A large real write to a blocking pipe would wait for the reader, which cannot run meanwhile. So the data is written
+/// in chunks of `PIPE_BUF`, which always fit once the pipe is writable. Smaller writes stay atomic.
+fn write_pipe_or_device(task: &mut Task, fd: Fd, buffers: Buffers, has_offset: bool) -> Result {
     if buffers.length() <= PIPE_BUF || has_offset || !real::blocks(fd) {
-        return write(task, None);
+        return write_when_ready(task, fd, |task| task.forward());
     }
     let mut total = 0;
-    for piece in buffers.parts().flat_map(|part| part.pieces(PIPE_BUF)) {
-        match write(task, Some(piece)) {
+    for chunk in buffers.parts().flat_map(|part| part.pieces(PIPE_BUF)) {
+        match write_when_ready(task, fd, |_| real::write_from(fd, chunk.at, chunk.length)) {
             Ok(count) => total += count,
-            failed => return partial(total, failed),
+            failed => return partial_result(total, failed),
         }
     }
     Ok(total)
 }
 
-/// The result of a call that stops after `total` bytes. The program learns the reason only if there are none.
-pub fn partial(total: usize, reason: Result) -> Result {
-    if total > 0 { Ok(total) } else { reason }
+/// Waits until a pipe or a similar descriptor is writable, and then makes the real call `write`. Afterwards, it wakes
+/// the machine's waiting threads, and raises `SIGPIPE` if the reader is gone.
+fn write_when_ready(task: &mut Task, fd: Fd, write: impl FnOnce(&mut Task) -> Result) -> Result {
+    let result = waits::until_ready(task, fd, POLLOUT, NEVER).and_then(|()| write(task));
+    task.schedule().changed();
+    if result == Err(EPIPE) {
+        delivery::break_pipe(task);
+    }
+    result
+}
+
+/// Returns the result of a call that stopped early after transferring `done` bytes or items. As on Linux, progress
+/// takes precedence, and the program gets `reason`, an error or end of file, only if there was none.
+pub fn partial_result(done: usize, reason: Result) -> Result {
+    if done > 0 { Ok(done) } else { reason }
 }

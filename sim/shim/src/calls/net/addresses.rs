@@ -1,8 +1,11 @@
-//! Addresses in the form that programs use.
+//! The addresses of network sockets: conversion from and to `sockaddr`, `bind`, `getsockname` and `getpeername`.
+//!
+//! A compose file can fix the IPv4 addresses that programs see, while the model keeps its own. The conversions here
+//! translate between the two.
 
 use core::mem::offset_of;
 
-use super::{Inet, catch_up};
+use super::{NetSocket, let_harness_catch_up};
 use crate::{
     kernel::net::{
         Protocol, Socket, State,
@@ -11,84 +14,106 @@ use crate::{
     prelude::*,
 };
 
-/// Reads an address of the program, which must have the family of the socket.
-pub fn read(task: &mut Task, socket: Inet, given: Bytes) -> Result<Address> {
-    let own = socket.get(task);
-    let (family, bytes) =
-        if own.is_v6 { (AF_INET6, offset_of!(SockaddrIn6, sin6_scope_id)) } else { (AF_INET, SockaddrIn::BYTES) };
-    if given.length < bytes {
+/// Reads a `sockaddr` from the program, and converts it to the model's form. It must have the socket's address family.
+pub fn read_sockaddr(task: &mut Task, socket: NetSocket, sockaddr: Bytes) -> Result<Address> {
+    let is_v6 = socket.model(task).is_v6;
+    let (family, min_length) =
+        if is_v6 { (AF_INET6, offset_of!(SockaddrIn6, sin6_scope_id)) } else { (AF_INET, SockaddrIn::BYTES) };
+    if sockaddr.length < min_length {
         return Err(EINVAL);
     }
-    // Both kinds begin with the family and the port.
-    let v4: SockaddrIn = given.at.cast().load()?;
-    let ip = match own.is_v6 {
-        _ if v4.sin_family != family => return Err(EAFNOSUPPORT),
-        true => u128::from_be_bytes(given.at.field(offset_of!(SockaddrIn6, sin6_addr)).load()?),
-        false => from_v4(u32::from_be_bytes(v4.sin_addr)),
+
+    // Both structures begin with the family and the port.
+    let as_v4: SockaddrIn = sockaddr.at.cast().load()?;
+    if as_v4.sin_family != family {
+        return Err(EAFNOSUPPORT);
+    }
+    let ip = if is_v6 {
+        u128::from_be_bytes(sockaddr.at.field(offset_of!(SockaddrIn6, sin6_addr)).load()?)
+    } else {
+        from_v4(u32::from_be_bytes(as_v4.sin_addr))
     };
-    Ok(Address { ip: task.net.fixed.inner(ip), port: u16::from_be_bytes(v4.sin_port) })
+    Ok(Address { ip: task.net.fixed.inner(ip), port: u16::from_be_bytes(as_v4.sin_port) })
 }
 
-/// Writes an address, or that there is none, if the program wants it.
-pub fn write(task: &mut Task, socket: Inet, address: Option<Address>, out: Room) -> Result<()> {
+/// Writes `address` to the program as a `sockaddr` of the socket's family, unless `out` is null.
+///
+/// The address is truncated if the buffer is too small, but its full length is reported. `None` reports a length of 0.
+pub fn write_sockaddr(task: &mut Task, socket: NetSocket, address: Option<Address>, out: Room) -> Result<()> {
     if out.at.is_null() || out.length.is_null() {
         return Ok(());
     }
-    let give = |bytes: &[u8]| out.write(bytes).and_then(|_| out.length.store(bytes.len() as u32));
-    let Some(Address { ip, port }) = address else { return give(&[]) };
-    let (ip, own) = (task.net.fixed.outer(ip), socket.get(task));
-    if own.protocol == Protocol::Interfaces {
-        give(SockaddrNl { nl_family: AF_NETLINK, nl_pid: port.into(), ..Plain::ZERO }.bytes())
-    } else if own.is_v6 {
-        let (sin6_port, sin6_addr) = (port.to_be_bytes(), ip.to_be_bytes());
-        give(SockaddrIn6 { sin6_family: AF_INET6, sin6_port, sin6_addr, ..Plain::ZERO }.bytes())
+    let store = |bytes: &[u8]| {
+        out.write(bytes)?;
+        out.length.store(bytes.len() as u32)
+    };
+    let Some(Address { ip, port }) = address else { return store(&[]) };
+
+    let ip = task.net.fixed.outer(ip);
+    let model = socket.model(task);
+    if model.protocol == Protocol::Interfaces {
+        store(SockaddrNl { nl_family: AF_NETLINK, nl_pid: port.into(), ..Plain::ZERO }.bytes())
+    } else if model.is_v6 {
+        let sin6_addr = ip.to_be_bytes();
+        store(SockaddrIn6 { sin6_family: AF_INET6, sin6_port: port.to_be_bytes(), sin6_addr, ..Plain::ZERO }.bytes())
     } else {
-        let (sin_port, sin_addr) = (port.to_be_bytes(), (ip as u32).to_be_bytes());
-        give(SockaddrIn { sin_family: AF_INET, sin_port, sin_addr, ..Plain::ZERO }.bytes())
+        let sin_addr = (ip as u32).to_be_bytes();
+        store(SockaddrIn { sin_family: AF_INET, sin_port: port.to_be_bytes(), sin_addr, ..Plain::ZERO }.bytes())
     }
 }
 
-pub fn bind(task: &mut Task, socket: Inet, given: Bytes) -> Result<()> {
-    let own = socket.get(task);
-    if own.protocol == Protocol::Interfaces {
+/// Implements `bind` on a network socket. The address must belong to this machine, except that a UDP socket may also
+/// bind to a multicast or broadcast address. A Netlink socket ignores the address.
+pub fn bind(task: &mut Task, socket: NetSocket, sockaddr: Bytes) -> Result<()> {
+    if socket.model(task).protocol == Protocol::Interfaces {
         return ensure_port(task, socket);
     }
-    let (address, own) = (read(task, socket, given)?, socket.get(task));
-    if own.local.port != 0 || own.state != State::Fresh || own.only_v6 && is_v4(address.ip) {
+
+    let address = read_sockaddr(task, socket, sockaddr)?;
+    let model = socket.model(task);
+    if model.local.port != 0 || model.state != State::Fresh || (model.only_v6 && is_v4(address.ip)) {
         return Err(EINVAL);
     }
-    let is_for_many = own.protocol == Protocol::Datagram && (is_multicast(address.ip) || is_broadcast(address.ip));
-    if !is_for_many && host_of(address.ip, own.host) != Some(own.host) {
+    let is_udp_group = model.protocol == Protocol::Datagram && (is_multicast(address.ip) || is_broadcast(address.ip));
+    if !is_udp_group && host_of(address.ip, model.host) != Some(model.host) {
         return Err(EADDRNOTAVAIL);
     }
+
     if address.port != 0 {
-        catch_up(task);
+        // The port's previous user may just have been closed.
+        let_harness_catch_up(task);
     }
-    let is_kept = task.net.is_kept(socket.slot, address.port, task.now_ns());
-    if !is_kept && task.net.bind(socket.slot, address.ip, address.port) { Ok(()) } else { Err(EADDRINUSE) }
+    let is_in_time_wait = task.net.is_kept(socket.slot, address.port, task.now_ns());
+    if is_in_time_wait || !task.net.bind(socket.slot, address.ip, address.port) {
+        return Err(EADDRINUSE);
+    }
+    Ok(())
 }
 
-/// Gives a socket a port if it has none.
-pub fn ensure_port(task: &mut Task, socket: Inet) -> Result<()> {
-    let own = socket.get(task);
-    if own.protocol == Protocol::Interfaces {
-        own.local.port = socket.slot as u16 + 1;
+/// Binds a socket to an ephemeral port, unless it has a port already. A Netlink socket gets a port id from its slot.
+pub fn ensure_port(task: &mut Task, socket: NetSocket) -> Result<()> {
+    let model = socket.model(task);
+    if model.protocol == Protocol::Interfaces {
+        model.local.port = socket.slot as u16 + 1;
     }
-    let Address { ip, port } = own.local;
-    if port != 0 || task.net.bind(socket.slot, ip, 0) { Ok(()) } else { Err(EADDRNOTAVAIL) }
+    let Address { ip, port } = model.local;
+    if port == 0 && !task.net.bind(socket.slot, ip, 0) {
+        return Err(EADDRNOTAVAIL);
+    }
+    Ok(())
 }
 
-/// Answers `getsockname`.
-pub fn own(task: &mut Task, socket: Inet, out: Room) -> Result<()> {
-    if socket.get(task).protocol == Protocol::Interfaces {
+/// Implements `getsockname` on a network socket.
+pub fn getsockname(task: &mut Task, socket: NetSocket, out: Room) -> Result<()> {
+    if socket.model(task).protocol == Protocol::Interfaces {
         ensure_port(task, socket)?;
     }
-    let local = socket.get(task).local;
-    write(task, socket, Some(local), out)
+    let local = socket.model(task).local;
+    write_sockaddr(task, socket, Some(local), out)
 }
 
-/// Answers `getpeername`.
-pub fn peer(task: &mut Task, socket: Inet, out: Room) -> Result<()> {
-    let Socket { state, peer, .. } = *socket.get(task);
-    if state == State::Connected { write(task, socket, Some(peer), out) } else { Err(ENOTCONN) }
+/// Implements `getpeername` on a network socket.
+pub fn getpeername(task: &mut Task, socket: NetSocket, out: Room) -> Result<()> {
+    let Socket { state, peer, .. } = *socket.model(task);
+    if state == State::Connected { write_sockaddr(task, socket, Some(peer), out) } else { Err(ENOTCONN) }
 }

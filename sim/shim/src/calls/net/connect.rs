@@ -1,6 +1,12 @@
-//! Connections begin and end.
+//! `connect`, `listen`, `accept` and `shutdown` for network sockets.
+//!
+//! These handlers update the socket's state in the model. The harness then carries out the connection attempt, and
+//! changes the state again when the simulated peer responds.
 
-use super::{Inet, QUIETLY, catch_up, closed, closes, datagrams, forget, names, renewal::renew};
+use super::{
+    NetSocket, REAL_SEND_FLAGS, addresses, closed, datagrams, deliver_close_locally, invalidate_cache,
+    let_harness_catch_up, reconnect,
+};
 use crate::{
     kernel::net::{
         FILL_BYTES, Kind, Protocol, State,
@@ -9,59 +15,72 @@ use crate::{
     prelude::*,
 };
 
-/// Fills the buffer of a socket, so that the real kernel does not call it writable. Returns the bytes.
-pub fn fill(fd: Fd) -> usize {
-    // SAFETY: the call only reads the bytes.
-    real::send(fd, &[unsafe { lend_bytes(const { &[0; FILL_BYTES] }) }], QUIETLY).unwrap_or(0)
+/// Writes padding to a real socket, so that the real kernel stops reporting it as writable. Returns the number of bytes
+/// written. The harness discards them when the simulated socket becomes writable.
+pub fn make_unwritable(fd: Fd) -> usize {
+    // SAFETY: the call only reads the bytes, which are static.
+    let padding = unsafe { lend_bytes(const { &[0; FILL_BYTES] }) };
+    real::send(fd, &[padding], REAL_SEND_FLAGS).unwrap_or(0)
 }
 
-pub fn connect(task: &mut Task, socket: Inet, address: Bytes) -> Result<()> {
-    let own = socket.get(task);
-    let is_stream = own.protocol == Protocol::Stream;
+/// Implements `connect` on a network socket. For TCP, it starts a connection attempt, and waits for the result if the
+/// socket is blocking. For UDP, it only sets the default peer.
+pub fn connect(task: &mut Task, socket: NetSocket, address: Bytes) -> Result<()> {
+    let model = socket.model(task);
+    let is_stream = model.protocol == Protocol::Stream;
     if address.length >= u16::BYTES && address.at.cast().load() == Ok(AF_UNSPEC) {
-        // The program wants no peer any more.
+        // `AF_UNSPEC` removes the peer of a datagram socket.
         if !is_stream {
-            (own.state, own.peer) = (State::Fresh, Address::default());
+            model.state = State::Fresh;
+            model.peer = Address::default();
         }
-        return if own.state == State::Fresh { Ok(()) } else { Err(EINVAL) };
+        return if model.state == State::Fresh { Ok(()) } else { Err(EINVAL) };
     }
-    let peer = reachable(names::read(task, socket, address)?);
+
+    let peer = wildcard_to_loopback(addresses::read_sockaddr(task, socket, address)?);
     let host = task.schedule().host();
     task.outside.test.note_port(host, peer.port, false);
-    let own = socket.get(task);
-    match own.state {
-        _ if !is_stream => {}
-        State::Connecting if !real::blocks(socket.fd) => return Err(EALREADY),
-        State::Connecting => return finish(task, socket),
-        State::Connected | State::Refused if !own.knows_result => return finish(task, socket),
-        State::Connected | State::Broken | State::Listening => return Err(EISCONN),
-        State::Refused => renew(task, socket)?,
-        State::Fresh | State::Free => {}
+    if is_stream {
+        let model = socket.model(task);
+        match model.state {
+            State::Connecting if !real::blocks(socket.fd) => return Err(EALREADY),
+            State::Connecting => return await_connect_result(task, socket),
+            // A repeated `connect` reports the outcome of the earlier, non-blocking one.
+            State::Connected | State::Refused if !model.knows_result => return await_connect_result(task, socket),
+            State::Connected | State::Broken | State::Listening => return Err(EISCONN),
+            State::Refused => reconnect::replace_real_socket(task, socket)?,
+            State::Fresh | State::Free => {}
+        }
     }
-    if socket.get(task).only_v6 && is_v4(peer.ip) {
+
+    if socket.model(task).only_v6 && is_v4(peer.ip) {
         return Err(ENETUNREACH);
     }
     if is_stream || !is_multicast(peer.ip) {
-        find_route(task, peer.ip)?;
+        check_route(task, peer.ip)?;
     }
-    names::ensure_port(task, socket)?;
-    let own = socket.get(task);
-    if matches!(own.local.ip, ANY | ANY_V4) {
-        own.local.ip = own_ip(own.host, peer.ip);
+
+    addresses::ensure_port(task, socket)?;
+    let model = socket.model(task);
+    if matches!(model.local.ip, ANY | ANY_V4) {
+        model.local.ip = own_ip(model.host, peer.ip);
     }
-    own.peer = peer;
+    model.peer = peer;
     if !is_stream {
-        own.state = State::Connected;
+        model.state = State::Connected;
         return Ok(());
     }
-    fill(socket.fd);
-    (own.state, own.knows_result) = (State::Connecting, false);
-    socket.note(task, Kind::Connects, 0);
-    if real::blocks(socket.fd) { finish(task, socket) } else { Err(EINPROGRESS) }
+
+    // Programs detect the end of a connection attempt by the socket becoming writable.
+    make_unwritable(socket.fd);
+    model.state = State::Connecting;
+    model.knows_result = false;
+    socket.notify_harness(task, Kind::Connects, 0);
+    if real::blocks(socket.fd) { await_connect_result(task, socket) } else { Err(EINPROGRESS) }
 }
 
-/// All addresses of a host stand for its loopback address if something goes there.
-pub fn reachable(address: Address) -> Address {
+/// Replaces `0.0.0.0` or `::` with the loopback address, which is what they mean as a destination.
+pub fn wildcard_to_loopback(address: Address) -> Address {
     match address.ip {
         ANY => Address { ip: LOOPBACK, ..address },
         ANY_V4 => Address { ip: LOOPBACK_V4, ..address },
@@ -69,96 +88,122 @@ pub fn reachable(address: Address) -> Address {
     }
 }
 
-/// Whether there is a way to an address, although there may be no host.
-pub fn find_route(task: &mut Task, ip: u128) -> Result<()> {
+/// Fails with `ENETUNREACH` unless `ip` is on this machine or in the cluster's subnet. No machine needs to have it.
+pub fn check_route(task: &mut Task, ip: u128) -> Result<()> {
     if host_of(ip, task.schedule().host()).is_some() || is_near(ip) { Ok(()) } else { Err(ENETUNREACH) }
 }
 
-/// Waits for the end of an attempt, and tells the program about it once.
-fn finish(task: &mut Task, socket: Inet) -> Result<()> {
-    while socket.get(task).state == State::Connecting {
-        socket.wait(task, POLLOUT).map_err(|error| if error == EAGAIN { EINPROGRESS } else { error })?;
+/// Waits until a TCP connection attempt has succeeded or failed, and returns its result. It marks the result as seen,
+/// so that a later `connect` does not report it again. If the send timeout expires first, it fails with `EINPROGRESS`.
+fn await_connect_result(task: &mut Task, socket: NetSocket) -> Result<()> {
+    while socket.model(task).state == State::Connecting {
+        socket.wait_until_ready(task, POLLOUT).map_err(|error| if error == EAGAIN { EINPROGRESS } else { error })?;
     }
-    socket.get(task).knows_result = true;
-    if socket.get(task).state == State::Connected { Ok(()) } else { socket.take_error(task).and(Err(ECONNABORTED)) }
+    socket.model(task).knows_result = true;
+    if socket.model(task).state == State::Connected {
+        return Ok(());
+    }
+    socket.take_error(task)?;
+    // The program has already fetched the actual error.
+    Err(ECONNABORTED)
 }
 
-pub fn listen(task: &mut Task, socket: Inet, backlog: u32) -> Result<()> {
-    let state = match (socket.get(task).protocol, socket.get(task).state) {
-        (Protocol::Stream, state @ (State::Fresh | State::Listening)) => state,
-        (Protocol::Stream, _) => return Err(EINVAL),
-        _ => return Err(EOPNOTSUPP),
-    };
-    names::ensure_port(task, socket)?;
-    let (host, port) = (task.schedule().host(), socket.get(task).local.port);
+/// Implements `listen` on a network socket. A socket that is already listening only changes its backlog.
+pub fn listen(task: &mut Task, socket: NetSocket, backlog: u32) -> Result<()> {
+    if socket.model(task).protocol != Protocol::Stream {
+        return Err(EOPNOTSUPP);
+    }
+    let state = socket.model(task).state;
+    if !matches!(state, State::Fresh | State::Listening) {
+        return Err(EINVAL);
+    }
+
+    addresses::ensure_port(task, socket)?;
+    let host = task.schedule().host();
+    let port = socket.model(task).local.port;
     task.outside.test.note_port(host, port, true);
     if state == State::Fresh {
-        catch_up(task);
+        let_harness_catch_up(task);
         if !task.net.may_listen(socket.slot) {
             return Err(EADDRINUSE);
         }
-        // A socket that listens is never writable.
-        fill(socket.fd);
+        // A listening socket is never writable.
+        make_unwritable(socket.fd);
     }
-    (socket.get(task).state, socket.get(task).backlog) = (State::Listening, backlog.min(SOMAXCONN));
+
+    let model = socket.model(task);
+    model.state = State::Listening;
+    model.backlog = backlog.min(SOMAXCONN);
     Ok(())
 }
 
-/// The harness has sent the descriptor of the connection, with its slot.
-pub fn accept(task: &mut Task, socket: Inet, peer: Room, flags: u32) -> Result {
-    if socket.get(task).protocol != Protocol::Stream {
+/// Implements `accept4` on a network socket.
+///
+/// For each new connection, the harness sends a message to the listener's real socket. It carries the connection's
+/// descriptor as `SCM_RIGHTS`, and its slot in the model as data.
+pub fn accept(task: &mut Task, listener: NetSocket, peer_out: Room, flags: u32) -> Result {
+    if listener.model(task).protocol != Protocol::Stream {
         return Err(EOPNOTSUPP);
     }
-    // Without a free descriptor, the connection has to stay in the queue.
-    real::close(real::descriptor(real::dup(socket.fd)?));
+    // Fail now if no descriptor is free, so that the connection stays in the queue.
+    real::close(real::descriptor(real::dup(listener.fd)?));
+
     let mut slot = 0;
     let mut rights = Rights::ZERO;
-    let real = MSG_DONTWAIT | if flags & O_CLOEXEC != 0 { MSG_CMSG_CLOEXEC } else { 0 };
+    let real_flags = MSG_DONTWAIT | if flags & O_CLOEXEC != 0 { MSG_CMSG_CLOEXEC } else { 0 };
     loop {
-        if socket.get(task).state != State::Listening {
+        if listener.model(task).state != State::Listening {
             return Err(EINVAL);
         }
-        // SAFETY: the call gets both lengths.
+        // SAFETY: the call gets the lengths of both variables, and any bytes are valid for them.
         let (data, control) =
             unsafe { (lend_bytes(&raw mut *slot.bytes_mut()), lend_bytes(&raw mut *rights.bytes_mut())) };
-        match real::receive(socket.fd, &[data], control, real) {
-            Err(EAGAIN) => socket.wait_again(task, POLLIN, 0)?,
+        match real::receive(listener.fd, &[data], control, real_flags) {
             Ok((0, _)) => return Err(EINVAL),
-            other => break other.map(drop)?,
+            Ok(_) => break,
+            Err(EAGAIN) => listener.wait_if_blocking(task, POLLIN, 0)?,
+            Err(error) => return Err(error),
         }
     }
-    let accepted = Inet { fd: Fd(rights.fd), slot };
-    forget(task, accepted.fd);
+
+    let accepted = NetSocket { fd: Fd(rights.fd), slot };
+    invalidate_cache(task, accepted.fd);
     if flags & O_NONBLOCK != 0 {
         real::set_status(accepted.fd, O_NONBLOCK);
     }
-    socket.get(task).queued -= 1;
-    let new = accepted.get(task);
-    new.is_accepted = true;
-    let address = new.peer;
-    names::write(task, accepted, Some(address), peer).map(|()| accepted.fd.index())
+    listener.model(task).queued -= 1;
+    let model = accepted.model(task);
+    model.is_accepted = true;
+    let peer = model.peer;
+    addresses::write_sockaddr(task, accepted, Some(peer), peer_out)?;
+    Ok(accepted.fd.index())
 }
 
-pub fn shut_down(task: &mut Task, socket: Inet, how: u32) -> Result<()> {
-    if how <= SHUT_RDWR && socket.get(task).protocol == Protocol::Datagram && task.has(Fix::UdpShutdown) {
-        return datagrams::shut_down(task, socket, how);
+/// Implements `shutdown` on a network socket. For TCP, it also shuts down the real socket, which the harness notices.
+pub fn shutdown(task: &mut Task, socket: NetSocket, how: u32) -> Result<()> {
+    if how > SHUT_RDWR {
+        return Err(EINVAL);
     }
-    let own = socket.get(task);
-    match own.state {
-        _ if how > SHUT_RDWR => return Err(EINVAL),
-        State::Connected if own.protocol != Protocol::Stream => return Ok(()),
-        State::Connected => own.sends_no_more |= how != SHUT_RD,
+    if socket.model(task).protocol == Protocol::Datagram && task.has(Fix::UdpShutdown) {
+        return datagrams::shutdown(task, socket, how);
+    }
+
+    let model = socket.model(task);
+    match model.state {
+        State::Connected if model.protocol != Protocol::Stream => return Ok(()),
+        State::Connected => model.sends_no_more |= how != SHUT_RD,
         State::Listening if how == SHUT_WR => return Ok(()),
-        // Nothing can connect any more, and threads that wait for connections go on.
+        // The socket takes no more connections, and threads that wait in `accept` return.
         State::Listening => {
-            own.state = State::Broken;
+            model.state = State::Broken;
             task.net.release_port(socket.slot);
         }
         _ => return Err(ENOTCONN),
     }
+
     closed(task);
-    closes(task, socket.fd);
-    let inode = socket.get(task).inode;
+    deliver_close_locally(task, socket.fd);
+    let inode = socket.model(task).inode;
     task.schedule().socket_changed(inode);
     task.schedule().changed();
     task.forward().map(drop)

@@ -1,6 +1,7 @@
-//! The control messages that describe the arrival of a datagram. Servers for QUIC and DNS ask for them.
+//! The control messages that `recvmsg` returns with a UDP datagram: its destination address and interface, its hop
+//! limit and its traffic class. QUIC and DNS servers ask for them.
 
-use super::{Inet, options};
+use super::{ETH0_INDEX, LO_INDEX, NetSocket, options};
 use crate::{
     kernel::net::{
         Protocol,
@@ -9,64 +10,107 @@ use crate::{
     prelude::*,
 };
 
-/// The types of messages for IPv6.
+/// The control message type that carries the destination address and the interface of an IPv6 datagram.
 const IPV6_PKTINFO: u32 = 50;
+
+/// The control message type that carries the hop limit of an IPv6 datagram.
 const IPV6_HOPLIMIT: u32 = 52;
 
-/// A datagram does not carry the hop limit and the traffic class of its sender, so it has the defaults.
-const HOPS: i32 = 64;
-const CLASS: i32 = 0;
+/// The TTL or hop limit reported for every received datagram. A simulated datagram does not carry the sender's value.
+const DEFAULT_HOP_LIMIT: i32 = 64;
 
-/// The size of `struct cmsghdr`, and of the longest message.
-const HEAD_BYTES: usize = 16;
-const MESSAGE_BYTES_MAX: usize = 40;
+/// The TOS or traffic class reported for every received datagram. A simulated datagram does not carry the sender's
+/// value.
+const DEFAULT_TRAFFIC_CLASS: i32 = 0;
 
-/// The messages in the program's buffer.
-pub struct Written {
+/// The size of `struct cmsghdr`.
+const CMSG_HEADER_BYTES: usize = 16;
+
+/// The size of the longest control message that the shim generates, `IPV6_PKTINFO`, including its header and padding.
+const CMSG_BYTES_MAX: usize = 40;
+
+/// Appends control messages to the `msg_control` buffer of a program's `recvmsg` call.
+pub struct ControlWriter {
+    /// The program's buffer, which may be null.
+    buffer: Bytes,
+    /// The number of bytes written so far, which becomes `msg_controllen`.
     pub length: usize,
-    /// Whether one of them has not fitted.
-    pub is_cut: bool,
+    /// Whether a message did not fit completely, so that the call must report `MSG_CTRUNC`.
+    pub is_truncated: bool,
 }
 
-/// Writes the messages that the socket asks for, in the order of Linux. `to` is the address of the datagram.
-pub fn describe_arrival(task: &mut Task, socket: Inet, to: u128, room: Bytes) -> Result<Written> {
-    let own = socket.get(task);
-    let is_on = |name| own.protocol == Protocol::Datagram && options::number(own, name).is_some_and(|value| value != 0);
-    let interface = if is_loopback(to) { 1_u32 } else { 2 }.to_ne_bytes();
-    let local = if is_broadcast(to) || is_multicast(to) { own_ip(own.host, to) } else { to };
-    let (of_v4, of_v6) = ([interface, (local as u32).to_be_bytes(), (to as u32).to_be_bytes()], to.to_be_bytes());
-    let has_v6_info = own.is_v6 && is_on((SOL_IPV6, IPV6_RECVPKTINFO));
-    let (hops, class) = (HOPS.to_ne_bytes(), CLASS.to_ne_bytes());
-    let messages: [(bool, _, [&[u8]; 2]); 6] = [
-        (has_v6_info, (SOL_IPV6, IPV6_PKTINFO), [&of_v6, &interface]),
-        (!is_v4(to) && is_on((SOL_IPV6, IPV6_RECVHOPLIMIT)), (SOL_IPV6, IPV6_HOPLIMIT), [&hops, &[]]),
-        (!is_v4(to) && is_on((SOL_IPV6, IPV6_RECVTCLASS)), (SOL_IPV6, IPV6_TCLASS), [&class, &[]]),
-        (!has_v6_info && is_v4(to) && is_on((SOL_IP, IP_PKTINFO)), (SOL_IP, IP_PKTINFO), [of_v4.as_flattened(), &[]]),
-        (is_v4(to) && is_on((SOL_IP, IP_RECVTTL)), (SOL_IP, IP_TTL), [&hops, &[]]),
-        (is_v4(to) && is_on((SOL_IP, IP_RECVTOS)), (SOL_IP, IP_TOS), [&class[..1], &[]]),
-    ];
-    let mut written = Written { length: 0, is_cut: false };
-    for (_, name, parts) in messages.into_iter().filter(|(is_wanted, ..)| *is_wanted) {
-        written.add(room, name, parts)?;
+/// Writes the control messages that the socket's options ask for to the program's `buffer`, in the same order as Linux.
+/// `destination` is the IP address to which the received datagram was sent. Only UDP sockets get any messages.
+pub fn write_control_messages(
+    task: &mut Task,
+    socket: NetSocket,
+    destination: u128,
+    buffer: Bytes,
+) -> Result<ControlWriter> {
+    let mut writer = ControlWriter { buffer, length: 0, is_truncated: false };
+    let model = socket.model(task);
+    if model.protocol != Protocol::Datagram {
+        return Ok(writer);
     }
-    Ok(written)
+
+    let is_enabled = |option| options::integer_option(model, option).is_some_and(|value| value != 0);
+    let interface = if is_loopback(destination) { LO_INDEX } else { ETH0_INDEX }.to_ne_bytes();
+    let hop_limit = DEFAULT_HOP_LIMIT.to_ne_bytes();
+    let traffic_class = DEFAULT_TRAFFIC_CLASS.to_ne_bytes();
+
+    // An IPv6 socket gets this message for IPv4 datagrams too, in place of `IP_PKTINFO`.
+    let wants_v6_pktinfo = model.is_v6 && is_enabled((SOL_IPV6, IPV6_RECVPKTINFO));
+    if wants_v6_pktinfo {
+        writer.append(SOL_IPV6, IPV6_PKTINFO, &[&destination.to_be_bytes(), &interface])?;
+    }
+
+    if is_v4(destination) {
+        if !wants_v6_pktinfo && is_enabled((SOL_IP, IP_PKTINFO)) {
+            let is_group = is_broadcast(destination) || is_multicast(destination);
+            let local = if is_group { own_ip(model.host, destination) } else { destination };
+            let [local, destination] = [local, destination].map(|ip| (ip as u32).to_be_bytes());
+            writer.append(SOL_IP, IP_PKTINFO, &[&interface, &local, &destination])?;
+        }
+        if is_enabled((SOL_IP, IP_RECVTTL)) {
+            writer.append(SOL_IP, IP_TTL, &[&hop_limit])?;
+        }
+        if is_enabled((SOL_IP, IP_RECVTOS)) {
+            writer.append(SOL_IP, IP_TOS, &[&traffic_class[..1]])?;
+        }
+    } else {
+        if is_enabled((SOL_IPV6, IPV6_RECVHOPLIMIT)) {
+            writer.append(SOL_IPV6, IPV6_HOPLIMIT, &[&hop_limit])?;
+        }
+        if is_enabled((SOL_IPV6, IPV6_RECVTCLASS)) {
+            writer.append(SOL_IPV6, IPV6_TCLASS, &[&traffic_class])?;
+        }
+    }
+    Ok(writer)
 }
 
-impl Written {
-    /// As in Linux, a message whose head fits is cut to the room that is left.
-    fn add(&mut self, room: Bytes, (level, kind): (u32, u32), [first, second]: [&[u8]; 2]) -> Result<()> {
-        let left = if room.at.is_null() { 0 } else { room.length - self.length };
-        let length = HEAD_BYTES + first.len() + second.len();
-        self.is_cut |= left < length;
-        if left < HEAD_BYTES {
+impl ControlWriter {
+    /// Appends one control message, whose data is the concatenation of `fields`. As on Linux, the message is truncated
+    /// to the remaining space if at least its header fits, and is dropped otherwise.
+    fn append(&mut self, level: u32, message_type: u32, fields: &[&[u8]]) -> Result<()> {
+        let space = if self.buffer.at.is_null() { 0 } else { self.buffer.length - self.length };
+        let full_length = CMSG_HEADER_BYTES + fields.iter().map(|field| field.len()).sum::<usize>();
+        self.is_truncated |= space < full_length;
+        if space < CMSG_HEADER_BYTES {
             return Ok(());
         }
-        let mut message = [0; MESSAGE_BYTES_MAX];
-        let parts = [&length.min(left).to_ne_bytes()[..], &level.to_ne_bytes(), &kind.to_ne_bytes(), first, second];
-        message.iter_mut().zip(parts.into_iter().flatten()).for_each(|(place, byte)| *place = *byte);
-        let used = length.next_multiple_of(8).min(left);
-        room.at.element(self.length).write(&message[..used])?;
-        self.length += used;
+
+        let header: [&[u8]; 3] =
+            [&full_length.min(space).to_ne_bytes(), &level.to_ne_bytes(), &message_type.to_ne_bytes()];
+        let mut message = [0; CMSG_BYTES_MAX];
+        let mut offset = 0;
+        for field in header.iter().chain(fields) {
+            message[offset..offset + field.len()].copy_from_slice(field);
+            offset += field.len();
+        }
+
+        let padded_length = full_length.next_multiple_of(8).min(space);
+        self.buffer.at.element(self.length).write(&message[..padded_length])?;
+        self.length += padded_length;
         Ok(())
     }
 }

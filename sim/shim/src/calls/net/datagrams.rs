@@ -1,127 +1,160 @@
-//! UDP, and the questions about interfaces: datagrams. Each travels behind the address of the other
-//! side. One that arrives also has the address to which it was sent.
+//! Sends and receives on UDP sockets, and on the Netlink sockets with which programs query their network interfaces.
+//!
+//! Each datagram crosses the real socket as one packet with a header. An outgoing packet starts with the destination
+//! address. An incoming one starts with the sender's address, followed by the address to which it was sent.
 
 use super::{
-    Inet, QUIETLY, Received,
-    connect::{find_route, reachable},
-    messages, names, options,
+    NetSocket, REAL_SEND_FLAGS, Received, addresses,
+    connect::{check_route, wildcard_to_loopback},
+    message_reports::{Direction, report_message},
+    options,
 };
 use crate::{
     kernel::net::{
         Kind, Protocol, State,
-        address::{ANY, Address, HEAD, host_of, is_broadcast, is_multicast},
+        address::{Address, HEAD, host_of, is_broadcast, is_multicast},
     },
     prelude::*,
 };
 
-/// The longest datagram.
-const BYTES_MAX: usize = 65_507;
+/// The largest payload of a UDP datagram over IPv4. The shim applies this limit to all datagrams.
+const PAYLOAD_BYTES_MAX: usize = 65_507;
 
-/// The most parts of a datagram.
-const PARTS: usize = 64;
+/// The most `iovec`s that a program may pass for one datagram. A call with more fails with `EMSGSIZE`.
+const IOVECS_MAX: usize = 64;
 
-/// The ranges of a real call, and their number: the address, then those of the program.
-fn behind(head: Bytes, buffers: Buffers) -> Result<([Bytes; PARTS + 1], usize)> {
-    let mut parts = [head; PARTS + 1];
+/// Builds the `iovec` array for a real call on a datagram socket: the address `header`, followed by the program's
+/// `buffers`. Returns the array and the number of elements in use.
+fn iovecs_with_header(header: Bytes, buffers: Buffers) -> Result<([Bytes; IOVECS_MAX + 1], usize)> {
+    let mut iovecs = [header; IOVECS_MAX + 1];
     let mut count = 1;
     for part in buffers.parts() {
-        *parts.get_mut(count).ok_or(EMSGSIZE)? = part;
+        *iovecs.get_mut(count).ok_or(EMSGSIZE)? = part;
         count += 1;
     }
-    Ok((parts, count))
+    Ok((iovecs, count))
 }
 
-pub fn receive(task: &mut Task, socket: Inet, buffers: Buffers, flags: u32) -> Result<Received> {
-    /// Linux answers a question about interfaces during `send`, so musl does not wait. The harness needs this time.
-    const ANSWER_NS: u64 = 1_000_000;
-    let mut may_be_early = socket.get(task).protocol == Protocol::Interfaces && flags & MSG_DONTWAIT != 0;
+/// Receives one datagram into the program's buffers, and waits for it if the call may block.
+pub fn receive(task: &mut Task, socket: NetSocket, buffers: Buffers, flags: u32) -> Result<Received> {
+    /// The time that even an `MSG_DONTWAIT` read waits for the harness to respond to a Netlink request. Linux responds
+    /// during `send`, so musl expects the response to be there already.
+    const NETLINK_RESPONSE_NS: u64 = 1_000_000;
+
+    let mut may_await_netlink = socket.model(task).protocol == Protocol::Interfaces && flags & MSG_DONTWAIT != 0;
+    let real_flags = flags & (MSG_PEEK | MSG_TRUNC) | MSG_DONTWAIT;
     loop {
         socket.take_error(task)?;
-        let mut head = [[0; HEAD]; 2];
-        // SAFETY: the call gets the length, and ends before the bytes are read.
-        let (parts, count) = behind(unsafe { lend_bytes(head.as_flattened_mut()) }, buffers)?;
-        match real::receive(socket.fd, &parts[..count], Bytes::ZERO, flags & (MSG_PEEK | MSG_TRUNC) | MSG_DONTWAIT) {
-            Err(EAGAIN) if core::mem::take(&mut may_be_early) => {
-                let until_ns = task.now_ns() + ANSWER_NS;
+        let mut header = [[0; HEAD]; 2];
+        // SAFETY: the call gets the header's length, and returns before the header is read.
+        let (iovecs, iovec_count) = iovecs_with_header(unsafe { lend_bytes(header.as_flattened_mut()) }, buffers)?;
+
+        match real::receive(socket.fd, &iovecs[..iovec_count], Bytes::ZERO, real_flags) {
+            Err(EAGAIN) if may_await_netlink => {
+                may_await_netlink = false;
+                let until_ns = task.now_ns() + NETLINK_RESPONSE_NS;
                 waits::until(task, until_ns);
             }
-            Err(EAGAIN) => socket.wait_again(task, POLLIN, flags)?,
-            // Each datagram has a head, so the program has shut the socket down. Only a blocking call returns nothing.
+            Err(EAGAIN) => socket.wait_if_blocking(task, POLLIN, flags)?,
+            Err(error) => return Err(error),
+            // Every datagram has a header, so this means that the socket was shut down for reading. Only a blocking
+            // call then returns 0.
             Ok((0, _)) if task.has(Fix::UdpShutdown) => {
-                let blocks = flags & MSG_DONTWAIT == 0 && real::blocks(socket.fd);
-                return if blocks { Ok(Received { count: 0, sender: None, to: ANY, flags: 0 }) } else { Err(EAGAIN) };
+                return if socket.may_block(flags) { Ok(Received::without_addresses(0)) } else { Err(EAGAIN) };
             }
-            other => {
-                let ((count, flags), sender) = (other?, Address::from_bytes(&head[0]));
-                // Without a port, the harness woke the program because of an error, which it has seen by now.
-                if count == 0 || sender.port != 0 || socket.get(task).protocol != Protocol::Datagram {
-                    let count = count.saturating_sub(2 * HEAD);
-                    let to = Address::from_bytes(&head[1]).ip;
-                    return Ok(Received { count, sender: Some(sender), to, flags });
+            Ok((packet_bytes, message_flags)) => {
+                let sender = Address::from_bytes(&header[0]);
+                // The harness sends a packet from port 0 only to wake the program for an error. The program has seen
+                // that error by now, so skip the packet.
+                let is_wake_up =
+                    packet_bytes != 0 && sender.port == 0 && socket.model(task).protocol == Protocol::Datagram;
+                if !is_wake_up {
+                    return Ok(Received {
+                        count: packet_bytes.saturating_sub(2 * HEAD),
+                        sender: Some(sender),
+                        destination: Address::from_bytes(&header[1]).ip,
+                        flags: message_flags,
+                    });
                 }
             }
         }
     }
 }
 
-/// The address to which a datagram goes.
-fn receiver(task: &mut Task, socket: Inet, given: Bytes) -> Result<Address> {
-    let own = socket.get(task);
-    let to = reachable(match given.at.is_null() {
-        _ if own.protocol == Protocol::Interfaces => return Ok(Address::default()),
-        true if own.state == State::Connected => own.peer,
-        true => return Err(EDESTADDRREQ),
-        false => names::read(task, socket, given)?,
-    });
-    let own = socket.get(task);
-    match is_broadcast(to.ip) {
-        _ if to.port == 0 => Err(EINVAL),
-        true if options::number(own, (SOL_SOCKET, SO_BROADCAST)) == Some(0) => Err(EACCES),
-        true => Ok(to),
-        false if is_multicast(to.ip) => Ok(to),
-        false => find_route(task, to.ip).map(|()| to),
+/// Returns the address to which a datagram goes: the program's `sockaddr`, or the connected peer if that is null. Fails
+/// if the socket may not send there. A Netlink request needs no address, and gets a zero one.
+fn resolve_destination(task: &mut Task, socket: NetSocket, sockaddr: Bytes) -> Result<Address> {
+    let model = socket.model(task);
+    if model.protocol == Protocol::Interfaces {
+        return Ok(Address::default());
     }
+    let requested = if !sockaddr.at.is_null() {
+        addresses::read_sockaddr(task, socket, sockaddr)?
+    } else if model.state == State::Connected {
+        model.peer
+    } else {
+        return Err(EDESTADDRREQ);
+    };
+
+    let destination = wildcard_to_loopback(requested);
+    if destination.port == 0 {
+        return Err(EINVAL);
+    }
+    if is_broadcast(destination.ip) {
+        if options::integer_option(socket.model(task), (SOL_SOCKET, SO_BROADCAST)) == Some(0) {
+            return Err(EACCES);
+        }
+    } else if !is_multicast(destination.ip) {
+        check_route(task, destination.ip)?;
+    }
+    Ok(destination)
 }
 
-pub fn send(task: &mut Task, socket: Inet, buffers: Buffers, flags: u32, to: Bytes) -> Result {
+/// Sends the program's buffers as one datagram to `sockaddr`, or to the connected peer if that is null.
+pub fn send(task: &mut Task, socket: NetSocket, buffers: Buffers, flags: u32, sockaddr: Bytes) -> Result {
     socket.take_error(task)?;
-    let to = receiver(task, socket, to)?;
-    let head = to.to_bytes();
-    names::ensure_port(task, socket)?;
-    if socket.get(task).sends_no_more {
+    let destination = resolve_destination(task, socket, sockaddr)?;
+    addresses::ensure_port(task, socket)?;
+    if socket.model(task).sends_no_more {
         return Err(EPIPE);
     }
-    if buffers.length() > BYTES_MAX {
+    if buffers.length() > PAYLOAD_BYTES_MAX {
         return Err(EMSGSIZE);
     }
-    // SAFETY: the calls only read the bytes.
-    let (parts, count) = behind(unsafe { lend_bytes(&head) }, buffers)?;
-    while let Err(error) = real::send(socket.fd, &parts[..count], QUIETLY) {
-        if error != EAGAIN || flags & MSG_DONTWAIT != 0 || !real::blocks(socket.fd) {
+
+    let header = destination.to_bytes();
+    // SAFETY: the calls below only read the header, which outlives them.
+    let (iovecs, iovec_count) = iovecs_with_header(unsafe { lend_bytes(&header) }, buffers)?;
+    while let Err(error) = real::send(socket.fd, &iovecs[..iovec_count], REAL_SEND_FLAGS) {
+        if error != EAGAIN || !socket.may_block(flags) {
             return Err(error);
         }
-        socket.get(task).wants_space = true;
-        socket.wait(task, POLLOUT)?;
+        socket.model(task).wants_space = true;
+        socket.wait_until_ready(task, POLLOUT)?;
     }
-    socket.get(task).wants_space = false;
-    socket.note(task, Kind::Sent, 1);
+    socket.model(task).wants_space = false;
+
+    socket.notify_harness(task, Kind::Sent, 1);
     let host = task.schedule().host();
-    if host_of(to.ip, host) == Some(host) || is_broadcast(to.ip) || is_multicast(to.ip) {
+    let may_arrive_locally =
+        host_of(destination.ip, host) == Some(host) || is_broadcast(destination.ip) || is_multicast(destination.ip);
+    if may_arrive_locally {
         task.schedule().deliver_locally();
     }
-    messages::note(task, messages::Way::Sent, to.ip);
+    report_message(task, Direction::Sent, destination.ip);
     Ok(buffers.length())
 }
 
-/// Answers `shutdown`. As on Linux, it takes effect even if it fails because the socket has no peer.
-pub fn shut_down(task: &mut Task, socket: Inet, how: u32) -> Result<()> {
-    socket.get(task).sends_no_more |= how != SHUT_RD;
+/// Implements `shutdown` on a UDP socket. As on Linux, it takes effect even if it returns `ENOTCONN` because the socket
+/// has no peer.
+pub fn shutdown(task: &mut Task, socket: NetSocket, how: u32) -> Result<()> {
+    socket.model(task).sends_no_more |= how != SHUT_RD;
     if how != SHUT_WR {
-        // The wire would take the end of the other direction for that of the socket.
+        // Never shut down the real socket for writing, because the harness would conclude that it was closed.
         real::shutdown(socket.fd, SHUT_RD)?;
-        let inode = socket.get(task).inode;
+        let inode = socket.model(task).inode;
         task.schedule().socket_changed(inode);
         task.schedule().changed();
     }
-    if socket.get(task).state == State::Connected { Ok(()) } else { Err(ENOTCONN) }
+    if socket.model(task).state == State::Connected { Ok(()) } else { Err(ENOTCONN) }
 }

@@ -1,29 +1,34 @@
-//! Tells the harness about the messages between hosts, while a step waits for one.
+//! Reports network traffic between machines to the harness, while a plan step is waiting for such a message.
 
 use crate::{
     kernel::{net::address::host_of, pace::MESSAGE, record::Kind},
     prelude::*,
 };
 
-/// The direction of a message.
+/// Whether the calling program sent a network message or received it.
 #[derive(Clone, Copy)]
-pub enum Way {
+pub enum Direction {
     Sent,
     Received,
 }
 
-/// The running call has sent bytes to an address, or has received some from it.
-pub fn note(task: &mut Task, way: Way, ip: u128) {
-    let (pace, host) = (&task.kernel.pace, task.kernel.schedule.host());
+/// Reports that the current call sent data to, or received data from, the machine with the address `peer_ip`. The
+/// harness then runs at the end of the call.
+///
+/// This does nothing unless the harness watches this machine's messages, or if the peer is this machine.
+pub fn report_message(task: &mut Task, direction: Direction, peer_ip: u128) {
+    let pace = &task.kernel.pace;
+    let host = task.kernel.schedule.host();
     if !pace.watches_messages || pace.watched_hosts >> host & 1 == 0 {
         return;
     }
-    let Some(peer) = host_of(ip, host).filter(|peer| *peer != host) else { return };
-    let sign = match way {
-        Way::Sent => b'>',
-        Way::Received => b'<',
+    let Some(peer) = host_of(peer_ip, host).filter(|peer| *peer != host) else { return };
+
+    let arrow = match direction {
+        Direction::Sent => b'>',
+        Direction::Received => b'<',
     };
-    let digits = [peer / 100, peer / 10 % 10, peer % 10].map(|digit| b'0' + digit as u8);
-    record::push_as_is(task, Kind::Note, [0; 3], &[MESSAGE.as_bytes(), &[sign], &digits]);
+    let peer_digits = [peer / 100, peer / 10 % 10, peer % 10].map(|digit| b'0' + digit as u8);
+    record::push_as_is(task, Kind::Note, [0; 3], &[MESSAGE.as_bytes(), &[arrow], &peer_digits]);
     task.kernel.pace.has_news = true;
 }

@@ -1,24 +1,27 @@
-//! Options of sockets.
+//! `setsockopt` and `getsockopt` for network sockets.
+//!
+//! Most options are only stored, so that programs read back what they set. Those with an effect on the simulation
+//! include timeouts, keepalives, buffer sizes, address reuse and multicast.
 
-use super::{Inet, catch_up, groups};
+use super::{NetSocket, let_harness_catch_up, multicast};
 use crate::{
     kernel::net::{Kind, Protocol, Socket, State},
     prelude::*,
 };
 
-/// The level and the name of an option.
-type Name = (u32, u32);
+/// Identifies a socket option by its level and its name, such as `(SOL_TCP, TCP_NODELAY)`.
+pub type OptionName = (u32, u32);
 
-/// The options that are true or false, and false at the beginning.
+/// The socket options that are stored as 0 or 1, and that are off by default.
 #[rustfmt::skip]
-const FLAGS: &[Name] = &[
+const BOOLEAN_OPTIONS: &[OptionName] = &[
     (SOL_SOCKET, SO_DEBUG), (SOL_SOCKET, SO_DONTROUTE), (SOL_SOCKET, SO_BROADCAST), (SOL_SOCKET, SO_KEEPALIVE),
     (SOL_SOCKET, SO_OOBINLINE), (SOL_TCP, TCP_NODELAY), (SOL_TCP, TCP_CORK),
 ];
 
-/// The options that are a number which the socket remembers, by level, with their values at the beginning.
+/// The socket options that are stored as an integer, grouped by level, each with its default value.
 #[rustfmt::skip]
-const NUMBERS: &[(u32, &[(u32, i32)])] = &[
+const INTEGER_OPTIONS: &[(u32, &[(u32, i32)])] = &[
     (SOL_SOCKET, &[
         (SO_PRIORITY, 0), (SO_RCVLOWAT, 1), (SO_SNDLOWAT, 1), (SO_TIMESTAMP, 0), (SO_TIMESTAMPNS, 0), (SO_MARK, 0),
         (SO_BUSY_POLL, 0), (SO_ZEROCOPY, 0),
@@ -40,10 +43,12 @@ const NUMBERS: &[(u32, &[(u32, i32)])] = &[
     (SOL_UDP, &[(UDP_CORK, 0), (UDP_SEGMENT, 0), (UDP_GRO, 0)]),
 ];
 
-/// The largest buffer that a program may ask for, which is also the usual one of datagrams.
-const BUFFER_MAX: i32 = 212_992;
+/// The largest `SO_SNDBUF` or `SO_RCVBUF` that a program can request, before Linux doubles it. It is also the default
+/// buffer size of a datagram socket.
+const BUFFER_BYTES_MAX: i32 = 212_992;
 
-fn has_level(socket: &Socket, level: u32) -> bool {
+/// Returns whether options at `level`, such as `SOL_TCP`, apply to this kind of socket.
+fn supports_level(socket: &Socket, level: u32) -> bool {
     match level {
         SOL_SOCKET => true,
         SOL_IP => socket.protocol != Protocol::Interfaces,
@@ -55,126 +60,158 @@ fn has_level(socket: &Socket, level: u32) -> bool {
     }
 }
 
-/// The key of an option in a [`Socket`].
-fn key((level, option): Name) -> u32 {
+/// Packs an option's level and name into the key under which a [`Socket`] stores its value.
+fn storage_key((level, option): OptionName) -> u32 {
     level << 16 | option
 }
 
-pub fn set(task: &mut Task, socket: Inet, name: Name, value: Ptr<i32>, length: usize) -> Result<()> {
-    if matches!(
+/// Implements `setsockopt` on a network socket. `value` points to `length` bytes, which hold an `int` for most options.
+pub fn set(task: &mut Task, socket: NetSocket, name: OptionName, value: Ptr<i32>, length: usize) -> Result<()> {
+    let (level, option) = name;
+    let affects_outgoing_multicast = matches!(
         name,
         (SOL_IP, IP_MULTICAST_IF..=IP_MULTICAST_LOOP) | (SOL_IPV6, IPV6_MULTICAST_IF..=IPV6_MULTICAST_LOOP)
-    ) {
-        // Earlier datagrams keep the earlier value.
-        catch_up(task);
+    );
+    if affects_outgoing_multicast {
+        // The harness must take the datagrams that were already sent while the old value still applies.
+        let_harness_catch_up(task);
     }
-    let own = socket.get(task);
+
+    let model = socket.model(task);
+    if !supports_level(model, level) {
+        return Err(ENOPROTOOPT);
+    }
     match name {
-        _ if !has_level(own, name.0) => return Err(ENOPROTOOPT),
         (SOL_IP, IP_MULTICAST_IF) | (SOL_IPV6, IPV6_MULTICAST_IF) => {
-            groups::choose_interface(task, socket, name.0, Bytes { at: value.cast(), length })?;
+            multicast::set_outgoing_interface(task, socket, level, Bytes { at: value.cast(), length })?;
         }
         (SOL_IP, IP_ADD_MEMBERSHIP | IP_DROP_MEMBERSHIP)
         | (SOL_IPV6, IPV6_ADD_MEMBERSHIP | IPV6_DROP_MEMBERSHIP)
         | (SOL_IP | SOL_IPV6, MCAST_JOIN_GROUP | MCAST_LEAVE_GROUP) => {
-            groups::change(task, socket, name, Bytes { at: value.cast(), length })?;
+            multicast::change_membership(task, socket, name, Bytes { at: value.cast(), length })?;
         }
-        // The name of an algorithm, filters and devices change nothing here.
+        // Congestion algorithms, Netlink options, devices and filters are accepted, but have no effect.
         (SOL_TCP, TCP_CONGESTION) | (SOL_NETLINK, _) => {}
         (SOL_SOCKET, SO_BINDTODEVICE | SO_ATTACH_FILTER | SO_DETACH_FILTER) => {}
-        (SOL_IP, _) if (1..i32::BYTES).contains(&length) => remember(own, name, value.cast::<u8>().load()?.into())?,
+
+        // An IP option may be given as a single byte. All other values are at least an `int`.
+        (SOL_IP, _) if (1..i32::BYTES).contains(&length) => {
+            store_integer_option(model, name, value.cast::<u8>().load()?.into())?;
+        }
         _ if length < i32::BYTES => return Err(EINVAL),
-        (SOL_SOCKET, SO_LINGER) if length >= size_of_val(&own.linger) => own.linger = value.cast().load()?,
+
+        (SOL_SOCKET, SO_LINGER) if length >= size_of_val(&model.linger) => model.linger = value.cast().load()?,
         (SOL_SOCKET, SO_RCVTIMEO | SO_SNDTIMEO) if length >= Timeval::BYTES => {
-            own.timeouts_ns[usize::from(name.1 == SO_SNDTIMEO)] = value.cast::<Timeval>().load()?.timespec().ns();
+            model.timeouts_ns[usize::from(option == SO_SNDTIMEO)] = value.cast::<Timeval>().load()?.timespec().ns();
         }
         (SOL_SOCKET, SO_LINGER | SO_RCVTIMEO | SO_SNDTIMEO) => return Err(EINVAL),
-        (SOL_SOCKET, SO_REUSEADDR) => own.reuses_address = value.load()? != 0,
-        (SOL_SOCKET, SO_REUSEPORT) => own.shares_port = value.load()? != 0,
-        (SOL_IPV6, IPV6_V6ONLY) if own.local.port != 0 => return Err(EINVAL),
-        (SOL_IPV6, IPV6_V6ONLY) => own.only_v6 = value.load()? != 0,
+        (SOL_SOCKET, SO_REUSEADDR) => model.reuses_address = value.load()? != 0,
+        (SOL_SOCKET, SO_REUSEPORT) => model.shares_port = value.load()? != 0,
+        (SOL_IPV6, IPV6_V6ONLY) if model.local.port != 0 => return Err(EINVAL),
+        (SOL_IPV6, IPV6_V6ONLY) => model.only_v6 = value.load()? != 0,
         _ => {
-            remember(own, name, value.load()?)?;
+            store_integer_option(model, name, value.load()?)?;
+            // The harness acts on the receive buffer size, and on TCP timeouts while some connections get no responses.
+            let is_receive_buffer = matches!(name, (SOL_SOCKET, SO_RCVBUF | SO_RCVBUFFORCE));
             let is_timeout =
                 matches!(name, (SOL_SOCKET, SO_KEEPALIVE) | (SOL_TCP, TCP_KEEPIDLE..=TCP_KEEPCNT | TCP_USER_TIMEOUT));
-            if task.net.has_silence && is_timeout || matches!(name, (SOL_SOCKET, SO_RCVBUF | SO_RCVBUFFORCE)) {
-                socket.note(task, Kind::HasOptions, 0);
+            if is_receive_buffer || (is_timeout && task.net.has_silence) {
+                socket.notify_harness(task, Kind::HasOptions, 0);
             }
         }
     }
     Ok(())
 }
 
-fn remember(socket: &mut Socket, name: Name, value: i32) -> Result<()> {
-    // The limits are those of Linux, which doubles the sizes of buffers.
-    let doubled = 2 * value.clamp(0, BUFFER_MAX);
+/// Validates an integer or boolean socket option by Linux's rules, and stores it in the socket. Fails with
+/// `ENOPROTOOPT` for an unknown option. If the socket's small table of options is full, a new option is silently
+/// dropped.
+fn store_integer_option(socket: &mut Socket, name: OptionName, value: i32) -> Result<()> {
+    const SEND_BUFFER_BYTES_MIN: i32 = 4608;
+    const RECEIVE_BUFFER_BYTES_MIN: i32 = 2304;
+    /// The key of an unused entry in a socket's table of options.
+    const FREE_KEY: u32 = 0;
+
+    // Linux doubles the requested size of a buffer.
+    let doubled = 2 * value.clamp(0, BUFFER_BYTES_MAX);
     let (name, value) = match name {
-        (SOL_SOCKET, SO_SNDBUF | SO_SNDBUFFORCE) => ((SOL_SOCKET, SO_SNDBUF), doubled.max(4608)),
-        (SOL_SOCKET, SO_RCVBUF | SO_RCVBUFFORCE) => ((SOL_SOCKET, SO_RCVBUF), doubled.max(2304)),
+        (SOL_SOCKET, SO_SNDBUF | SO_SNDBUFFORCE) => ((SOL_SOCKET, SO_SNDBUF), doubled.max(SEND_BUFFER_BYTES_MIN)),
+        (SOL_SOCKET, SO_RCVBUF | SO_RCVBUFFORCE) => ((SOL_SOCKET, SO_RCVBUF), doubled.max(RECEIVE_BUFFER_BYTES_MIN)),
         (SOL_TCP, TCP_KEEPIDLE | TCP_KEEPINTVL) if !(1..=32_767).contains(&value) => return Err(EINVAL),
         (SOL_TCP, TCP_KEEPCNT | TCP_SYNCNT) if !(1..=127).contains(&value) => return Err(EINVAL),
         (SOL_TCP, TCP_USER_TIMEOUT) if value < 0 => return Err(EINVAL),
-        _ if FLAGS.contains(&name) => (name, i32::from(value != 0)),
-        _ => (name, first_value(name).map(|_| value).ok_or(ENOPROTOOPT)?),
+        _ if BOOLEAN_OPTIONS.contains(&name) => (name, i32::from(value != 0)),
+        _ if integer_default(name).is_some() => (name, value),
+        _ => return Err(ENOPROTOOPT),
     };
-    let find = |key| socket.options.iter().position(|(known, _)| *known == key);
-    if let Some(place) = find(key(name)).or_else(|| find(0)) {
-        socket.options[place] = (key(name), value);
+
+    let key = storage_key(name);
+    let index_of = |wanted| socket.options.iter().position(|(key, _)| *key == wanted);
+    if let Some(index) = index_of(key).or_else(|| index_of(FREE_KEY)) {
+        socket.options[index] = (key, value);
     }
     Ok(())
 }
 
-fn first_value((level, option): Name) -> Option<i32> {
-    let (_, options) = NUMBERS.iter().find(|(known, _)| *known == level)?;
-    options.iter().find(|(known, _)| *known == option).map(|(_, value)| *value)
+/// Returns the default value of a socket option in [`INTEGER_OPTIONS`], or `None` if it is not listed there.
+fn integer_default((level, option): OptionName) -> Option<i32> {
+    let (_, options) = INTEGER_OPTIONS.iter().find(|(listed_level, _)| *listed_level == level)?;
+    options.iter().find(|(listed_option, _)| *listed_option == option).map(|(_, default)| *default)
 }
 
-/// The value of an option that the socket remembers.
-pub fn number(socket: &Socket, name: Name) -> Option<i32> {
-    socket.option(key(name)).or_else(|| match name {
+/// Returns the current value of an integer or boolean socket option: the one that the program set, or else the default.
+/// Returns `None` if the option is not one of those that a socket stores in its table.
+pub fn integer_option(socket: &Socket, name: OptionName) -> Option<i32> {
+    socket.option(storage_key(name)).or_else(|| match name {
         (SOL_SOCKET, SO_SNDBUF) if socket.protocol == Protocol::Stream => Some(16_384),
         (SOL_SOCKET, SO_RCVBUF) if socket.protocol == Protocol::Stream => Some(131_072),
-        (SOL_SOCKET, SO_SNDBUF | SO_RCVBUF) => Some(BUFFER_MAX),
-        _ if FLAGS.contains(&name) => Some(0),
-        _ => first_value(name),
+        (SOL_SOCKET, SO_SNDBUF | SO_RCVBUF) => Some(BUFFER_BYTES_MAX),
+        _ if BOOLEAN_OPTIONS.contains(&name) => Some(0),
+        _ => integer_default(name),
     })
 }
 
-/// A program may want only the first bytes.
-pub fn get(task: &mut Task, socket: Inet, name: Name, out: Room) -> Result<()> {
-    let own = socket.get(task);
-    let give = |bytes: &[u8]| out.length.store(out.write(bytes)?);
-    let (family, kind, protocol) = match (own.protocol, if own.is_v6 { AF_INET6 } else { AF_INET }) {
-        (Protocol::Stream, family) => (family, SOCK_STREAM, IPPROTO_TCP),
-        (Protocol::Datagram, family) => (family, SOCK_DGRAM, IPPROTO_UDP),
-        (Protocol::Interfaces, _) => (AF_NETLINK, SOCK_RAW, 0),
+/// Implements `getsockopt` on a network socket. The value is truncated if the program's buffer is too small.
+pub fn get(task: &mut Task, socket: NetSocket, name: OptionName, out: Room) -> Result<()> {
+    let (level, option) = name;
+    let model = socket.model(task);
+    if !supports_level(model, level) {
+        return Err(EOPNOTSUPP);
+    }
+
+    let ip_family = if model.is_v6 { AF_INET6 } else { AF_INET };
+    let (family, socket_type, protocol) = match model.protocol {
+        Protocol::Stream => (ip_family, SOCK_STREAM, IPPROTO_TCP),
+        Protocol::Datagram => (ip_family, SOCK_DGRAM, IPPROTO_UDP),
+        Protocol::Interfaces => (AF_NETLINK, SOCK_RAW, 0),
     };
+    let store = |bytes: &[u8]| out.length.store(out.write(bytes)?);
     let value: u32 = match name {
-        _ if !has_level(own, name.0) => return Err(EOPNOTSUPP),
-        (SOL_SOCKET, SO_LINGER) => return give(own.linger.bytes()),
+        (SOL_SOCKET, SO_LINGER) => return store(model.linger.bytes()),
         (SOL_SOCKET, SO_RCVTIMEO | SO_SNDTIMEO) => {
-            return give(Timeval::of(own.timeouts_ns[usize::from(name.1 == SO_SNDTIMEO)]).bytes());
+            return store(Timeval::of(model.timeouts_ns[usize::from(option == SO_SNDTIMEO)]).bytes());
         }
-        (SOL_TCP, TCP_INFO) => return give(describe(own).bytes()),
-        (SOL_TCP, TCP_CONGESTION) => return give(b"cubic\0\0\0\0\0\0\0\0\0\0\0"),
+        (SOL_TCP, TCP_INFO) => return store(tcp_info(model).bytes()),
+        (SOL_TCP, TCP_CONGESTION) => return store(b"cubic\0\0\0\0\0\0\0\0\0\0\0"),
         // Only Unix sockets know the process at the other end.
-        (SOL_SOCKET, SO_PEERCRED) => return give(Ucred { pid: 0, uid: u32::MAX, gid: u32::MAX }.bytes()),
+        (SOL_SOCKET, SO_PEERCRED) => return store(Ucred { pid: 0, uid: u32::MAX, gid: u32::MAX }.bytes()),
         (SOL_SOCKET, SO_PEERNAME) => return Err(ENOTCONN),
         (SOL_SOCKET, SO_ERROR) => socket.take_error(task).err().map_or(0, |Errno(number)| number.into()),
         (SOL_SOCKET, SO_DOMAIN) => family.into(),
-        (SOL_SOCKET, SO_TYPE) => kind,
+        (SOL_SOCKET, SO_TYPE) => socket_type,
         (SOL_SOCKET, SO_PROTOCOL) => protocol,
-        (SOL_SOCKET, SO_REUSEADDR) => own.reuses_address.into(),
-        (SOL_SOCKET, SO_REUSEPORT) => own.shares_port.into(),
-        (SOL_SOCKET, SO_ACCEPTCONN) => (own.state == State::Listening).into(),
-        (SOL_IPV6, IPV6_V6ONLY) => own.only_v6.into(),
-        _ => number(own, name).ok_or(ENOPROTOOPT)? as u32,
+        (SOL_SOCKET, SO_REUSEADDR) => model.reuses_address.into(),
+        (SOL_SOCKET, SO_REUSEPORT) => model.shares_port.into(),
+        (SOL_SOCKET, SO_ACCEPTCONN) => (model.state == State::Listening).into(),
+        (SOL_IPV6, IPV6_V6ONLY) => model.only_v6.into(),
+        _ => integer_option(model, name).ok_or(ENOPROTOOPT)? as u32,
     };
-    give(value.bytes())
+    store(value.bytes())
 }
 
-/// The state of a socket, as Linux numbers it.
-pub fn state(socket: &Socket) -> u8 {
+/// Returns a socket's state as one of Linux's `TCP_*` numbers, for `TCP_INFO` and `/proc/net`. Linux uses these numbers
+/// for UDP sockets too.
+pub fn tcp_state(socket: &Socket) -> u8 {
     match socket.state {
         State::Connected if socket.protocol != Protocol::Stream => TCP_ESTABLISHED,
         State::Connected if socket.is_at_end && socket.sends_no_more => TCP_LAST_ACK,
@@ -187,15 +224,25 @@ pub fn state(socket: &Socket) -> u8 {
     }
 }
 
-/// `struct tcp_info`, as far as a program can rely on it.
-fn describe(socket: &Socket) -> TcpInfo {
-    const SEGMENT: u32 = 1448;
-    let tcpi_state = state(socket);
-    let mut info =
-        TcpInfo { tcpi_state, tcpi_rto: 200_000, tcpi_rtt: 100, tcpi_rttvar: 50, tcpi_snd_cwnd: 10, ..Plain::ZERO };
-    (info.tcpi_snd_mss, info.tcpi_rcv_mss, info.tcpi_advmss) = (SEGMENT, TCP_MSS_DEFAULT, SEGMENT);
+/// Builds the value of `TCP_INFO`. The state and a listener's queue are accurate, and the rest are plausible constants.
+fn tcp_info(socket: &Socket) -> TcpInfo {
+    const SEGMENT_BYTES: u32 = 1448;
+
+    let mut info = TcpInfo {
+        tcpi_state: tcp_state(socket),
+        tcpi_rto: 200_000,
+        tcpi_rtt: 100,
+        tcpi_rttvar: 50,
+        tcpi_snd_cwnd: 10,
+        tcpi_snd_mss: SEGMENT_BYTES,
+        tcpi_rcv_mss: TCP_MSS_DEFAULT,
+        tcpi_advmss: SEGMENT_BYTES,
+        ..Plain::ZERO
+    };
     if socket.state == State::Listening {
-        (info.tcpi_unacked, info.tcpi_sacked) = (socket.queued, socket.backlog);
+        // Linux reuses these two fields for the length and the limit of the accept queue.
+        info.tcpi_unacked = socket.queued;
+        info.tcpi_sacked = socket.backlog;
     }
     info
 }

@@ -1,14 +1,15 @@
-//! Gives a socket whose connection has failed a new wire, so that it can connect again.
+//! Replaces the real socket behind a TCP socket whose connection was refused, so that the program can connect it again.
 //!
-//! A real Unix socket connects only once, so a new one takes its place. The program must not notice that: the new one
-//! gets the descriptors of the old one, and its entries in epoll sets. Few programs use a socket twice, so the shim
-//! keeps no list of these, and asks the real `/proc`. Other processes keep the old socket.
+//! A real Unix socket can connect only once, so a new one must take its place. The program must not notice this, so the
+//! new socket takes over the old one's descriptors and its registrations in epoll instances. Few programs reuse a
+//! socket, so the shim keeps no list of these, and searches the real `/proc` instead. Other processes that share the
+//! socket keep the old one.
 
 use core::str;
 
-use super::{Inet, forget, make_real};
+use super::{NetSocket, invalidate_cache, open_real_socket};
 use crate::{
-    calls::{folders::names, proc},
+    calls::{directories::listing::dirent_names, proc},
     kernel::{
         net::{Kind, Protocol},
         outside::REAL_PROC,
@@ -16,98 +17,118 @@ use crate::{
     prelude::*,
 };
 
-/// `struct epoll_event`, which is packed: the events, and both halves of the program's data.
-type Event = [u32; 3];
+/// A `struct epoll_event`, which is packed on x86-64: the event mask, then the low and the high half of the user data.
+type EpollEvent = [u32; 3];
 
-pub fn renew(task: &mut Task, socket: Inet) -> Result<()> {
-    let new = make_real(task, Protocol::Stream, real::status(socket.fd)? & O_NONBLOCK)?;
-    let has_moved = task.has(Fix::ReconnectKeepsSocket) && move_all(task, socket.fd, new).is_ok();
-    // Without free descriptors for the search, at least this one works.
-    if !has_moved {
-        put(new, socket.fd);
+/// Gives a refused TCP socket a new real connection to the harness, under the same descriptor, so that `connect` can be
+/// called on it again.
+pub fn replace_real_socket(task: &mut Task, socket: NetSocket) -> Result<()> {
+    let new = open_real_socket(task, Protocol::Stream, real::status(socket.fd)? & O_NONBLOCK)?;
+    let redirected_all = task.has(Fix::ReconnectKeepsSocket) && redirect_all_references(task, socket.fd, new).is_ok();
+    if !redirected_all {
+        // The search needs free descriptors. If it fails, at least the descriptor of this call must work.
+        redirect_fd(new, socket.fd);
     }
     real::close(new);
+
     task.net.set_inode(socket.slot, real::fstat(socket.fd)?.st_ino);
-    forget(task, socket.fd);
-    socket.note(task, Kind::Made, 0);
+    invalidate_cache(task, socket.fd);
+    socket.notify_harness(task, Kind::Made, 0);
     Ok(())
 }
 
-/// Lets all descriptors of the socket `fd`, and their entries in epoll sets, refer to `new`.
-fn move_all(task: &mut Task, fd: Fd, new: Fd) -> Result<()> {
-    let inode = real::fstat(fd)?.st_ino;
+/// Makes all of this process's descriptors for the socket `fd`, and their epoll registrations, refer to the socket
+/// `new`.
+fn redirect_all_references(task: &mut Task, fd: Fd, new: Fd) -> Result<()> {
+    let old_inode = real::fstat(fd)?.st_ino;
     let old = real::descriptor(real::dup(fd)?);
-    let result = each_descriptor(&mut |copy, stat| {
-        if copy.0 != old.0 && stat.is(S_IFSOCK) && stat.st_ino == inode {
-            let _ = each_descriptor(&mut |epoll, stat| {
-                if let Some(event) = (!stat.is(S_IFSOCK)).then(|| entry(epoll, copy, inode)).flatten() {
-                    // The key of an entry is the descriptor together with its file.
-                    put(old, copy);
-                    control(epoll, EPOLL_CTL_DEL, copy, &event);
-                    put(new, copy);
-                    control(epoll, EPOLL_CTL_ADD, copy, &event);
-                }
-            });
-            put(new, copy);
-            forget(task, copy);
+    let result = for_each_open_fd(&mut |alias, stat| {
+        if alias != old && stat.is(S_IFSOCK) && stat.st_ino == old_inode {
+            move_epoll_registrations(alias, old, old_inode, new);
+            redirect_fd(new, alias);
+            invalidate_cache(task, alias);
         }
     });
     real::close(old);
     result
 }
 
-/// Lets the descriptor `to` refer to the file of `from`. It keeps its `FD_CLOEXEC`.
-fn put(from: Fd, to: Fd) {
-    // SAFETY: this command takes numbers, and touches no memory.
-    let closes = unsafe { sys!(__NR_fcntl, to, F_GETFD) }.is_ok_and(|flags| flags as u32 & FD_CLOEXEC != 0);
-    let _ = real::dup3(from, to, if closes { O_CLOEXEC } else { 0 });
+/// Re-registers the descriptor `fd` in each epoll instance that watches it, so that the instance watches the socket
+/// `new` instead of `old`, with the same events and user data.
+fn move_epoll_registrations(fd: Fd, old: Fd, old_inode: u64, new: Fd) {
+    let _ = for_each_open_fd(&mut |epoll, stat| {
+        if !stat.is(S_IFSOCK)
+            && let Some(event) = find_epoll_registration(epoll, fd, old_inode)
+        {
+            // epoll identifies a registration by both the descriptor number and the open file. So `fd` must refer to
+            // the old socket for the removal, and to the new one for the addition.
+            redirect_fd(old, fd);
+            real_epoll_ctl(epoll, EPOLL_CTL_DEL, fd, &event);
+            redirect_fd(new, fd);
+            real_epoll_ctl(epoll, EPOLL_CTL_ADD, fd, &event);
+        }
+    });
 }
 
-fn control(epoll: Fd, operation: u32, fd: Fd, event: &Event) {
+/// Makes the descriptor `to` refer to the same open file as `from`. Unlike `dup2`, this keeps the `FD_CLOEXEC` of `to`.
+fn redirect_fd(from: Fd, to: Fd) {
+    // SAFETY: this command takes only integers, and touches no memory.
+    let is_cloexec = unsafe { sys!(__NR_fcntl, to, F_GETFD) }.is_ok_and(|flags| flags as u32 & FD_CLOEXEC != 0);
+    let _ = real::dup3(from, to, if is_cloexec { O_CLOEXEC } else { 0 });
+}
+
+/// Calls `epoll_ctl` on the real kernel, and ignores errors.
+fn real_epoll_ctl(epoll: Fd, operation: u32, fd: Fd, event: &EpollEvent) {
     // SAFETY: the call only reads the event.
     let _ = unsafe { sys!(__NR_epoll_ctl, epoll, operation, fd, lend(event)) };
 }
 
-/// Visits the descriptors of this process in the order of their numbers.
-fn each_descriptor(visit: &mut dyn FnMut(Fd, &Stat)) -> Result<()> {
+/// Calls `visit` with each open descriptor of this process and its real `fstat`, in ascending order.
+fn for_each_open_fd(visit: &mut dyn FnMut(Fd, &Stat)) -> Result<()> {
     let mut path = [0; 48];
-    let folder =
-        real::open(AT_FDCWD, real::format(&mut path, format_args!("{REAL_PROC}/thread-self/fd")), O_DIRECTORY, 0)?;
-    let mut entries = [0; 512];
-    while let Ok(end @ 1..) = real::getdents(folder, &mut entries) {
-        for fd in names(&entries[..end]).filter_map(|(_, name)| proc::number(name)).map(|number| Fd(number as i32)) {
+    let path = real::format(&mut path, format_args!("{REAL_PROC}/thread-self/fd"));
+    let directory = real::open(AT_FDCWD, path, O_DIRECTORY, 0)?;
+
+    let mut dirents = [0; 512];
+    while let Ok(length @ 1..) = real::getdents(directory, &mut dirents) {
+        for number in dirent_names(&dirents[..length]).filter_map(|(_, name)| proc::parse_number(name)) {
+            let fd = Fd(number as i32);
             if let Ok(stat) = real::fstat(fd) {
                 visit(fd, &stat);
             }
         }
     }
-    real::close(folder);
+    real::close(directory);
     Ok(())
 }
 
-/// The event with which `epoll` watches `fd`, if it is an epoll set that has this socket.
-fn entry(epoll: Fd, fd: Fd, inode: u64) -> Option<Event> {
+/// Returns the event with which `epoll` watches the descriptor `fd` of the socket `inode`, according to the real
+/// `fdinfo`. Returns `None` if it does not watch it, or if it is no epoll instance.
+fn find_epoll_registration(epoll: Fd, fd: Fd, inode: u64) -> Option<EpollEvent> {
     let mut path = [0; 64];
     let path = real::format(&mut path, format_args!("{REAL_PROC}/thread-self/fdinfo/{}", epoll.0));
-    let file = real::open(AT_FDCWD, path, O_RDONLY, 0).ok()?;
-    let mut text = [0; 1024];
-    let mut used = 0;
-    let mut found = None;
-    while found.is_none()
-        && let Ok(more @ 1..) = real::read(file, &mut text[used..])
+    let fdinfo = real::open(AT_FDCWD, path, O_RDONLY, 0).ok()?;
+
+    let mut buffer = [0; 1024];
+    let mut buffered = 0;
+    let mut event = None;
+    while event.is_none()
+        && let Ok(read @ 1..) = real::read(fdinfo, &mut buffer[buffered..])
     {
-        used += more;
-        let whole = text[..used].iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1);
-        found = text[..whole].split(|byte| *byte == b'\n').find_map(|line| event_in(line, fd, inode));
-        text.copy_within(whole..used, 0);
-        used -= whole;
+        buffered += read;
+        // Parse the complete lines, and keep the unfinished last one for the next read.
+        let complete = buffer[..buffered].iter().rposition(|byte| *byte == b'\n').map_or(0, |newline| newline + 1);
+        event = buffer[..complete].split(|byte| *byte == b'\n').find_map(|line| parse_registration(line, fd, inode));
+        buffer.copy_within(complete..buffered, 0);
+        buffered -= complete;
     }
-    real::close(file);
-    found
+    real::close(fdinfo);
+    event
 }
 
-/// Reads a line such as `tfd: 5 events: 1c data: 7f0000000005 pos:0 ino:2a sdev:8`, if it is that of this socket.
-fn event_in(line: &[u8], fd: Fd, inode: u64) -> Option<Event> {
+/// Parses a line of an epoll instance's `fdinfo`, such as `tfd: 5 events: 1c data: 7f0000000005 pos:0 ino:2a sdev:8`.
+/// Returns the registered event if the line is about the descriptor `fd` of the socket `inode`.
+fn parse_registration(line: &[u8], fd: Fd, inode: u64) -> Option<EpollEvent> {
     let line = str::from_utf8(line).ok()?;
     let field = |name: &str, radix: u32| {
         let digits = line.split_once(name)?.1.split_ascii_whitespace().next()?;
@@ -115,6 +136,6 @@ fn event_in(line: &[u8], fd: Fd, inode: u64) -> Option<Event> {
     };
     let events = field("events:", 16)?;
     let data = field("data:", 16)?;
-    let is_it = field("tfd:", 10)? == fd.index() as u64 && field("ino:", 16)? == inode;
-    is_it.then_some([events as u32, data as u32, (data >> 32) as u32])
+    let is_match = field("tfd:", 10)? == fd.index() as u64 && field("ino:", 16)? == inode;
+    is_match.then_some([events as u32, data as u32, (data >> 32) as u32])
 }

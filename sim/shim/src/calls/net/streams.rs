@@ -1,8 +1,11 @@
-//! TCP: bytes.
+//! Sends and receives on TCP sockets.
+//!
+//! Data normally passes through the real Unix socket that leads to the harness. The real calls never block, so a
+//! blocking call waits in the model and tries again. Small writes take a shortcut through shared memory.
 
-use super::{Inet, QUIETLY, connect::fill, options};
+use super::{NetSocket, REAL_SEND_FLAGS, connect::make_unwritable, options};
 use crate::{
-    calls::writes::partial,
+    calls::writes::partial_result,
     kernel::{
         net::{Kind, REAL_BUFFER_BYTES, SEND_BUFFER, State},
         schedule::Key,
@@ -10,174 +13,221 @@ use crate::{
     prelude::*,
 };
 
-pub fn receive(task: &mut Task, socket: Inet, buffers: Buffers, flags: u32) -> Result {
-    let Buffers::One(bytes) = buffers else { return receive_some(task, socket, buffers, flags) };
+/// Receives TCP data into the program's buffers, and returns the number of bytes. `MSG_WAITALL` and `MSG_TRUNC` take
+/// effect only if there is a single buffer.
+pub fn receive(task: &mut Task, socket: NetSocket, buffers: Buffers, flags: u32) -> Result {
+    let Buffers::One(buffer) = buffers else { return receive_available(task, socket, buffers, flags) };
     if flags & MSG_TRUNC != 0 {
-        return throw_away(task, socket, bytes.length, flags & !MSG_TRUNC);
+        return discard(task, socket, buffer.length, flags & !MSG_TRUNC);
     }
+
+    let must_fill_buffer = flags & (MSG_WAITALL | MSG_PEEK) == MSG_WAITALL;
     let mut total = 0;
     loop {
-        match receive_some(task, socket, Buffers::One(bytes.split(total).1), flags) {
+        let (_, unfilled) = buffer.split(total);
+        match receive_available(task, socket, Buffers::One(unfilled), flags) {
             Ok(count @ 1..) => total += count,
-            end => return partial(total, end),
+            eof_or_error => return partial_result(total, eof_or_error),
         }
-        if flags & (MSG_WAITALL | MSG_PEEK) != MSG_WAITALL || total == bytes.length {
+        if !must_fill_buffer || total == buffer.length {
             return Ok(total);
         }
     }
 }
 
-/// Receives the bytes that are there, as soon as there are some.
-fn receive_some(task: &mut Task, socket: Inet, buffers: Buffers, flags: u32) -> Result {
-    if matches!(socket.get(task).state, State::Fresh | State::Listening) {
+/// Receives the TCP data that has arrived, or waits for some if the call may block. Returns 0 at the end of the stream.
+fn receive_available(task: &mut Task, socket: NetSocket, buffers: Buffers, flags: u32) -> Result {
+    if matches!(socket.model(task).state, State::Fresh | State::Listening) {
         return Err(ENOTCONN);
     }
-    wait_for_low_water(task, socket, buffers.length(), flags)?;
+    wait_for_low_water_mark(task, socket, buffers.length(), flags)?;
     loop {
         match real::receive_into(socket.fd, buffers, flags & MSG_PEEK | MSG_DONTWAIT) {
             Ok(count @ 1..) => {
-                if flags & MSG_PEEK == 0 && core::mem::take(&mut socket.get(task).is_full) {
-                    socket.note(task, Kind::HasSpace, 0);
+                // If the harness was waiting for room in the receive buffer, it can continue now.
+                if flags & MSG_PEEK == 0 && socket.model(task).is_full {
+                    socket.model(task).is_full = false;
+                    socket.notify_harness(task, Kind::HasSpace, 0);
                 }
                 return Ok(count);
             }
-            Err(EAGAIN) => socket.wait_again(task, POLLIN, flags)?,
+            Err(EAGAIN) => socket.wait_if_blocking(task, POLLIN, flags)?,
             Err(EFAULT) => return Err(EFAULT),
-            // After the last byte, an error shows only when the program sends.
-            _ if socket.get(task).is_at_end => return Ok(0),
+            // Once the peer has ended the stream, an error is reported only when the program sends.
+            _ if socket.model(task).is_at_end => return Ok(0),
             _ => return socket.take_error(task).map(|()| 0),
         }
     }
 }
 
-/// Lets a blocking read of `length` bytes wait for as many as `SO_RCVLOWAT` asks for, while more can come.
-fn wait_for_low_water(task: &mut Task, socket: Inet, length: usize, flags: u32) -> Result<()> {
-    // Linux takes a negative mark for the highest one.
-    let mark = options::number(socket.get(task), (SOL_SOCKET, SO_RCVLOWAT)).map_or(1, |mark| mark as u32 as usize);
-    let wanted = mark.min(length);
-    if wanted <= 1 || !task.has(Fix::LowWaterMark) || flags & MSG_DONTWAIT != 0 || !real::blocks(socket.fd) {
+/// Makes a blocking read of `length` bytes wait until as many bytes are queued as `SO_RCVLOWAT` asks for. The wait also
+/// ends if no more data can arrive, because the buffer is full or the peer has closed the connection.
+fn wait_for_low_water_mark(task: &mut Task, socket: NetSocket, length: usize, flags: u32) -> Result<()> {
+    // Linux treats a negative mark as the highest possible one.
+    let mark = options::integer_option(socket.model(task), (SOL_SOCKET, SO_RCVLOWAT));
+    let wanted = mark.map_or(1, |mark| mark as u32 as usize).min(length);
+    if wanted <= 1 || !task.has(Fix::LowWaterMark) || !socket.may_block(flags) {
         return Ok(());
     }
-    let until_ns = match socket.get(task).timeouts_ns[0] {
+
+    let until_ns = match socket.model(task).timeouts_ns[0] {
         0 => NEVER,
-        ns => waits::after(task, ns),
+        timeout_ns => waits::after(task, timeout_ns),
     };
-    // SAFETY: the call writes an `int`.
-    let queued = || unsafe { real::fetch::<u32>(|count| sys!(__NR_ioctl, socket.fd, FIONREAD, count)) }.unwrap_or(0);
-    while (queued() as usize) < wanted && !socket.get(task).is_full && real::poll(socket.fd, POLLRDHUP, 0) == Ok(0) {
-        let key = Key::of_socket(socket.get(task).inode);
+    let is_peer_sending = || real::poll(socket.fd, POLLRDHUP, 0) == Ok(0);
+    while queued_bytes(socket) < wanted && !socket.model(task).is_full && is_peer_sending() {
+        let key = Key::of_socket(socket.model(task).inode);
         if let Err(error) = waits::change_of(task, key, until_ns, Signals::with_limit(until_ns)) {
-            // After a timeout or a signal, the call returns the bytes that it has.
-            return if queued() == 0 { Err(error) } else { Ok(()) };
+            // After a timeout or a signal, the read returns whatever has arrived.
+            return if queued_bytes(socket) == 0 { Err(error) } else { Ok(()) };
         }
     }
     Ok(())
 }
 
-/// Receives bytes that the program does not want to see.
+/// Returns the number of bytes that the program can read from the socket without waiting.
+fn queued_bytes(socket: NetSocket) -> usize {
+    // SAFETY: the call writes one `int`.
+    unsafe { real::fetch::<u32>(|count| sys!(__NR_ioctl, socket.fd, FIONREAD, count)) }.unwrap_or(0) as usize
+}
+
+/// Implements `MSG_TRUNC` for TCP: receives up to `length` bytes, drops them, and returns their number.
 #[inline(never)]
-fn throw_away(task: &mut Task, socket: Inet, length: usize, flags: u32) -> Result {
-    let mut buffer = [0; 1024];
-    let mut total = 0;
+fn discard(task: &mut Task, socket: NetSocket, length: usize, flags: u32) -> Result {
+    let mut scratch = [0; 1024];
     // SAFETY: nothing else uses the buffer, and the calls get its length.
-    let buffer = unsafe { lend_bytes(&raw mut buffer) };
+    let scratch = unsafe { lend_bytes(&raw mut scratch) };
+    let mut total = 0;
     while total < length {
+        // Only the first chunk may block.
         let flags = if total == 0 { flags } else { flags | MSG_DONTWAIT };
-        match receive(task, socket, Buffers::One(buffer.split(length - total).0), flags) {
+        let (chunk, _) = scratch.split(length - total);
+        match receive(task, socket, Buffers::One(chunk), flags) {
             Ok(count @ 1..) => total += count,
-            end => return partial(total, end),
+            eof_or_error => return partial_result(total, eof_or_error),
         }
     }
     Ok(total)
 }
 
-/// The error of a call that cannot send any more.
-fn fail_to_send(task: &mut Task, socket: Inet, flags: u32) -> Result<()> {
+/// Returns the error for sending on a TCP socket that cannot send: its pending error, or else `EPIPE`. `EPIPE` also
+/// raises `SIGPIPE`, unless `flags` contains `MSG_NOSIGNAL`.
+fn take_send_error(task: &mut Task, socket: NetSocket, flags: u32) -> Errno {
     let error = socket.take_error(task).err().unwrap_or(EPIPE);
     if error == EPIPE && flags & MSG_NOSIGNAL == 0 {
         delivery::break_pipe(task);
     }
-    Err(error)
+    error
 }
 
-pub fn send(task: &mut Task, socket: Inet, buffers: Buffers, flags: u32) -> Result {
-    /// The most parts that one real call sends.
-    const PARTS: usize = 16;
-    match (socket.get(task).state, socket.get(task).sends_no_more) {
-        (State::Connecting, _) if flags & MSG_DONTWAIT != 0 || !real::blocks(socket.fd) => return Err(EAGAIN),
-        (State::Connected, false) | (State::Connecting, _) => {}
-        _ => fail_to_send(task, socket, flags)?,
+/// Sends the program's buffers on a TCP socket, and returns the number of bytes sent. A blocking call waits until all
+/// of them are accepted.
+pub fn send(task: &mut Task, socket: NetSocket, buffers: Buffers, flags: u32) -> Result {
+    /// The most `iovec`s that are passed to one real call.
+    const BATCH_IOVECS: usize = 16;
+
+    let state = socket.model(task).state;
+    match state {
+        State::Connecting if !socket.may_block(flags) => return Err(EAGAIN),
+        State::Connecting => {}
+        State::Connected if !socket.model(task).sends_no_more => {}
+        _ => return Err(take_send_error(task, socket, flags)),
     }
+
     let mut parts = buffers.parts();
-    let mut next = [Bytes::ZERO; PARTS];
+    let mut batch = [Bytes::ZERO; BATCH_IOVECS];
     let mut total = 0;
     while total < buffers.length() {
-        let count = next.iter_mut().zip(&mut parts).map(|(place, part)| *place = part).count();
-        let sent =
-            if count == 0 { Err(EFAULT) } else { send_parts(task, socket, &mut next[..count], flags, &mut total) };
-        if let Err(error) = sent {
-            return partial(total, Err(error));
+        let mut count = 0;
+        for (slot, part) in batch.iter_mut().zip(&mut parts) {
+            *slot = part;
+            count += 1;
+        }
+        if count == 0 {
+            // The program's `iovec` array ended early, for example because it was unmapped while the call waited.
+            return partial_result(total, Err(EFAULT));
+        }
+        if let Err(error) = send_batch(task, socket, &mut batch[..count], flags, &mut total) {
+            return partial_result(total, Err(error));
         }
     }
     Ok(total)
 }
 
-/// Sends all of some parts, and adds the bytes to `total`.
-fn send_parts(task: &mut Task, socket: Inet, mut parts: &mut [Bytes], flags: u32, total: &mut usize) -> Result<()> {
-    let mut left: usize = parts.iter().map(|part| part.length).sum();
-    // A few bytes go through the memory of the machine, which costs no real call.
-    if left > 0
-        && !socket.get(task).wants_space
-        && left <= room(task, socket)
-        && let Some(mut letter) = task.net.letter(socket.slot, left)
+/// Sends all of `parts` on a TCP socket, and waits for buffer space if the call may block. Each byte that is sent is
+/// added to `total`, so the caller knows the progress even after an error.
+fn send_batch(
+    task: &mut Task,
+    socket: NetSocket,
+    mut parts: &mut [Bytes],
+    flags: u32,
+    total: &mut usize,
+) -> Result<()> {
+    let mut remaining: usize = parts.iter().map(|part| part.length).sum();
+
+    // A small write goes to the harness through shared memory, which saves a real call.
+    if remaining > 0
+        && !socket.model(task).wants_space
+        && remaining <= send_buffer_space(task, socket)
+        && let Some(mut shared_buffer) = task.net.letter(socket.slot, remaining)
     {
-        parts
-            .iter()
-            .try_for_each(|part| part.at.read(letter.split_off_mut(..part.length).expect("it has the length")))?;
-        socket.note(task, Kind::Mailed, left);
-        *total += left;
+        for part in parts.iter() {
+            part.at.read(shared_buffer.split_off_mut(..part.length).expect("it has the length"))?;
+        }
+        socket.notify_harness(task, Kind::Mailed, remaining);
+        *total += remaining;
         return Ok(());
     }
-    while left > 0 {
-        let sent = match room(task, socket) {
+
+    while remaining > 0 {
+        let result = match send_buffer_space(task, socket) {
             0 => Err(EAGAIN),
-            room if room < left => real::send(socket.fd, &[parts[0].split(room).0], QUIETLY),
-            _ => real::send(socket.fd, parts, QUIETLY),
+            space if space < remaining => real::send(socket.fd, &[parts[0].split(space).0], REAL_SEND_FLAGS),
+            _ => real::send(socket.fd, parts, REAL_SEND_FLAGS),
         };
-        match sent {
+        match result {
             Ok(mut sent) => {
-                socket.note(task, Kind::Sent, sent);
-                (*total, left) = (*total + sent, left - sent);
-                socket.get(task).wants_space = left > 0;
-                while left > 0 && sent >= parts[0].length {
-                    (sent, parts) = (sent - parts[0].length, &mut parts[1..]);
+                socket.notify_harness(task, Kind::Sent, sent);
+                *total += sent;
+                remaining -= sent;
+                socket.model(task).wants_space = remaining > 0;
+
+                // Advance `parts` past the bytes that were sent.
+                while remaining > 0 && sent >= parts[0].length {
+                    sent -= parts[0].length;
+                    parts = &mut parts[1..];
                 }
                 parts[0] = parts[0].split(sent).1;
             }
             Err(EAGAIN) => {
-                socket.get(task).wants_space = true;
-                socket.wait_again(task, POLLOUT, flags)?;
+                socket.model(task).wants_space = true;
+                socket.wait_if_blocking(task, POLLOUT, flags)?;
             }
             Err(EFAULT) => return Err(EFAULT),
-            Err(_) => fail_to_send(task, socket, flags)?,
+            Err(_) => return Err(take_send_error(task, socket, flags)),
         }
     }
     Ok(())
 }
 
-/// The bytes that a socket may send now, if its program has asked for a smaller buffer than the real one. Without any,
-/// padding fills the real buffer, so that `poll` agrees.
-fn room(task: &mut Task, socket: Inet) -> usize {
-    let own = socket.get(task);
-    let size = own.option(SEND_BUFFER).map(|bytes| bytes as usize).filter(|bytes| *bytes < REAL_BUFFER_BYTES);
-    let room = match size {
-        _ if own.state != State::Connected => usize::MAX,
-        _ if own.padding > 0 => return 0,
-        Some(size) => size.saturating_sub(own.unsent as usize),
-        None => usize::MAX,
-    };
-    if room == 0 {
-        own.padding = fill(socket.fd) as u32;
+/// Returns how many more bytes fit into a TCP socket's simulated send buffer. That is `usize::MAX` unless the program
+/// set `SO_SNDBUF` to less than the size of the real buffer.
+///
+/// When no space is left, this also fills the real buffer with padding, so that `poll` agrees.
+fn send_buffer_space(task: &mut Task, socket: NetSocket) -> usize {
+    let model = socket.model(task);
+    if model.state != State::Connected {
+        return usize::MAX;
     }
-    room
+    if model.padding > 0 {
+        return 0;
+    }
+    let requested_size = model.option(SEND_BUFFER).map(|bytes| bytes as usize);
+    let Some(size) = requested_size.filter(|size| *size < REAL_BUFFER_BYTES) else { return usize::MAX };
+
+    let space = size.saturating_sub(model.unsent as usize);
+    if space == 0 {
+        model.padding = make_unwritable(socket.fd) as u32;
+    }
+    space
 }
