@@ -1,16 +1,24 @@
-//! The core of a run: the cluster, the recorder and the agenda. It knows none of the parts.
+//! The state that all parts of a run share: the simulated cluster, the event recorder and the agenda of scheduled
+//! tasks. The parts in `run/parts` borrow the core, and it knows nothing about them.
+//!
+//! Machines are identified by index. A `host` is any simulated machine, and a `node` is one that runs a server. Nodes
+//! come first, so a node's index is also its `host`. A `position` is the index of a step in the plan, whereas the plan
+//! itself numbers its steps from 1.
 
 mod command_error;
 mod error;
 mod io_error;
 mod journal;
 mod no_effect;
+mod observer;
+mod phase;
+mod stop;
+mod task;
 
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
-    fmt,
-    io::{self, ErrorKind, Write as _},
-    sync::{Arc, Mutex, PoisonError, Weak},
+    collections::{BTreeMap, BTreeSet},
+    io::{self, Write as _},
+    sync::{Arc, Weak},
 };
 
 use harness::{
@@ -19,21 +27,21 @@ use harness::{
     evidence::{Row, Term},
     plan::{Nanos, On, When},
     recorder::{EventRecorder, Stamp, StepRunner},
-    run::{DISK_SPACE, Failure, RUN_TIMEOUT},
 };
-use machine::{
-    MachineError,
-    cluster::{Cluster, HostId, Inputs, Lineage},
-};
+use machine::cluster::{Cluster, HostId, Lineage};
 
-use self::journal::Journal;
 pub use self::{
     command_error::{CommandError, OutputTail, RoleError},
     error::RunError,
     io_error::{IoError, MachineFailure, WithPath},
     journal::{Entry, Timing},
     no_effect::NoEffect,
+    observer::Observer,
+    phase::Phase,
+    stop::{Doubt, Stop, fail},
+    task::Task,
 };
+use self::{journal::Journal, task::DueSteps};
 use crate::{
     check::evidence::Witness,
     facts::{
@@ -43,157 +51,60 @@ use crate::{
     spec::{Installed, SystemFile, machines::Machines, steps::Action},
 };
 
-/// The time between two looks at things that cause no event: lines of clients, and processes in the background.
+// RENAME LOOK -> BACKGROUND_POLL_INTERVAL
+/// How often, in simulated time, the run polls for changes that cause no event, such as a new line in a log file, a
+/// newly opened port or the exit of a background process.
 pub const LOOK: Nanos = Nanos::millis(25);
 
-/// The state that all parts of a run share.
+/// The state that all parts of a run share: the simulated machines, the recorded events and the scheduled tasks.
 pub struct Core<'a> {
     pub plan: &'a Plan<Installed>,
     pub system: &'a SystemFile,
     pub machines: Machines<'a>,
     pub cluster: Cluster,
     pub recorder: Arc<EventRecorder<Installed>>,
+    // RENAME witness -> obligations
+    /// Tracks which of the things that the system file declares, such as admin tables, this run exercised.
     pub witness: Witness,
     pub journal: Journal,
-    /// The observer of a recording run. It sees each event from [`Phase::Work`] on.
+    /// The callbacks of a recording run, which see each event from the fault phase on. `None` in any other run.
     pub observer: Option<Observer<'a>>,
     phase: Phase,
-    /// The beginnings of [`Phase::Work`] and [`Phase::Healed`].
-    began_ns: u64,
+    /// The simulated time at which the fault phase began, or 0 before that.
+    faults_began_ns: u64,
+    /// The simulated time at which the fault phase ended, or 0 before that.
     healed_ns: u64,
-    /// The longest time of [`Phase::Work`].
-    time: Nanos,
-    /// The things to do, by their time and in the order in which they were noted.
+    /// The planned length of the fault phase. It can end earlier.
+    fault_phase_length: Nanos,
+    /// The scheduled tasks, keyed by due time and sequence number. Simultaneous tasks run in the order of scheduling.
     agenda: BTreeMap<(u64, u64), Task>,
-    noted: u64,
-    seen: Arc<Seen>,
-    /// The machine of each step that has seen its fact or taken effect, by position.
-    subjects: BTreeMap<usize, usize>,
-    /// The steps that have had an effect, in that order, each with its time.
-    effective: Vec<(usize, u64)>,
-    /// The number of starts of each node, and whether the last one was of the other release.
-    starts: Vec<(u32, bool)>,
-    /// The processes that nodes had when they were ready, in the first release and in the other one.
-    lineages: [BTreeSet<(usize, Lineage)>; 2],
+    /// The sequence number of the last task that was added to `agenda`.
+    last_task_number: u64,
+    due_steps: Arc<DueSteps>,
+    /// The machine of each step, by position: first the one on which its awaited fact happened, and then the one on
+    /// which it took effect.
+    step_hosts: BTreeMap<usize, usize>,
+    /// The position and the simulated time of each step that took effect, in chronological order.
+    effective_steps: Vec<(usize, u64)>,
+    /// The starts of each node's server.
+    starts: Vec<Starts>,
+    /// The lineages of the processes that were running when a node became ready, each with that node. Index 0 is for
+    /// the initial release, and 1 for the upgraded one.
+    ready_lineages: [BTreeSet<(usize, Lineage)>; 2],
+    /// The failures, such as a server's next exit, that the checkers currently tolerate.
     excuses: Excuses,
-    /// How often the run has excused each thing, and the things that it could not check.
-    reservations: BTreeMap<Row, u64>,
-    has_log: bool,
+    /// Rows for the summary: how often the run tolerated each kind of failure, and what it could not check.
+    excuse_and_gap_counts: BTreeMap<Row, u64>,
+    /// Whether the user asked to see the run's events and log lines on standard error.
+    prints_log: bool,
 }
 
-/// The callbacks through which a recording run collects its events.
-pub struct Observer<'a> {
-    pub on: Box<OnEvent<'a>>,
-    /// Receives the position of each step that has had its effect, and the time since the steps began.
-    pub on_step: Box<dyn FnMut(usize, u64) + 'a>,
-    /// Receives the files of the host that the run has looked up, if only they and the plan have decided its course.
-    pub on_inputs: Box<dyn FnOnce(Inputs) + 'a>,
-    /// The number of system calls after which the run ends.
-    pub calls_max: u64,
-    /// Whether it also sees the calls that can fail.
-    pub wants_calls: bool,
-}
-
-/// A callback that receives the machine, the time since the steps began, and the event.
-type OnEvent<'a> = dyn FnMut(usize, u64, &Body<Installed>) + 'a;
-
-/// The phases of a run, in their order.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Phase {
-    /// The programs start for the first time.
-    Start,
-    /// The clients show that they work without faults.
-    Trial,
-    /// The clients work, and the steps of the plan take effect.
-    Work,
-    /// All faults have ended.
-    Healed,
-}
-
-/// Something to do at a time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Task {
-    /// A step of the plan takes effect.
-    Step(usize),
-    /// The event of a step `await` has not come in time.
-    GiveUp(usize),
-    /// The lasting fault of a step ends.
-    End(usize),
-    /// The program of a machine starts.
-    Start(usize),
-    /// The program of a machine, in its start with this number, has had enough time to stop.
-    Kill(usize, u32),
-    /// The run asks the machines the invariant at this position.
-    Ask(usize),
-    /// The clients go on after the pause that they make when an admin command begins.
-    Resume,
-    /// The workload with this name has something to do.
-    Workload(&'static str),
-    /// The time of faults is over.
-    Heal,
-    /// A debugger wants to look at the machines.
-    Halt,
-}
-
-/// Why a run ends early.
-#[derive(Debug)]
-pub enum Stop {
-    /// A checker has reported a violation.
-    Violated,
-    /// A checker has reported a violation, but the command that has failed has never worked. Only a control can show
-    /// whether the system or the system file is the cause.
-    Doubted(Doubt),
-    /// The observer has seen enough.
-    Observed,
-    /// The run proves nothing.
-    Failed(Failure),
-}
-
-/// A violation that may be a mistake of the system file, and the control that decides it.
-#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub struct Doubt {
-    /// The admin table to run alone, with its node. Without one, the control is the plan without faults.
-    pub table: Option<(String, Option<String>)>,
-    /// The message that blames the system file. It is used if the same command fails in the control, too.
-    pub mistake: String,
-}
-
-/// Ends the run without a verdict. `check` names what has failed, and `detail` is the message.
-pub fn fail<T>(check: &'static str, detail: impl Into<String>) -> Result<T, Stop> {
-    Err(Stop::Failed(Failure::harness(check, detail)))
-}
-
-impl fmt::Display for Stop {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Violated | Self::Doubted(_) | Self::Observed => {
-                f.write_str("the run fails, although no fault occurs")
-            }
-            Self::Failed(failure) => f.write_str(&failure.detail),
-        }
-    }
-}
-
-impl From<MachineError> for Stop {
-    fn from(error: MachineError) -> Self {
-        Self::Failed(match error.kind() {
-            ErrorKind::StorageFull => {
-                Failure::harness(DISK_SPACE, format!("{error}; let it write less, or raise `disk-space` in [run]"))
-            }
-            ErrorKind::TimedOut => Failure::harness(RUN_TIMEOUT, error.to_string()),
-            _ => Failure::harness("machine", error.to_string()),
-        })
-    }
-}
-
-/// Steps that wait for a fact, and have seen it.
-#[derive(Default)]
-struct Seen(Mutex<VecDeque<usize>>);
-
-impl StepRunner for Seen {
-    fn run_step(&self, position: usize) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).push_back(position);
-    }
+/// How often a node's server has started, and which release it ran last.
+#[derive(Clone, Copy, Default)]
+struct Starts {
+    count: u32,
+    /// Whether the latest start ran the release from the node's `upgrade` key.
+    is_upgraded: bool,
 }
 
 impl<'a> Core<'a> {
@@ -201,15 +112,16 @@ impl<'a> Core<'a> {
         let Machines { plan, system, .. } = machines;
         let recorder = EventRecorder::new(plan, &Header::new(machines.names().to_vec(), ""), options)
             .or_else(|error| fail("runner", error.to_string()))?;
-        let seen = Arc::new(Seen::default());
-        recorder.set_runner(Arc::downgrade(&seen) as Weak<dyn StepRunner>);
+        let due_steps = Arc::new(DueSteps::default());
+        recorder.set_runner(Arc::downgrade(&due_steps) as Weak<dyn StepRunner>);
+
         cluster.wire.log = recorder.wants_messages().then(Vec::new);
         let is_for_report = recorder.wants_messages() && system.has_servers();
         if is_for_report {
             cluster.keep_payloads();
         }
-        let has_log = options.log.is_some() && !recorder.wants_timeline();
-        let (observer, agenda, subjects, excuses, reservations) = Default::default();
+        let prints_log = options.log.is_some() && !recorder.wants_timeline();
+
         Ok(Self {
             plan,
             system,
@@ -218,143 +130,173 @@ impl<'a> Core<'a> {
             recorder,
             witness: Witness::new(system),
             journal: Journal::new(is_for_report),
-            observer,
+            observer: None,
             phase: Phase::Start,
-            began_ns: 0,
+            faults_began_ns: 0,
             healed_ns: 0,
-            time: system.limits.time,
-            agenda,
-            noted: 0,
-            seen,
-            subjects,
-            effective: Vec::new(),
-            starts: vec![(0, false); system.nodes.len()],
-            lineages: Default::default(),
-            excuses,
-            reservations,
-            has_log,
+            fault_phase_length: system.limits.time,
+            agenda: BTreeMap::new(),
+            last_task_number: 0,
+            due_steps,
+            step_hosts: BTreeMap::new(),
+            effective_steps: Vec::new(),
+            starts: vec![Starts::default(); system.nodes.len()],
+            ready_lineages: Default::default(),
+            excuses: Excuses::default(),
+            excuse_and_gap_counts: BTreeMap::new(),
+            prints_log,
         })
     }
+}
 
+/// Phases and time.
+impl Core<'_> {
     pub fn phase(&self) -> Phase {
         self.phase
     }
 
-    /// Begins the next phase.
+    // RENAME enter -> enter_phase
+    /// Moves the run to `phase`. The fault phase lets steps begin to wait, and its end drops the scheduled tasks.
     pub fn enter(&mut self, phase: Phase) {
         self.phase = phase;
         self.show_phase();
         match phase {
             Phase::Work => {
-                self.began_ns = self.now_ns();
-                self.recorder.begin(self.began_ns);
-                self.limit_waits(None);
+                self.faults_began_ns = self.now_ns();
+                self.recorder.begin(self.faults_began_ns);
+                self.schedule_await_timeouts(None);
             }
             Phase::Healed => {
                 self.healed_ns = self.now_ns();
-                // Only programs that were asked to stop still have to end.
+                // A server that was asked to stop must still be killed if it ignores the request.
                 self.agenda.retain(|_, task| matches!(task, Task::Kill(..)));
             }
             Phase::Start | Phase::Trial => {}
         }
     }
 
-    /// Names the phase for the lines of progress.
+    /// Sets the text with which progress lines describe this run and its current phase.
     pub fn show_phase(&mut self) {
-        let phase = match self.phase {
-            Phase::Start => "the first start",
-            Phase::Trial => "the trial of the client",
-            Phase::Work => "the faults",
-            Phase::Healed => "the recovery",
-        };
+        let phase = self.phase.progress_name();
         let run =
             if self.observer.is_some() { "a recording run".to_owned() } else { format!("seed {}", self.plan.seed) };
         self.cluster.set_phase(&format!("{run} is in {phase}"));
     }
 
+    // RENAME began_ns -> faults_began_ns
+    /// Returns the simulated time at which the fault phase began, or 0 before that. Times in plans count from here.
     pub fn began_ns(&self) -> u64 {
-        self.began_ns
+        self.faults_began_ns
     }
 
-    /// The longest time with operations and faults.
+    // RENAME time -> fault_phase_length
+    /// Returns the planned length of the fault phase. It can end earlier.
     pub fn time(&self) -> Nanos {
-        self.time
+        self.fault_phase_length
     }
 
-    /// Extends the longest time with operations and faults. Call it before `Phase::Work` begins.
+    // RENAME extend -> extend_fault_phase
+    /// Makes the fault phase longer by `overtime`. Call it before that phase begins.
     pub fn extend(&mut self, overtime: Nanos) {
-        self.time = Nanos(self.time.0.saturating_add(overtime.0));
+        self.fault_phase_length = Nanos(self.fault_phase_length.0.saturating_add(overtime.0));
     }
 
-    pub fn healed_ns(&self) -> u64 {
-        self.healed_ns
-    }
-
-    pub fn now_ns(&mut self) -> u64 {
-        self.cluster.now_ns()
-    }
-
-    /// Returns the simulated time at which `time` will have passed.
-    pub fn after(&mut self, time: Nanos) -> u64 {
-        self.now_ns().saturating_add(time.0)
-    }
-
-    /// Schedules a task for the time `after` from now.
-    pub fn at(&mut self, after: Nanos, task: Task) {
-        self.noted += 1;
-        let at_ns = self.after(after);
-        self.agenda.insert((at_ns, self.noted), task);
-    }
-
-    /// The things to do, each with its time.
-    pub fn tasks(&self) -> impl Iterator<Item = (u64, Task)> {
-        self.agenda.iter().map(|((at_ns, _), task)| (*at_ns, *task))
-    }
-
-    /// Gives each task another time.
-    pub fn reschedule(&mut self, time: impl Fn(u64, Task) -> u64) {
-        let moved = |((at_ns, number), task)| ((time(at_ns, task), number), task);
-        self.agenda = std::mem::take(&mut self.agenda).into_iter().map(moved).collect();
-    }
-
-    /// The time of operations and faults ends now.
+    // RENAME finish -> end_fault_phase_early
+    /// Makes the task that ends the fault phase due now, and gets the clients to drop their remaining work.
     pub fn finish(&mut self) {
-        // The clients drop the orders that they have, once their clocks are past the planned end.
+        // The deadlines of the clients' orders are wall-clock times, so move their clocks past the planned end.
+        let length_ns = i64::try_from(self.fault_phase_length.0).unwrap_or(i64::MAX);
         for client in self.machines.client(0)..self.machines.operator() {
-            self.cluster.step_clock(client as HostId, i64::try_from(self.time.0).unwrap_or(i64::MAX));
+            self.cluster.step_clock(client as HostId, length_ns);
         }
         let now_ns = self.now_ns();
         self.reschedule(|at_ns, task| if task == Task::Heal { now_ns } else { at_ns });
     }
 
-    /// Drops tasks.
-    pub fn cancel(&mut self, is_meant: impl Fn(Task) -> bool) {
-        self.agenda.retain(|_, task| !is_meant(*task));
+    /// Returns the simulated time at which the fault phase ended, or 0 before that.
+    pub fn healed_ns(&self) -> u64 {
+        self.healed_ns
     }
 
-    /// Takes the next thing that is to be done now.
+    /// Returns the current simulated time.
+    pub fn now_ns(&mut self) -> u64 {
+        self.cluster.now_ns()
+    }
+
+    // RENAME after -> deadline_after
+    /// Returns the simulated time, in nanoseconds, at which `duration` will have passed.
+    pub fn after(&mut self, duration: Nanos) -> u64 {
+        self.now_ns().saturating_add(duration.0)
+    }
+
+    /// Returns the current point in the run: the number of system calls so far, and the simulated time.
+    pub fn stamp(&mut self) -> Stamp {
+        Stamp { step: self.cluster.trace().0.count, time_ns: self.now_ns() }
+    }
+}
+
+/// The agenda of scheduled tasks.
+impl Core<'_> {
+    // RENAME at -> schedule
+    /// Schedules `task` to run once `delay` has passed in simulated time.
+    pub fn at(&mut self, delay: Nanos, task: Task) {
+        self.last_task_number += 1;
+        let at_ns = self.after(delay);
+        self.agenda.insert((at_ns, self.last_task_number), task);
+    }
+
+    /// Returns the scheduled tasks with their due times, the earliest first.
+    pub fn tasks(&self) -> impl Iterator<Item = (u64, Task)> {
+        self.agenda.iter().map(|((at_ns, _), task)| (*at_ns, *task))
+    }
+
+    /// Moves each scheduled task to the time that `new_time` returns for its current due time.
+    pub fn reschedule(&mut self, new_time: impl Fn(u64, Task) -> u64) {
+        for ((at_ns, number), task) in std::mem::take(&mut self.agenda) {
+            self.agenda.insert((new_time(at_ns, task), number), task);
+        }
+    }
+
+    // RENAME cancel -> cancel_tasks
+    /// Removes the scheduled tasks for which `should_cancel` returns true.
+    pub fn cancel(&mut self, should_cancel: impl Fn(Task) -> bool) {
+        self.agenda.retain(|_, task| !should_cancel(*task));
+    }
+
+    /// Removes and returns the next task that is due now. Steps whose awaited fact has happened come first.
     pub fn take_due(&mut self) -> Option<Task> {
-        let seen = self.seen.0.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
+        let due_step = self.due_steps.lock().pop_front();
         let now_ns = self.now_ns();
-        seen.map(Task::Step)
-            .or_else(|| Some(self.agenda.first_entry().filter(|first| first.key().0 <= now_ns)?.remove()))
+        if let Some(position) = due_step {
+            return Some(Task::Step(position));
+        }
+        let earliest = self.agenda.first_entry()?;
+        let (at_ns, _) = *earliest.key();
+        if at_ns <= now_ns { Some(earliest.remove()) } else { None }
     }
 
-    /// Whether the program of a node is going to start.
+    /// Whether a start of the node's server is scheduled.
     pub fn will_start(&self, node: usize) -> bool {
         self.tasks().any(|(_, task)| task == Task::Start(node))
     }
+}
 
-    /// The node of the fact that a step has waited for, or else that of the step before it.
+/// The steps of the plan.
+impl Core<'_> {
+    // RENAME subject -> implied_node
+    /// Returns the node that the step at `position` means if it names none: the node on which its awaited fact
+    /// happened, or, for a step that follows another after a delay, the node of that other step.
     pub fn subject(&self, position: usize) -> Option<usize> {
-        let earlier = match self.plan.steps[position].when {
+        let source = match self.plan.steps[position].when {
             When::After { step, .. } => step as usize - 1,
             _ => position,
         };
-        self.subjects.get(&earlier).copied().filter(|node| *node < self.starts.len())
+        // A fact can also happen on a client's machine, which is not a node.
+        self.step_hosts.get(&source).copied().filter(|host| *host < self.starts.len())
     }
 
-    /// The position of the step that the step at `position` follows.
+    // RENAME earlier -> preceding_step
+    /// Returns the position of the step that must finish before the step at `position` begins to wait, if any.
     pub fn earlier(&self, position: usize) -> Option<usize> {
         match self.plan.steps[position].when {
             When::After { step, .. } | When::On(On { after: Some(step), .. }) => Some(step as usize - 1),
@@ -362,53 +304,67 @@ impl<'a> Core<'a> {
         }
     }
 
-    /// The node that a step has hit, if it names one.
+    // RENAME target -> target_node
+    /// Returns the node that the step at `position` acted on, if the step names a node and has run.
     pub fn target(&self, position: usize) -> Option<usize> {
-        self.plan.steps[position].action.target().and(self.subjects.get(&position).copied())
+        self.plan.steps[position].action.target()?;
+        self.step_hosts.get(&position).copied()
     }
 
+    // RENAME has_had_effect -> took_effect
+    /// Whether the step at `position` has run and had an effect.
     pub fn has_had_effect(&self, position: usize) -> bool {
-        self.effective.iter().any(|(own, _)| *own == position)
+        self.effective_steps.iter().any(|(effective, _)| *effective == position)
     }
 
-    /// The positions of the steps that had an effect up to a time, in that order.
+    // RENAME effective_until -> effective_steps_until
+    /// Returns the positions of the steps that took effect at or before `time_ns`, in chronological order.
     pub fn effective_until(&self, time_ns: u64) -> impl Iterator<Item = usize> {
-        self.effective.iter().filter(move |(_, at_ns)| *at_ns <= time_ns).map(|(position, _)| *position)
+        self.effective_steps.iter().filter(move |(_, at_ns)| *at_ns <= time_ns).map(|(position, _)| *position)
     }
 
-    /// The steps that have had an effect, in that order.
+    // RENAME timings -> step_timings
+    /// Returns when each step took effect, in chronological order. Steps without an effect are left out.
     pub fn timings(&self) -> impl Iterator<Item = Timing> {
-        self.effective.iter().map(|(position, at_ns)| self.journal.timing(*position, *at_ns, self.began_ns))
+        let began_ns = self.faults_began_ns;
+        self.effective_steps.iter().map(move |(position, at_ns)| self.journal.timing(*position, *at_ns, began_ns))
     }
 
-    /// Notes the machine of a step, or why it did nothing. The steps after it begin to wait.
-    pub fn end_step(&mut self, position: usize, done: Result<Option<usize>, NoEffect>) {
+    /// Records the outcome of the step at `position`: the node that it acted on, if any, or why it had no effect. In
+    /// both cases, the steps that follow it begin to wait.
+    pub fn end_step(&mut self, position: usize, outcome: Result<Option<usize>, NoEffect>) {
         let now_ns = self.cluster.now_ns();
-        match done {
+        match outcome {
             Ok(node) => {
-                self.subjects.extend(node.map(|node| (position, node)));
-                self.effective.push((position, now_ns));
-                self.observer.iter_mut().for_each(|observer| (observer.on_step)(position, now_ns - self.began_ns));
+                if let Some(node) = node {
+                    self.step_hosts.insert(position, node);
+                }
+                self.effective_steps.push((position, now_ns));
+                if let Some(observer) = &mut self.observer {
+                    (observer.on_step)(position, now_ns - self.faults_began_ns);
+                }
             }
-            Err(why) => {
-                self.recorder.step_did_nothing(position, why.to_string());
+            Err(reason) => {
+                self.recorder.step_did_nothing(position, reason.to_string());
                 self.recorder.hide_step(position);
             }
         }
+
+        let number = position as u64 + 1;
         self.recorder.start_waiting_after(position, now_ns);
-        self.limit_waits(Some(position as u64 + 1));
-        for (next, step) in self.plan.steps.iter().enumerate() {
-            if let When::After { step, wait } = step.when
-                && step == position as u64 + 1
+        self.schedule_await_timeouts(Some(number));
+        for (follower, step) in self.plan.steps.iter().enumerate() {
+            if let When::After { step: preceding, wait } = step.when
+                && preceding == number
             {
-                self.at(wait, Task::Step(next));
+                self.at(wait, Task::Step(follower));
             }
         }
     }
 
-    /// Schedules the timeout of each step `await` that begins to wait after the step with the number `after`. `None`
-    /// stands for the beginning of the steps.
-    fn limit_waits(&mut self, after: Option<u64>) {
+    /// Schedules the timeout of each `await` step that begins to wait now: after the step with the 1-based number
+    /// `after`, or, with `None`, at the start of the fault phase.
+    fn schedule_await_timeouts(&mut self, after: Option<u64>) {
         for (position, step) in self.plan.steps.iter().enumerate() {
             if let (When::On(on), Action::Await {}) = (&step.when, &step.action)
                 && on.after == after
@@ -417,27 +373,37 @@ impl<'a> Core<'a> {
             }
         }
     }
+}
 
+/// The machines.
+impl Core<'_> {
+    // RENAME name -> machine_name
+    /// Returns the name of a simulated machine, such as `db-1`.
     pub fn name(&self, host: usize) -> String {
         self.machines.name(host)
     }
 
-    /// The number of starts of a node.
+    // RENAME starts -> start_count
+    /// Returns how many times the node's server has started in this run.
     pub fn starts(&self, node: usize) -> u32 {
-        self.starts[node].0
+        self.starts[node].count
     }
 
-    /// Whether the last start of a node was one of the other release.
+    /// Whether the latest start of the node's server ran the release from its `upgrade` key.
     pub fn is_upgraded(&self, node: usize) -> bool {
-        self.starts[node].1
+        self.starts[node].is_upgraded
     }
 
-    /// The processes that nodes had when they were ready in a release, each with its node.
+    // RENAME lineages -> ready_lineages
+    /// Returns the lineage (the executables of a process and its ancestors) of each process that was running when a
+    /// node became ready, together with that node. `is_upgraded` selects the release that the node was running.
     pub fn lineages(&self, is_upgraded: bool) -> &BTreeSet<(usize, Lineage)> {
-        &self.lineages[usize::from(is_upgraded)]
+        &self.ready_lineages[usize::from(is_upgraded)]
     }
 
-    /// The kind of a machine, for fingerprints. Two releases are two programs, with bugs of their own.
+    // RENAME kind -> machine_kind
+    /// Returns the word for a machine in fingerprints: the name of its table, such as `db`, or `client`. An upgraded
+    /// node is `upgraded db`, because each release has its own bugs.
     pub fn kind(&self, host: usize) -> String {
         match self.system.nodes.get(host) {
             Some(node) if self.is_upgraded(host) => format!("upgraded {}", node.kind),
@@ -445,105 +411,135 @@ impl<'a> Core<'a> {
             None => "client".to_owned(),
         }
     }
+}
 
-    /// Relaxes the checkers for some nodes.
+/// Excuses, which make the checkers tolerate a failure, and gaps, which are things that the run cannot check.
+impl Core<'_> {
+    /// Tells the checkers to tolerate the failures that `cause` explains on `nodes`, and counts that for the summary.
     pub fn excuse(&mut self, cause: Cause<'_>, nodes: &[usize]) {
+        // An empty disk only excuses the outputs of invariants.
         if matches!(cause, Cause::EmptyDisk) && self.system.operator.invariants.is_empty() {
             return;
         }
         let first = nodes.first().copied().unwrap_or(0);
-        let own = &self.system.nodes[first];
-        self.relax(cause.term(&own.kind, own.restart));
-        self.fact(first, cause.fact(nodes, &own.kind));
+        let config = &self.system.nodes[first];
+        self.relax(cause.term(&config.kind, config.restart));
+        self.fact(first, cause.fact(nodes, &config.kind));
     }
 
-    /// Counts an excuse for the summary.
+    // RENAME relax -> count_excuse
+    /// Counts, for the summary, a failure that the run tolerated. The checkers are not told.
     pub fn relax(&mut self, excuse: Term) {
-        *self.reservations.entry(Row::Excuse(excuse)).or_default() += 1;
+        *self.excuse_and_gap_counts.entry(Row::Excuse(excuse)).or_default() += 1;
     }
 
-    pub fn is_excused(&self, host: usize, what: Excused) -> bool {
-        self.excuses.cover(host as NodeId, what)
+    /// Whether the checkers would currently tolerate this kind of failure, such as an exit, on the machine.
+    pub fn is_excused(&self, host: usize, failure: Excused) -> bool {
+        self.excuses.cover(host as NodeId, failure)
     }
 
-    /// Notes a gap: something that the run cannot check.
+    // RENAME gap -> record_gap
+    /// Records, for the summary, something that the run cannot check. The same gap counts only once.
     pub fn gap(&mut self, gap: impl Into<Term>) {
-        self.reservations.insert(Row::Gap(gap.into()), 1);
+        self.excuse_and_gap_counts.insert(Row::Gap(gap.into()), 1);
     }
 
-    /// The gaps, and how often each thing was excused.
+    // RENAME reservations -> excuse_and_gap_counts
+    /// Returns rows for the summary: how often the run tolerated each kind of failure, and what it could not check.
     pub fn reservations(&self) -> &BTreeMap<Row, u64> {
-        &self.reservations
+        &self.excuse_and_gap_counts
     }
+}
 
-    /// Records a fact about a machine.
+/// Events and the log.
+impl Core<'_> {
+    // RENAME fact -> record_fact
+    /// Records a fact about a machine, such as a log line or an exit, as an event that happens now.
     pub fn fact(&mut self, host: usize, fact: Fact) {
-        if let (Fact::Ready {}, Some((_, is_upgraded))) = (&fact, self.starts.get(host)) {
+        if let (Fact::Ready {}, Some(starts)) = (&fact, self.starts.get(host)) {
             let lineages = self.cluster.lineages(host as HostId).into_iter().map(|lineage| (host, lineage));
-            self.lineages[usize::from(*is_upgraded)].extend(lineages);
+            self.ready_lineages[usize::from(starts.is_upgraded)].extend(lineages);
         }
         let now_ns = self.now_ns();
         self.record(host, now_ns, Body::Node(fact));
     }
 
-    /// Records what happened to a node.
+    // RENAME happened -> record_simulator_event
+    /// Records an event that the simulator observed on a node just now, such as a process start or a file operation.
     pub fn happened(&mut self, node: usize, event: SimulatorEvent) {
         if let SimulatorEvent::ProcessStarted { release } = &event {
-            self.starts[node] = (self.starts(node) + 1, !release.is_empty());
+            // The initial release has no name.
+            self.starts[node] = Starts { count: self.starts(node) + 1, is_upgraded: !release.is_empty() };
         }
         let now_ns = self.now_ns();
         self.record(node, now_ns, Body::Simulator(event));
     }
 
-    /// Records an operation of a client, with the time at which it printed the line.
+    // RENAME operation -> record_operation
+    /// Records a client's operation as an event. `time_ns` is the time at which the client printed its line about it.
     pub fn operation(&mut self, host: usize, time_ns: u64, operation: Operation) {
         self.log(Some(host), || operation.in_log());
         self.record(host, time_ns, Body::Client(operation));
     }
 
-    /// Records an event with its time, which may lie before the present.
+    /// Passes an event to everything that follows the run, including the checkers and the steps that wait for a fact.
+    /// `time_ns` is the simulated time of the event, which may be in the past.
     pub fn record(&mut self, host: usize, time_ns: u64, body: Body<Installed>) {
         match &body {
             Body::Node(fact) => self.log_at(Some(host), time_ns, || fact.in_log()),
-            Body::Simulator(event) => self.log(Some(host), || match event.path("path").or(event.path("to")) {
-                Some(path) => format!("<{}> {path}", event.name()),
-                None => format!("<{}>", event.in_words().unwrap_or_else(|| event.name().to_owned())),
-            }),
+            Body::Simulator(event) => self.log(Some(host), || describe_for_log(event)),
             Body::Client(_) => {}
         }
+
         let now = self.stamp();
-        if let Some(observer) = self.observer.as_mut().filter(|_| self.phase >= Phase::Work) {
-            (observer.on)(host, now.time_ns - self.began_ns, &body);
+        let stamp = Stamp { time_ns, ..now };
+        let faults_began = self.phase >= Phase::Work;
+        if faults_began && let Some(observer) = &mut self.observer {
+            (observer.on)(host, now.time_ns - self.faults_began_ns, &body);
         }
-        self.witness.on(host, &body, self.phase >= Phase::Work);
+        self.witness.on(host, &body, faults_began);
         self.excuses.on(host as NodeId, &body);
-        self.journal.on(host, Stamp { time_ns, ..now }, &body);
-        let starts = self.starts.get(host).map_or(1, |(starts, _)| *starts);
+        self.journal.record(host, stamp, &body);
+
+        // The machines of the clients and the operator never restart.
+        let start_count = self.starts.get(host).map_or(1, |starts| starts.count);
         let is_operation = matches!(body, Body::Client(_));
-        self.recorder.record(host as NodeId, starts, Stamp { time_ns, ..now }, body);
-        for position in self.seen.0.lock().unwrap_or_else(PoisonError::into_inner).iter().filter(|_| !is_operation) {
-            self.subjects.entry(*position).or_insert(host);
+        self.recorder.record(host as NodeId, start_count, stamp, body);
+
+        // The recorder has just queued the steps that waited for this event. Remember on which machine it happened.
+        if !is_operation {
+            for position in self.due_steps.lock().iter() {
+                self.step_hosts.entry(*position).or_insert(host);
+            }
         }
     }
 
-    pub fn stamp(&mut self) -> Stamp {
-        Stamp { step: self.cluster.trace().0.count, time_ns: self.now_ns() }
-    }
-
-    /// Writes a line of a machine or of the plan to standard error, if the command asks for a log.
+    // RENAME log -> print_log_line
+    /// Prints a line about a machine to standard error, or about the plan if `host` is `None`. It does nothing, and
+    /// does not call `text`, unless the user asked for a log.
     pub fn log(&mut self, host: Option<usize>, text: impl FnOnce() -> String) {
         let now_ns = self.now_ns();
         self.log_at(host, now_ns, text);
     }
 
+    /// Prints a line to standard error with the simulated time `time_ns`, if the user asked for a log.
     fn log_at(&self, host: Option<usize>, time_ns: u64, text: impl FnOnce() -> String) {
-        if self.has_log {
-            let seconds = time_ns.saturating_sub(self.began_ns) as f64 / 1e9;
-            let time = if self.phase < Phase::Work { "set-up".to_owned() } else { format!("{seconds:.6}") };
-            let name = host.map_or("plan".to_owned(), |host| self.name(host));
-            let text: String = text().chars().filter(|c| *c == '\t' || !c.is_control()).collect();
-            // If standard error is closed, there is no reader.
-            let _ = writeln!(io::stderr(), "{time:>10} {name}: {text}");
+        if !self.prints_log {
+            return;
         }
+        let seconds = time_ns.saturating_sub(self.faults_began_ns) as f64 / 1e9;
+        let time = if self.phase < Phase::Work { "set-up".to_owned() } else { format!("{seconds:.6}") };
+        let name = host.map_or("plan".to_owned(), |host| self.name(host));
+        let text: String = text().chars().filter(|c| *c == '\t' || !c.is_control()).collect();
+        // If standard error is closed, there is no reader to tell about the error.
+        let _ = writeln!(io::stderr(), "{time:>10} {name}: {text}");
+    }
+}
+
+/// Returns the text for a simulator event in the log on standard error, such as `<file-synced> wal/1.log`.
+fn describe_for_log(event: &SimulatorEvent) -> String {
+    match event.path("path").or(event.path("to")) {
+        Some(path) => format!("<{}> {path}", event.name()),
+        None => format!("<{}>", event.in_words().unwrap_or_else(|| event.name().to_owned())),
     }
 }

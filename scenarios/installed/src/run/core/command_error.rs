@@ -42,6 +42,7 @@ impl FrozenText for CommandError {
 pub struct OutputTail(Option<String>);
 
 impl OutputTail {
+    /// Picks the line that names an error, or else the last lines, from everything that a command printed.
     pub fn new(output: &str) -> Self {
         Self(last_words::of_output(output))
     }
@@ -62,11 +63,13 @@ impl FrozenText for OutputTail {
 /// The reason why a role, such as `leader`, could not be resolved to a machine.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum RoleError {
+    /// The command that should print the name of the role's machine failed.
     #[error("the command of `{role}` fails: {source}")]
     CommandFailed { role: String, source: CommandError },
     /// The role's command succeeded, but printed no name.
     #[error("no machine was `{role}`")]
     Vacant { role: String },
+    /// The role's command printed something that is not the name of a node.
     #[error("the command of `{role}` prints `{printed}`, which is no machine")]
     UnknownMachine { role: String, printed: String },
 }

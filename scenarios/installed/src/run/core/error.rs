@@ -1,4 +1,6 @@
-//! The reasons why an isolated process gives no result.
+//! The reasons why an isolated process returns no result.
+//!
+//! Each run, and each job such as a `once` command, executes in a child process with its own namespaces.
 
 use std::sync::Arc;
 
@@ -15,27 +17,31 @@ use crate::spec::{SystemError, secrets::Mask};
 /// the text of its source.
 #[derive(Clone, Debug, thiserror::Error, Serialize, Deserialize)]
 pub enum RunError {
-    /// The isolated process did not start, or gave no valid answer. The `machine` crate reports this only as text.
+    /// The isolated process did not start, or sent no valid response. The `machine` crate reports this only as text.
     #[error("{0}")]
     IsolatedProcess(String),
     /// An operation on the machines failed, such as mounting a disk.
     #[error(transparent)]
     Machine(MachineFailure),
-    /// This host lacks a variable of the plan.
+    /// An environment variable that the plan refers to is not available on this host.
     #[error(transparent)]
     Variables(MissingInput),
-    /// This host lacks an image of the plan.
+    /// A container image that the plan needs is not available on this host.
     #[error(transparent)]
     Images(MissingInput),
-    /// The run has ended without a verdict.
+    /// The run stopped without a verdict. `check` is a short name for the problem, and `detail` is the message.
     #[error("{detail}")]
     Stopped { check: String, detail: String },
+    /// A checker reported a violation in a job that injects no faults, such as a `once` command.
     #[error("the run fails, although no fault occurs")]
     Violated,
+    /// A checker reported this violation while the `learn` command was running the system.
     #[error("the system fails during `learn`: {0}")]
     ViolatedInLearn(String),
+    /// `bench` was asked to run a system with container images on the real kernel.
     #[error("images run only on simulated machines; name a system file of installed programs")]
     ImagesOnRealKernel,
+    /// A client failed while `bench` was running the system on the real kernel.
     #[error("a client exits with {status} on the real kernel; do all programs have ports of their own?")]
     ClientOnRealKernel { status: String },
     /// `bench` could not wait for a client on the real kernel.
@@ -61,7 +67,8 @@ impl From<SystemError> for MissingInput {
 }
 
 impl RunError {
-    /// The name of the check that a run without a verdict reports.
+    // RENAME check -> check_name
+    /// Returns the short name, such as `images`, under which a run's result reports this error.
     pub fn check(&self) -> &str {
         match self {
             Self::Variables(_) => "variables",
@@ -71,15 +78,19 @@ impl RunError {
         }
     }
 
+    // RENAME of_variables -> missing_variables
+    /// Wraps the error from reading the environment variables that a plan refers to.
     pub(in crate::run) fn of_variables(error: SystemError) -> Self {
         Self::Variables(error.into())
     }
 
+    // RENAME of_images -> missing_images
+    /// Wraps the error from fetching the container images that a plan needs.
     pub(in crate::run) fn of_images(error: SystemError) -> Self {
         Self::Images(error.into())
     }
 
-    /// Takes the secrets out of the texts that come from programs.
+    /// Hides secret values in the messages that can quote a program's output.
     pub(in crate::run) fn masked(mut self, mask: &Mask) -> Self {
         if let Self::Stopped { detail, .. } | Self::ViolatedInLearn(detail) = &mut self {
             *detail = mask.hide(detail);

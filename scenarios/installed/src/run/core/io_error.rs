@@ -12,6 +12,7 @@ pub struct IoError {
     pub path: Option<String>,
     /// The value of `errno`, if the operating system reported the error.
     pub os_code: Option<i32>,
+    /// The text of the original error, without the path.
     message: String,
 }
 
@@ -35,6 +36,7 @@ impl std::error::Error for IoError {}
 
 /// Adds a path to the error of a file operation.
 pub trait WithPath<T> {
+    /// Converts the error, if any, into an [`IoError`] whose message begins with `path`.
     fn with_path(self, path: impl AsRef<Path>) -> Result<T, IoError>;
 }
 

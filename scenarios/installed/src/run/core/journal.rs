@@ -1,4 +1,6 @@
-//! Remembers the events of a run that explain its failure later.
+//! Keeps the details of a run that are needed afterwards to explain or shrink its failure.
+//!
+//! The events themselves are kept only in a run that produces a report, so they cost nothing in an ordinary run.
 
 use std::collections::BTreeMap;
 
@@ -14,34 +16,41 @@ use crate::{
     spec::Installed,
 };
 
-/// A step that has taken effect. Its times count from the beginning of the steps.
+// RENAME Timing -> StepTiming
+/// The time at which a plan step took effect. All times count from the start of the fault phase.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Timing {
+    /// The index of the step in the plan.
     pub position: usize,
     pub at_ns: u64,
-    /// The time and the fact of the last file operation of its machine before it.
+    /// The last file operation on the step's machine before the step: its time, and its fact, such as `file-synced`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after_file: Option<(u64, String)>,
 }
 
-/// An event, with its number in the recorder.
+// RENAME Entry -> JournalEntry
+/// An event that the journal kept for the report of a failure.
 pub struct Entry {
+    /// The sequence number that the recorder gives this event, starting at 1.
     pub seq: u64,
     pub at_ns: u64,
+    /// The simulated machine on which the event happened.
     pub host: usize,
     pub body: Body<Installed>,
 }
 
-/// The events of a run so far.
+/// Collects the events and times that explain a run's failure after the run is over.
 #[derive(Default)]
 pub struct Journal {
-    /// The operations of clients, log lines, checks and power losses. Only a run for a report keeps them.
+    /// The client operations, log lines, checks and power losses so far. `None` unless the run produces a report.
     entries: Option<Vec<Entry>>,
-    seq: u64,
+    /// The number of events so far, including those that are not kept.
+    event_count: u64,
     has_lost_writes: bool,
+    /// The point at which the fault phase ended.
     healed: Option<Stamp>,
-    /// For the position of a step, the last file operation of its machine before it.
-    files: BTreeMap<usize, (u64, &'static str)>,
+    /// For each step's position, the time and the fact name of the last file operation on its machine before it.
+    last_file_operations: BTreeMap<usize, (u64, &'static str)>,
 }
 
 impl Journal {
@@ -49,22 +58,24 @@ impl Journal {
         Self { entries: is_for_report.then(Vec::new), ..Self::default() }
     }
 
-    /// Takes the next event that the recorder gets.
-    pub fn on(&mut self, host: usize, at: Stamp, body: &Body<Installed>) {
-        self.seq += 1;
+    /// Adds an event. It must be called for every event that the recorder gets, so that both number them alike.
+    pub(super) fn record(&mut self, host: usize, at: Stamp, body: &Body<Installed>) {
+        self.event_count += 1;
         match body {
             Body::Node(Fact::PowerLost { lost, .. }) => self.has_lost_writes |= *lost > 0,
             Body::Simulator(SimulatorEvent::Healed {}) => self.healed = Some(at),
             _ => {}
         }
+
         let is_kept =
             matches!(body, Body::Client(_) | Body::Node(Fact::Log { .. } | Fact::Checked {} | Fact::PowerLost { .. }));
-        if let Some(entries) = self.entries.as_mut().filter(|_| is_kept) {
-            entries.push(Entry { seq: self.seq, at_ns: at.time_ns, host, body: body.clone() });
+        if is_kept && let Some(entries) = &mut self.entries {
+            entries.push(Entry { seq: self.event_count, at_ns: at.time_ns, host, body: body.clone() });
         }
     }
 
-    /// Notes the last file operation of a node, just before the step at `position` acts on it.
+    // RENAME before_step -> note_last_file_operation
+    /// Remembers the latest file operation on `node`. Call it just before the step at `position` acts on that node.
     pub fn before_step(&mut self, position: usize, cluster: &mut Cluster, node: usize) {
         let Some((at_ns, operation)) = cluster.last_disk_operation(node as HostId) else { return };
         let fact = match operation {
@@ -76,24 +87,32 @@ impl Journal {
             Operation::Length { .. } => "file-truncated",
             _ => return,
         };
-        self.files.insert(position, (at_ns, fact));
+        self.last_file_operations.insert(position, (at_ns, fact));
     }
 
-    /// Returns the timing of a step that took effect at `at_ns`, in a run whose steps began at `began_ns`.
+    /// Returns the timing of a step that took effect at `at_ns`, in a run whose fault phase began at `began_ns`.
     pub(super) fn timing(&self, position: usize, at_ns: u64, began_ns: u64) -> Timing {
-        let since_steps = |(at_ns, fact): &(u64, &str)| Some((at_ns.checked_sub(began_ns)?, (*fact).to_owned()));
-        Timing { position, at_ns: at_ns - began_ns, after_file: self.files.get(&position).and_then(since_steps) }
+        // A file operation from before the fault phase is left out.
+        let after_file = self
+            .last_file_operations
+            .get(&position)
+            .and_then(|(operation_ns, fact)| Some((operation_ns.checked_sub(began_ns)?, (*fact).to_owned())));
+        Timing { position, at_ns: at_ns - began_ns, after_file }
     }
 
+    /// Returns the client operations, log lines, checks and power losses. Empty unless the run produces a report.
     pub fn entries(&self) -> &[Entry] {
         self.entries.as_deref().unwrap_or_default()
     }
 
+    /// Whether any power loss in this run discarded an unsynced write.
     pub fn has_lost_writes(&self) -> bool {
         self.has_lost_writes
     }
 
-    /// Returns the system calls and the simulated time since the faults ended.
+    // RENAME recovery -> recovery_cost
+    /// Returns the number of system calls and the simulated nanoseconds between the end of the fault phase and `now`.
+    /// Both are 0 if that phase has not ended.
     pub fn recovery(&self, now: Stamp) -> (u64, u64) {
         self.healed.map_or((0, 0), |healed| (now.step - healed.step, now.time_ns - healed.time_ns))
     }

@@ -6,16 +6,20 @@ use super::{CommandError, RoleError};
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum NoEffect {
     // Any fault.
+    /// A program under test asked for a period without faults, and that period is not over.
     #[error("a program has stopped faults")]
     FaultsSuspended,
+    /// The machine is a spare that was never started, or it has left the system.
     #[error("{machine} was no part of the system")]
     MachineAbsent { machine: String },
     #[error("{machine} was down")]
     MachineDown { machine: String },
 
     // Finding the machine that a step targets.
+    /// The step picks a node by its rank in network traffic, but too few nodes are running to fill that rank.
     #[error("too many machines were down at that time")]
     TooFewMachinesUp,
+    /// The step targets the node of its awaited fact or of the preceding step, but there is none, or it has `keep-up`.
     #[error("no fact or step before it names a machine that faults may strike")]
     NoEarlierMachine,
     #[error(transparent)]
@@ -38,6 +42,7 @@ pub enum NoEffect {
     // Disk faults and `damage`.
     #[error("8 disk faults are active already")]
     TooManyDiskFaults,
+    /// Damaging a file could destroy the only intact replica of the data.
     #[error("no other machine had a safe copy")]
     NoSafeReplica,
     #[error("no file matched")]
@@ -46,6 +51,7 @@ pub enum NoEffect {
     // Steps that hold a thread or fail a system call.
     #[error("no thread of a machine had just changed a file, used the network, printed or entered a function")]
     NoThreadToHold,
+    /// An admin table was meant to run while a thread was suspended, but the thread had already resumed.
     #[error("the table began after the hold")]
     HoldAlreadyOver,
     #[error("it waits for no call; give it an `on` with the fact `calls`")]
@@ -54,6 +60,7 @@ pub enum NoEffect {
     NoPendingCall,
 
     // `sweep`.
+    /// A sweep cannot rewind disks if machines share a volume.
     #[error("machines share a volume")]
     SharedVolume,
     #[error("no program had changed a file since the last start of one")]

@@ -1,0 +1,64 @@
+//! The reasons why a run stops before its script is finished.
+//!
+//! Nearly every function of a run returns `Result<_, Stop>`, so that `?` unwinds the script from any depth.
+
+use std::{fmt, io::ErrorKind};
+
+use harness::run::{DISK_SPACE, Failure, RUN_TIMEOUT};
+use machine::MachineError;
+
+/// The reason why a run stops early.
+#[derive(Debug)]
+pub enum Stop {
+    /// A checker reported a violation.
+    Violated,
+    // RENAME Doubted -> NeedsControl
+    /// A checker reported a violation, but the failing command may never have been able to work. Only a control run
+    /// (another run, without faults) can show whether the system or the system file is to blame.
+    Doubted(Doubt),
+    // RENAME Observed -> ObserverDone
+    /// A recording run reached its observer's limit of system calls.
+    Observed,
+    /// The run cannot reach a verdict, for example because its setup is wrong or because it tested too little.
+    Failed(Failure),
+}
+
+// RENAME Doubt -> SuspectedMistake
+/// A violation that may be a mistake in the system file and not a bug. It describes the control run that decides which.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct Doubt {
+    /// The name of the admin table that the control runs on its own, and the node that the plan named for it, if any.
+    /// With `None`, the control is the same plan without faults.
+    pub table: Option<(String, Option<String>)>,
+    /// The message that blames the system file. It is reported if the same command also fails in the control run.
+    pub mistake: String,
+}
+
+/// Returns the error that stops the run without a verdict. `check` is a short name for the problem, such as
+/// `log-space`, and `detail` is the message for the user.
+pub fn fail<T>(check: &'static str, detail: impl Into<String>) -> Result<T, Stop> {
+    Err(Stop::Failed(Failure::harness(check, detail)))
+}
+
+impl fmt::Display for Stop {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Violated | Self::Doubted(_) | Self::Observed => {
+                f.write_str("the run fails, although no fault occurs")
+            }
+            Self::Failed(failure) => f.write_str(&failure.detail),
+        }
+    }
+}
+
+impl From<MachineError> for Stop {
+    fn from(error: MachineError) -> Self {
+        Self::Failed(match error.kind() {
+            ErrorKind::StorageFull => {
+                Failure::harness(DISK_SPACE, format!("{error}; let it write less, or raise `disk-space` in [run]"))
+            }
+            ErrorKind::TimedOut => Failure::harness(RUN_TIMEOUT, error.to_string()),
+            _ => Failure::harness("machine", error.to_string()),
+        })
+    }
+}
