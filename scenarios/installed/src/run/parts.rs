@@ -1,27 +1,30 @@
-//! The parts of a run. Each owns its state, borrows the core, and never lets time pass.
+//! The components of a run. Each one owns its state and borrows the core.
 //!
-//! | module | contents |
+//! A part never advances simulated time. The loop in `run/world` does that, and calls the parts when something happens.
+//!
+//! | module | responsibility |
 //! |---|---|
-//! | `programs` | all programs that the run has started, with their output and their exits |
-//! | `commands` | the commands of the system file as programs |
-//! | `containers` | the disks and roots of the machines that have an image |
-//! | `disks` | the disks that `once` has made |
-//! | `forks` | starts scripts of Python without a new interpreter |
-//! | `logs` | output and log files, with their alarms and their limit |
-//! | `faults` | the faults that last |
-//! | `delays` | the delays of threads, as on a busy host |
-//! | `sweep` | the histories of the disks at the steps `sweep` |
-//! | `entries` | the steps that wait for a function, and the counts of entries |
-//! | `calls` | the steps that wait for a call, and let it fail |
-//! | `pairs` | the activities that have happened during each condition |
-//! | `throttle` | notices programs that send messages in a loop |
-//! | `traffic` | finds the node that sends the most |
-//! | `servers` | the programs of the system: their starts, and every way in which they exit or crash |
-//! | `clients` | the programs of all workloads, their orders and their counts |
-//! | `successes` | how each function of the clients has fared after the trial |
-//! | `operator` | the admin steps that wait or run |
-//! | `invariants` | the open questions of the invariants |
-//! | `assertions` | the messages that programs send through the SDKs of Antithesis |
+//! | `programs` | starts every program of a run, buffers its output and keeps its exit status |
+//! | `commands` | turns the system file's commands into programs, with their environment variables |
+//! | `containers` | builds the file systems of machines that have a container image, and runs programs in them |
+//! | `disks` | gives nodes the disks that their `once` commands prepared |
+//! | `forks` | starts Python scripts by forking an interpreter that is already running |
+//! | `logs` | reads program output and log files, looks for alarms, and limits their size |
+//! | `faults` | tracks the active faults, such as partitions, and applies them to the cluster |
+//! | `delays` | delays and stalls threads, as a busy host would |
+//! | `sweep` | saves the disk histories at `sweep` steps, and picks the times of the power losses to try |
+//! | `breakpoints` | serves the steps that wait for a function, and counts function entries |
+//! | `calls` | serves the steps that wait for a system call, and makes that call fail |
+//! | `pairs` | records which activities happened under which cluster conditions |
+//! | `throttle` | slows the network while programs send messages in a tight loop |
+//! | `traffic` | ranks the nodes by how much they send |
+//! | `servers` | starts and stops the programs under test, and classifies their exits and crashes |
+//! | `missing_files` | explains how a file disappeared, if a server's error says that it is missing |
+//! | `clients` | runs the client programs of all workloads, sends them orders and counts their operations |
+//! | `successes` | decides whether each client function kept succeeding after the trial |
+//! | `operator` | queues the admin steps, and tracks the admin commands that are running |
+//! | `invariants` | runs the invariants' commands in the background during the fault phase |
+//! | `assertions` | handles the messages that programs send through the Antithesis SDKs |
 
 pub mod assertions;
 pub mod calls;

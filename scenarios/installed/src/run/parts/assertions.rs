@@ -1,18 +1,20 @@
-//! The assertions inside of programs, through the open interface of the SDKs of Antithesis.
+//! Handles the assertions and other messages that programs send through the Antithesis SDKs.
 //!
-//! An SDK sends each message as a line of JSON: through a library, or else to a file that a variable names. All ways
-//! end in the notes of the machine.
+//! An SDK writes each message as a line of JSON, either through the library `libvoidstar.so` or to a file that an
+//! environment variable names. Reenact provides both, and both lead to the machine's notes file. The run passes each
+//! line of that file to [`Assertions`], which turns it into facts for the checkers.
 
 mod json;
 
 use std::{
     collections::BTreeMap,
+    fmt,
     fs::{self, Permissions},
     io,
     os::unix::fs::PermissionsExt as _,
 };
 
-use harness::{event::Text, plan::Nanos, properties::Property};
+use harness::{event::Text, evidence::Row, plan::Nanos, properties::Property, run::Failure};
 use machine::cluster::NOTES;
 use serde::Deserialize;
 use serde_json::Value;
@@ -25,84 +27,116 @@ use crate::{
     spec::settings::Variables,
 };
 
-/// The directory in which the SDKs look for their library.
-pub const LIBRARY_FOLDER: &str = "/usr/lib";
+/// The directory in which the Antithesis SDKs look for their native library.
+pub const SDK_LIBRARY_DIR: &str = "/usr/lib";
 
-/// The name and the bytes of the library.
-pub const LIBRARY: (&str, &[u8]) = ("libvoidstar.so", include_bytes!(concat!(env!("OUT_DIR"), "/libvoidstar.so")));
+/// The file name of the native library that the Antithesis SDKs load.
+pub const SDK_LIBRARY_NAME: &str = "libvoidstar.so";
 
-/// The variable that names the program that stops faults for some seconds.
-const STOP_FAULTS: (&str, &str) = ("ANTITHESIS_STOP_FAULTS", "/machine/stop-faults");
+/// Reenact's own implementation of the Antithesis SDKs' native library, which the build script compiles.
+pub const SDK_LIBRARY_BYTES: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/libvoidstar.so"));
 
-/// The directory for the output of programs, and the file of messages in it.
-const OUTPUT: (&str, &str) = ("/machine/output-of-programs", "/machine/output-of-programs/sdk.jsonl");
+/// The executable that a program under test can run to suspend faults for some seconds. Programs find it through
+/// `$ANTITHESIS_STOP_FAULTS`.
+const STOP_FAULTS_PATH: &str = "/machine/stop-faults";
 
-/// The most properties of a run.
+/// The directory that programs know as `$ANTITHESIS_OUTPUT_DIR`.
+const SDK_OUTPUT_DIR: &str = "/machine/output-of-programs";
+
+/// The file to which programs append SDK messages if they do not use the native library.
+const SDK_OUTPUT_FILE: &str = "/machine/output-of-programs/sdk.jsonl";
+
+/// The maximum number of distinct assertions in a run. More suggests that their messages contain changing values.
 const PROPERTIES_MAX: usize = 10_000;
 
-/// The messages of a run so far.
+/// The JSON `details` of an SDK message are truncated to this length in its fact.
+const DETAILS_BYTES_MAX: usize = 2000;
+
+/// The assertions that programs have declared or evaluated in this run, and the other state that SDK messages set.
 #[derive(Default)]
 pub struct Assertions {
-    /// The properties that programs have declared, by kind and by message.
+    /// One property per distinct assertion, keyed by its kind, such as `always`, and its message.
     properties: BTreeMap<(&'static str, String), Property>,
-    /// Whether a program has said that the system is set up.
+    /// Whether a program has sent `antithesis_setup`, to say that the system is ready for testing.
     is_set_up: bool,
-    bytes: usize,
+    /// The total size of the SDK messages so far. It counts against the `log-space` limit.
+    received_bytes: usize,
 }
 
-/// The value of `antithesis_assert`.
+/// The body of an `antithesis_assert` message. The SDKs define the field names.
 #[derive(Deserialize)]
 struct Assertion {
     message: Option<String>,
+    /// Identifies the assertion if it has no `message`.
     id: Option<String>,
+    /// `always`, `sometimes` or `reachability`.
     assert_type: String,
+    /// Whether the program reached the assertion. If not, the message only declares that it exists.
     #[serde(default = "yes")]
     hit: bool,
+    /// Whether some run must reach the assertion.
     #[serde(default = "yes")]
     must_hit: bool,
+    /// The value of the asserted expression.
     condition: Option<bool>,
+    /// The source file, line and function of the assertion.
     #[serde(default)]
     location: Value,
+    /// Any JSON that the program attached to help with debugging.
     #[serde(default)]
     details: Value,
 }
 
+/// Returns `true`, as serde's default for the flags that an assertion message omits.
 fn yes() -> bool {
     true
 }
 
-/// Creates the files that the variables of the SDKs name, and the SDK library for the machines without an image.
+// RENAME make_files -> create_sdk_files
+/// Creates the files that the Antithesis SDKs use: the output file, the executable that suspends faults, and the native
+/// library for machines without a container image.
 pub fn make_files() -> io::Result<()> {
-    machine::cluster::add_library(LIBRARY.0, LIBRARY.1)?;
-    fs::create_dir(OUTPUT.0)?;
-    fs::set_permissions(OUTPUT.0, Permissions::from_mode(0o1777))?;
-    fs::hard_link(NOTES, OUTPUT.1)?;
-    fs::write(STOP_FAULTS.1, include_bytes!(concat!(env!("OUT_DIR"), "/stop-faults")))?;
-    fs::set_permissions(STOP_FAULTS.1, Permissions::from_mode(0o755))
+    machine::cluster::add_library(SDK_LIBRARY_NAME, SDK_LIBRARY_BYTES)?;
+
+    fs::create_dir(SDK_OUTPUT_DIR)?;
+    fs::set_permissions(SDK_OUTPUT_DIR, Permissions::from_mode(0o1777))?;
+    fs::hard_link(NOTES, SDK_OUTPUT_FILE)?;
+
+    fs::write(STOP_FAULTS_PATH, include_bytes!(concat!(env!("OUT_DIR"), "/stop-faults")))?;
+    fs::set_permissions(STOP_FAULTS_PATH, Permissions::from_mode(0o755))
 }
 
-/// The variables of all programs.
+// RENAME variables -> sdk_variables
+/// Returns the environment variables that tell the Antithesis SDKs where their files are. Every program gets them.
 pub fn variables() -> Variables {
-    let all = [("ANTITHESIS_OUTPUT_DIR", OUTPUT.0), ("ANTITHESIS_SDK_LOCAL_OUTPUT", OUTPUT.1), STOP_FAULTS];
-    all.map(|(name, value)| (name.to_owned(), value.to_owned())).into()
+    let variables = [
+        ("ANTITHESIS_OUTPUT_DIR", SDK_OUTPUT_DIR),
+        ("ANTITHESIS_SDK_LOCAL_OUTPUT", SDK_OUTPUT_FILE),
+        ("ANTITHESIS_STOP_FAULTS", STOP_FAULTS_PATH),
+    ];
+    variables.map(|(name, value)| (name.to_owned(), value.to_owned())).into()
 }
 
 impl Assertions {
-    /// The coverage marks of all properties.
-    pub fn rows(&self) -> impl Iterator<Item = (harness::evidence::Row, u64)> {
+    /// Returns rows for the run's summary, which say for each assertion whether it was declared, held or failed.
+    pub fn rows(&self) -> impl Iterator<Item = (Row, u64)> {
         self.properties.values().flat_map(Property::rows)
     }
 
-    /// Returns the property with this kind and message, and declares it if it is new.
-    pub fn property(&mut self, kind: &'static str, message: &str, is_needed: bool) -> &mut Property {
-        self.properties.entry((kind, message.to_owned())).or_insert_with(|| Property::new(kind, message, is_needed))
+    /// Returns the counters of the assertion with this kind and message, and declares it if it is new. `must_hit` says
+    /// whether some run must reach it.
+    pub fn property(&mut self, kind: &'static str, message: &str, must_hit: bool) -> &mut Property {
+        self.properties.entry((kind, message.to_owned())).or_insert_with(|| Property::new(kind, message, must_hit))
     }
 
+    /// Whether a program has sent `antithesis_setup`, to say that the system is ready for testing.
     pub fn is_set_up(&self) -> bool {
         self.is_set_up
     }
 
-    /// A program has sent a line.
+    // RENAME noted -> handle_line
+    /// Handles a line of JSON that a program on `host` sent through an Antithesis SDK. Stops the run without a verdict
+    /// if the line is malformed.
     pub fn noted(
         &mut self,
         core: &mut Core<'_>,
@@ -110,18 +144,19 @@ impl Assertions {
         host: usize,
         line: &str,
     ) -> Result<(), Stop> {
-        self.bytes += line.len();
-        logs.check_space(core, host, self.bytes)?;
+        self.received_bytes += line.len();
+        logs.check_space(core, host, self.received_bytes)?;
+
         let repaired = json::quote_non_finite(line);
         // A shell script may send any number of messages in one line.
         for message in serde_json::Deserializer::from_str(&repaired).into_iter::<BTreeMap<String, Value>>() {
-            let message = message.map_err(|error| unreadable(core, host, line, &error))?;
+            let message = message.map_err(|error| malformed_message(core, host, line, &error))?;
             for (key, value) in message {
                 match &key[..] {
                     "antithesis_assert" => {
-                        let assertion =
-                            Assertion::deserialize(value).map_err(|error| unreadable(core, host, line, &error))?;
-                        self.asserted(core, host, assertion, line)?;
+                        let assertion = Assertion::deserialize(value)
+                            .map_err(|error| malformed_message(core, host, line, &error))?;
+                        self.handle_assertion(core, host, assertion, line)?;
                     }
                     "antithesis_sdk" | "antithesis_guidance" => {}
                     "reenact_stop_faults" => {
@@ -130,7 +165,8 @@ impl Assertions {
                     }
                     _ => {
                         self.is_set_up |= key == "antithesis_setup";
-                        core.fact(host, Fact::Event { name: Text::from(shown(&key)), details: details(&value) });
+                        let name = Text::from(shown(&key));
+                        core.fact(host, Fact::Event { name, details: format_details(&value) });
                     }
                 }
             }
@@ -138,17 +174,28 @@ impl Assertions {
         Ok(())
     }
 
-    fn asserted(&mut self, core: &mut Core<'_>, host: usize, assertion: Assertion, line: &str) -> Result<(), Stop> {
-        let Assertion { message, id, assert_type, hit, must_hit, condition, location, details: data } = assertion;
-        let (kind, holds) = match (&assert_type[..], must_hit, condition.or((!hit).then_some(false))) {
+    /// Declares an assertion and, if the program evaluated it, counts the result and records it as a fact. `line` is
+    /// the raw message, for errors.
+    fn handle_assertion(
+        &mut self,
+        core: &mut Core<'_>,
+        host: usize,
+        assertion: Assertion,
+        line: &str,
+    ) -> Result<(), Stop> {
+        let Assertion { message, id, assert_type, hit, must_hit, condition, location, details } = assertion;
+        // A mere declaration needs no condition.
+        let condition = if hit { condition } else { condition.or(Some(false)) };
+        let (kind, holds) = match (&assert_type[..], must_hit, condition) {
             ("reachability", true, _) => ("reachable", true),
             ("reachability", false, _) => ("unreachable", false),
             ("always", true, Some(holds)) => ("always", holds),
             ("always", false, Some(holds)) => ("always-or-unreachable", holds),
             ("sometimes", _, Some(holds)) => ("sometimes", holds),
-            _ => return Err(unreadable(core, host, line, &"it needs a known `assert_type`, and a `condition`")),
+            _ => return Err(malformed_message(core, host, line, &"it needs a known `assert_type`, and a `condition`")),
         };
         let message: String = shown(&message.or(id).unwrap_or_default()).replace(char::is_control, " ");
+
         if self.properties.len() >= PROPERTIES_MAX {
             let problem = format!(
                 "programs have more than {PROPERTIES_MAX} assertions; keep changing values out of their messages"
@@ -156,43 +203,54 @@ impl Assertions {
             return fail("messages", problem);
         }
         let property = self.property(kind, &message, must_hit);
+        // A false `sometimes` assertion is not a failure, because it only has to hold once.
         if !hit || kind == "sometimes" && !holds {
             return Ok(());
         }
-        *if holds { &mut property.held } else { &mut property.failed } += 1;
+
         let message = Text::from(message);
         let kind = Text::from(kind);
-        let fact = match holds {
-            true => Fact::AssertionHeld { message, kind },
-            false => Fact::AssertionFailed { message, kind, place: place(&location), details: details(&data) },
+        let fact = if holds {
+            property.held += 1;
+            Fact::AssertionHeld { message, kind }
+        } else {
+            property.failed += 1;
+            Fact::AssertionFailed {
+                message,
+                kind,
+                place: format_location(&location),
+                details: format_details(&details),
+            }
         };
         core.fact(host, fact);
         Ok(())
     }
 }
 
-/// Ends the run without a verdict, because a message that cannot be read may have been a false assertion.
-fn unreadable(core: &Core<'_>, host: usize, line: &str, why: &dyn std::fmt::Display) -> Stop {
+/// Returns the error for an SDK message that cannot be parsed. It stops the run without a verdict, because the message
+/// may have been a failed assertion.
+fn malformed_message(core: &Core<'_>, host: usize, line: &str, why: &dyn fmt::Display) -> Stop {
     let name = core.name(host);
     let line = shown(line);
     let detail =
         format!("`{name}` sends a message that cannot be read ({why}): {line}; send one object of JSON in each line");
-    Stop::Failed(harness::run::Failure::harness("messages", detail))
+    Stop::Failed(Failure::harness("messages", detail))
 }
 
-/// The file, the line and the function of an assertion, as far as they are known.
-fn place(location: &Value) -> Text {
-    let part = |key: &str, before: &str| match &location[key] {
-        Value::String(text) if !text.is_empty() => format!("{before}{text}"),
-        Value::Number(number) => format!("{before}{number}"),
+/// Formats an assertion's source location as `file:line in function`, leaving out the parts that the SDK did not send.
+fn format_location(location: &Value) -> Text {
+    let part = |key: &str, prefix: &str| match &location[key] {
+        Value::String(text) if !text.is_empty() => format!("{prefix}{text}"),
+        Value::Number(number) => format!("{prefix}{number}"),
         _ => String::new(),
     };
     Text::from(shown(&[part("file", ""), part("begin_line", ":"), part("function", " in ")].concat()))
 }
 
-fn details(value: &Value) -> Text {
-    const BYTES_MAX: usize = 2000;
+/// Formats the JSON that a program attached to an SDK message, truncated for a report. `null` and `{}` become an empty
+/// text.
+fn format_details(value: &Value) -> Text {
     let is_empty = value.is_null() || value.as_object().is_some_and(serde_json::Map::is_empty);
     let text = if is_empty { String::new() } else { value.to_string() };
-    Text::from(&text[..text.floor_char_boundary(BYTES_MAX)])
+    Text::from(&text[..text.floor_char_boundary(DETAILS_BYTES_MAX)])
 }

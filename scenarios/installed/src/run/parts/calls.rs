@@ -1,4 +1,7 @@
-//! The steps that wait for a call that can fail, and the failure of such a call.
+//! Makes single system calls of servers fail, and recognises the resulting errors in their logs.
+//!
+//! A step waits for the `calls` fact, which stops a server just before a call that can fail, and then injects an error.
+//! The server may report that error and give up, but it must not crash by accident while handling it.
 
 use harness::{event::Text, plan::Nanos};
 use machine::cluster::{Attempt, HostId};
@@ -10,11 +13,11 @@ use crate::{
     spec::calls::{self, CALLS},
 };
 
-/// A message that names the error of a failed call counts as its effect within this time.
-const NAMED_EFFECT: Nanos = Nanos::secs(30);
+/// For this long after a step made a system call fail, a log line with a matching error is attributed to that failure.
+const ERROR_REPORT_WINDOW: Nanos = Nanos::secs(30);
 
-/// The ways in which programs name the errors of failed calls, in lower case.
-const ERRORS: [&str; 23] = [
+/// Lower-case phrases with which programs log the errors that steps inject into system calls, such as `ENOSPC`.
+const INJECTED_ERROR_PHRASES: [&str; 23] = [
     "no space",
     "enospc",
     "disk is full",
@@ -40,8 +43,8 @@ const ERRORS: [&str; 23] = [
     "eaddrnotavail",
 ];
 
-/// The words, in lower case, with which runtimes report a crash that the program has not chosen.
-const ACCIDENTS: [&str; 20] = [
+/// Lower-case phrases with which runtimes report a crash that the program did not choose, such as a null dereference.
+const UNINTENDED_CRASH_PHRASES: [&str; 20] = [
     "runtime error",
     "assert",
     "sigsegv",
@@ -54,7 +57,7 @@ const ACCIDENTS: [&str; 20] = [
     "`none` value",
     "out of bounds",
     "stack smashing",
-    // The checks of glibc's heap.
+    // The messages of glibc's heap checks.
     "(): invalid",
     "(): corrupted",
     "(): unaligned",
@@ -65,72 +68,90 @@ const ACCIDENTS: [&str; 20] = [
     "list corrupted",
 ];
 
-/// The watched calls of a run.
+// RENAME Calls -> CallWatcher
+/// Stops a server just before a system call that a plan step waits for, so that the step can make the call fail.
 pub struct Calls {
-    /// The positions of the steps that wait for a call, each with the kinds that it waits for.
-    steps: Vec<(usize, u16)>,
-    /// The call before which a server stands, with its node.
-    last: Option<(usize, Attempt)>,
+    /// For each step that waits for a system call, its position and the bit set of the kinds of calls that it awaits.
+    waiting_steps: Vec<(usize, u16)>,
+    /// The call that a server is about to make, with the server's node. It is valid until the machines run again.
+    pending: Option<(usize, Attempt)>,
 }
 
 impl Calls {
     pub fn new(core: &Core<'_>) -> Self {
-        let steps = core.plan.steps.iter().enumerate().filter_map(|(at, step)| Some((at, calls::awaited(step)?)));
-        Self { steps: steps.collect(), last: None }
+        let steps = core.plan.steps.iter().enumerate();
+        let waiting_steps = steps.filter_map(|(position, step)| Some((position, calls::awaited(step)?))).collect();
+        Self { waiting_steps, pending: None }
     }
 
-    /// Lets the machine stop before the calls that steps wait for. A recording run gets all calls without a stop.
+    /// Tells the cluster to stop before the kinds of system calls that steps are currently waiting for. A recording
+    /// run can also have all failable calls reported, without stopping. Call it each time before the machines run.
     pub fn watch(&mut self, core: &mut Core<'_>) {
         let now_ns = core.now_ns();
-        let is_work = core.phase() == Phase::Work;
-        let mut awaited = 0;
-        if is_work && !self.steps.is_empty() && core.recorder.is_waiting_for(CALLS, now_ns) {
-            let waits = |position| core.recorder.step_waits_until(position).is_some_and(|until_ns| now_ns <= until_ns);
-            awaited = self.steps.iter().filter(|(position, _)| waits(*position)).fold(0, |all, (_, kinds)| all | kinds);
+        let is_fault_phase = core.phase() == Phase::Work;
+
+        let mut awaited_kinds = 0;
+        if is_fault_phase && !self.waiting_steps.is_empty() && core.recorder.is_waiting_for(CALLS, now_ns) {
+            for (position, kinds) in &self.waiting_steps {
+                if core.recorder.step_waits_until(*position).is_some_and(|until_ns| now_ns <= until_ns) {
+                    awaited_kinds |= kinds;
+                }
+            }
         }
-        let is_recorded = is_work && core.observer.as_ref().is_some_and(|observer| observer.wants_calls);
-        core.cluster.watch_calls(if is_recorded { calls::all() } else { 0 }, awaited);
-        self.last = None;
+        let is_recording = is_fault_phase && core.observer.as_ref().is_some_and(|observer| observer.wants_calls);
+        let reported_kinds = if is_recording { calls::all() } else { 0 };
+
+        core.cluster.watch_calls(reported_kinds, awaited_kinds);
+        self.pending = None;
     }
 
-    /// Records the calls of servers. The other commands on their machines belong to the test, so no step sees those.
+    // RENAME take -> record_calls
+    /// Records a `calls` fact for each system call of a server that the cluster reported. Other commands on a node
+    /// belong to the test and not to the system, so steps never see their calls.
     pub fn take(&mut self, core: &mut Core<'_>, programs: &Programs) {
         for attempt in core.cluster.take_attempts() {
-            self.last = None;
+            self.pending = None;
             if let (Owner::Server(node), _) = programs.place(attempt.program) {
-                let (call, of) = fields(&attempt);
-                core.fact(node, Fact::Calls { call, of });
-                self.last = Some((node, attempt));
+                let (call, subject) = kind_and_subject(&attempt);
+                core.fact(node, Fact::Calls { call, of: subject });
+                self.pending = Some((node, attempt));
             }
         }
     }
 
-    /// Lets the call fail before which a server stands.
+    // RENAME fail -> fail_pending_call
+    /// Makes the system call that a server is about to make return an error. Nodes with `keep-up` are spared.
     pub fn fail(&mut self, core: &mut Core<'_>) -> Result<(), NoEffect> {
-        let last = self.last.take().filter(|(node, _)| !core.system.nodes[*node].is_kept_up);
-        let failed = last.filter(|(node, _)| core.cluster.fail_call(*node as HostId));
-        let (node, attempt) = failed.ok_or(NoEffect::NoPendingCall)?;
-        let (call, of) = fields(&attempt);
-        core.fact(node, Fact::CallFailed { call, of });
+        let (node, attempt) = self.pending.take().ok_or(NoEffect::NoPendingCall)?;
+        if core.system.nodes[node].is_kept_up || !core.cluster.fail_call(node as HostId) {
+            return Err(NoEffect::NoPendingCall);
+        }
+        let (call, subject) = kind_and_subject(&attempt);
+        core.fact(node, Fact::CallFailed { call, of: subject });
         Ok(())
     }
 }
 
-fn fields(attempt: &Attempt) -> (Text, Text) {
+/// Returns the two fields of a fact about a system call: its kind, and what it acts on, such as a file.
+fn kind_and_subject(attempt: &Attempt) -> (Text, Text) {
     (Text::from(attempt.kind.name()), Text::from(&attempt.subject[..]))
 }
 
-/// Whether a line of a node's log names the error of a call that a step has let fail a short time ago.
-pub fn is_named(core: &mut Core<'_>, node: usize, line: &str) -> bool {
+/// Whether a line of a node's log appears to report a system call that a step made fail recently: it contains an error
+/// such as `no space`, and no sign of an unintended crash.
+pub fn reports_injected_error(core: &mut Core<'_>, node: usize, line: &str) -> bool {
     let now_ns = core.now_ns();
-    core.cluster.failed_call_ns(node as HostId).is_some_and(|at_ns| now_ns - at_ns <= NAMED_EFFECT.0) && {
-        let line = line.to_lowercase();
-        ERRORS.iter().any(|error| line.contains(error)) && !is_accident(&line)
+    let Some(failed_ns) = core.cluster.failed_call_ns(node as HostId) else { return false };
+    if now_ns - failed_ns > ERROR_REPORT_WINDOW.0 {
+        return false;
     }
+    let line = line.to_lowercase();
+    INJECTED_ERROR_PHRASES.iter().any(|phrase| line.contains(phrase)) && !reports_unintended_crash(&line)
 }
 
-/// Whether some words of a log report a crash that the program has not chosen. No error excuses that.
-pub fn is_accident(words: &str) -> bool {
-    let words = words.to_lowercase();
-    ACCIDENTS.iter().any(|accident| words.contains(accident))
+/// Whether log text reports a crash that the program did not choose, such as a segfault or a failed assertion. A failed
+/// system call never excuses such a crash.
+pub fn reports_unintended_crash(text: &str) -> bool {
+    let text = text.to_lowercase();
+    UNINTENDED_CRASH_PHRASES.iter().any(|phrase| text.contains(phrase))
 }

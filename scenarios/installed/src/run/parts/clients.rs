@@ -1,5 +1,8 @@
-//! The programs of all workloads: their starts, their [orders](crate::client::orders), their exits, and the counts of
-//! their operations. Each workload says what the orders and the lines mean.
+//! Runs the client programs of all workloads, and counts their operations.
+//!
+//! The run generates the operations, and appends them to a file per client as [orders](crate::client::orders): batches
+//! of requests. The client reports its progress by printing JSON notices. This module only transports both. Each
+//! workload decides which orders to send and what the results mean.
 
 mod errors;
 
@@ -17,7 +20,7 @@ use machine::{
 };
 use serde_json::Value;
 
-use self::errors::End;
+use self::errors::ClientExit;
 pub use self::errors::{ClientDown, OperationError};
 use super::{
     programs::{ClientId, Owner, Programs},
@@ -34,145 +37,169 @@ use crate::{
     spec::obligations::Obligation,
 };
 
-/// The directory of the files with orders.
-const ORDERS: &str = "/machine/orders";
+/// The directory with one file per client, to which the run appends the operations that the client must perform.
+const ORDERS_DIR: &str = "/machine/orders";
 
-/// The time that a client may take to answer a request of the run itself, such as a final read.
+// RENAME ANSWER_MAX -> CLIENT_RESPONSE_TIMEOUT
+/// How long the run waits for a client to respond to one of the run's own requests, such as a final read.
 pub const ANSWER_MAX: Nanos = Nanos::secs(60);
 
-/// The run sees the lines of a client up to a second late, so a client has the orders for this time ahead.
+// RENAME AHEAD -> ORDER_LEAD_TIME
+/// How far in advance the run sends a client its orders. The run sees a client's output up to a second late, and the
+/// client must not run out of work in the meantime.
 pub const AHEAD: Nanos = Nanos::millis(1500);
 
-/// A client that is late by this time drops the rest of a round.
+// RENAME ROUND_MAX -> ORDER_LIFETIME
+/// How long after an order's scheduled start a client keeps working on it. It then drops the remaining requests.
 pub const ROUND_MAX: Nanos = Nanos::secs(1);
 
-/// The clients of a run.
+/// The client programs of all workloads in a run, and the counts of their operations.
 #[derive(Default)]
 pub struct Clients {
-    all: BTreeMap<ClientId, Client>,
+    by_id: BTreeMap<ClientId, Client>,
     counts: BTreeMap<Function, Counts>,
-    /// The sum of `begun` over all `counts`. A run reads it whenever a program has done something.
+    /// The sum of `begun` over all `counts`. It is cached because the run's main loop reads it in every iteration.
     begun: u64,
-    has_talked: bool,
+    /// Whether any client is known to have exchanged bytes with a node. It stays set when the network's record of
+    /// contacts is cleared.
+    ever_contacted_node: bool,
     successes: Successes,
 }
 
-/// The program of a client.
+/// One client program that the run started, and what its output has revealed so far.
 pub struct Client {
-    /// Whether the client calls the functions of a table, in the form of orders that those have.
+    /// Whether the client serves a `[workload.KIND]` table, and not the keys of `[client]`. Their orders differ.
     is_worker: bool,
+    /// The simulated machine on which the client runs.
     host: usize,
     program: ProgramId,
+    /// The file from which the client reads its orders, one per line.
     orders: File,
+    /// Whether the client has announced that it imported Reenact's Python module.
     has_imported: bool,
+    /// Whether the client has announced that it reads orders. A user's program may choose its own operations instead.
     takes_orders: bool,
-    /// The number of orders that the client has not carried out yet.
+    /// The number of orders that the client was sent and has not finished yet.
     unfinished: u32,
-    /// The results of the client's operations since the last call of `Clients::ask`.
+    /// The results of the client's operations since the last call of `Clients::send_requests`.
     replies: Vec<Result<Value, OperationError>>,
-    words: LastWords,
-    end: Option<End>,
+    /// The client's latest output lines that are not notices.
+    log_tail: LastWords,
+    /// `None` while the client is running.
+    exit: Option<ClientExit>,
 }
 
-/// A function of any workload.
+// RENAME Function -> ClientFunction
+/// A kind of client operation in any workload, such as `write` or `cas`. The run counts operations under this key.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Function {
     pub workload: &'static str,
-    /// The position among the functions of the workload. Messages name the first one that fails.
+    /// The index among the workload's functions. It sorts them, and messages name the first one that fails.
     pub position: u8,
     pub name: &'static str,
-    /// Whether a success changes the data.
+    /// Whether a successful call changes the data.
     pub is_write: bool,
-    /// Whether a refusal is a valid answer, as for a `cas` that finds another value.
+    /// Whether a definite failure is a valid response, as for a `cas` that finds another value.
     pub may_refuse: bool,
 }
 
-/// The operations of one function.
+// RENAME Counts -> OperationCounts
+/// How often the clients called one function, such as `write`, and with which results.
 #[derive(Clone, Default)]
 pub struct Counts {
     pub begun: u64,
     pub succeeded: u64,
+    /// The number of operations that definitely failed. Those with an unknown outcome are not included.
     pub failed: u64,
-    /// The number of operations that began while no fault lasted. `calm_succeeded` counts those of them that succeeded.
+    // RENAME calm -> begun_while_healthy
+    /// The number of operations that began while the cluster was healthy: no fault was active, no procedure was
+    /// running, and all servers were serving.
     pub calm: u64,
+    // RENAME calm_succeeded -> succeeded_while_healthy
+    /// The number of operations that began while the cluster was healthy, and succeeded or were validly refused.
     pub calm_succeeded: u64,
-    /// The last error that the client has named.
+    // RENAME error -> last_error
+    /// The latest error that a client reported for this function.
     pub error: Option<String>,
 }
 
 impl Function {
-    /// Whether a call of this function with this answer shows that the function works.
+    /// Whether this result shows that the function works: the call succeeded, or was refused in a valid way.
     pub fn has_worked(self, answer: Answer) -> bool {
         answer == Answer::Ok || answer == Answer::Fail && self.may_refuse
     }
 }
 
 impl Client {
+    /// Returns the simulated machine on which the client runs.
     pub fn host(&self) -> usize {
         self.host
     }
 
+    /// Whether the client serves a `[workload.KIND]` table, and not the keys of `[client]`.
     pub fn is_worker(&self) -> bool {
         self.is_worker
     }
 
-    /// Whether the client has imported the module for Python.
+    /// Whether the client has imported Reenact's Python module, which suggests that it will take orders.
     pub fn has_imported(&self) -> bool {
         self.has_imported
     }
 
+    /// Whether the client has announced that it performs the operations that the run sends it.
     pub fn takes_orders(&self) -> bool {
         self.takes_orders
     }
 
+    // RENAME unfinished -> unfinished_orders
+    /// Returns the number of orders (batches of requests) that the client was sent and has not finished yet.
     pub fn unfinished(&self) -> u32 {
         self.unfinished
     }
 
+    // RENAME replies -> reply_count
+    /// Returns how many results, including errors, the client has reported since the last `Clients::send_requests`.
     pub fn replies(&self) -> usize {
         self.replies.len()
     }
 
+    /// Whether the client's program has exited or was killed by the run.
     pub fn is_gone(&self) -> bool {
-        self.end.is_some()
+        self.exit.is_some()
     }
 
-    /// Whether the client has exited, or waits for an order.
+    /// Whether the client has nothing left to do: its program is gone, or it has finished all its orders.
     pub fn is_idle(&self) -> bool {
         self.is_gone() || self.takes_orders && self.unfinished == 0
     }
 
-    /// The line of the client's log that names an error, or else the last one.
+    // RENAME reason -> error_line
+    /// Returns the recent line of the client's log that names an error, or else its last line.
     pub fn reason(&self) -> Option<String> {
-        self.words.reason()
+        self.log_tail.reason()
     }
 
-    /// Says why the client does not work.
+    // RENAME trouble -> down_error
+    /// Returns the error for a client that gave no result: it says whether the client exited, was killed or hangs, and
+    /// quotes its log.
     pub fn trouble(&self) -> ClientDown {
-        ClientDown { is_worker: self.is_worker, end: self.end, log_tail: self.reason().map(|line| shown(&line)) }
+        ClientDown { is_worker: self.is_worker, exit: self.exit, log_tail: self.reason().map(|line| shown(&line)) }
     }
 }
 
+/// The client programs.
 impl Clients {
-    /// The calls of each function that have succeeded, before and after faults.
-    pub fn successes(&self) -> &Successes {
-        &self.successes
-    }
-
-    /// Counts a call of a function.
-    pub fn count_call(&mut self, core: &Core<'_>, function: Obligation, call: &Call) {
-        self.successes.add(core, function, call);
-    }
-
+    /// Returns a client. Panics if it was never started.
     pub fn get(&self, id: ClientId) -> &Client {
-        &self.all[&id]
+        &self.by_id[&id]
     }
 
-    fn own(&mut self, id: ClientId) -> &mut Client {
-        self.all.get_mut(&id).expect("the client was started")
+    fn get_mut(&mut self, id: ClientId) -> &mut Client {
+        self.by_id.get_mut(&id).expect("the client was started")
     }
 
-    /// Starts a program with a file of orders. A worker gets the name of the `table` whose functions it calls.
+    /// Starts `program` as the client `id` on the machine `host`, with an empty file of orders. `table` is the name of
+    /// the `[workload.KIND]` table that it serves, or `None` for a client of the keys in `[client]`.
     pub fn start(
         &mut self,
         core: &mut Core<'_>,
@@ -182,12 +209,17 @@ impl Clients {
         table: Option<&str>,
     ) -> Result<(), Stop> {
         let is_worker = table.is_some();
-        let path = format!("{ORDERS}/{}{}", if is_worker { "worker-" } else { "" }, id.position);
-        let orders = fs::create_dir_all(ORDERS).and_then(|()| File::create(&path));
-        let orders = orders.or_else(|error| fail("files", format!("cannot create {path}: {error}")))?;
+        let path = format!("{ORDERS_DIR}/{}{}", if is_worker { "worker-" } else { "" }, id.position);
+        let orders = fs::create_dir_all(ORDERS_DIR)
+            .and_then(|()| File::create(&path))
+            .or_else(|error| fail("files", format!("cannot create {path}: {error}")))?;
+
         program.environment.push((orders::VARIABLE.to_owned(), path));
-        program.environment.extend(table.map(|name| (orders::WORKLOAD.to_owned(), name.to_owned())));
+        if let Some(name) = table {
+            program.environment.push((orders::WORKLOAD.to_owned(), name.to_owned()));
+        }
         let program = programs.run(core, host, Owner::Client(id), &program)?;
+
         let client = Client {
             is_worker,
             host,
@@ -197,16 +229,17 @@ impl Clients {
             takes_orders: false,
             unfinished: 0,
             replies: Vec::new(),
-            words: LastWords::default(),
-            end: None,
+            log_tail: LastWords::default(),
+            exit: None,
         };
-        self.all.insert(id, client);
+        self.by_id.insert(id, client);
         Ok(())
     }
 
-    /// Gives a client an order. `None` ends it.
+    // RENAME order -> send_order
+    /// Appends an order (a batch of requests) to the client's file. `None` tells the client to exit.
     pub fn order(&mut self, id: ClientId, order: Option<&Order>) -> Result<(), Stop> {
-        let client = self.own(id);
+        let client = self.get_mut(id);
         client.unfinished += 1;
         let line = serde_json::to_string(&order).expect("an order is plain data") + "\n";
         client
@@ -215,29 +248,38 @@ impl Clients {
             .or_else(|error| fail("files", format!("cannot give an order: {error}")))
     }
 
-    /// Gives a client requests of the run itself, such as final reads. The order has no pause and no deadline.
+    // RENAME ask -> send_requests
+    /// Sends a client requests whose results the run itself needs, such as final reads, and discards its earlier
+    /// replies. The client starts on them without a pause, and has no deadline.
     pub fn ask(&mut self, id: ClientId, requests: Vec<Request>) -> Result<(), Stop> {
-        self.own(id).replies.clear();
-        let (start, until) =
-            if self.get(id).is_worker { (Start::At(0.0), Some(f64::MAX)) } else { (Start::Pause(0.0), None) };
-        self.order(id, Some(&Order { start, until, requests }))
+        self.get_mut(id).replies.clear();
+        let order = if self.get(id).is_worker {
+            Order { start: Start::At(0.0), until: Some(f64::MAX), requests }
+        } else {
+            Order { start: Start::Pause(0.0), until: None, requests }
+        };
+        self.order(id, Some(&order))
     }
 
-    /// Keeps the result of an operation that the run itself has asked for.
+    // RENAME reply -> push_reply
+    /// Stores the result of an operation that the run requested with `send_requests`, until `take_replies` collects it.
     pub fn reply(&mut self, id: ClientId, reply: Result<Value, OperationError>) {
-        self.own(id).replies.push(reply);
+        self.get_mut(id).replies.push(reply);
     }
 
+    /// Removes and returns the results that the client has reported since the last `send_requests`.
     pub fn take_replies(&mut self, id: ClientId) -> Vec<Result<Value, OperationError>> {
-        std::mem::take(&mut self.own(id).replies)
+        std::mem::take(&mut self.get_mut(id).replies)
     }
 
-    /// Takes a line of a client. Returns `None` if the line belongs to its log.
+    // RENAME hear -> handle_line
+    /// Parses a line that a client printed as a protocol notice, and updates the client's state. Any other line is
+    /// added to the client's log tail, and yields `None`.
     pub fn hear(&mut self, id: ClientId, line: &str, at_ns: u64) -> Option<Notice> {
-        let client = self.own(id);
+        let client = self.get_mut(id);
         let notice = if line.is_empty() { None } else { serde_json::from_str(line).ok() };
         match notice {
-            None => client.words.note(at_ns, line),
+            None => client.log_tail.note(at_ns, line),
             Some(Notice::Imported) => client.has_imported = true,
             Some(Notice::Can { .. } | Notice::Serves { .. }) => client.takes_orders = true,
             Some(Notice::Done) => client.unfinished = client.unfinished.saturating_sub(1),
@@ -246,67 +288,97 @@ impl Clients {
         notice
     }
 
-    /// Kills a client.
+    // RENAME dismiss -> kill
+    /// Kills a client's program, and remembers that the run did so.
     pub fn dismiss(&mut self, core: &mut Core<'_>, id: ClientId) {
-        let client = self.own(id);
-        client.end.get_or_insert(End::Dismissed);
+        let client = self.get_mut(id);
+        client.exit.get_or_insert(ClientExit::Killed);
         core.cluster.kill_program(client.program);
     }
 
-    /// Notes that the program of a client has exited. Returns false if the run had killed it.
+    // RENAME ended -> note_exit
+    /// Records that a client's program exited. Returns true if it did so by itself, and false if the run killed it.
     pub fn ended(&mut self, id: ClientId, status: ExitStatus) -> bool {
-        matches!(self.own(id).end.get_or_insert(End::Exited(status)), End::Exited(_))
+        let exit = self.get_mut(id).exit.get_or_insert(ClientExit::Exited(status));
+        matches!(exit, ClientExit::Exited(_))
     }
 
-    /// Counts an operation that begins. `is_calm` says whether no fault lasts.
-    pub fn count_begin(&mut self, function: Function, is_calm: bool) {
-        let counts = self.counts.entry(function).or_default();
+    // RENAME has_talked -> ever_contacted_node
+    /// Whether any client has exchanged bytes with any node in this run. Traffic from the operator's machine, such as
+    /// the query of a role, does not count.
+    pub fn has_talked(&mut self, core: &Core<'_>) -> bool {
+        if !self.ever_contacted_node {
+            self.ever_contacted_node = core.machines.nodes().any(|node| has_asked(core, node));
+        }
+        self.ever_contacted_node
+    }
+}
+
+/// The counts of operations.
+impl Clients {
+    /// Counts an operation that a client has just begun. `is_healthy` says that no fault is active, no procedure is
+    /// running, and all servers are serving.
+    pub fn count_begin(&mut self, function: Function, is_healthy: bool) {
         self.begun += 1;
-        (counts.begun, counts.calm) = (counts.begun + 1, counts.calm + u64::from(is_calm));
+        let counts = self.counts.entry(function).or_default();
+        counts.begun += 1;
+        counts.calm += u64::from(is_healthy);
     }
 
-    /// Counts an operation that has ended. `is_calm` says whether it began while no fault lasted.
-    pub fn count_end(&mut self, function: Function, is_calm: bool, answer: Answer, error: Option<String>) {
+    /// Counts the result of a finished operation. `was_healthy` says whether the cluster was healthy when it began.
+    pub fn count_end(&mut self, function: Function, was_healthy: bool, answer: Answer, error: Option<String>) {
         let counts = self.counts.entry(function).or_default();
         counts.succeeded += u64::from(answer == Answer::Ok);
         counts.failed += u64::from(answer == Answer::Fail);
-        counts.calm_succeeded += u64::from(is_calm && function.has_worked(answer));
-        counts.error = error.or(counts.error.take());
+        counts.calm_succeeded += u64::from(was_healthy && function.has_worked(answer));
+        if error.is_some() {
+            counts.error = error;
+        }
     }
 
-    /// The number of operations that have begun.
+    /// Counts a finished call towards the obligation `function`, which requires that function to keep succeeding after
+    /// the trial.
+    pub fn count_call(&mut self, core: &Core<'_>, function: Obligation, call: &Call) {
+        self.successes.add(core, function, call);
+    }
+
+    // RENAME begun -> operations_begun
+    /// Returns the number of operations that all clients together have begun, whatever their results.
     pub fn begun(&self) -> u64 {
         self.begun
     }
 
-    /// The counts of each function that has begun.
+    /// Returns the operation counts of each function that a client has called.
     pub fn counts(&self) -> &BTreeMap<Function, Counts> {
         &self.counts
     }
 
-    /// Whether a client has ever exchanged bytes with a node. The run's own questions do not count.
-    pub fn has_talked(&mut self, core: &Core<'_>) -> bool {
-        self.has_talked = self.has_talked || core.machines.nodes().any(|node| has_asked(core, node));
-        self.has_talked
+    /// Returns each function's success rates during and after the fault phase.
+    pub fn successes(&self) -> &Successes {
+        &self.successes
     }
 }
 
-/// Whether a client has exchanged bytes with a node since the wire forgot its contacts.
+// RENAME has_asked -> any_client_contacted
+/// Whether any client's machine has exchanged bytes with `node` since the network's record of contacts was last
+/// cleared.
 pub fn has_asked(core: &Core<'_>, node: usize) -> bool {
-    (core.machines.client(0)..core.machines.operator())
-        .any(|host| core.cluster.wire.have_talked(host as HostId, node as HostId))
+    let mut clients = core.machines.client(0)..core.machines.operator();
+    clients.any(|client| core.cluster.wire.have_talked(client as HostId, node as HostId))
 }
 
-/// Records the verdict of a client, or of `verify`. An objection that looks like a mistake of the set-up, such as a
-/// syntax error, needs a control.
+// RENAME judged -> record_verdict
+/// Records the result of a client's own checks, or of the `verify` command. If the error looks like a setup mistake,
+/// such as a syntax error, this stops the run so that a control run without faults can settle it.
 pub fn judged(core: &mut Core<'_>, host: usize, verdict: Result<(), impl FrozenText>) -> Result<(), Stop> {
     let (objection, site) = match verdict {
         Ok(()) => (String::new(), None),
         Err(error) => (error.to_string(), Some(frozen::objection_site(&error.frozen_text()))),
     };
     core.fact(host, Fact::Judged { objection: Text::from(&objection[..]), site });
-    match names_a_mistake(&objection) && core.recorder.has_violation() {
-        true => Err(Stop::Doubted(Doubt { table: None, mistake: objection })),
-        false => Ok(()),
+
+    if names_a_mistake(&objection) && core.recorder.has_violation() {
+        return Err(Stop::Doubted(Doubt { table: None, mistake: objection }));
     }
+    Ok(())
 }

@@ -1,4 +1,6 @@
-//! The commands of a system file as programs, with the variables that they get.
+//! Turns the commands in a system file into programs, each with the environment variables that it may use.
+//!
+//! An environment is an ordered list. If a name appears more than once, the last value wins.
 
 use harness::plan::Nanos;
 use machine::{DISK, HERE, Program};
@@ -12,67 +14,90 @@ use crate::{
     },
 };
 
-/// The directory of the module for clients in Python.
+// RENAME PYTHON -> PYTHON_MODULE_DIR
+/// The directory on the simulated machines that contains `reenact.py`, the module that Python clients import.
 pub const PYTHON: &str = "/machine/python";
 
-/// The directories in which machines look for programs.
+// RENAME PATH -> DEFAULT_PATH
+/// The value of `$PATH` on a simulated machine, unless the system file or a container image changes it.
 pub const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-/// A machine has one CPU. In a plan with stalls, these variables let runtimes use more threads nevertheless.
-const THREADS: [&str; 2] = ["GOMAXPROCS", "TOKIO_WORKER_THREADS"];
+/// The variables that set the number of worker threads in Go and tokio. A simulated machine has one CPU, so these
+/// runtimes would use a single thread. Plans that stall threads set the variables to get more.
+const THREAD_COUNT_VARIABLES: [&str; 2] = ["GOMAXPROCS", "TOKIO_WORKER_THREADS"];
 
-/// A command of a machine with a program.
-pub fn of_node(machines: &Machines<'_>, node: usize, text: &str) -> Program {
-    // Python would keep its log in a buffer, where no alarm is seen.
-    let own = [("NODE", machines.name(node)), ("PYTHONUNBUFFERED", "1".to_owned())];
+// RENAME of_node -> node_program
+/// Returns the program that runs the shell command `command` on a node, with that node's environment, such as `$NODE`.
+pub fn of_node(machines: &Machines<'_>, node: usize, command: &str) -> Program {
     let login = &machines.system.nodes[node].login;
-    let addresses = [("ADDRESS", vec![node]), ("PEER_ADDRESSES", machines.others(node))];
-    let addresses = addresses.into_iter().filter_map(|(name, nodes)| with_addresses(machines, login, name, nodes));
+    // Python would otherwise buffer its output, and the run would miss alarms in it.
+    let mut specific = vec![("NODE", machines.name(node)), ("PYTHONUNBUFFERED", "1".to_owned())];
+    specific.extend(address_variable(machines, login, "ADDRESS", vec![node]));
+    specific.extend(address_variable(machines, login, "PEER_ADDRESSES", machines.others(node)));
+
     let has_stalls = machines.system.has_servers() && machines.plan.knobs.get(knobs::STALL) > Nanos::ZERO;
-    let count = machines.plan.knobs.get(knobs::TEST_THREADS);
-    let threads = THREADS.into_iter().filter(|_| has_stalls && count > 1).map(|name| (name, count.to_string()));
-    let environment = variables(machines, login, own.into_iter().chain(addresses).chain(threads));
-    Program { environment, ..Program::shell(text, "") }
+    let thread_count = machines.plan.knobs.get(knobs::TEST_THREADS);
+    if has_stalls && thread_count > 1 {
+        specific.extend(THREAD_COUNT_VARIABLES.map(|name| (name, thread_count.to_string())));
+    }
+
+    Program { environment: build_environment(machines, login, specific), ..Program::shell(command, "") }
 }
 
-/// The command `once` of a machine. It gets only the variables that its table names.
+// RENAME once -> once_program
+/// Returns the program that runs a node's `once` command, if it has one. Its environment contains only `$PATH` and the
+/// variables in the node's `env`.
 pub fn once(system: &SystemFile, node: usize) -> Option<Program> {
-    let node = &system.nodes[node];
+    let config = &system.nodes[node];
+    // The choices are present only while the values in `env`, which may refer to them, are expanded.
     let mut environment = [&system.choices[..], &[("PATH".to_owned(), PATH.to_owned())]].concat();
-    add(&mut environment, &node.login.env);
+    add(&mut environment, &config.login.env);
     put_first(&mut environment, system.paths.first.as_ref());
     environment.drain(..system.choices.len());
-    Some(Program { environment, ..Program::shell(node.once.as_ref()?, "") })
+    Some(Program { environment, ..Program::shell(config.once.as_ref()?, "") })
 }
 
-/// A command of a node, with the programs of a release and further variables.
-pub fn of_release(machines: &Machines<'_>, node: usize, text: &str, more: &Variables, is_upgraded: bool) -> Program {
-    let mut program = of_node(machines, node, text);
-    add(&mut program.environment, more);
-    put_first(&mut program.environment, machines.system.paths.upgrade.as_ref().filter(|_| is_upgraded));
+/// Returns the program that runs the shell command `command` on a node, with `extra` variables. If `is_upgraded`, the
+/// directory of the upgraded release comes first in `$PATH`.
+pub fn release_program(
+    machines: &Machines<'_>,
+    node: usize,
+    command: &str,
+    extra: &Variables,
+    is_upgraded: bool,
+) -> Program {
+    let mut program = of_node(machines, node, command);
+    add(&mut program.environment, extra);
+    if is_upgraded {
+        put_first(&mut program.environment, machines.system.paths.upgrade.as_ref());
+    }
     program
 }
 
-/// A command of a client. It runs in the directory of the system file.
-pub fn of_client(machines: &Machines<'_>, text: &str, number: usize) -> Program {
-    Program { environment: client_variables(machines, number), ..Program::shell(&format!("cd {HERE}; {text}"), "") }
+// RENAME of_client -> client_shell_program
+/// Returns the program that runs the shell command `command` in the system file's directory, with the environment of
+/// the client with this `number`.
+pub fn of_client(machines: &Machines<'_>, command: &str, number: usize) -> Program {
+    Program { environment: client_variables(machines, number), ..Program::shell(&format!("cd {HERE}; {command}"), "") }
 }
 
-/// The client that Reenact brings, which runs these commands.
+// RENAME own_client -> builtin_client_program
+/// Returns the program for Reenact's built-in client, which performs each operation by running one of the user's shell
+/// `commands`. It carries out `orders` if they are given, and otherwise reads its orders from a file.
 pub fn own_client(machines: &Machines<'_>, number: usize, commands: Commands, orders: Option<Vec<Order>>) -> Program {
     let job = Job { commands, timeout: machines.system.client.timeout.duration(), orders };
     let mut program = Program::own(serde_json::to_string(&job).expect("a job is plain data"));
-    // A run must be the same with and without the cache.
+    // The program inherits Reenact's own variables, but a run must be the same with and without the cache.
     program.environment.retain(|(name, _)| name != harness::cli::cache::SIZE);
     program.environment.extend(client_variables(machines, number));
     program
 }
 
-/// The variables of the client with this number.
+/// Returns the environment of the client with this `number`, such as `$CLIENT`, `$SEED` and `$NODES`.
 pub fn client_variables(machines: &Machines<'_>, number: usize) -> Variables {
     let Machines { plan, system, .. } = machines;
     let seconds = |time: Nanos| time.duration().as_secs_f64().to_string();
-    let own = [
+    let specific = [
         ("NODE", machines.name(machines.holders().first().copied().unwrap_or(0))),
         ("CLIENT", number.to_string()),
         ("SEED", plan.seed.to_string()),
@@ -80,73 +105,95 @@ pub fn client_variables(machines: &Machines<'_>, number: usize) -> Variables {
         ("KEYS", system.client.keys.to_string()),
         ("EVERY", seconds(system.client.every)),
     ];
-    let mut all = variables(machines, &system.client.login, own);
-    all.extend(plan.knobs.get(knobs::IMPATIENT).then(|| ("REENACT_IMPATIENT".to_owned(), "yes".to_owned())));
-    let of_user = value(&all, "PYTHONPATH").map(|folders| format!("{folders}:")).unwrap_or_default();
-    all.push(("PYTHONPATH".to_owned(), of_user + PYTHON));
-    all
+    let mut environment = build_environment(machines, &system.client.login, specific);
+    if plan.knobs.get(knobs::IMPATIENT) {
+        environment.push(("REENACT_IMPATIENT".to_owned(), "yes".to_owned()));
+    }
+
+    let user_python_path = lookup(&environment, "PYTHONPATH").map(|dirs| format!("{dirs}:")).unwrap_or_default();
+    environment.push(("PYTHONPATH".to_owned(), user_python_path + PYTHON));
+    environment
 }
 
-/// The variables of a command. Of several with one name, the last one counts.
-fn variables<'a>(
+/// Returns the environment of a command. In order of rising precedence, it contains the variables that all commands
+/// get, those in `specific`, the plan's choices, and the user's `env` from `login`.
+fn build_environment<'a>(
     machines: &Machines<'_>,
     login: &Login,
-    own: impl IntoIterator<Item = (&'a str, String)>,
+    specific: impl IntoIterator<Item = (&'a str, String)>,
 ) -> Variables {
+    let system = machines.system;
     let nodes = machines.names_of(machines.nodes().collect());
     let members = machines.names_of(machines.members());
-    let system = machines.system;
     let shared = [("PATH", PATH.to_owned()), ("NODES", nodes.join(" ")), ("MEMBERS", members.join(" "))];
-    let shared = shared.into_iter().chain(with_addresses(machines, login, "ADDRESSES", machines.nodes().collect()));
-    let mut all: Variables = shared.chain(own).map(|(name, value)| (name.to_owned(), value)).collect();
-    add(&mut all, &system.choices);
-    add(&mut all, &login.env);
-    put_first(&mut all, system.paths.first.as_ref());
-    all
+    let addresses = address_variable(machines, login, "ADDRESSES", machines.nodes().collect());
+
+    let mut environment: Variables =
+        shared.into_iter().chain(addresses).chain(specific).map(|(name, value)| (name.to_owned(), value)).collect();
+    add(&mut environment, &system.choices);
+    add(&mut environment, &login.env);
+    put_first(&mut environment, system.paths.first.as_ref());
+    environment
 }
 
-/// A variable with the addresses of some nodes, if the plan has such variables.
+/// Returns the variable `name`, set to the IP addresses of `nodes`, if the plan provides address variables at all.
 ///
-/// The program of an image may take `ADDRESS` for a setting of its own, which Docker does not set. So an image gets a
-/// variable only if the system file mentions it.
-fn with_addresses<'a>(
+/// A program in a container image may read `$ADDRESS` as a setting of its own, which Docker would not set. So a machine
+/// with an image gets the variable only if the system file mentions it.
+fn address_variable<'a>(
     machines: &Machines<'_>,
     login: &Login,
     name: &'a str,
     nodes: Vec<usize>,
 ) -> Option<(&'a str, String)> {
-    let is_mentioned = || [format!("${name}"), format!("${{{name}")].iter().any(|it| machines.system.text.contains(it));
-    let all = machines.addresses.as_ref().filter(|_| login.container.is_none() || is_mentioned())?;
-    Some((name, nodes.into_iter().map(|node| all[node].to_string()).collect::<Vec<_>>().join(" ")))
+    let addresses = machines.addresses.as_ref()?;
+    if login.container.is_some() {
+        let references = [format!("${name}"), format!("${{{name}")];
+        if !references.iter().any(|reference| machines.system.text.contains(reference)) {
+            return None;
+        }
+    }
+    let selected: Vec<String> = nodes.into_iter().map(|node| addresses[node].to_string()).collect();
+    Some((name, selected.join(" ")))
 }
 
-/// Adds variables whose values may name earlier ones.
-pub fn add(all: &mut Variables, more: &Variables) {
-    for (name, text) in more {
-        let text = expand(text, all);
-        all.push((name.clone(), text));
+// RENAME add -> append_expanded
+/// Appends `extra` to `environment`. Each `$NAME` in a new value is replaced with the value of an earlier variable.
+pub fn add(environment: &mut Variables, extra: &Variables) {
+    for (name, value) in extra {
+        let value = expand(value, environment);
+        environment.push((name.clone(), value));
     }
 }
 
-/// Puts a directory first in `PATH`.
-pub fn put_first(all: &mut Variables, folder: Option<&String>) {
-    let path = folder.map(|folder| format!("{folder}:{}", value(all, "PATH").unwrap_or(PATH)));
-    all.extend(path.map(|path| ("PATH".to_owned(), path)));
+// RENAME put_first -> prepend_to_path
+/// Puts `dir`, if there is one, at the front of `$PATH` in `environment`.
+pub fn put_first(environment: &mut Variables, dir: Option<&String>) {
+    if let Some(dir) = dir {
+        let path = format!("{dir}:{}", lookup(environment, "PATH").unwrap_or(PATH));
+        environment.push(("PATH".to_owned(), path));
+    }
 }
 
-fn value<'a>(all: &'a Variables, name: &str) -> Option<&'a str> {
-    all.iter().rfind(|(known, _)| known == name).map(|(_, value)| &value[..])
+/// Returns the effective value of the variable `name`, which is the last one in `environment`.
+fn lookup<'a>(environment: &'a Variables, name: &str) -> Option<&'a str> {
+    environment.iter().rfind(|(candidate, _)| candidate == name).map(|(_, value)| &value[..])
 }
 
-/// Replaces `$NAME` and `${NAME}` by the value of a variable. Any other `$` stays, as in a password.
-fn expand(text: &str, all: &Variables) -> String {
-    let mut parts = text.split('$');
-    let mut expanded = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        let end = part.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(part.len());
-        let (name, rest) = part.strip_prefix('{').and_then(|part| part.split_once('}')).unwrap_or(part.split_at(end));
-        expanded
-            .extend(value(all, name).or((name == "HOME").then_some(DISK)).map_or(["$", part], |value| [value, rest]));
+/// Replaces `$NAME` and `${NAME}` in `text` with values from `environment`. `$HOME` defaults to the machine's disk. Any
+/// other `$` is kept, because it may be part of a password.
+fn expand(text: &str, environment: &Variables) -> String {
+    let mut pieces = text.split('$');
+    let mut expanded = pieces.next().unwrap_or_default().to_owned();
+    for piece in pieces {
+        let braced = piece.strip_prefix('{').and_then(|inner| inner.split_once('}'));
+        let bare_length = piece.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(piece.len());
+        let (name, rest) = braced.unwrap_or(piece.split_at(bare_length));
+        match lookup(environment, name) {
+            Some(value) => expanded.extend([value, rest]),
+            None if name == "HOME" => expanded.extend([DISK, rest]),
+            None => expanded.extend(["$", piece]),
+        }
     }
     expanded
 }
@@ -157,7 +204,7 @@ mod tests {
 
     #[test]
     fn only_known_variables_are_replaced() {
-        let all = vec![("NODE".to_owned(), "db-1".to_owned())];
-        assert_eq!(expand("$NODE:1 ${NODE}x $NODES pa$$word $", &all), "db-1:1 db-1x $NODES pa$$word $");
+        let variables = vec![("NODE".to_owned(), "db-1".to_owned())];
+        assert_eq!(expand("$NODE:1 ${NODE}x $NODES pa$$word $", &variables), "db-1:1 db-1x $NODES pa$$word $");
     }
 }

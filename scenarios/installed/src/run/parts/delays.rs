@@ -1,4 +1,6 @@
-//! The delays of a busy host: after system calls, and as stalls in front of instructions.
+//! Slows threads down as a busy host would: with delays after system calls, and with stalls before instructions.
+//!
+//! The `machine` crate injects both. This module configures them from the plan's knobs, and records the delays.
 
 use harness::{Body, event::Text};
 
@@ -12,7 +14,7 @@ use crate::{
     },
 };
 
-/// The delays so far.
+/// Statistics about the thread delays that this run has injected so far.
 #[derive(Default)]
 pub struct Delays {
     count: u64,
@@ -21,8 +23,8 @@ pub struct Delays {
 }
 
 impl Delays {
-    /// Prepares the delays of a run. Call it before the first program starts. In a system, only the threads of nodes
-    /// are disturbed.
+    /// Prepares a run for thread delays. If the system has servers, only threads on their nodes are delayed, and never
+    /// those of clients. Call it before the first program starts.
     pub fn new(core: &mut Core<'_>) -> Self {
         if core.system.has_servers() {
             core.cluster.disturb_only(core.system.nodes.len(), core.plan.knobs.get(knobs::SWITCHES));
@@ -38,32 +40,37 @@ impl Delays {
         self.longest_ns
     }
 
-    /// The sum over all threads.
+    /// Returns the combined length of the delays of all threads.
     pub fn total_ns(&self) -> u64 {
         self.total_ns
     }
 
-    /// Records the delays that have begun until a time.
+    // RENAME take -> record_until
+    /// Records a `delayed` fact for each new thread delay that began by `until_ns`, and updates the statistics.
     pub fn take(&mut self, core: &mut Core<'_>, until_ns: u64) {
         for delay in core.cluster.take_delays(until_ns) {
             let thread = Text::from(last_words::shown(&delay.thread));
             let call = Text::from(delay.call);
             let fact = Fact::Delayed { thread, call, lasting_ns: delay.lasting_ns };
             core.record(delay.host as usize, delay.at_ns, Body::Node(fact));
-            (self.count, self.longest_ns) = (self.count + 1, self.longest_ns.max(delay.lasting_ns));
+
+            self.count += 1;
+            self.longest_ns = self.longest_ns.max(delay.lasting_ns);
             self.total_ns = self.total_ns.saturating_add(delay.lasting_ns);
         }
     }
 }
 
-/// From now on, threads get the delays of the plan.
+// RENAME begin -> enable
+/// Starts delaying and stalling threads as the plan's knobs specify, except for the delays that `shrink` removed.
 pub fn begin(Core { plan, cluster, .. }: &mut Core<'_>) {
     cluster.set_delays(plan.knobs.get(knobs::DELAY).0, plan.knobs.get(knobs::DELAY_PERCENT), part_of_delays(plan));
     cluster.set_stalls(plan.knobs.get(knobs::STALL).0);
     cluster.leave_out_delays(left_out(plan));
 }
 
-/// No further delay begins.
+// RENAME end -> disable
+/// Stops injecting new thread delays and stalls.
 pub fn end(core: &mut Core<'_>) {
     core.cluster.set_delays(0, 0, 1);
     core.cluster.set_stalls(0);

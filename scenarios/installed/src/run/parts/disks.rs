@@ -1,4 +1,7 @@
-//! The disks that the key `once` has made, and with which machines begin.
+//! Gives nodes the disks that their `once` commands prepared.
+//!
+//! A node's `once` command does slow setup, such as initialising a database. `run/once` runs it in a separate process,
+//! and many runs then start from a copy of the resulting disk.
 
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
@@ -10,31 +13,36 @@ use serde::{Deserialize, Serialize};
 
 use crate::run::core::{Core, RunError, Stop, fail};
 
-/// The disk that a command has left.
+// RENAME Kept -> PreparedDisk
+/// The disk that a node's `once` command left behind, from which runs start.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Kept {
-    /// The bytes of an [`Image`], which travel behind the JSON of a request, and their number.
+    /// The serialized disk [`Image`]. These bytes are sent to an isolated process after the JSON of its request.
     #[serde(skip)]
     pub bytes: Arc<Vec<u8>>,
+    /// The length of `bytes`, which tells the receiver how much to read.
     pub length: usize,
-    /// The files of this host that the command has used.
+    /// The host files that the command used.
     pub used: Vec<PathBuf>,
-    /// The lines that the command has sent through an SDK.
+    /// The lines that the command sent through an Antithesis SDK.
     pub notes: Vec<String>,
 }
 
-/// The disks of a system, by the kind of machine.
+// RENAME Disks -> PreparedDisks
+/// The result of each `once` command in a system file, keyed by the name of its node table, such as `db`.
 pub type Disks = BTreeMap<String, Result<Kept, RunError>>;
 
-/// Gives a node the files of `once`, if it has the key. Returns the lines that the command has sent through an SDK.
+// RENAME copy -> install_prepared_disk
+/// Replaces a node's disk with the one that its `once` command prepared, if it has such a command. Returns the lines
+/// that the command sent through an Antithesis SDK.
 pub fn copy<'d>(core: &mut Core<'_>, disks: &'d Disks, node: usize) -> Result<&'d [String], Stop> {
     let kind = &core.system.nodes[node].kind;
-    let kept = match disks.get(kind) {
-        Some(Ok(kept)) => kept,
+    let prepared = match disks.get(kind) {
+        Some(Ok(prepared)) => prepared,
         Some(Err(why)) => return fail("node-setup", format!("`once` of `{kind}` fails: {why}")),
         None => return Ok(&[]),
     };
-    let image = Image::from_bytes(&kept.bytes).expect("the same program has written the bytes");
+    let image = Image::from_bytes(&prepared.bytes).expect("the same program has written the bytes");
     core.cluster.replace_disk(node as HostId, Disk::from(image))?;
-    Ok(&kept.notes)
+    Ok(&prepared.notes)
 }

@@ -1,7 +1,13 @@
-//! The faults that last, and the state of machines and links that they want.
+//! Tracks the faults that the plan's steps have injected, and keeps the cluster in line with those that are active.
+//!
+//! Some faults, such as a kill, are over at once. Others, such as a partition, stay active until their time is up or a
+//! step heals them. Several of these can affect the same link, so the state of all links is recomputed whenever one
+//! begins or ends.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
 
 use harness::{
     event::SimulatorEvent,
@@ -15,187 +21,233 @@ use crate::{
     spec::{kernel, knobs},
 };
 
-/// A hold of this length can trip a watchdog, which may also notice it this much later.
+// RENAME WATCHDOG -> WATCHDOG_THRESHOLD
+/// A thread that a `hold` step suspends for at least this long can trip a watchdog in its program. The watchdog may
+/// also fire up to this long after the thread resumes.
 pub const WATCHDOG: Nanos = Nanos::secs(1);
 
-/// The faults of a run.
+/// The faults that are active in a run, and a record of those that it has injected so far.
 #[derive(Default)]
 pub struct Faults {
-    /// The faults that last at present, by the position of their step.
-    lasting: BTreeMap<usize, Lasting>,
-    /// The holds that have ended, by the position of their step.
+    /// The faults that are currently active, keyed by the position of the step that injected them.
+    active: BTreeMap<usize, Lasting>,
+    /// The thread suspensions that are over, keyed by the position of their `hold` step.
     past_holds: BTreeMap<usize, Hold>,
     throttle: Throttle,
-    /// The time until which a program has stopped all faults.
-    calm_until_ns: u64,
-    has_stepped: bool,
-    /// For some nodes, the last time at which a step has killed one of their processes.
-    killed_ns: BTreeMap<usize, u64>,
-    /// The kinds of faults that have taken effect.
-    kinds: BTreeSet<&'static str>,
-    /// The time at which the first fault took effect.
-    first_ns: Option<u64>,
+    /// The simulated time until which no step may inject a fault.
+    suspended_until_ns: u64,
+    /// Whether any step of the plan has begun.
+    any_step_began: bool,
+    /// For each node on which a step killed a single process, the last time that it did.
+    process_killed_ns: BTreeMap<usize, u64>,
+    /// The kinds of faults that have taken effect, such as `kill`.
+    injected_kinds: BTreeSet<&'static str>,
+    /// The simulated time at which the first fault took effect.
+    first_fault_ns: Option<u64>,
     /// The number of faults that have taken effect.
-    count: u64,
-    /// The bytes that nodes had received from clients when the first fault took effect.
-    bytes_at_first: u64,
-    /// Whether a test of the user has gone on working after the first fault.
-    has_met_test: bool,
+    injected_count: u64,
+    /// The number of bytes that the nodes had received from clients when the first fault took effect.
+    client_bytes_at_first_fault: u64,
+    /// Whether the user's own test or client did any work after the first fault.
+    test_worked_after_fault: bool,
 }
 
-/// A fault that lasts.
+// RENAME Lasting -> ActiveFault
+/// A fault that stays in effect for some time, such as a partition, as opposed to one that is over at once.
 pub enum Lasting {
-    /// A machine makes no progress.
+    /// All programs on this node are frozen.
     Pause(usize),
-    /// Links that carry nothing.
+    /// These links carry no traffic. Each is a pair of the sending and the receiving machine.
     Cuts(Vec<(usize, usize)>),
-    /// A slow link: from, to, and how it is.
+    // RENAME Slow -> SlowLink
+    /// The link from the first machine to the second is slow or lossy.
     Slow(usize, usize, Quality),
-    /// A full disk: the machine, and the number of the fault.
+    // RENAME Disk -> DiskFull
+    /// A node's disk is full. The fields are the node, and the cluster's number for this disk fault.
     Disk(usize, usize),
-    /// The disk of a machine stands still.
+    // RENAME Stall -> DiskStall
+    /// A node's disk does not respond. The cluster ends the stall by itself.
     Stall,
-    /// A thread stays in a call.
+    /// One thread is suspended while the others keep running.
     Hold(Hold),
 }
 
-/// A held thread.
+/// The period for which a `hold` step suspends one thread of a node's server.
 #[derive(Clone, Copy)]
 pub struct Hold {
     node: usize,
-    /// The number of the node's start.
-    start: u32,
+    /// The node's start count when the hold began. It differs from the current one once the server has restarted.
+    start_count: u32,
     began_ns: u64,
     until_ns: u64,
 }
 
 impl Hold {
+    /// Describes a thread suspension on `node` that begins now.
     pub fn new(core: &mut Core<'_>, node: usize, lasting_ns: u64) -> Self {
         let began_ns = core.now_ns();
-        Self { node, start: core.starts(node), began_ns, until_ns: began_ns + lasting_ns }
+        Self { node, start_count: core.starts(node), began_ns, until_ns: began_ns + lasting_ns }
     }
 }
 
-/// The quality of a link.
+// RENAME Quality -> LinkQuality
+/// How much a `slow-link` step degrades a network link.
 #[derive(Clone, Copy, Debug)]
 pub struct Quality {
+    /// The latency that is added to the link.
     pub delay: Nanos,
+    /// The share of packets that are lost.
     pub loss: Ratio,
+    /// The bandwidth in bytes per second, if it is limited.
     pub rate: Option<Size>,
 }
 
+/// The record of injected faults.
 impl Faults {
-    /// Notes that a step begins. Returns whether it is the first one.
+    /// Notes that a step of the plan begins. Returns whether it is the first one in this run.
     pub fn note_step(&mut self) -> bool {
-        !std::mem::replace(&mut self.has_stepped, true)
+        let is_first = !self.any_step_began;
+        self.any_step_began = true;
+        is_first
     }
 
-    /// A fault has taken effect.
+    /// Counts a fault of this `kind`, such as `kill`, that has just taken effect.
     pub fn note_fault(&mut self, core: &mut Core<'_>, kind: &'static str) {
-        self.first_ns.get_or_insert(core.now_ns());
+        self.first_fault_ns.get_or_insert(core.now_ns());
         if !self.has_faulted() {
-            self.bytes_at_first = bytes_of_clients(core);
+            self.client_bytes_at_first_fault = bytes_from_clients(core);
         }
-        self.kinds.insert(kind);
-        self.count += 1;
+        self.injected_kinds.insert(kind);
+        self.injected_count += 1;
         core.recorder.fault(kind);
     }
 
+    /// Notes that a step killed one process of a node's server, which excuses the server's exit soon afterwards.
     pub fn note_killed_process(&mut self, node: usize, now_ns: u64) {
-        self.killed_ns.insert(node, now_ns);
+        self.process_killed_ns.insert(node, now_ns);
     }
 
-    /// The last time at which a step has killed one process of a node.
-    pub fn killed_ns(&self, node: usize) -> Option<u64> {
-        self.killed_ns.get(&node).copied()
+    /// Returns the last time at which a step killed a single process of the node's server.
+    pub fn process_killed_ns(&self, node: usize) -> Option<u64> {
+        self.process_killed_ns.get(&node).copied()
     }
 
-    /// A test of the user ends, or still runs. `has_worked` says whether it has done anything since the first fault.
-    pub fn note_test(&mut self, has_worked: bool) {
-        self.has_met_test |= has_worked && self.has_faulted();
+    // RENAME note_test -> note_test_activity
+    /// Notes whether the user's own test or client is still doing work. That counts only once a fault has taken effect,
+    /// and shows that the test did not finish before the faults began.
+    pub fn note_test(&mut self, is_working: bool) {
+        self.test_worked_after_fault |= is_working && self.has_faulted();
     }
 
-    /// Whether a client has reached a node since the first fault.
-    pub fn have_clients_talked(&self, core: &Core<'_>) -> bool {
-        bytes_of_clients(core) > self.bytes_at_first
-    }
-
+    // RENAME has_met_test -> test_worked_after_fault
+    /// Whether the user's own test or client did any work after the first fault took effect.
     pub fn has_met_test(&self) -> bool {
-        self.has_met_test
+        self.test_worked_after_fault
     }
 
+    // RENAME have_clients_talked -> clients_sent_since_first_fault
+    /// Whether any node has received bytes from a client since the first fault, or at all if there was no fault.
+    pub fn have_clients_talked(&self, core: &Core<'_>) -> bool {
+        bytes_from_clients(core) > self.client_bytes_at_first_fault
+    }
+
+    // RENAME count -> injected_count
+    /// Returns the number of faults that have taken effect in this run, including those that are over.
     pub fn count(&self) -> u64 {
-        self.count
+        self.injected_count
     }
 
+    // RENAME first_ns -> first_fault_ns
+    /// Returns the simulated time at which the first fault took effect, if any has.
     pub fn first_ns(&self) -> Option<u64> {
-        self.first_ns
+        self.first_fault_ns
     }
 
+    // RENAME has_faulted -> any_injected
+    /// Whether any fault has taken effect in this run, even if it is over.
     pub fn has_faulted(&self) -> bool {
-        !self.kinds.is_empty()
+        !self.injected_kinds.is_empty()
     }
 
+    // RENAME kinds -> injected_kinds
+    /// Returns the kinds of faults that have taken effect in this run, such as `kill`, in alphabetical order.
     pub fn kinds(&self) -> impl Iterator<Item = &'static str> {
-        self.kinds.iter().copied()
+        self.injected_kinds.iter().copied()
     }
+}
 
+/// The active faults.
+impl Faults {
+    // RENAME lasts -> any_active
+    /// Whether a fault with a duration, such as a partition or a pause, is active. A server that is down after a kill
+    /// does not count.
     pub fn lasts(&self) -> bool {
-        !self.lasting.is_empty()
+        !self.active.is_empty()
     }
 
-    /// Whether the fault of this step still lasts.
+    // RENAME still_lasts -> is_active
+    /// Whether the fault that the step at `position` injected is still active.
     pub fn still_lasts(&self, position: usize) -> bool {
-        self.lasting.contains_key(&position)
+        self.active.contains_key(&position)
     }
 
-    /// The positions of the steps whose faults last.
+    // RENAME lasting_steps -> active_steps
+    /// Returns the positions of the steps whose faults are still active.
     pub fn lasting_steps(&self) -> impl Iterator<Item = usize> {
-        self.lasting.keys().copied()
+        self.active.keys().copied()
     }
 
-    fn holds(&self) -> impl Iterator<Item = (usize, Hold)> {
-        self.lasting
-            .iter()
-            .filter_map(|(at, fault)| if let Lasting::Hold(hold) = fault { Some((*at, *hold)) } else { None })
+    /// Whether a `disk-full` step is currently in effect on the node.
+    pub fn is_disk_full(&self, node: usize) -> bool {
+        self.active.values().any(|fault| matches!(fault, Lasting::Disk(full_node, _) if *full_node == node))
     }
 
-    /// The positions of the steps that hold a thread of a node, if steps can end holds.
-    pub fn holds_of(&self, core: &Core<'_>, node: usize) -> Vec<usize> {
-        let can_end = kernel::has_long_holds(&core.plan.knobs);
-        self.holds().filter(|(_, hold)| can_end && hold.node == node).map(|(position, _)| position).collect()
+    /// Activates the fault of the step at `position`, and schedules its end after `duration`.
+    pub fn begin(&mut self, core: &mut Core<'_>, position: usize, fault: Lasting, duration: Nanos) {
+        self.active.insert(position, fault);
+        let now_ns = core.cluster.now_ns();
+        core.recorder.fault_began(position, now_ns);
+        self.apply_to_cluster(core);
+        core.at(duration, Task::End(position));
     }
 
-    /// Ends the holds whose programs have ended.
-    pub fn end_holds_of_ended(&mut self, core: &mut Core<'_>, runs: impl Fn(usize) -> bool) {
-        if self.lasting.is_empty() {
-            return;
+    /// Ends the fault of the step at `position`, if it is still active.
+    pub fn end(&mut self, core: &mut Core<'_>, position: usize) {
+        let Some(fault) = self.active.remove(&position) else { return };
+        match fault {
+            Lasting::Pause(node) => {
+                core.cluster.pause(node as HostId, false);
+                core.happened(node, SimulatorEvent::Resumed {});
+            }
+            Lasting::Disk(_, number) => core.cluster.remove_disk_fault(number),
+            Lasting::Hold(hold) => {
+                let until_ns = hold.until_ns.min(core.now_ns());
+                // The thread resumes by itself at the planned time, so only an early end needs the cluster.
+                if until_ns < hold.until_ns {
+                    core.cluster.end_holds(hold.node as HostId);
+                }
+                self.past_holds.insert(position, Hold { until_ns, ..hold });
+            }
+            Lasting::Cuts(_) | Lasting::Slow(..) | Lasting::Stall => {}
         }
-        let has_ended = |hold: &Hold| !runs(hold.node) || core.starts(hold.node) != hold.start;
-        let ended: Vec<usize> = self.holds().filter(|(_, hold)| has_ended(hold)).map(|(at, _)| at).collect();
-        for position in ended.into_iter().filter(|_| kernel::has_long_holds(&core.plan.knobs)) {
-            core.cancel(|task| task == Task::End(position));
+        let now_ns = core.cluster.now_ns();
+        core.recorder.fault_ended(position, now_ns);
+        self.apply_to_cluster(core);
+    }
+
+    /// Ends all active faults, and removes any disk errors that are still pending.
+    pub fn end_all(&mut self, core: &mut Core<'_>) {
+        let positions: Vec<usize> = self.lasting_steps().collect();
+        for position in positions {
             self.end(core, position);
         }
+        core.cluster.remove_disk_faults();
     }
 
-    /// The position of the step whose hold may have tripped a watchdog of a node just now, and the time of the hold.
-    pub fn long_hold(&self, core: &mut Core<'_>, node: usize) -> Option<(usize, Range<u64>)> {
-        let now_ns = core.now_ns();
-        let is_long = |hold: &Hold| hold.until_ns.min(now_ns) - hold.began_ns >= WATCHDOG.0;
-        let is_recent = |hold: &Hold| hold.start == core.starts(node) && now_ns <= hold.until_ns + WATCHDOG.0;
-        let mut all = self.holds().chain(self.past_holds.iter().map(|(position, hold)| (*position, *hold)));
-        let (position, hold) = all.find(|(_, hold)| hold.node == node && is_long(hold) && is_recent(hold))?;
-        kernel::has_long_holds(&core.plan.knobs).then_some((position, hold.began_ns..hold.until_ns))
-    }
-
-    pub fn is_disk_full(&self, node: usize) -> bool {
-        self.lasting.values().any(|fault| matches!(fault, Lasting::Disk(full, _) if *full == node))
-    }
-
-    /// A program wants no fault for a while. Those that last end, and programs that are down start.
-    pub fn suspend(&mut self, core: &mut Core<'_>, time: Nanos) {
-        self.calm_until_ns = self.calm_until_ns.max(core.after(time));
+    /// Keeps steps from injecting faults for `duration`, for example because a program asked for that. During the fault
+    /// phase, this also ends the active faults, and restarts the servers that are down at once.
+    pub fn suspend(&mut self, core: &mut Core<'_>, duration: Nanos) {
+        self.suspended_until_ns = self.suspended_until_ns.max(core.after(duration));
         if core.phase() == Phase::Work {
             self.end_all(core);
             for node in core.machines.nodes() {
@@ -206,67 +258,39 @@ impl Faults {
         }
     }
 
+    /// Whether steps must not inject faults at this time, because of an earlier call of [`Faults::suspend`].
     pub fn are_suspended(&self, now_ns: u64) -> bool {
-        now_ns < self.calm_until_ns
+        now_ns < self.suspended_until_ns
     }
 
-    /// Slows the links down while programs send messages in a loop. `begun` is the number of operations so far.
-    pub fn throttle(&mut self, core: &mut Core<'_>, begun: u64) {
-        if self.throttle.follow(core, begun) {
-            self.apply(core);
+    // RENAME throttle -> update_throttle
+    /// Slows all links down if programs are sending messages in a tight loop, and restores them later.
+    /// `operations_begun` is the number of client operations so far, each of which justifies some messages.
+    pub fn throttle(&mut self, core: &mut Core<'_>, operations_begun: u64) {
+        if self.throttle.update(core, operations_begun) {
+            self.apply_to_cluster(core);
         }
     }
 
-    /// Whether the throttle must count the messages again soon.
+    // RENAME is_alert -> throttle_needs_polling
+    /// Whether programs recently sent so many messages that the run should call `update_throttle` again soon.
     pub fn is_alert(&self) -> bool {
-        self.throttle.is_alert()
+        self.throttle.suspects_loop()
     }
 
-    pub fn end_all(&mut self, core: &mut Core<'_>) {
-        self.lasting.keys().copied().collect::<Vec<_>>().into_iter().for_each(|position| self.end(core, position));
-        core.cluster.remove_disk_faults();
-    }
-
-    /// A fault lasts for a time.
-    pub fn begin(&mut self, core: &mut Core<'_>, position: usize, fault: Lasting, lasting: Nanos) {
-        self.lasting.insert(position, fault);
-        let now_ns = core.cluster.now_ns();
-        core.recorder.fault_began(position, now_ns);
-        self.apply(core);
-        core.at(lasting, Task::End(position));
-    }
-
-    /// The lasting fault of a step ends.
-    pub fn end(&mut self, core: &mut Core<'_>, position: usize) {
-        let Some(fault) = self.lasting.remove(&position) else { return };
-        match fault {
-            Lasting::Pause(node) => {
-                core.cluster.pause(node as HostId, false);
-                core.happened(node, SimulatorEvent::Resumed {});
-            }
-            Lasting::Disk(_, number) => core.cluster.remove_disk_fault(number),
-            Lasting::Hold(hold) => {
-                let until_ns = hold.until_ns.min(core.now_ns());
-                if until_ns < hold.until_ns {
-                    core.cluster.end_holds(hold.node as HostId);
-                }
-                self.past_holds.insert(position, Hold { until_ns, ..hold });
-            }
-            Lasting::Cuts(_) | Lasting::Slow(..) | Lasting::Stall => {}
-        }
-        let now_ns = core.cluster.now_ns();
-        core.recorder.fault_ended(position, now_ns);
-        self.apply(core);
-    }
-
-    /// Sets machines and links as all lasting faults want them. Several may concern the same one.
-    fn apply(&self, core: &mut Core<'_>) {
+    /// Resets all network links, and then applies the throttle and every active fault to the links and the machines.
+    fn apply_to_cluster(&self, core: &mut Core<'_>) {
         core.cluster.wire.heal_all();
-        let hosts = if self.throttle.is_on() { core.machines.operator() as HostId + 1 } else { 0 };
-        for (from, to) in (0..hosts).flat_map(|from| (0..hosts).map(move |to| (from, to))) {
-            core.cluster.wire.link(from, to).delay_ns += throttle::DELAY.0;
+        if self.throttle.is_on() {
+            let hosts = 0..=core.machines.operator() as HostId;
+            for from in hosts.clone() {
+                for to in hosts.clone() {
+                    core.cluster.wire.link(from, to).delay_ns += throttle::EXTRA_DELAY.0;
+                }
+            }
         }
-        for fault in self.lasting.values() {
+
+        for fault in self.active.values() {
             match fault {
                 Lasting::Pause(node) => core.cluster.pause(*node as HostId, true),
                 Lasting::Cuts(cuts) => {
@@ -275,12 +299,15 @@ impl Faults {
                     }
                 }
                 Lasting::Slow(from, to, quality) => {
+                    // If faults overlap, their delays add up, and the worst loss and the lowest rate apply.
                     let link = core.cluster.wire.link(*from as HostId, *to as HostId);
                     link.delay_ns += quality.delay.0;
                     link.loss_ppm = link.loss_ppm.max(quality.loss.as_ppm());
                     link.break_ppm = core.plan.knobs.get(knobs::TCP_BREAKS).as_ppm();
-                    let slower = |rate: Size| link.bytes_per_second.map_or(rate.0, |known| known.min(rate.0)).max(1);
-                    link.bytes_per_second = quality.rate.map(slower).or(link.bytes_per_second);
+                    if let Some(Size(rate)) = quality.rate {
+                        let lowest = link.bytes_per_second.map_or(rate, |current| current.min(rate));
+                        link.bytes_per_second = Some(lowest.max(1));
+                    }
                 }
                 Lasting::Disk(..) | Lasting::Stall | Lasting::Hold(_) => {}
             }
@@ -288,8 +315,69 @@ impl Faults {
     }
 }
 
-/// The bytes that nodes have got from clients.
-fn bytes_of_clients(core: &Core<'_>) -> u64 {
-    let of = |client| core.machines.nodes().map(move |to| core.cluster.wire.delivered(client as HostId, to as HostId));
-    (core.machines.client(0)..core.machines.operator()).flat_map(of).sum()
+/// Holds, which suspend a single thread. A plan for an older version of the simulated kernel cannot end them early.
+impl Faults {
+    /// Returns the thread suspensions that are active, each with the position of its `hold` step.
+    fn active_holds(&self) -> impl Iterator<Item = (usize, Hold)> {
+        self.active.iter().filter_map(|(position, fault)| match fault {
+            Lasting::Hold(hold) => Some((*position, *hold)),
+            _ => None,
+        })
+    }
+
+    // RENAME holds_of -> healable_holds
+    /// Returns the positions of the `hold` steps that currently suspend a thread on `node`. The result is empty if the
+    /// plan's kernel version cannot end a hold early.
+    pub fn holds_of(&self, core: &Core<'_>, node: usize) -> Vec<usize> {
+        if !kernel::has_long_holds(&core.plan.knobs) {
+            return Vec::new();
+        }
+        self.active_holds().filter(|(_, hold)| hold.node == node).map(|(position, _)| position).collect()
+    }
+
+    // RENAME end_holds_of_ended -> end_stale_holds
+    /// Ends each thread suspension whose server has exited or restarted since it began, if the plan's kernel version
+    /// can end a hold early. `is_running` says whether a node's server is running.
+    pub fn end_holds_of_ended(&mut self, core: &mut Core<'_>, is_running: impl Fn(usize) -> bool) {
+        if self.active.is_empty() {
+            return;
+        }
+        let is_stale = |hold: &Hold| !is_running(hold.node) || core.starts(hold.node) != hold.start_count;
+        let stale: Vec<usize> =
+            self.active_holds().filter(|(_, hold)| is_stale(hold)).map(|(position, _)| position).collect();
+        if stale.is_empty() || !kernel::has_long_holds(&core.plan.knobs) {
+            return;
+        }
+        for position in stale {
+            core.cancel(|task| task == Task::End(position));
+            self.end(core, position);
+        }
+    }
+
+    /// Finds a thread suspension that could have made a watchdog in the node's server fire just now: one that was long
+    /// enough, and is active or ended recently. Returns the position of its `hold` step, and its simulated time span.
+    pub fn recent_long_hold(&self, core: &mut Core<'_>, node: usize) -> Option<(usize, Range<u64>)> {
+        if !kernel::has_long_holds(&core.plan.knobs) {
+            return None;
+        }
+        let now_ns = core.now_ns();
+        let is_long = |hold: &Hold| hold.until_ns.min(now_ns) - hold.began_ns >= WATCHDOG.0;
+        let is_recent = |hold: &Hold| hold.start_count == core.starts(node) && now_ns <= hold.until_ns + WATCHDOG.0;
+
+        let past_holds = self.past_holds.iter().map(|(position, hold)| (*position, *hold));
+        let mut holds = self.active_holds().chain(past_holds);
+        let (position, hold) = holds.find(|(_, hold)| hold.node == node && is_long(hold) && is_recent(hold))?;
+        Some((position, hold.began_ns..hold.until_ns))
+    }
+}
+
+/// Returns the total number of bytes that the network has delivered from clients to nodes.
+fn bytes_from_clients(core: &Core<'_>) -> u64 {
+    let mut bytes = 0;
+    for client in core.machines.client(0)..core.machines.operator() {
+        for node in core.machines.nodes() {
+            bytes += core.cluster.wire.delivered(client as HostId, node as HostId);
+        }
+    }
+    bytes
 }

@@ -1,4 +1,7 @@
-//! The questions of the invariants while the run goes on. A command that fails then has no answer.
+//! Runs the commands of the system file's invariants in the background, and passes their output to the checker.
+//!
+//! A *query* is one execution of an invariant's command for one node. Faults are active meanwhile, so a command that
+//! fails or times out is no violation: it just yields no output.
 
 use std::collections::BTreeMap;
 
@@ -18,26 +21,47 @@ use crate::{
     },
 };
 
-/// The exit status with which a command says that the invariant is broken now.
+// RENAME OBJECTION -> VIOLATION_EXIT_CODE
+/// The exit code with which a user's command, such as that of an invariant, reports that it found a violation. Any
+/// other non-zero code only means that the command failed.
 pub const OBJECTION: i32 = 99;
 
-/// The time that a question may take.
+// RENAME ANSWER_MAX -> INVARIANT_TIMEOUT
+/// How long an invariant's command may run before it is killed.
 pub const ANSWER_MAX: Nanos = Nanos::secs(10);
 
-/// The most times that a machine's answer leads to further questions while another machine gives the same answer to an
-/// `at-most-one` invariant.
-const REPEATS_MAX: u32 = 3;
+/// If several nodes print the same value for an `at-most-one` invariant, they are queried again at once. This limits
+/// how often in a row one node's unchanged output causes that.
+const REQUERIES_MAX: u32 = 3;
 
-/// The questions without an answer, and the last answers. Both are kept by invariant and node.
+// RENAME Questions -> InvariantQueries
+/// The invariant commands that are running in the background, and the latest outputs of `at-most-one` invariants.
 #[derive(Default)]
 pub struct Questions {
-    open: BTreeMap<(usize, usize), (ProgramId, u64)>,
-    /// The last answers, each with the number of times that it has led to further questions.
-    last: BTreeMap<(usize, usize), (String, u32)>,
+    /// The running commands, keyed by the invariant's index and the node.
+    pending: BTreeMap<(usize, usize), PendingQuery>,
+    /// The latest output of each `at-most-one` invariant, keyed by the invariant's index and the node.
+    claims: BTreeMap<(usize, usize), Claim>,
     are_paused: bool,
 }
 
-/// The parts of a run that `Questions` borrows to ask an invariant.
+/// An invariant's command that is running in the background for one node.
+#[derive(Clone, Copy)]
+struct PendingQuery {
+    program: ProgramId,
+    started_ns: u64,
+}
+
+/// A node's latest output for an `at-most-one` invariant, such as the term in which it claims to be the leader.
+struct Claim {
+    /// The output. It is empty if the node claims nothing, or if the command failed.
+    value: String,
+    /// How often the node has repeated this output while another node had the same one.
+    repeats: u32,
+}
+
+// RENAME Around -> InvariantContext
+/// The other parts of a run that are needed to start an invariant's command and to collect its result.
 pub struct Around<'w, 'a> {
     pub core: &'w mut Core<'a>,
     pub programs: &'w mut Programs,
@@ -45,113 +69,143 @@ pub struct Around<'w, 'a> {
     pub operator: &'w mut Operator,
 }
 
-/// The node, the time of the question, and the value.
+// RENAME Answer -> InvariantOutput
+/// The result of an invariant's command: the node, the simulated time at which the command started, and its output.
 pub type Answer = (usize, u64, String);
 
 impl Questions {
+    // RENAME are_open -> any_pending
+    /// Whether any invariant's command is still running in the background.
     pub fn are_open(&self) -> bool {
-        !self.open.is_empty()
+        !self.pending.is_empty()
     }
 
-    /// Stops new questions, or allows them again.
+    // RENAME pause -> set_paused
+    /// Keeps new invariant commands from starting, or allows them again. Running commands are not affected.
     pub fn pause(&mut self, are_paused: bool) {
         self.are_paused = are_paused;
     }
 
-    /// Asks all nodes that run, or one of them, without waiting for the answers.
+    // RENAME ask -> start_queries
+    /// Starts the command of the invariant at `index` for each of its nodes, or just for `only_node`, without waiting.
+    /// It skips nodes whose server is down or whose previous query is still running, and invariants that are checked
+    /// only at rest.
     pub fn ask(
         &mut self,
         Around { core, programs, servers, operator }: &mut Around<'_, '_>,
-        number: usize,
-        only: Option<usize>,
+        index: usize,
+        only_node: Option<usize>,
     ) -> Result<(), Stop> {
-        let invariant = &core.system.operator.invariants[number];
+        let invariant = &core.system.operator.invariants[index];
         if invariant.holds == [Property::EqualAtRest] || self.are_paused {
             return Ok(());
         }
         for node in nodes_to_ask(&core.machines, invariant) {
-            let is_due = only.is_none_or(|only| only == node) && servers.runs(node);
-            if is_due
-                && !self.open.contains_key(&(number, node))
-                && let (asked_ns, Ok(program)) =
-                    (core.now_ns(), operator.start(core, programs, servers, &invariant.command, node)?)
-            {
-                self.open.insert((number, node), (program, asked_ns));
+            let is_selected = only_node.is_none_or(|only| only == node);
+            if !is_selected || !servers.runs(node) || self.pending.contains_key(&(index, node)) {
+                continue;
+            }
+            let started_ns = core.now_ns();
+            if let Ok(program) = operator.start(core, programs, servers, &invariant.command, node)? {
+                self.pending.insert((index, node), PendingQuery { program, started_ns });
             }
         }
         Ok(())
     }
 
-    /// Passes the answers on that have come.
-    pub fn follow(&mut self, around: &mut Around<'_, '_>) -> Result<(), Stop> {
-        if self.open.is_empty() {
+    // RENAME follow -> collect_results
+    /// Collects the invariant commands that have exited or timed out, and passes their output to the checker. Stops the
+    /// run if a command reports a violation through its exit code.
+    pub fn follow(&mut self, context: &mut Around<'_, '_>) -> Result<(), Stop> {
+        if self.pending.is_empty() {
             return Ok(());
         }
-        for ((number, node), (program, asked_ns)) in self.open.clone() {
-            let Some(reply) = around.programs.reply(around.core, program, asked_ns + ANSWER_MAX.0)? else { continue };
-            self.open.remove(&(number, node));
-            let invariant = &around.core.system.operator.invariants[number];
-            let status = around.programs.status(program);
-            let value = match reply {
-                Err(why) if status == Some(OBJECTION) => return objects(around.core, invariant, node, &why),
-                Err(_) => String::new(),
-                Ok(value) => value.trim().to_owned(),
+        for ((index, node), PendingQuery { program, started_ns }) in self.pending.clone() {
+            let Some(result) = context.programs.reply(context.core, program, started_ns + ANSWER_MAX.0)? else {
+                continue;
             };
-            let is_claim = invariant.holds.contains(&Property::AtMostOne);
-            if is_claim {
-                self.rivals(number, node, &value)
-                    .into_iter()
-                    .try_for_each(|node| self.ask(around, number, Some(node)))?;
+            self.pending.remove(&(index, node));
+
+            let invariant = &context.core.system.operator.invariants[index];
+            let exit_code = context.programs.status(program);
+            let value = match result {
+                Err(error) if exit_code == Some(OBJECTION) => return objects(context.core, invariant, node, &error),
+                Err(_) => String::new(),
+                Ok(output) => output.trim().to_owned(),
+            };
+
+            let is_at_most_one = invariant.holds.contains(&Property::AtMostOne);
+            if is_at_most_one {
+                for rival in self.note_claim(index, node, &value) {
+                    self.ask(context, index, Some(rival))?;
+                }
             }
-            if status == Some(0) || is_claim {
-                answered(around.core, invariant, (node, asked_ns, value), false);
+            // For `at-most-one`, a failed command counts as an empty output, which claims nothing.
+            if exit_code == Some(0) || is_at_most_one {
+                answered(context.core, invariant, (node, started_ns, value), false);
             }
         }
         Ok(())
     }
 
-    /// Notes a node's answer to an `at-most-one` invariant, and returns the nodes to ask again. Only answers that
-    /// follow each other at once show that a node has kept its claim while another one had it, too.
-    fn rivals(&mut self, number: usize, node: usize, value: &str) -> Vec<usize> {
-        let is_new = self.last.get(&(number, node)).is_none_or(|(last, _)| last != value);
+    /// Notes a node's output for the `at-most-one` invariant at `index`. If other nodes last printed the same value,
+    /// this returns all of them, including `node`, so that they are queried again at once. Only back-to-back queries
+    /// can show that one node kept its claim while another had it too.
+    fn note_claim(&mut self, index: usize, node: usize, value: &str) -> Vec<usize> {
+        let is_new = self.claims.get(&(index, node)).is_none_or(|claim| claim.value != value);
         if is_new {
-            self.last.insert((number, node), (value.to_owned(), 0));
+            self.claims.insert((index, node), Claim { value: value.to_owned(), repeats: 0 });
         }
-        let mut same: Vec<_> =
-            self.last.range_mut((number, 0)..(number + 1, 0)).filter(|(_, (last, _))| last == value).collect();
-        if value.is_empty() || same.len() < 2 {
+
+        let claims = self.claims.range_mut((index, 0)..(index + 1, 0));
+        let mut rivals: Vec<_> = claims.filter(|(_, claim)| claim.value == value).collect();
+        if value.is_empty() || rivals.len() < 2 {
             return Vec::new();
         }
-        let mut may_repeat = false;
-        for ((_, known), (_, repeats)) in &mut same {
-            *repeats = if is_new { 0 } else { *repeats + u32::from(*known == node) };
-            may_repeat |= *known == node && *repeats <= REPEATS_MAX;
+
+        for ((_, rival), claim) in &mut rivals {
+            if is_new {
+                claim.repeats = 0;
+            } else if *rival == node {
+                claim.repeats += 1;
+                if claim.repeats > REQUERIES_MAX {
+                    return Vec::new();
+                }
+            }
         }
-        same.into_iter().filter(|_| may_repeat).map(|((_, node), _)| *node).collect()
+        rivals.into_iter().map(|((_, rival), _)| *rival).collect()
     }
 }
 
-/// Whether only some checks and the steps `ask` ask the invariants while faults go on. A restart then asks only those
-/// that are not slow.
+// RENAME are_rare -> are_queried_rarely
+/// Whether the plan turns off the periodic queries of invariants. During the fault phase, only `ask` steps and every
+/// nth `check` step then query them, and a server's restart queries only those that are not slow.
 pub fn are_rare(core: &Core<'_>) -> bool {
     core.plan.knobs.get(knobs::INVARIANTS_EVERY) > 0
 }
 
-/// Whether the step `check` at this position asks the invariants.
+// RENAME are_due -> are_due_at_check
+/// Whether the `check` step at `position` queries the invariants. Every one does, unless the `invariants-every` knob
+/// limits that to every nth.
 pub fn are_due(core: &Core<'_>, position: usize) -> bool {
-    let number = core.plan.steps[..=position].iter().filter(|step| step.action.sort() == Kind::Check).count() as u64;
-    !are_rare(core) || number.is_multiple_of(core.plan.knobs.get(knobs::INVARIANTS_EVERY))
+    let checks = core.plan.steps[..=position].iter().filter(|step| step.action.sort() == Kind::Check).count() as u64;
+    !are_rare(core) || checks.is_multiple_of(core.plan.knobs.get(knobs::INVARIANTS_EVERY))
 }
 
-/// The members that get the question of an invariant.
+// RENAME nodes_to_ask -> nodes_to_query
+/// Returns the current members for which an invariant's command runs: those that its `node` key names, or else those
+/// with data, or else all of them.
 pub fn nodes_to_ask(machines: &Machines<'_>, invariant: &Invariant) -> Vec<usize> {
-    match &invariant.node {
-        Some(name) => machines.called(name).into_iter().filter(|node| !machines.is_absent(*node)).collect(),
-        None => Some(machines.holders()).filter(|holders| !holders.is_empty()).unwrap_or_else(|| machines.members()),
+    if let Some(name) = &invariant.node {
+        return machines.called(name).into_iter().filter(|node| !machines.is_absent(*node)).collect();
     }
+    let data_nodes = machines.holders();
+    if data_nodes.is_empty() { machines.members() } else { data_nodes }
 }
 
-/// Gives an answer to the checker.
+// RENAME answered -> record_output
+/// Records the output of an invariant's command as a fact for the checker. `is_at_rest` says that no fault was active
+/// and no client was working.
 pub fn answered(core: &mut Core<'_>, invariant: &Invariant, (node, asked_ns, value): Answer, is_at_rest: bool) {
     let name = Text::from(&invariant.name[..]);
     let machine = core.name(node);
@@ -159,10 +213,11 @@ pub fn answered(core: &mut Core<'_>, invariant: &Invariant, (node, asked_ns, val
     core.fact(node, Fact::Answered { name, value: Text::from(value), machine, holds, asked_ns, is_at_rest });
 }
 
-/// Records that the command of an invariant has reported a violation, and ends the run.
-pub fn objects<T>(core: &mut Core<'_>, invariant: &Invariant, node: usize, why: &CommandError) -> Result<T, Stop> {
+// RENAME objects -> report_violation
+/// Records that an invariant's command reported a violation on `node`, and stops the run.
+pub fn objects<T>(core: &mut Core<'_>, invariant: &Invariant, node: usize, error: &CommandError) -> Result<T, Stop> {
     let name = Text::from(&invariant.name[..]);
-    let site = format!("{}: {}", invariant.name, cause_with_files(&why.frozen_text()));
-    core.fact(node, Fact::Objected { name, why: Text::from(format!("on {}: {why}", core.name(node))), site });
+    let site = format!("{}: {}", invariant.name, cause_with_files(&error.frozen_text()));
+    core.fact(node, Fact::Objected { name, why: Text::from(format!("on {}: {error}", core.name(node))), site });
     Err(Stop::Violated)
 }

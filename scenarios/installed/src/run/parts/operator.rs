@@ -1,7 +1,8 @@
-//! The operator: the admin steps that wait, and the commands that run beside each other.
+//! The state of the simulated operator, who runs the system file's admin tables, such as a compaction or a restore.
 //!
-//! A command runs once, and faults may interrupt it. The operator repeats it only after the data has been checked, so
-//! that the repair hides nothing. A procedure runs alone, and to its end.
+//! Steps that take time wait in the operator's queue until the script carries them out. An admin table with a single
+//! command runs in the background, and faults may interrupt it. If it fails, it is retried only after the data has been
+//! checked, so that the retry cannot hide any damage. A procedure, which has several steps, runs alone and to its end.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -21,140 +22,182 @@ use crate::{
     spec::operator::Command,
 };
 
-/// The state of the operator.
+/// The simulated operator: its queue of plan steps, the admin commands that are running, and their results so far.
 #[derive(Default)]
 pub struct Operator {
-    /// The steps of the plan that wait for the operator.
+    /// The positions of the plan steps that are due but take time, such as `admin` and `check`, oldest first.
     queue: VecDeque<usize>,
-    /// Whether a procedure runs.
-    is_busy: bool,
-    /// Whether a step keeps the clients from their work.
-    holds_clients: bool,
-    running: Vec<Running>,
-    /// The last command for each table and node, if it has failed.
+    /// Whether a procedure (an admin table with several steps) is running.
+    is_in_procedure: bool,
+    /// Whether the current step, such as a `check`, needs the clients to stay paused.
+    keeps_clients_paused: bool,
+    running: Vec<RunningCommand>,
+    /// The admin commands whose latest attempt failed, keyed by the table's index and the node.
     failed: BTreeMap<(usize, usize), Errand>,
-    /// The admin steps that have succeeded: the position of the table, the number of the step, and the node.
-    worked: BTreeSet<(usize, u64, usize)>,
-    /// The number of commands so far.
-    commands: u64,
+    succeeded: BTreeSet<SucceededStep>,
+    /// The number of commands that the operator has started. Each one derives its `$SEED` from this count.
+    commands_started: u64,
 }
 
-/// One use of an admin table: the table, and the node that it works on.
+// RENAME Errand -> AdminInvocation
+/// One execution of an admin table: which table runs, and for which node.
 #[derive(Clone, Copy)]
 pub struct Errand {
-    /// The position of the table.
+    /// The index of the admin table in the system file.
     pub admin: usize,
     pub node: usize,
-    /// Whether the table has chosen the node, and not the plan. The table may have chosen it by a role.
+    // RENAME is_chosen -> is_node_chosen_by_table
+    /// Whether the plan's step named no node, so that the admin table chose one, for example by a role.
     pub is_chosen: bool,
 }
 
-/// A command that runs beside others.
-struct Running {
+/// An admin command that is running in the background.
+struct RunningCommand {
     program: ProgramId,
-    errand: Errand,
-    until_ns: u64,
+    invocation: Errand,
+    /// The simulated time at which the command is killed.
+    deadline_ns: u64,
+}
+
+/// A step of an admin table that has succeeded for a node.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct SucceededStep {
+    /// The index of the admin table in the system file.
+    admin: usize,
+    /// The number of the step within its table, starting at 1.
+    step: u64,
+    node: usize,
 }
 
 impl Operator {
+    // RENAME queue -> enqueue
+    /// Appends the plan step at `position` to the steps that are waiting for the operator.
     pub fn queue(&mut self, position: usize) {
         self.queue.push_back(position);
     }
 
-    /// Takes the next step that waits.
+    // RENAME next -> pop_queued
+    /// Removes the plan step that has waited longest for the operator, and returns its position.
     pub fn next(&mut self) -> Option<usize> {
         self.queue.pop_front()
     }
 
+    /// Returns the positions of the plan steps that are waiting for the operator, oldest first.
     pub fn queued(&self) -> impl Iterator<Item = usize> {
         self.queue.iter().copied()
     }
 
-    /// Takes a step before its turn.
+    // RENAME dequeue -> remove_queued
+    /// Removes the plan step at `position` from the queue, so that the caller can carry it out ahead of its turn.
     pub fn dequeue(&mut self, position: usize) {
-        self.queue.retain(|other| *other != position);
+        self.queue.retain(|queued| *queued != position);
     }
 
+    // RENAME has_queue -> has_queued_steps
+    /// Whether any plan step is waiting for the operator.
     pub fn has_queue(&self) -> bool {
         !self.queue.is_empty()
     }
 
+    // RENAME has_commands -> has_running_commands
+    /// Whether any admin command is running in the background.
     pub fn has_commands(&self) -> bool {
         !self.running.is_empty()
     }
 
+    // RENAME is_busy -> is_in_procedure
+    /// Whether a procedure (an admin table with several steps) is running.
     pub fn is_busy(&self) -> bool {
-        self.is_busy
+        self.is_in_procedure
     }
 
-    pub fn set_busy(&mut self, is_busy: bool) {
-        self.is_busy = is_busy;
+    // RENAME set_busy -> set_in_procedure
+    /// Notes that a procedure (an admin table with several steps) begins or ends.
+    pub fn set_busy(&mut self, is_in_procedure: bool) {
+        self.is_in_procedure = is_in_procedure;
     }
 
+    // RENAME holds_clients -> keeps_clients_paused
+    /// Whether the operator's current step, such as a `check`, needs the clients to stay paused.
     pub fn holds_clients(&self) -> bool {
-        self.holds_clients
+        self.keeps_clients_paused
     }
 
-    pub fn set_holds_clients(&mut self, holds_clients: bool) {
-        self.holds_clients = holds_clients;
+    // RENAME set_holds_clients -> set_keeps_clients_paused
+    /// Notes whether the operator's current step needs the clients to stay paused. This does not pause them.
+    pub fn set_holds_clients(&mut self, keeps_clients_paused: bool) {
+        self.keeps_clients_paused = keeps_clients_paused;
     }
 
-    /// Whether the operator has nothing to do.
+    /// Whether no step is queued, and neither a procedure nor an admin command is running.
     pub fn is_idle(&self) -> bool {
-        !(self.has_queue() || self.is_busy || self.has_commands())
+        !(self.has_queue() || self.is_in_procedure || self.has_commands())
     }
 
-    /// Notes that a step of a table has succeeded for a node. A command has only the step 1.
+    /// Notes that step number `step` of the admin table at index `admin` succeeded for `node`. Steps count from 1, and
+    /// a table with a single command has only step 1.
     pub fn note_success(&mut self, admin: usize, step: u64, node: usize) {
-        self.worked.insert((admin, step, node));
+        self.succeeded.insert(SucceededStep { admin, step, node });
     }
 
-    /// Whether a step of an admin table has succeeded for `node`. With `None`, a success for any node counts.
+    // RENAME has_worked -> has_succeeded
+    /// Whether step number `step` of the admin table at index `admin` has succeeded in this run for `node`. With
+    /// `None`, a success for any node counts.
     pub fn has_worked(&self, admin: usize, step: u64, node: Option<usize>) -> bool {
-        self.worked.iter().any(|known| (known.0, known.1) == (admin, step) && node.is_none_or(|node| node == known.2))
+        self.succeeded.iter().any(|success| {
+            success.admin == admin && success.step == step && node.is_none_or(|node| node == success.node)
+        })
     }
 
-    /// Follows the command of a table, which has just been started or has failed to start.
-    pub fn watch(&mut self, errand: Errand, program: Result<ProgramId, CommandError>, until_ns: u64) {
+    // RENAME watch -> track_command
+    /// Tracks an admin command that was just started in the background, and may run until `deadline_ns`. If it could
+    /// not start, it counts as failed and is retried later.
+    pub fn watch(&mut self, invocation: Errand, program: Result<ProgramId, CommandError>, deadline_ns: u64) {
         match program {
-            Ok(program) => self.running.push(Running { program, errand, until_ns }),
-            Err(_) => drop(self.failed.insert((errand.admin, errand.node), errand)),
+            Ok(program) => self.running.push(RunningCommand { program, invocation, deadline_ns }),
+            Err(_) => {
+                self.failed.insert((invocation.admin, invocation.node), invocation);
+            }
         }
     }
 
-    /// Notices the ends of the commands that run beside each other.
+    // RENAME follow -> collect_results
+    /// Collects the background admin commands that have exited or timed out, and notes whether they succeeded. Stops
+    /// the run if a command reports a violation through its exit code.
     pub fn follow(&mut self, core: &mut Core<'_>, programs: &mut Programs) -> Result<(), Stop> {
-        for running in std::mem::take(&mut self.running) {
-            let Some(reply) = programs.reply(core, running.program, running.until_ns)? else {
-                self.running.push(running);
+        for command in std::mem::take(&mut self.running) {
+            let Some(result) = programs.reply(core, command.program, command.deadline_ns)? else {
+                self.running.push(command);
                 continue;
             };
-            let Errand { admin, node, .. } = running.errand;
+            let Errand { admin, node, .. } = command.invocation;
             let name = Text::from(&core.system.operator.admins[admin].name[..]);
-            match reply {
+            match result {
                 Ok(_) => {
                     self.failed.remove(&(admin, node));
                     self.note_success(admin, 1, node);
                     core.fact(node, Fact::AdminEnded { name });
                 }
-                Err(why) if programs.status(running.program) == Some(OBJECTION) => {
-                    return objects(core, admin, node, &why);
+                Err(error) if programs.status(command.program) == Some(OBJECTION) => {
+                    return objects(core, admin, node, &error);
                 }
-                Err(why) => {
-                    core.log(Some(node), || format!("<`{name}` fails> {why}"));
-                    self.failed.insert((admin, node), running.errand);
+                Err(error) => {
+                    core.log(Some(node), || format!("<`{name}` fails> {error}"));
+                    self.failed.insert((admin, node), command.invocation);
                 }
             }
         }
         Ok(())
     }
 
-    /// The commands that have failed, and must be repeated.
+    /// Removes and returns the admin commands whose latest attempt failed, so that the caller can retry them.
     pub fn take_failed(&mut self) -> Vec<Errand> {
         std::mem::take(&mut self.failed).into_values().collect()
     }
 
-    /// Starts a command about a node.
+    // RENAME start -> start_command
+    /// Starts a command of an admin table or an invariant, with `$NODE` set to `node`. It runs on that node if it is
+    /// local, and otherwise on the operator's machine. The inner error means that the node has no power.
     pub fn start(
         &mut self,
         core: &mut Core<'_>,
@@ -166,25 +209,30 @@ impl Operator {
         if command.is_local && servers.is_off(node) {
             return Ok(Err(CommandError::NoPower { machine: core.name(node) }));
         }
-        let (host, mut program) = match command.is_local {
-            true => (node, servers.command(core, node, &command.text)),
-            false => (core.machines.operator(), of_client(&core.machines, &command.text, 0)),
+        let (host, mut program) = if command.is_local {
+            (node, servers.command(core, node, &command.text))
+        } else {
+            (core.machines.operator(), of_client(&core.machines, &command.text, 0))
         };
-        self.commands += 1;
-        let seed = Seed::new(core.plan.seed).split("operator").split(self.commands).value() >> 33;
+
+        self.commands_started += 1;
+        // The shift leaves 31 bits, which fit a signed 32-bit integer.
+        let seed = Seed::new(core.plan.seed).split("operator").split(self.commands_started).value() >> 33;
         let others = core.machines.names_of(core.machines.others(node));
-        let own = [("NODE", core.name(node)), ("OTHERS", others.join(" ")), ("SEED", seed.to_string())];
-        program.environment.extend(own.map(|(name, value)| (name.to_owned(), value)));
+        let variables = [("NODE", core.name(node)), ("OTHERS", others.join(" ")), ("SEED", seed.to_string())];
+        program.environment.extend(variables.map(|(name, value)| (name.to_owned(), value)));
+
         programs.run(core, host, Owner::Harness, &program).map(Ok)
     }
 }
 
-/// Records that a command of the admin table at a position has exited with [`OBJECTION`], and ends the run. Another
-/// attempt might cover up what it has seen.
-pub fn objects<T>(core: &mut Core<'_>, admin: usize, node: usize, why: &CommandError) -> Result<T, Stop> {
+// RENAME objects -> report_violation
+/// Records that a command of the admin table at index `admin` reported a violation through its exit code, and stops the
+/// run. The command is not retried, because another attempt might cover up what it found.
+pub fn objects<T>(core: &mut Core<'_>, admin: usize, node: usize, error: &CommandError) -> Result<T, Stop> {
     let name = &core.system.operator.admins[admin].name;
-    let site = format!("{name}: {}", cause_with_files(&why.frozen_text()));
-    let why = format!("for {}: {why}", core.name(node)).into();
+    let site = format!("{name}: {}", cause_with_files(&error.frozen_text()));
+    let why = format!("for {}: {error}", core.name(node)).into();
     core.fact(node, Fact::AdminFailed { name: Text::from(&name[..]), why, site, is_check: true });
     Err(Stop::Violated)
 }

@@ -1,4 +1,6 @@
-//! Notes which activities have happened during which conditions of the cluster.
+//! Records which activities, such as a restart, happened under which cluster conditions, such as a partition.
+//!
+//! A campaign adds these pairs up over its runs, to show how many of the possible combinations it has covered.
 
 use std::collections::BTreeSet;
 
@@ -10,58 +12,79 @@ use crate::{
     spec::{SystemFile, faults, settings::SearchPart, steps::Kind},
 };
 
-/// The pairs of a run.
+// RENAME Pairs -> PairCoverage
+/// The combinations of a cluster condition and an activity that occurred during a run's fault phase, such as a restart
+/// during a partition.
 #[derive(Default)]
 pub struct Pairs {
     seen: BTreeSet<(Condition, Activity)>,
-    /// The number of operations that clients had begun at the last look.
-    begun: u64,
+    /// The number of operations that the clients had begun at the previous call of `note_client_work`.
+    operations_begun: u64,
 }
 
+/// A state that the cluster is in while some activity happens. Several can apply at once.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Condition {
+    /// None of the other conditions applies.
     Healthy,
+    /// A fault of this kind, such as a partition, is active.
     Fault(Kind),
-    Down,
+    /// Exactly one member's server is down.
+    OneDown,
+    /// More than one member's server is down.
     SeveralDown,
-    Mixed,
+    /// Some of the members that can be upgraded have been, but not all.
+    MixedReleases,
+    /// All members that can be upgraded have been.
     Upgraded,
 }
 
-/// Something that the system does.
+/// Something that the system does during the fault phase. Coverage pairs it with the cluster's condition at that time.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Activity {
+    /// A client begins an operation.
     Work,
+    /// An `idle` step leaves the system without load.
     Idle,
-    /// A program starts again.
+    /// A server that was down starts again.
     Return,
+    /// An `upgrade` step switches a node to the other release.
     Upgrade,
-    /// The admin table at this position begins.
+    /// The admin table with this index in the system file begins.
     Admin(usize),
 }
 
-/// The kinds of faults whose condition is that a program is down.
-const ENDS: [Kind; 3] = [Kind::Kill, Kind::PowerLoss, Kind::Restart];
+/// The kinds of faults that take a server down. For coverage they count as the conditions `OneDown` and `SeveralDown`,
+/// and not by their own kind.
+const SERVER_DOWN_FAULTS: [Kind; 3] = [Kind::Kill, Kind::PowerLoss, Kind::Restart];
 
 impl Pairs {
-    /// Notes work if the clients have begun further operations. `begun` is their number so far.
-    pub fn follow_clients(&mut self, core: &Core<'_>, faults: &Faults, servers: &Servers, begun: u64) {
-        if std::mem::replace(&mut self.begun, begun) < begun {
+    // RENAME follow_clients -> note_client_work
+    /// Records [`Activity::Work`] if the clients have begun any operation since the last call. `operations_begun` is
+    /// their total so far.
+    pub fn follow_clients(&mut self, core: &Core<'_>, faults: &Faults, servers: &Servers, operations_begun: u64) {
+        let has_new_operations = operations_begun > self.operations_begun;
+        self.operations_begun = operations_begun;
+        if has_new_operations {
             self.note(core, faults, servers, Activity::Work);
         }
     }
 
-    /// Notes an activity that begins now.
+    /// Records that `activity` happens under each condition that the cluster is in now. This does nothing outside the
+    /// fault phase.
     pub fn note(&mut self, core: &Core<'_>, faults: &Faults, servers: &Servers, activity: Activity) {
         if core.phase() != Phase::Work {
             return;
         }
-        let (mut down, mut upgradable, mut upgraded) = (0, 0, 0);
+        let mut down = 0;
+        let mut upgradable = 0;
+        let mut upgraded = 0;
         for node in core.machines.members() {
             down += usize::from(!servers.runs(node) && !servers.is_done(node));
             upgradable += usize::from(core.system.nodes[node].upgrade.is_some());
             upgraded += usize::from(core.is_upgraded(node));
         }
+
         let mut is_healthy = true;
         let mut note_condition = |condition| {
             self.seen.insert((condition, activity));
@@ -69,11 +92,11 @@ impl Pairs {
         };
         match down {
             0 => {}
-            1 => note_condition(Condition::Down),
+            1 => note_condition(Condition::OneDown),
             _ => note_condition(Condition::SeveralDown),
         }
         if upgraded > 0 && upgraded < upgradable {
-            note_condition(Condition::Mixed);
+            note_condition(Condition::MixedReleases);
         }
         if upgraded > 0 && upgraded == upgradable {
             note_condition(Condition::Upgraded);
@@ -86,71 +109,97 @@ impl Pairs {
         }
     }
 
-    /// Returns a row for each pair that has happened, as far as random plans can have it.
+    /// Returns a row for the run's summary for each pair of a condition and an activity that occurred. Pairs that
+    /// generated plans cannot produce for this system are left out.
     pub fn rows(&self, system: &SystemFile) -> Vec<(Row, u64)> {
-        let conditions = conditions(system);
-        let activities = activities(system);
-        let row = |(condition, activity): &(Condition, Activity)| {
+        let conditions = possible_conditions(system);
+        let activities = possible_activities(system);
+        let mut rows = Vec::new();
+        for (condition, activity) in &self.seen {
+            if !conditions.contains(condition) || !activities.contains(activity) {
+                continue;
+            }
             let mut aim = Aim::default();
-            (aim.is_pair, aim.is_hit) = (true, true);
-            (aim.situation, aim.situations) = (condition.name().to_owned(), conditions.len() as u64);
-            (aim.subject, aim.subjects) = (activity.name(system), activities.len() as u64);
-            (Row::Aim(aim), 1)
-        };
-        self.seen.iter().filter(|pair| conditions.contains(&pair.0) && activities.contains(&pair.1)).map(row).collect()
+            aim.is_pair = true;
+            aim.is_hit = true;
+            aim.situation = condition.name().to_owned();
+            aim.situations = conditions.len() as u64;
+            aim.subject = activity.name(system);
+            aim.subjects = activities.len() as u64;
+            rows.push((Row::Aim(aim), 1));
+        }
+        rows
     }
 }
 
-fn conditions(system: &SystemFile) -> Vec<Condition> {
-    let allowed = faults::suitable(system);
-    let can_end = ENDS.iter().any(|kind| allowed.contains(kind));
+/// Returns the cluster conditions that generated plans can bring about in this system.
+fn possible_conditions(system: &SystemFile) -> Vec<Condition> {
+    let fault_kinds = faults::suitable(system);
     let upgradable = system.members().filter(|node| system.nodes[*node].upgrade.is_some()).count();
-    let states = [
-        (Condition::Healthy, true),
-        (Condition::Down, can_end),
-        (Condition::SeveralDown, can_end && system.members().count() > 1),
-        (Condition::Mixed, allowed.contains(&Kind::Upgrade) && upgradable > 1 && system.is_rolling),
-        (Condition::Upgraded, allowed.contains(&Kind::Upgrade)),
-    ];
-    let lasting = allowed.iter().filter(|kind| kind.lasts() && !ENDS.contains(kind)).copied().map(Condition::Fault);
-    states.into_iter().filter(|(_, is_possible)| *is_possible).map(|(it, _)| it).chain(lasting).collect()
+
+    let mut conditions = vec![Condition::Healthy];
+    if SERVER_DOWN_FAULTS.iter().any(|kind| fault_kinds.contains(kind)) {
+        conditions.push(Condition::OneDown);
+        if system.members().count() > 1 {
+            conditions.push(Condition::SeveralDown);
+        }
+    }
+    if fault_kinds.contains(&Kind::Upgrade) {
+        if upgradable > 1 && system.is_rolling {
+            conditions.push(Condition::MixedReleases);
+        }
+        conditions.push(Condition::Upgraded);
+    }
+    let lasting_kinds = fault_kinds.iter().filter(|kind| kind.lasts() && !SERVER_DOWN_FAULTS.contains(kind));
+    conditions.extend(lasting_kinds.copied().map(Condition::Fault));
+    conditions
 }
 
-fn activities(system: &SystemFile) -> Vec<Activity> {
-    let allowed = faults::suitable(system);
-    let own = [
-        (Activity::Work, system.workloads.iter().any(|workload| workload.has_clients())),
-        (Activity::Idle, system.searches_with(SearchPart::Idling)),
-        (Activity::Return, ENDS.iter().any(|kind| allowed.contains(kind))),
-        (Activity::Upgrade, allowed.contains(&Kind::Upgrade)),
-    ];
+/// Returns the activities, such as client work or an admin table, that generated plans can bring about in this system.
+fn possible_activities(system: &SystemFile) -> Vec<Activity> {
+    let fault_kinds = faults::suitable(system);
+
+    let mut activities = Vec::new();
+    if system.workloads.iter().any(|workload| workload.has_clients()) {
+        activities.push(Activity::Work);
+    }
+    if system.searches_with(SearchPart::Idling) {
+        activities.push(Activity::Idle);
+    }
+    if SERVER_DOWN_FAULTS.iter().any(|kind| fault_kinds.contains(kind)) {
+        activities.push(Activity::Return);
+    }
+    if fault_kinds.contains(&Kind::Upgrade) {
+        activities.push(Activity::Upgrade);
+    }
     let admins = system.operator.admins.iter().enumerate().filter(|(_, admin)| admin.is_drawn);
-    let own = own.into_iter().filter(|(_, is_possible)| *is_possible).map(|(it, _)| it);
-    own.chain(admins.map(|(position, _)| Activity::Admin(position))).collect()
+    activities.extend(admins.map(|(index, _)| Activity::Admin(index)));
+    activities
 }
 
 impl Condition {
+    /// Returns the name of this condition in coverage reports.
     const fn name(self) -> &'static str {
         match self {
             Self::Healthy => "healthy",
             Self::Fault(kind) => kind.as_str(),
-            Self::Down => "down",
+            Self::OneDown => "down",
             Self::SeveralDown => "several down",
-            Self::Mixed => "mixed releases",
+            Self::MixedReleases => "mixed releases",
             Self::Upgraded => "upgraded",
         }
     }
 }
 
 impl Activity {
+    /// Returns the name of this activity in coverage reports.
     fn name(self, system: &SystemFile) -> String {
         match self {
-            Self::Admin(admin) => return format!("admin {}", system.operator.admins[admin].name),
-            Self::Work => "work",
-            Self::Idle => "idle",
-            Self::Return => "return",
-            Self::Upgrade => "upgrade",
+            Self::Work => "work".to_owned(),
+            Self::Idle => "idle".to_owned(),
+            Self::Return => "return".to_owned(),
+            Self::Upgrade => "upgrade".to_owned(),
+            Self::Admin(index) => format!("admin {}", system.operator.admins[index].name),
         }
-        .to_owned()
     }
 }

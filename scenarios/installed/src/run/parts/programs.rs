@@ -1,4 +1,7 @@
-//! The programs that a run has started, with their output and their exits.
+//! Starts every program of a run, buffers its output, and keeps its exit status.
+//!
+//! The output of servers and clients is passed on line by line. The output of a command that the harness runs for its
+//! result, such as a `ready` command, is kept until the harness collects that result.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,80 +16,98 @@ use machine::{
 
 use super::{
     containers::Containers,
-    forks::{Forks, Way},
+    forks::{ForkServers, Launch},
 };
 use crate::run::core::{CommandError, Core, OutputTail, Stop, fail};
 
-/// The part of the run to which a program belongs.
+/// The role of a program in a run, which decides where its output and its exit are sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Owner {
-    /// A node.
+    /// The program is the server on this node.
     Server(usize),
-    /// A client that may take orders.
+    /// The program is a workload's client, to which the run may send orders.
     Client(ClientId),
-    /// Another program of the workload with this name.
+    /// The program belongs to the workload with this name, but is not one of its clients.
     Workload(&'static str),
-    /// The harness, which waits for the result.
+    /// The program is a command whose output and exit status the harness collects at the end.
     Harness,
 }
 
-/// A client, by its workload and its position in that.
+/// Identifies a client program among those of all workloads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ClientId {
+    /// The name of the client's workload.
     pub workload: &'static str,
+    /// The index of the client among those of its workload.
     pub position: usize,
 }
 
-/// All programs.
+/// All programs that a run has started on its machines, including those that have exited.
 pub struct Programs {
-    started: BTreeMap<ProgramId, Started>,
+    started: BTreeMap<ProgramId, StartedProgram>,
     containers: Containers,
-    forks: Forks,
-    /// Calls of programs that the machine does not have.
-    missing: BTreeSet<String>,
-    /// The commands that have succeeded. Their later failures are no mistakes of the system file.
-    worked: BTreeSet<Vec<String>>,
+    fork_servers: ForkServers,
+    /// The system calls that programs tried to make, but that the simulated machine does not implement.
+    unsupported_calls: BTreeSet<String>,
+    /// The arguments of the harness's commands that have succeeded. If one of them fails later, the system file is not
+    /// to blame.
+    succeeded_commands: BTreeSet<Vec<String>>,
 }
 
-struct Started {
+/// A program that the run started, with the output that has not been passed on yet.
+struct StartedProgram {
     owner: Owner,
+    /// The simulated machine on which the program runs.
     host: usize,
-    command: Vec<String>,
-    /// The unfinished line of standard output, and that of standard error. If the harness waits for the program,
-    /// all of both.
-    texts: [String; 2],
-    ended: Option<ExitStatus>,
+    /// The program's arguments, before any changes for a container image or a fork server.
+    arguments: Vec<String>,
+    /// The buffered text of standard output and of standard error. That is everything for [`Owner::Harness`], and
+    /// otherwise only the last, incomplete line.
+    buffers: [String; 2],
+    /// `None` until the program's first process exits.
+    exit_status: Option<ExitStatus>,
 }
 
-/// Whether this is the status of a shell that cannot start a program.
+// RENAME is_not_found -> is_command_not_found
+/// Whether `status` is one with which a shell reports that a command is not executable (126) or not found (127).
 pub fn is_not_found(status: ExitStatus) -> bool {
     matches!(status.code(), Some(126 | 127))
 }
 
-/// A command names a program that does not exist.
-pub fn not_found<T>(command: &str, words: &str) -> Result<T, Stop> {
-    let remedy = match words.contains("/disk/") {
-        true => "`~` is /disk on every machine, and the folder of the system file is /here",
-        false => "name the program with its path, or add its folder to `PATH` with the key `env`",
+// RENAME not_found -> fail_command_not_found
+/// Stops the run without a verdict, because a command in the system file cannot be started. `command` describes which
+/// one, and `output` is the error that the shell printed. The message suggests a fix.
+pub fn not_found<T>(command: &str, output: &str) -> Result<T, Stop> {
+    let remedy = if output.contains("/disk/") {
+        "`~` is /disk on every machine, and the folder of the system file is /here"
+    } else {
+        "name the program with its path, or add its folder to `PATH` with the key `env`"
     };
-    fail("commands", format!("{command} cannot be started: {words}; {remedy}"))
+    fail("commands", format!("{command} cannot be started: {output}; {remedy}"))
 }
 
 impl Programs {
     pub fn new(containers: Containers) -> Self {
-        let (started, forks, missing, worked) = Default::default();
-        Self { started, containers, forks, missing, worked }
+        Self {
+            started: BTreeMap::new(),
+            containers,
+            fork_servers: ForkServers::default(),
+            unsupported_calls: BTreeSet::new(),
+            succeeded_commands: BTreeSet::new(),
+        }
     }
 
     pub fn containers(&mut self) -> &mut Containers {
         &mut self.containers
     }
 
+    /// Whether the machine runs its programs in a container image.
     pub fn has_image(&self, host: usize) -> bool {
-        self.containers.has(host)
+        self.containers.has_image(host)
     }
 
-    /// Starts a program, as the user of its machine.
+    // RENAME run -> spawn
+    /// Starts a program on the machine `host`, as the user that the system file gives that machine. It does not wait.
     pub fn run(
         &mut self,
         core: &mut Core<'_>,
@@ -94,11 +115,13 @@ impl Programs {
         owner: Owner,
         program: &Program,
     ) -> Result<ProgramId, Stop> {
-        let user = core.system.nodes.get(host).map_or(&core.system.client.login, |node| &node.login).user;
-        self.run_as(core, (host, user), owner, program)
+        let login = core.system.nodes.get(host).map_or(&core.system.client.login, |node| &node.login);
+        self.run_as(core, (host, login.user), owner, program)
     }
 
-    /// Starts a program on a machine, as the given user.
+    // RENAME run_as -> spawn_as
+    /// Starts a program on the machine `host` with the user id `user`, inside the machine's container image if it has
+    /// one. It does not wait.
     pub fn run_as(
         &mut self,
         core: &mut Core<'_>,
@@ -106,39 +129,56 @@ impl Programs {
         owner: Owner,
         program: &Program,
     ) -> Result<ProgramId, Stop> {
-        let command = program.arguments.clone();
-        let program = &mut self.containers.enter(core, host, owner == Owner::Server(host), program)?;
-        let started = |owner| Started { owner, host, command: command.clone(), texts: Default::default(), ended: None };
-        let way = if self.has_image(host) { Way::Own } else { self.forks.fork(core, host, program)? };
-        if let Way::Leaves(server) = way {
-            self.started.insert(server, started(Owner::Harness));
+        let new_record = |owner| StartedProgram {
+            owner,
+            host,
+            arguments: program.arguments.clone(),
+            buffers: Default::default(),
+            exit_status: None,
+        };
+
+        let is_server = owner == Owner::Server(host);
+        let mut prepared = self.containers.prepare_program(core, host, is_server, program)?;
+        let launch = if self.has_image(host) {
+            Launch::Direct
+        } else {
+            self.fork_servers.try_fork(core, host, &mut prepared)?
+        };
+        if let Launch::WithNewServer(fork_server) = launch {
+            self.started.insert(fork_server, new_record(Owner::Harness));
         }
-        let id = match way {
-            Way::Forked(id) => id,
-            Way::Own | Way::Leaves(_) => {
-                let started = core.cluster.start_as(host as HostId, program, user);
-                started.map_err(|error| self.containers.cannot_start(core, host, program, error))?
+
+        let id = match launch {
+            Launch::Forked(id) => id,
+            Launch::Direct | Launch::WithNewServer(_) => {
+                let started = core.cluster.start_as(host as HostId, &prepared, user);
+                started.map_err(|error| self.containers.start_error(core, host, &prepared, error))?
             }
         };
-        self.started.insert(id, started(owner));
+        self.started.insert(id, new_record(owner));
         Ok(id)
     }
 
+    // RENAME all -> ids
+    /// Returns the ids of all programs that the run has started, including those that have exited.
     pub fn all(&self) -> Vec<ProgramId> {
         self.started.keys().copied().collect()
     }
 
-    /// The owner and the machine of a program.
+    // RENAME place -> owner_and_host
+    /// Returns the role of a program, and the simulated machine on which it was started.
     pub fn place(&self, id: ProgramId) -> (Owner, usize) {
-        (self.started[&id].owner, self.started[&id].host)
+        let started = &self.started[&id];
+        (started.owner, started.host)
     }
 
-    /// The owner of a program, unless a step has made the run forget it.
+    /// Returns the role of a program, or `None` if the run has no record of it.
     pub fn owner(&self, id: ProgramId) -> Option<Owner> {
         self.started.get(&id).map(|started| started.owner)
     }
 
-    /// The position of the client whose program this is, among those of its workload.
+    // RENAME client -> client_position
+    /// Returns the index of a client program among the clients of its workload. Panics if the program is not a client.
     pub fn client(&self, id: ProgramId) -> usize {
         match self.started[&id].owner {
             Owner::Client(client) => client.position,
@@ -146,33 +186,43 @@ impl Programs {
         }
     }
 
+    // RENAME has_ended -> has_exited
+    /// Whether the program's first process has exited or was killed.
     pub fn has_ended(&self, id: ProgramId) -> bool {
-        self.started[&id].ended.is_some()
+        self.started[&id].exit_status.is_some()
     }
 
-    /// The way in which a program ended, if it has.
+    /// Returns how the program's first process exited, or `None` if it is still running.
     pub fn exit_status(&self, id: ProgramId) -> Option<ExitStatus> {
-        self.started[&id].ended
+        self.started[&id].exit_status
     }
 
-    /// The exit status of a program, if it has one.
+    // RENAME status -> exit_code
+    /// Returns a program's exit code, or `None` if it is still running or a signal killed it.
     pub fn status(&self, id: ProgramId) -> Option<i32> {
-        self.started[&id].ended?.code()
+        self.started[&id].exit_status?.code()
     }
 
-    /// The result of a program of the harness. `None` if it still runs, and may do so.
+    // RENAME reply -> poll_result
+    /// Returns the result of a background command, as `take_result` does, if it has exited or `deadline_ns` has come.
+    /// Returns `None` while it may keep running.
     pub fn reply(
         &mut self,
         core: &mut Core<'_>,
         id: ProgramId,
-        until_ns: u64,
+        deadline_ns: u64,
     ) -> Result<Option<Result<String, CommandError>>, Stop> {
-        let is_over = self.has_ended(id) || core.now_ns() >= until_ns;
-        is_over.then(|| self.result(core, id, None)).transpose()
+        if !self.has_ended(id) && core.now_ns() < deadline_ns {
+            return Ok(None);
+        }
+        self.result(core, id, None).map(Some)
     }
 
-    /// Returns the output of a program that the harness waits for, or its error. The program is killed if it still
-    /// runs. `limit` is the time that the caller waited, or `None` for a program in the background.
+    // RENAME result -> take_result
+    /// Returns the standard output of a command that the harness started, or the reason why it failed. A command that
+    /// is still running is killed. `limit` is how long the caller waited, or `None` for a background command.
+    ///
+    /// If the shell cannot start a command that has never succeeded, the run stops without a verdict.
     pub fn result(
         &mut self,
         core: &mut Core<'_>,
@@ -180,9 +230,9 @@ impl Programs {
         limit: Option<Nanos>,
     ) -> Result<Result<String, CommandError>, Stop> {
         let started = self.started.get_mut(&id).expect("it was just started");
-        let [output, errors] = std::mem::take(&mut started.texts);
-        let tail = || OutputTail::new(&format!("{output}\n{errors}"));
-        match started.ended {
+        let [stdout, stderr] = std::mem::take(&mut started.buffers);
+        let tail = || OutputTail::new(&format!("{stdout}\n{stderr}"));
+        match started.exit_status {
             None => {
                 core.cluster.kill_program(id);
                 Ok(Err(match limit {
@@ -191,45 +241,57 @@ impl Programs {
                 }))
             }
             Some(status) if status.success() => {
-                self.worked.insert(started.command.clone());
-                Ok(Ok(output))
+                self.succeeded_commands.insert(started.arguments.clone());
+                Ok(Ok(stdout))
             }
-            Some(status) if is_not_found(status) && !self.worked.contains(&started.command) => {
+            Some(status) if is_not_found(status) && !self.succeeded_commands.contains(&started.arguments) => {
                 not_found("a command", &tail().to_string())
             }
             Some(_) => Ok(Err(CommandError::Failed(tail()))),
         }
     }
 
-    /// Takes all that a program of the harness has printed since the last call.
+    /// Removes and returns what one of the harness's commands has printed since the last call: first its standard
+    /// output, then its standard error.
     pub fn take_output(&mut self, id: ProgramId) -> String {
-        std::mem::take(&mut self.started.get_mut(&id).expect("the run has started it").texts).concat()
+        std::mem::take(&mut self.started.get_mut(&id).expect("the run has started it").buffers).concat()
     }
 
-    /// A program has written to standard output (0) or standard error (1). Returns its finished lines, or else the
-    /// number of bytes that wait.
+    // RENAME printed -> buffer_output
+    /// Adds `text` to a program's standard output (`stream` 0) or standard error (1).
+    ///
+    /// Returns the lines that are now complete, without the final newline. If there are none, or if the harness keeps
+    /// the program's whole output, this returns the number of buffered bytes as `Err`.
     pub fn printed(&mut self, id: ProgramId, stream: usize, text: &str) -> Result<String, usize> {
         let started = self.started.get_mut(&id).expect("the run has started it");
-        let kept = &mut started.texts[stream];
-        let Some((end, rest)) = text.rsplit_once('\n').filter(|_| started.owner != Owner::Harness) else {
-            kept.push_str(text);
-            return Err(kept.len());
-        };
-        Ok(std::mem::replace(kept, rest.to_owned()) + end)
+        let buffer = &mut started.buffers[stream];
+        if started.owner != Owner::Harness
+            && let Some((complete, partial)) = text.rsplit_once('\n')
+        {
+            return Ok(std::mem::replace(buffer, partial.to_owned()) + complete);
+        }
+        buffer.push_str(text);
+        Err(buffer.len())
     }
 
-    /// Whether a stream of a program ends within a line.
+    // RENAME is_within_line -> has_partial_line
+    /// Whether a program's standard output (`stream` 0) or standard error (1) ends in a line without a newline. This is
+    /// never true for the harness's commands, whose output is not split into lines.
     pub fn is_within_line(&self, id: ProgramId, stream: usize) -> bool {
-        self.started[&id].owner != Owner::Harness && !self.started[&id].texts[stream].is_empty()
+        let started = &self.started[&id];
+        started.owner != Owner::Harness && !started.buffers[stream].is_empty()
     }
 
+    // RENAME ended -> note_exit
+    /// Records the status with which a program's first process exited.
     pub fn ended(&mut self, id: ProgramId, status: ExitStatus) {
-        self.started.get_mut(&id).expect("the run has started it").ended = Some(status);
+        self.started.get_mut(&id).expect("the run has started it").exit_status = Some(status);
     }
 
-    /// Notes that a program has made a system call that the machine does not have. Returns whether no program has made
-    /// that call before.
+    // RENAME misses -> note_unsupported_call
+    /// Notes that a program made a system call that the simulated machine does not implement. Returns true the first
+    /// time that any program makes this call.
     pub fn misses(&mut self, call: &str) -> bool {
-        self.missing.insert(call.to_owned())
+        self.unsupported_calls.insert(call.to_owned())
     }
 }

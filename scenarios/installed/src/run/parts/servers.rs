@@ -1,12 +1,20 @@
-//! The programs of the system: their starts, their stops, and whether they listen. `ends` has the ways in which they
-//! exit or crash by themselves, `crashes` the reports of crashes, `exits` the exits that `restart` allows, and `errors`
-//! those that an error or a watchdog explains.
+//! Starts and stops the servers, which are the programs under test, and tracks whether they are ready.
+//!
+//! Each node runs one server. The child modules deal with servers that exit or crash by themselves:
+//!
+//! | module | responsibility |
+//! |---|---|
+//! | `termination` | handles each way in which a server can exit or crash, and decides what happens next |
+//! | `excuses` | decides whether an injected error or a watchdog explains an exit |
+//! | `crashes` | describes exits and crashes, and records them now or later |
+//! | `allowed_exits` | counts the exits that the `restart` key allows, and recognises repeated jobs |
+//! | `not_ready` | the reasons why a server cannot be used yet |
 
+mod allowed_exits;
 mod crashes;
-mod ends;
-mod errors;
-mod exits;
+mod excuses;
 mod not_ready;
+mod termination;
 
 use std::{collections::BTreeSet, process::ExitStatus};
 
@@ -21,13 +29,13 @@ use machine::{
 };
 
 use self::{
-    crashes::{End, LateCrash},
-    exits::Exits,
+    allowed_exits::AllowedExits,
+    crashes::{LateCrash, Termination},
 };
 pub use self::{
-    ends::{Around, refuse_read_only},
-    errors::Stall,
+    excuses::Stall,
     not_ready::NotReady,
+    termination::{Around, refuse_read_only},
 };
 use super::{
     commands,
@@ -40,185 +48,218 @@ use crate::{
     spec::settings::Variables,
 };
 
-/// The name in reports if an admin table fails without any fault.
+/// The name under which a run without a verdict reports a mistake in an admin table, such as one that never succeeds.
 pub const ADMIN_WORKS: &str = "admin-works";
 
-/// The labels of the programs of the first release and of the other one, for the files that they use.
+// RENAME LABELS -> RELEASE_LABELS
+/// The label bits for servers of the initial release (index 0) and of the upgraded one (index 1). The cluster tags the
+/// files that a server uses with its label, so the run can tell which files each release used.
 pub const LABELS: [u8; 2] = [1, 2];
 
-/// A program without a port is ready when it has run for so long.
+// RENAME QUIET_START -> STARTUP_GRACE
+/// A server that listens on no port, and has no `ready` command, counts as ready once it has run for this long.
 pub const QUIET_START: Nanos = Nanos::secs(1);
 
-/// A program that does not stop within this time is killed.
-const STOP_MAX: Nanos = Nanos::secs(30);
+/// A server that was asked to stop is killed after this time, unless its `stop-grace` key sets another.
+const STOP_TIMEOUT: Nanos = Nanos::secs(30);
 
-/// The number of equal failures in a row that is a crash loop.
-const CRASH_LOOP: u32 = 3;
+/// A server is in a crash loop once it has failed in the same way this many times in a row.
+const CRASH_LOOP_FAILURES: u32 = 3;
 
-/// The kernel chooses ports from this one on.
-const FIRST_CHOSEN_PORT: u16 = 32768;
+/// The lowest ephemeral port. The kernel picks ports from here on for sockets that are bound to port 0.
+const FIRST_EPHEMERAL_PORT: u16 = 32768;
 
-/// The programs of all nodes.
+/// The servers of all nodes, and what the run knows about their exits and crashes.
 pub struct Servers {
-    all: Vec<Server>,
-    /// The kinds of machines that have been ready. Their later exits and crashes are no mistakes of the system file.
-    worked: BTreeSet<String>,
-    /// The first crash after which its program went on or started again.
+    by_node: Vec<Server>,
+    /// The machine kinds, such as `db` or `upgraded db`, that have been ready. If such a server fails later, the system
+    /// file is not to blame.
+    ready_kinds: BTreeSet<String>,
+    /// The first crash that a server survived or restarted from. It is reported only at the end of the run.
     late_crash: Option<LateCrash>,
-    /// The function in which the crash happened that fails the run.
+    /// The function in which a server crashed, if that crash fails the run.
     crashed_in: Option<String>,
-    /// The sites of the exits that a long hold alone causes.
-    watchdogs: Vec<String>,
-    /// The exit during a long hold that fails the run.
-    stall: Option<Stall>,
-    /// The time of the last search for the ports of programs that had none.
-    looked_ns: u64,
+    /// The fingerprint sites of exits that are excused during a long `hold`, because a control run showed that a
+    /// watchdog causes them.
+    watchdog_sites: Vec<String>,
+    /// The exit that fails the run, if it happened during a long `hold` and so may be due to a watchdog.
+    exit_during_hold: Option<Stall>,
+    /// The simulated time at which `poll_ports` last looked for new listening ports.
+    ports_polled_ns: u64,
 }
 
+/// The state of one node's server, across all its starts.
 #[derive(Default)]
 struct Server {
-    /// The program, if it runs.
+    /// The server's program. `None` while the server is down.
     program: Option<ProgramId>,
+    /// The simulated time of the latest start.
+    started_ns: u64,
     /// Whether the machine has no power.
     is_off: bool,
-    /// Whether the next start is one of the other release.
+    /// Whether the next start runs the release from the node's `upgrade` key.
     wants_upgrade: bool,
-    /// Whether a procedure keeps the program down.
-    is_held: bool,
-    /// The variables of a procedure that has started the program, and waits until it is ready.
-    awaited: Option<Variables>,
-    /// Whether the program has started during the faults, and does not listen yet.
+    /// Whether a procedure has stopped the server, so that nothing else may start it.
+    is_held_down: bool,
+    /// Set while a procedure that started the server waits for it to be ready. Each start then gets these variables.
+    procedure_variables: Option<Variables>,
+    /// Whether the server started during the fault phase, and has not been seen listening yet.
     is_starting: bool,
-    /// Whether the program was a job, which has done its work and exited.
-    is_done: bool,
-    /// The ports on which the program has listened before its first fault.
+    /// Set while the server has been asked to stop. It is how long the server then stays down.
+    downtime_after_stop: Option<Nanos>,
+    /// Whether the program was a one-off job, such as a migration, that exited successfully and left the system.
+    is_finished_job: bool,
+    /// The ports on which the server listened when it was first seen with any. It must reopen them after each restart.
     ports: Vec<u16>,
-    /// Whether the program was ever seen to listen on a port, which no job does.
+    /// Whether polling saw the server listening while `ports` was empty. A program that listens is not a job.
     has_listened: bool,
-    /// A crash during the first start. It counts if the system then works, and otherwise the set-up is wrong.
-    early_crash: Option<End>,
-    /// Whether the program counted as ready before `early_crash`.
-    was_ready: bool,
-    /// The exits that `restart` has allowed, with any status.
-    exits: Exits,
-    /// The longest time that the program has run before a failure which `restart` allows. `failures` counts those
-    /// failures.
-    longest_life: Nanos,
-    failures: u32,
-    /// The site of the program's last failure, and how often it came in a row while no fault lasted and all peers were
-    /// up.
-    repeated: (String, u32),
-    /// The time of the present start.
-    started_ns: u64,
-    /// How long the program stays down after it has stopped, if it was asked to stop.
-    stopping: Option<Nanos>,
-    /// Whether the program's first process may exit while the others go on.
+    /// Whether the server forks into the background, so that the successful exit of its first process is normal.
     is_daemon: bool,
-    /// The status of the first process, if others go on without it.
-    status: Option<ExitStatus>,
+    /// The exit status of the server's first process, while its other processes may still be running.
+    first_process_status: Option<ExitStatus>,
+    /// A crash during the system's first start. It is a bug if the system then works, and otherwise a setup mistake.
+    early_crash: Option<Termination>,
+    /// Whether the server counted as ready before `early_crash`.
+    was_ready_before_crash: bool,
+    allowed_exits: AllowedExits,
+    /// The fingerprint site of the server's latest failure.
+    last_failure_site: String,
+    /// How many times in a row the server failed with `last_failure_site`, after the fault phase and with all peers up.
+    repeated_failures: u32,
 }
 
 impl Server {
-    /// Returns a port that the program had before, and that is not in `listens`. Ports that the kernel chooses differ
-    /// from start to start, so only their number counts.
-    fn missing_port(&self, listens: &[u16]) -> Option<u16> {
-        let chosen = |ports: &[u16]| ports.iter().filter(|port| **port >= FIRST_CHOSEN_PORT).count();
-        let has_others = chosen(listens) >= chosen(&self.ports);
-        self.ports.iter().copied().find(|port| !(listens.contains(port) || *port >= FIRST_CHOSEN_PORT && has_others))
+    /// Returns a port on which the server listened before, but that is not in `listening`. Ephemeral ports differ from
+    /// start to start, so only their number matters.
+    fn missing_port(&self, listening: &[u16]) -> Option<u16> {
+        let is_ephemeral = |port: u16| port >= FIRST_EPHEMERAL_PORT;
+        let count_ephemeral = |ports: &[u16]| ports.iter().filter(|port| is_ephemeral(**port)).count();
+        let has_enough_ephemeral = count_ephemeral(listening) >= count_ephemeral(&self.ports);
+        let is_open = |port: u16| listening.contains(&port) || is_ephemeral(port) && has_enough_ephemeral;
+        self.ports.iter().copied().find(|port| !is_open(*port))
     }
 }
 
+/// The state of each server.
 impl Servers {
-    pub fn new(count: usize) -> Self {
+    /// Creates the state for `node_count` servers that have not started yet.
+    pub fn new(node_count: usize) -> Self {
         Self {
-            all: (0..count).map(|_| Server::default()).collect(),
-            worked: BTreeSet::new(),
+            by_node: (0..node_count).map(|_| Server::default()).collect(),
+            ready_kinds: BTreeSet::new(),
             late_crash: None,
             crashed_in: None,
-            watchdogs: Vec::new(),
-            stall: None,
-            looked_ns: 0,
+            watchdog_sites: Vec::new(),
+            exit_during_hold: None,
+            ports_polled_ns: 0,
         }
     }
 
+    // RENAME runs -> is_running
+    /// Whether the node's server is running. It may still be starting up, or already shutting down.
     pub fn runs(&self, node: usize) -> bool {
-        self.all[node].program.is_some()
+        self.by_node[node].program.is_some()
     }
 
-    /// Whether the program of a node runs, and was not asked to stop.
+    /// Whether the node's server is running, and has not been asked to stop.
     pub fn is_up(&self, node: usize) -> bool {
-        self.runs(node) && self.all[node].stopping.is_none()
+        self.runs(node) && self.by_node[node].downtime_after_stop.is_none()
     }
 
-    /// Whether the program of a node runs, was not asked to stop, and has listened since its start.
+    /// Whether the node's server is running, has not been asked to stop, and has reopened its ports if it restarted
+    /// during the fault phase.
     pub fn is_serving(&self, node: usize) -> bool {
-        self.is_up(node) && !self.all[node].is_starting
+        self.is_up(node) && !self.by_node[node].is_starting
     }
 
+    /// Whether any server has been asked to stop, and is still running.
     pub fn is_any_stopping(&self) -> bool {
-        self.all.iter().any(|server| server.stopping.is_some())
+        self.by_node.iter().any(|server| server.downtime_after_stop.is_some())
     }
 
+    /// Whether the node's machine has no power.
     pub fn is_off(&self, node: usize) -> bool {
-        self.all[node].is_off
+        self.by_node[node].is_off
     }
 
+    // RENAME is_held -> is_held_down
+    /// Whether a procedure (an admin table with several steps) keeps the node's server from starting.
     pub fn is_held(&self, node: usize) -> bool {
-        self.all[node].is_held
+        self.by_node[node].is_held_down
     }
 
+    // RENAME hold -> set_held_down
+    /// Keeps the node's server from starting, even when a fault ends, or allows it to start again.
+    pub fn hold(&mut self, node: usize, is_held_down: bool) {
+        self.by_node[node].is_held_down = is_held_down;
+    }
+
+    // RENAME is_awaited -> is_awaited_by_procedure
+    /// Whether a procedure has started the node's server, and is waiting for it to become ready.
     pub fn is_awaited(&self, node: usize) -> bool {
-        self.all[node].awaited.is_some()
+        self.by_node[node].procedure_variables.is_some()
     }
 
-    pub fn is_done(&self, node: usize) -> bool {
-        self.all[node].is_done
-    }
-
-    pub fn wants_upgrade(&self, node: usize) -> bool {
-        self.all[node].wants_upgrade
-    }
-
-    /// Chooses the release of the next start.
-    pub fn choose_release(&mut self, node: usize, is_upgraded: bool) {
-        self.all[node].wants_upgrade = is_upgraded;
-    }
-
-    /// Keeps faults from starting the program, or allows it again.
-    pub fn hold(&mut self, node: usize, is_held: bool) {
-        self.all[node].is_held = is_held;
-    }
-
-    /// Notes that a procedure waits for the program of a node, whose starts then get these variables. `None` ends the
-    /// wait.
+    // RENAME await_with -> set_awaited_start
+    /// Notes that a procedure is waiting for the node's server to become ready. Until then, each start of the server
+    /// gets the additional environment `variables`. `None` ends the wait.
     pub fn await_with(&mut self, node: usize, variables: Option<Variables>) {
-        self.all[node].awaited = variables;
+        self.by_node[node].procedure_variables = variables;
     }
 
-    /// The number of failures that `restart` has allowed, and the longest time that the program ran before one.
-    pub fn failures(&self, node: usize) -> (u32, Nanos) {
-        (self.all[node].failures, self.all[node].longest_life)
+    // RENAME is_done -> is_finished_job
+    /// Whether the node's program was a one-off job, such as a migration, that exited successfully and left the system.
+    pub fn is_done(&self, node: usize) -> bool {
+        self.by_node[node].is_finished_job
     }
 
-    /// A program that is down, and has failed in the same way at each of its last starts without a reason outside.
+    /// Whether the next start of the node's server runs the release from its `upgrade` key.
+    pub fn wants_upgrade(&self, node: usize) -> bool {
+        self.by_node[node].wants_upgrade
+    }
+
+    /// Selects the initial or the upgraded release for the next start of the node's server. It does not restart it.
+    pub fn choose_release(&mut self, node: usize, is_upgraded: bool) {
+        self.by_node[node].wants_upgrade = is_upgraded;
+    }
+
+    /// Returns the simulated time at which the node's server last started.
+    pub fn started_ns(&self, node: usize) -> u64 {
+        self.by_node[node].started_ns
+    }
+
+    // RENAME crash_loop -> node_in_crash_loop
+    /// Returns the first node whose server is down, and failed in the same way at each of its last few starts although
+    /// the faults were over and its peers were up.
     pub fn crash_loop(&self) -> Option<usize> {
-        self.all.iter().position(|server| server.program.is_none() && server.repeated.1 >= CRASH_LOOP)
+        self.by_node
+            .iter()
+            .position(|server| server.program.is_none() && server.repeated_failures >= CRASH_LOOP_FAILURES)
     }
 
-    /// Whether something may change without an event: a process in the background, or the ports of an awaited start.
+    // RENAME have_silent_work -> need_polling
+    /// Whether a server's state can change without an event, so that the run must poll it. That is so if it runs in the
+    /// background, or if it is starting and the caller needs to know when it listens (`awaits_ready`).
     pub fn have_silent_work(&self, awaits_ready: bool) -> bool {
-        self.all.iter().any(|server| server.status.is_some() || awaits_ready && server.is_starting)
+        self.by_node.iter().any(|server| server.first_process_status.is_some() || awaits_ready && server.is_starting)
     }
+}
 
-    /// A command of a node, with the programs of its present release and the variables of a procedure.
-    pub fn command(&self, core: &Core<'_>, node: usize, text: &str) -> Program {
-        let server = &self.all[node];
+/// Starts and stops.
+impl Servers {
+    // RENAME command -> shell_program
+    /// Returns the program that runs the shell command `command` on a node, in the environment of its server: with the
+    /// selected release, the variables of a waiting procedure, and `$FIRST` set during the system's first start.
+    pub fn command(&self, core: &Core<'_>, node: usize, command: &str) -> Program {
+        let server = &self.by_node[node];
         let first = if core.phase() == Phase::Start { "yes" } else { "" };
-        let more = [("FIRST".to_owned(), first.to_owned())].into_iter().chain(server.awaited.iter().flatten().cloned());
-        commands::of_release(&core.machines, node, text, &more.collect(), server.wants_upgrade)
+        let mut variables = vec![("FIRST".to_owned(), first.to_owned())];
+        variables.extend(server.procedure_variables.iter().flatten().cloned());
+        commands::release_program(&core.machines, node, command, &variables, server.wants_upgrade)
     }
 
-    /// Starts the program of a node, unless it runs.
+    /// Powers a node on if necessary, and starts its server with the selected release. This does nothing if the server
+    /// is running or the node is not a member. If a procedure keeps the server down, the node only gets power.
     pub fn start(
         &mut self,
         core: &mut Core<'_>,
@@ -226,85 +267,107 @@ impl Servers {
         logs: &mut Logs,
         node: usize,
     ) -> Result<(), Stop> {
-        let server = &mut self.all[node];
-        let description = &core.system.nodes[node];
+        let server = &mut self.by_node[node];
+        let config = &core.system.nodes[node];
         if server.program.is_some() || core.machines.is_absent(node) {
             return Ok(());
         }
-        if std::mem::take(&mut server.is_off) {
+        if server.is_off {
+            server.is_off = false;
             core.cluster.power_on(node as HostId);
         }
-        if server.is_held {
+        if server.is_held_down {
             return Ok(());
         }
-        logs.begin_anew(node);
-        (server.started_ns, server.is_starting) = (core.now_ns(), core.phase() == Phase::Work);
-        server.exits.note_start(server.started_ns);
+
+        logs.reset_tail(node);
+        server.started_ns = core.now_ns();
+        server.is_starting = core.phase() == Phase::Work;
+        server.allowed_exits.note_start(server.started_ns);
+
         let was_upgraded = core.is_upgraded(node);
-        let upgrade = description.upgrade.as_ref().filter(|_| server.wants_upgrade);
-        let program = self.command(core, node, upgrade.unwrap_or(&description.command));
-        let release = Text::from(if upgrade.is_some() { "the other release" } else { "" });
+        let upgrade_command = if server.wants_upgrade { config.upgrade.as_ref() } else { None };
+        let is_upgraded = upgrade_command.is_some();
+        let program = self.command(core, node, upgrade_command.unwrap_or(&config.command));
+        let release = Text::from(if is_upgraded { "the other release" } else { "" });
         core.happened(node, SimulatorEvent::ProcessStarted { release });
-        if was_upgraded != upgrade.is_some() {
+        if was_upgraded != is_upgraded {
             core.fact(node, if was_upgraded { Fact::RolledBack {} } else { Fact::Upgraded {} });
         }
-        core.cluster.label_next_program(LABELS[usize::from(upgrade.is_some())]);
-        programs.containers().switch(node, upgrade.is_some());
-        self.all[node].program = Some(programs.run(core, node, Owner::Server(node), &program)?);
+
+        core.cluster.label_next_program(LABELS[usize::from(is_upgraded)]);
+        programs.containers().select_image(node, is_upgraded);
+        self.by_node[node].program = Some(programs.run(core, node, Owner::Server(node), &program)?);
         Ok(())
     }
 
-    /// Asks the program of a node to stop, and to start again after `down`. Returns false if it does not run.
-    pub fn ask_to_stop(&mut self, core: &mut Core<'_>, programs: &mut Programs, node: usize, down: Nanos) -> bool {
+    /// Sends a node's server its stop signal, normally SIGTERM, and schedules a kill in case it does not exit. It
+    /// starts again `downtime` after its exit. Returns false if the server is down or already stopping.
+    pub fn ask_to_stop(&mut self, core: &mut Core<'_>, programs: &mut Programs, node: usize, downtime: Nanos) -> bool {
         if !self.is_up(node) {
             return false;
         }
         self.note_ports(core, node);
-        self.all[node].stopping = Some(down);
+        self.by_node[node].downtime_after_stop = Some(downtime);
+
+        // With `stop-grace`, only the first process gets the signal, as in a container. Without that key, or if the
+        // server is a daemon whose first process is gone, all processes on the node get it.
         let signal = programs.containers().stop_signal(node);
         let grace = core.system.nodes[node].stop_grace;
-        let program = self.all[node].program.filter(|_| grace.is_some());
-        // A daemon has no first process any more.
-        if !program.is_some_and(|program| core.cluster.signal_first(program, signal)) {
+        let signalled_first = grace.is_some()
+            && self.by_node[node].program.is_some_and(|program| core.cluster.signal_first(program, signal));
+        if !signalled_first {
             core.cluster.signal(node as HostId, signal);
         }
-        core.at(grace.unwrap_or(STOP_MAX), Task::Kill(node, core.starts(node)));
+        core.at(grace.unwrap_or(STOP_TIMEOUT), Task::Kill(node, core.starts(node)));
         true
     }
 
-    /// Programs that are stopping start again at once.
+    // RENAME shorten_stops -> cancel_downtimes
+    /// Makes each server that is currently shutting down restart as soon as it has exited.
     pub fn shorten_stops(&mut self) {
-        self.all.iter_mut().for_each(|server| server.stopping = server.stopping.map(|_| Nanos::ZERO));
+        for server in &mut self.by_node {
+            if let Some(downtime) = &mut server.downtime_after_stop {
+                *downtime = Nanos::ZERO;
+            }
+        }
     }
 
-    /// Kills all processes of a node. Returns the time for which it was to stay down, if it was asked to stop.
+    /// Kills all processes on a node, and records that its server exited with `cause`. If the server had been asked to
+    /// stop, this returns how long it is meant to stay down. It schedules no restart.
     pub fn kill(&mut self, core: &mut Core<'_>, node: usize, cause: Exit) -> Option<Nanos> {
         self.note_ports(core, node);
-        // The rest of a program would keep its ports and files.
+        // Even after the server's own exit, leftover processes would keep its ports and files open.
         core.cluster.kill(node as HostId);
         core.happened(node, SimulatorEvent::ProcessExited { cause });
-        let server = &mut self.all[node];
-        (server.program, server.status, server.is_starting) = (None, None, false);
-        server.stopping.take()
+
+        let server = &mut self.by_node[node];
+        server.program = None;
+        server.first_process_status = None;
+        server.is_starting = false;
+        server.downtime_after_stop.take()
     }
 
-    /// Kills one process of a node's program. Returns false, and kills nothing, if the choice falls on its oldest one.
-    pub fn kill_process(&self, core: &mut Core<'_>, node: usize, younger: u64) -> bool {
-        self.all[node].program.is_some_and(|program| core.cluster.kill_process(program, younger))
+    /// Kills the `nth_youngest` process of a node's server, counting from 0 and wrapping around. Returns false, and
+    /// kills nothing, if that is its oldest process or the server is down.
+    pub fn kill_process(&self, core: &mut Core<'_>, node: usize, nth_youngest: u64) -> bool {
+        self.by_node[node].program.is_some_and(|program| core.cluster.kill_process(program, nth_youngest))
     }
 
-    /// Takes the power of a node. Returns the numbers of its pending changes, and of the lost ones.
+    /// Cuts a node's power. The disk `model` and the number `draw` decide which unsynced file operations survive.
+    /// Returns how many were unsynced, and how many of those were lost.
     pub fn cut_power(
         &mut self,
         core: &mut Core<'_>,
         node: usize,
-        (disk, draw): (DiskModel, u64),
+        (model, draw): (DiskModel, u64),
     ) -> Result<(usize, usize), Stop> {
-        self.all[node].is_off = true;
-        Ok(core.cluster.lose_power_with(node as HostId, disk, draw)?)
+        self.by_node[node].is_off = true;
+        Ok(core.cluster.lose_power_with(node as HostId, model, draw)?)
     }
 
-    /// Takes a node out of the system, with its disk.
+    // RENAME lose -> lose_node
+    /// Takes a node and its data out of the system: kills its server, switches it off, and records it as lost.
     pub fn lose(&mut self, core: &mut Core<'_>, node: usize) -> Result<(), Stop> {
         if self.runs(node) {
             self.kill(core, node, Exit::Killed);
@@ -316,98 +379,123 @@ impl Servers {
         Ok(())
     }
 
-    /// Takes a damaged node out of the system, with its disk. No procedure replaces it, so the run ends if it was the
-    /// last node with data.
+    // RENAME abandon -> abandon_damaged_node
+    /// Takes a node out of the system because it no longer works after a `damage` step. No procedure replaces it, so
+    /// the run stops without a verdict if it was the last node with data.
     pub fn abandon(&mut self, core: &mut Core<'_>, node: usize) -> Result<(), Stop> {
         let had_data = core.machines.holders().contains(&node);
         self.lose(core, node)?;
         if had_data { demand_data(core, node) } else { Ok(()) }
     }
+}
 
-    /// Notes the ports of a program, unless it had some before. It may have opened them long after its start.
+/// Ports and readiness.
+impl Servers {
+    /// Remembers the ports on which a node's server listens now, unless some are already known. The server must reopen
+    /// them after each restart. This is repeated before each stop, because a server may open its ports late.
     pub fn note_ports(&mut self, core: &mut Core<'_>, node: usize) {
-        let listens = core.cluster.listens(node as HostId);
-        if !listens.is_empty() {
+        let listening = core.cluster.listens(node as HostId);
+        if !listening.is_empty() {
             core.witness.serves(node);
         }
         if !self.has_ports(node) {
-            self.all[node].ports = listens;
+            self.by_node[node].ports = listening;
         }
     }
 
-    pub fn has_ports(&self, node: usize) -> bool {
-        !self.all[node].ports.is_empty()
-    }
-
-    /// Notices the programs that open their first port long after their start.
-    pub fn watch_ports(&mut self, core: &mut Core<'_>) {
-        let now_ns = core.now_ns();
-        if now_ns < self.looked_ns + LOOK.0 {
-            return;
-        }
-        self.looked_ns = now_ns;
-        for (node, server) in self.all.iter_mut().enumerate().filter(|(_, server)| server.ports.is_empty()) {
-            server.has_listened = server.has_listened || !core.cluster.listens(node as HostId).is_empty();
-        }
-    }
-
-    /// Whether a program has never listened on a port, so that it may be a job.
-    fn may_be_job(&self, node: usize) -> bool {
-        !self.has_ports(node) && !self.all[node].has_listened
-    }
-
-    /// Notes further ports of a program. Returns whether it has some.
+    // RENAME note_more_ports -> note_new_ports
+    /// Replaces a server's known ports with the current ones, if it now listens on more. Returns whether it does.
     pub fn note_more_ports(&mut self, core: &mut Core<'_>, node: usize) -> bool {
-        let listens = core.cluster.listens(node as HostId);
-        let has_more = listens.len() > self.all[node].ports.len();
+        let listening = core.cluster.listens(node as HostId);
+        let has_more = listening.len() > self.by_node[node].ports.len();
         if has_more {
-            self.all[node].ports = listens;
+            self.by_node[node].ports = listening;
         }
         has_more
     }
 
-    /// Whether a program of this kind and release has been ready.
-    pub fn has_worked(&self, core: &Core<'_>, node: usize) -> bool {
-        self.worked.contains(&core.kind(node))
+    /// Whether the run knows any ports that the node's server must listen on to count as ready.
+    pub fn has_ports(&self, node: usize) -> bool {
+        !self.by_node[node].ports.is_empty()
     }
 
-    /// Notes that a program can be used.
+    // RENAME watch_ports -> poll_ports
+    /// Checks, at most once per poll interval, whether a server without known ports has begun to listen. Its exit can
+    /// then no longer be mistaken for the end of a one-off job.
+    pub fn watch_ports(&mut self, core: &mut Core<'_>) {
+        let now_ns = core.now_ns();
+        if now_ns < self.ports_polled_ns + LOOK.0 {
+            return;
+        }
+        self.ports_polled_ns = now_ns;
+        for (node, server) in self.by_node.iter_mut().enumerate() {
+            if server.ports.is_empty() && !server.has_listened {
+                server.has_listened = !core.cluster.listens(node as HostId).is_empty();
+            }
+        }
+    }
+
+    /// Whether the node's program was never seen listening on a port, so that it may be a job and not a server.
+    fn may_be_job(&self, node: usize) -> bool {
+        !self.has_ports(node) && !self.by_node[node].has_listened
+    }
+
+    // RENAME has_worked -> kind_has_been_ready
+    /// Whether any server from the same node table, and with the same release as this node, has been ready in this run.
+    pub fn has_worked(&self, core: &Core<'_>, node: usize) -> bool {
+        self.ready_kinds.contains(&core.kind(node))
+    }
+
+    /// Records the `ready` fact for a node whose server can be used.
     pub fn note_ready(&mut self, core: &mut Core<'_>, node: usize) {
-        self.worked.insert(core.kind(node));
+        self.ready_kinds.insert(core.kind(node));
         if !self.has_ports(node) {
             core.witness.serves(node);
         }
         core.fact(node, Fact::Ready {});
     }
 
-    /// Records the fact `ready` if a program listens again after a start during the faults. Returns whether it has
-    /// recorded it.
+    // RENAME notice_start -> poll_ready
+    /// Records the `ready` fact if the node's server restarted during the fault phase and has just reopened its ports.
+    /// Returns whether it did.
     pub fn notice_start(&mut self, core: &mut Core<'_>, node: usize) -> bool {
-        let is_new = self.all[node].is_starting && core.phase() == Phase::Work && self.is_listening(core, node).is_ok();
-        if is_new {
-            self.all[node].is_starting = false;
+        let became_ready =
+            self.by_node[node].is_starting && core.phase() == Phase::Work && self.is_listening(core, node).is_ok();
+        if became_ready {
+            self.by_node[node].is_starting = false;
             self.note_ready(core, node);
         }
-        is_new
+        became_ready
     }
 
-    /// Whether a program listens on its ports. With the key `ready`, one of them is enough, or else some time.
+    // RENAME is_listening -> check_listening
+    /// Checks that a node's server is running and listens on all its known ports.
+    ///
+    /// If it has no known ports, or has a `ready` command, then any port is enough, and so is having run for
+    /// `STARTUP_GRACE`. A finished job always passes.
     pub fn is_listening(&self, core: &mut Core<'_>, node: usize) -> Result<(), NotReady> {
-        let server = &self.all[node];
-        let listens = core.cluster.listens(node as HostId);
-        match server.missing_port(&listens).filter(|_| core.system.nodes[node].ready.is_none()) {
-            _ if server.is_done => Ok(()),
-            _ if server.program.is_none() => Err(NotReady::Exited),
-            Some(port) => Err(NotReady::MissingPort(port)),
-            None if listens.is_empty() && core.cluster.now_ns() < server.started_ns + QUIET_START.0 => {
-                Err(NotReady::NoPort)
-            }
-            None => Ok(()),
+        let server = &self.by_node[node];
+        let listening = core.cluster.listens(node as HostId);
+        if server.is_finished_job {
+            return Ok(());
         }
+        if server.program.is_none() {
+            return Err(NotReady::Exited);
+        }
+        if core.system.nodes[node].ready.is_none()
+            && let Some(port) = server.missing_port(&listening)
+        {
+            return Err(NotReady::MissingPort(port));
+        }
+        if listening.is_empty() && core.cluster.now_ns() < server.started_ns + QUIET_START.0 {
+            return Err(NotReady::NoPort);
+        }
+        Ok(())
     }
 }
 
-/// Ends the run if no machine with data is left after the loss of the node `lost`.
+// RENAME demand_data -> require_data_node
+/// Stops the run without a verdict if no member with data is left. `lost` is the node that left last, for the message.
 pub fn demand_data(core: &Core<'_>, lost: usize) -> Result<(), Stop> {
     if !core.machines.holders().is_empty() {
         return Ok(());

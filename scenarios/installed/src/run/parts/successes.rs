@@ -1,6 +1,10 @@
-//! Counts how each function of the clients has fared after the trial, for its obligation.
+//! Decides whether each client function, such as `write`, kept succeeding after the trial.
 //!
-//! The trial only shows that a function can work. A run tests the system only if it goes on working.
+//! The trial at the start of a run only shows that a function can work. If nearly all later calls fail, the checkers
+//! see almost nothing and a pass means little. So each function has an obligation, for which this module gathers the
+//! evidence.
+//!
+//! The cluster counts as *healthy* while no fault is active, no procedure is running, and all servers are serving.
 
 use std::collections::BTreeMap;
 
@@ -10,88 +14,110 @@ use crate::{
     spec::{obligations::Obligation, terms::Why},
 };
 
-/// Of the operations of a kind that begin while no fault lasts, one in this many must succeed.
+// RENAME CALM_SHARE -> CALLS_PER_SUCCESS_MAX
+/// A client function counts as working only if at least one in this many of its calls succeeds.
 pub const CALM_SHARE: u64 = 10;
 
-/// The fewest operations without a lasting fault whose failures count. Fewer say nothing, because a system needs some
-/// time after each fault.
+// RENAME CALM_MIN -> HEALTHY_CALLS_MIN
+/// The number of calls to a healthy cluster that are needed before their failures show that a client function is
+/// broken. Fewer prove nothing, because a system needs some time to recover after each fault.
 pub const CALM_MIN: u64 = 5;
 
-/// The calls of all functions after the trial.
+/// How often each client function succeeded after the trial, keyed by the obligation that it must keep working.
 #[derive(Default)]
-pub struct Successes(BTreeMap<Obligation, Calls>);
+pub struct Successes(BTreeMap<Obligation, FunctionStats>);
 
-/// A call that has ended.
+// RENAME Call -> FinishedCall
+/// A call of a client function, such as `write`, that has returned.
 pub struct Call {
     pub began_ns: u64,
-    /// Whether no fault lasted when the call began.
+    // RENAME is_calm -> was_healthy
+    /// Whether the cluster was healthy when the call began: no fault was active, no procedure was running, and all
+    /// servers were serving.
     pub is_calm: bool,
-    /// Whether the call has succeeded, or has got a refusal that is a valid answer, as a `cas` may.
+    /// Whether the call succeeded, or was refused in a valid way, as a `cas` may be.
     pub has_worked: bool,
 }
 
+/// The success rates of one client function after the trial.
 #[derive(Default)]
-struct Calls {
-    /// The calls that began before the end of the faults. `calm` has those that began while no fault lasted, and
-    /// `healed` those after the end.
-    among_faults: Share,
-    calm: Share,
-    healed: Share,
-    /// The calls that have failed while no fault lasted, since the last one that has worked.
-    last_failures: u64,
+struct FunctionStats {
+    /// The calls that began during the fault phase.
+    during_faults: SuccessRate,
+    /// The calls that began after the fault phase.
+    after_faults: SuccessRate,
+    /// The calls in either phase that began while the cluster was healthy.
+    while_healthy: SuccessRate,
+    /// The number of calls to a healthy cluster that have failed since the last call that worked.
+    healthy_failure_streak: u64,
 }
 
+/// A count of calls, and of those among them that succeeded or were validly refused.
 #[derive(Default)]
-struct Share {
-    all: u64,
+struct SuccessRate {
+    calls: u64,
     worked: u64,
 }
 
-impl Share {
+impl SuccessRate {
     fn add(&mut self, has_worked: bool) {
-        self.all += 1;
+        self.calls += 1;
         self.worked += u64::from(has_worked);
     }
 
-    fn is_small(&self) -> bool {
-        self.worked * CALM_SHARE < self.all
+    /// Whether fewer than one in `CALLS_PER_SUCCESS_MAX` calls worked. This is false if there were no calls.
+    fn is_too_low(&self) -> bool {
+        self.worked * CALM_SHARE < self.calls
+    }
+}
+
+impl FunctionStats {
+    /// Says whether the function met its obligation to keep working. A low success rate during the fault phase counts
+    /// against the function only if its calls to a healthy cluster also failed. Otherwise it is merely inconclusive.
+    fn evidence(&self) -> Evidence {
+        if self.during_faults.is_too_low() {
+            let fails_when_healthy = self.while_healthy.calls >= CALM_MIN && self.while_healthy.is_too_low();
+            if fails_when_healthy { Against(Why::FailsAfterTrial.into()) } else { Lacking(Why::FewSuccesses.into()) }
+        } else if self.during_faults.worked + self.after_faults.worked > 0 {
+            Met
+        } else {
+            Lacking(Why::NoLaterSuccess.into())
+        }
     }
 }
 
 impl Successes {
+    /// Counts a finished call of `function`. A call that began before the fault phase only registers the function.
     pub fn add(&mut self, core: &Core<'_>, function: Obligation, call: &Call) {
-        let calls = self.0.entry(function).or_default();
+        let stats = self.0.entry(function).or_default();
         if core.phase() < Phase::Work || call.began_ns < core.began_ns() {
             return;
         }
+
         if core.phase() == Phase::Healed && call.began_ns >= core.healed_ns() {
-            calls.healed.add(call.has_worked);
+            stats.after_faults.add(call.has_worked);
         } else {
-            calls.among_faults.add(call.has_worked);
+            stats.during_faults.add(call.has_worked);
         }
         if call.is_calm {
-            calls.calm.add(call.has_worked);
+            stats.while_healthy.add(call.has_worked);
         }
-        calls.last_failures = if call.has_worked { 0 } else { calls.last_failures + u64::from(call.is_calm) };
+
+        if call.has_worked {
+            stats.healthy_failure_streak = 0;
+        } else if call.is_calm {
+            stats.healthy_failure_streak += 1;
+        }
     }
 
-    /// The evidence for each function that was called.
+    /// Returns, for each client function that was called, whether it met its obligation to keep working.
     pub fn evidence(&self) -> impl Iterator<Item = (Obligation, Evidence)> {
-        let evidence = |Calls { among_faults, calm, healed, .. }: &Calls| {
-            if among_faults.is_small() {
-                let has_no_excuse = calm.all >= CALM_MIN && calm.is_small();
-                if has_no_excuse { Against(Why::FailsAfterTrial.into()) } else { Lacking(Why::FewSuccesses.into()) }
-            } else if among_faults.worked + healed.worked > 0 {
-                Met
-            } else {
-                Lacking(Why::NoLaterSuccess.into())
-            }
-        };
-        self.0.iter().map(move |(function, calls)| (function.clone(), evidence(calls)))
+        self.0.iter().map(|(function, stats)| (function.clone(), stats.evidence()))
     }
 
-    /// The functions whose last calls have all failed, although no fault lasted.
+    // RENAME stuck -> stuck_functions
+    /// Returns the client functions that have failed several times on a healthy cluster, and never worked again.
     pub fn stuck(&self) -> impl Iterator<Item = &Obligation> {
-        self.0.iter().filter(|(_, calls)| calls.last_failures >= CALM_MIN).map(|(function, _)| function)
+        self.0.iter().filter(|(_, stats)| stats.healthy_failure_streak >= CALM_MIN).map(|(function, _)| function)
     }
 }

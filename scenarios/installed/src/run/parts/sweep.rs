@@ -1,4 +1,7 @@
-//! Keeps the histories of the disks at the steps `sweep`, and chooses the times of their power losses.
+//! Saves the history of the disks at each `sweep` step, and picks the times of the power losses to try.
+//!
+//! A sweep checks many power losses at the cost of one run. After the run's final checks, `run/script/sweep` rewinds
+//! the disks to each of these times, and checks that the system recovers from the result.
 
 use std::collections::BTreeMap;
 
@@ -15,43 +18,54 @@ use crate::{
     spec::steps::Kind,
 };
 
-/// The sweeps of a run.
+/// The disk histories that a run's `sweep` steps saved, from which power losses at earlier times are tried later.
 #[derive(Default)]
 pub struct Sweep {
-    kept: Vec<Kept>,
-    /// The number of states that have passed.
-    passed: u64,
+    snapshots: Vec<Kept>,
+    /// The number of tried power losses from which the system recovered correctly.
+    passed_states: u64,
 }
 
-/// The system at a step `sweep`.
+// RENAME Kept -> SweepSnapshot
+/// Everything that one `sweep` step saved: the history of each member's disk, and the power losses to try.
 pub struct Kept {
     pub members: Vec<Member>,
-    /// The only machine that loses power.
+    // RENAME only -> only_node
+    /// The only node that loses power, while the others are just killed. With `None`, all of them lose power.
     pub only: Option<usize>,
-    /// The simulated times of the power losses, in their order.
+    // RENAME moments -> power_losses_ns
+    /// The simulated times of the power losses to try, in ascending order.
     pub moments: Vec<u64>,
 }
 
-/// A machine at a step `sweep`, with the history of its disk.
+// RENAME Member -> MemberSnapshot
+/// A node as it was at a `sweep` step.
 pub struct Member {
     pub node: usize,
+    /// Whether the node was running the release from its `upgrade` key.
     pub is_upgraded: bool,
+    // RENAME past -> disk_history
+    /// The file operations on the node's disk, with which it can be rewound to an earlier time.
     pub past: Past,
 }
 
-/// A power loss of a sweep: its time, and the machines that it concerns.
+// RENAME Moment -> SweptPowerLoss
+/// One power loss that a sweep tried, described so that a control run can repeat it with ordinary steps.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Moment {
-    /// The time since the steps began.
+    /// The time of the power loss, counted from the start of the fault phase.
     pub at_ns: u64,
-    /// The number of the draw of the surviving writes.
+    /// The number that selects which unsynced writes survive.
     pub draw: u64,
-    /// The machines that ran, and the only one of them that has lost power.
+    /// The names of the nodes that were running.
     pub members: Vec<String>,
+    /// The name of the only node that lost power. With `None`, all of them did.
     pub only: Option<String>,
 }
 
 impl Sweep {
+    /// If the plan has a `sweep` step, makes the record of acknowledged writes keep its history, so that it can be
+    /// rewound along with the disks.
     pub fn new(core: &Core<'_>) -> Self {
         if core.plan.steps.iter().any(|step| step.action.sort() == Kind::Sweep) {
             core.recorder.with_state(|ledger| ledger.keep_history());
@@ -59,69 +73,92 @@ impl Sweep {
         Self::default()
     }
 
-    /// A step `sweep` takes effect. Returns the reason if it does nothing.
+    // RENAME keep -> save_snapshot
+    /// Carries out a `sweep` step: saves the history of every member's disk, and picks up to `states_max` earlier times
+    /// for a power loss. These lie within the fault phase, and after the latest start of any server. With `only_node`,
+    /// just that node will lose power.
     pub fn keep(
         &mut self,
         core: &mut Core<'_>,
         servers: &Servers,
-        states: u64,
-        only: Option<usize>,
+        states_max: u64,
+        only_node: Option<usize>,
     ) -> Result<(), NoEffect> {
-        let (mut members, mut first_ns) = (Vec::new(), core.began_ns());
+        let mut members = Vec::new();
+        let mut earliest_ns = core.began_ns();
         for node in core.machines.members() {
             if !servers.is_up(node) {
                 return Err(NoEffect::MachineDown { machine: core.name(node) });
             }
-            let past = core.cluster.past(node as HostId).ok_or(NoEffect::SharedVolume)?;
-            first_ns = first_ns.max(servers.started_ns(node));
-            members.push(Member { node, is_upgraded: core.is_upgraded(node), past });
+            let history = core.cluster.past(node as HostId).ok_or(NoEffect::SharedVolume)?;
+            earliest_ns = earliest_ns.max(servers.started_ns(node));
+            members.push(Member { node, is_upgraded: core.is_upgraded(node), past: history });
         }
-        let losing = members.iter().filter(|member| only.is_none_or(|node| node == member.node));
-        let operations = losing.flat_map(|member| member.past.operations()).filter(|(at_ns, _)| *at_ns > first_ns);
-        let stream = &mut Seed::new(core.plan.seed).split("sweep").split(self.kept.len() as u64).stream();
-        let moments = moments(operations, states, stream);
-        if moments.is_empty() {
+
+        let losing_power = members.iter().filter(|member| only_node.is_none_or(|node| node == member.node));
+        let operations =
+            losing_power.flat_map(|member| member.past.operations()).filter(|(at_ns, _)| *at_ns > earliest_ns);
+        let stream = &mut Seed::new(core.plan.seed).split("sweep").split(self.snapshots.len() as u64).stream();
+        let times_ns = pick_power_loss_times(operations, states_max, stream);
+        if times_ns.is_empty() {
             return Err(NoEffect::NoFileOperations);
         }
-        self.kept.push(Kept { members, only, moments });
+        self.snapshots.push(Kept { members, only: only_node, moments: times_ns });
         Ok(())
     }
 
+    /// Counts a power loss that a sweep tried, and from which the system recovered correctly.
     pub fn note_pass(&mut self) {
-        self.passed += 1;
+        self.passed_states += 1;
     }
 
+    // RENAME passed -> passed_states
+    /// Returns the number of power losses that sweeps tried, and from which the system recovered correctly.
     pub fn passed(&self) -> u64 {
-        self.passed
+        self.passed_states
     }
 
+    // RENAME take -> take_snapshots
+    /// Removes and returns the disk histories that the `sweep` steps saved.
     pub fn take(&mut self) -> Vec<Kept> {
-        std::mem::take(&mut self.kept)
+        std::mem::take(&mut self.snapshots)
     }
 }
 
-/// Chooses the times of up to `count` power losses among file operations. The kinds of operations take turns, so that
-/// writes do not crowd out a rename.
-fn moments<'a>(operations: impl Iterator<Item = (u64, &'a Operation)>, count: u64, stream: &mut Stream) -> Vec<u64> {
-    let mut kinds = BTreeMap::<&str, Vec<u64>>::new();
+/// Randomly picks up to `count` times for a power loss, each at one of the file `operations`, and returns them sorted.
+/// The kinds of operations take turns, so that the many writes do not crowd out a rare rename.
+fn pick_power_loss_times<'a>(
+    operations: impl Iterator<Item = (u64, &'a Operation)>,
+    count: u64,
+    stream: &mut Stream,
+) -> Vec<u64> {
+    let mut times_by_kind = BTreeMap::<&str, Vec<u64>>::new();
     for (at_ns, operation) in operations {
         let (kind, at_ns) = match operation {
             Operation::Write { .. } | Operation::WriteThroughMemory { .. } => ("write", at_ns),
-            // The most is at stake just before a sync ends.
+            // The most unsynced data is at risk just before a sync completes.
             Operation::Sync { .. } | Operation::SyncData { .. } | Operation::SyncRange { .. } => ("sync", at_ns - 1),
             Operation::Create { .. } | Operation::Link { .. } | Operation::Symlink { .. } => ("create", at_ns),
             Operation::Rename { .. } | Operation::Exchange { .. } => ("rename", at_ns),
             Operation::Remove { .. } | Operation::Length { .. } => ("remove", at_ns),
             _ => continue,
         };
-        let times = kinds.entry(kind).or_default();
-        times.extend((times.last() != Some(&at_ns)).then_some(at_ns));
+        let times = times_by_kind.entry(kind).or_default();
+        if times.last() != Some(&at_ns) {
+            times.push(at_ns);
+        }
     }
-    kinds.values_mut().for_each(|times| stream.shuffle(times));
-    let mut all: Vec<(usize, u64)> = kinds.into_values().flat_map(|times| times.into_iter().enumerate()).collect();
-    all.sort_unstable();
-    let mut chosen: Vec<u64> = all.into_iter().take(count as usize).map(|(_, at_ns)| at_ns).collect();
-    chosen.sort_unstable();
-    chosen.dedup();
-    chosen
+
+    // Sorting by rank within the shuffled kinds puts one time of each kind first, then a second of each, and so on.
+    let mut ranked: Vec<(usize, u64)> = Vec::new();
+    for mut times in times_by_kind.into_values() {
+        stream.shuffle(&mut times);
+        ranked.extend(times.into_iter().enumerate());
+    }
+    ranked.sort_unstable();
+
+    let mut picked: Vec<u64> = ranked.into_iter().take(count as usize).map(|(_, at_ns)| at_ns).collect();
+    picked.sort_unstable();
+    picked.dedup();
+    picked
 }

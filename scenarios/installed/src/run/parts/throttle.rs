@@ -1,7 +1,7 @@
-//! Slows all links down while programs send messages in a loop.
+//! Detects programs that send messages in a tight loop, so that the run can slow all network links down.
 //!
-//! Their work takes no simulated time, so a request that is repeated without a pause makes thousands of rounds a
-//! second. One such run would cost as much as a hundred others.
+//! Computation takes no simulated time, so a request that is retried without a pause makes thousands of round trips per
+//! simulated second. One such run would cost as much real time as a hundred others.
 
 use harness::plan::Nanos;
 
@@ -10,53 +10,78 @@ use crate::{
     spec::knobs,
 };
 
-/// The further delay of each link, and the time for which it lasts.
-pub const DELAY: Nanos = Nanos::millis(5);
-const LASTING: Nanos = Nanos::secs(4);
+/// The latency that is added to every network link while the throttle is on.
+pub const EXTRA_DELAY: Nanos = Nanos::millis(5);
 
-/// The shortest time over which messages are counted.
+/// How long the throttle stays on after it last detected a message loop.
+const THROTTLE_DURATION: Nanos = Nanos::secs(4);
+
+/// The minimum length of the time window over which the throttle counts messages.
 const WINDOW: Nanos = Nanos::millis(250);
 
-/// The most messages of a window, and the further ones for each operation in it.
-const MESSAGES_MAX: (u64, u64) = (1000, 50);
+/// The number of network messages per [`WINDOW`] that the throttle accepts without any client operations.
+const MESSAGES_PER_WINDOW_MAX: u64 = 1000;
 
-/// The state of the throttle.
+/// The number of additional network messages that the throttle accepts for each client operation.
+const MESSAGES_PER_OPERATION_MAX: u64 = 50;
+
+/// Decides when all links should be slowed down, because programs send far more messages than their clients justify.
 #[derive(Default)]
 pub struct Throttle {
-    /// The time, the messages and the operations at the beginning of the window.
-    began: [u64; 3],
-    /// Whether the last window had too many messages, or was delayed. A single full window may only be the copy of a
-    /// file.
-    is_alert: bool,
-    /// The end of the delay, while it lasts.
-    until_ns: Option<u64>,
+    window_start: Counters,
+    /// Whether the last window had too many messages, or was throttled. It takes another such window to switch the
+    /// throttle on, because a single one may only be a file transfer.
+    suspects_loop: bool,
+    /// The simulated time at which the throttle switches off. `None` while it is off.
+    on_until_ns: Option<u64>,
+}
+
+/// The run's totals of network messages and client operations at one simulated time.
+#[derive(Clone, Copy, Default)]
+struct Counters {
+    at_ns: u64,
+    messages: u64,
+    operations: u64,
 }
 
 impl Throttle {
-    pub fn is_alert(&self) -> bool {
-        self.is_alert
+    /// Whether the last counting window had too many messages, or was throttled.
+    pub fn suspects_loop(&self) -> bool {
+        self.suspects_loop
     }
 
+    /// Whether all network links should currently have [`EXTRA_DELAY`].
     pub fn is_on(&self) -> bool {
-        self.until_ns.is_some()
+        self.on_until_ns.is_some()
     }
 
-    /// Begins or ends the delay, and returns whether it has done either. `begun` is the number of operations so far.
-    pub fn follow(&mut self, core: &mut Core<'_>, begun: u64) -> bool {
-        let (now_ns, [began_ns, messages, operations]) = (core.cluster.now_ns(), self.began);
-        if now_ns < began_ns + WINDOW.0 || !core.plan.knobs.get(knobs::THROTTLE) {
+    /// Evaluates the current counting window if it is over, and starts the next one. Returns whether that switched the
+    /// throttle on or off. `operations_begun` is the number of client operations so far.
+    pub fn update(&mut self, core: &mut Core<'_>, operations_begun: u64) -> bool {
+        let now_ns = core.cluster.now_ns();
+        let start = self.window_start;
+        if now_ns < start.at_ns + WINDOW.0 || !core.plan.knobs.get(knobs::THROTTLE) {
             return false;
         }
-        let now = [now_ns, core.cluster.wire.sent[0], begun];
-        let most = MESSAGES_MAX.0 * (now_ns - began_ns) / WINDOW.0 + MESSAGES_MAX.1 * (now[2] - operations);
-        let is_full = core.phase() >= Phase::Work && now[1] - messages > most;
-        let until_ns = (is_full && self.is_alert).then_some(now_ns + LASTING.0);
-        let until_ns = until_ns.or(self.until_ns.filter(|until_ns| now_ns < *until_ns));
-        let has_changed = until_ns.is_some() != self.until_ns.is_some();
-        *self = Self { began: now, is_alert: is_full || self.until_ns.is_some(), until_ns };
-        if has_changed {
-            core.log(None, || format!("the throttle is {}", if until_ns.is_some() { "on" } else { "off" }));
+
+        let [messages, _bytes] = core.cluster.wire.sent;
+        let messages_max = MESSAGES_PER_WINDOW_MAX * (now_ns - start.at_ns) / WINDOW.0
+            + MESSAGES_PER_OPERATION_MAX * (operations_begun - start.operations);
+        let is_over_limit = core.phase() >= Phase::Work && messages - start.messages > messages_max;
+
+        let was_on = self.is_on();
+        if is_over_limit && self.suspects_loop {
+            self.on_until_ns = Some(now_ns + THROTTLE_DURATION.0);
+        } else if self.on_until_ns.is_some_and(|until_ns| now_ns >= until_ns) {
+            self.on_until_ns = None;
         }
-        has_changed
+        self.suspects_loop = is_over_limit || was_on;
+        self.window_start = Counters { at_ns: now_ns, messages, operations: operations_begun };
+
+        let has_switched = self.is_on() != was_on;
+        if has_switched {
+            core.log(None, || format!("the throttle is {}", if self.is_on() { "on" } else { "off" }));
+        }
+        has_switched
     }
 }

@@ -1,48 +1,61 @@
-//! Ranks the nodes by the bytes that they have recently sent each other, and finds those that a client reaches.
+//! Ranks the nodes by how many bytes they recently sent to each other, and finds the nodes that a client can reach.
 //!
-//! A leader or a primary sends each write to all others. So plans can aim at it although the system file has no role.
+//! A leader or a primary sends each write to all other nodes, so it is usually the busiest. Plans can therefore aim
+//! faults at it even if the system file defines no role.
+
+use std::cmp::Reverse;
 
 use harness::plan::Nanos;
 use machine::cluster::HostId;
 
 use crate::run::core::Core;
 
-/// The shortest time over which bytes are counted.
+/// The minimum length of a time window for counting traffic. Nodes are ranked by the current and the previous window.
 const WINDOW: Nanos = Nanos::millis(600);
 
-/// The bytes that each node had sent at the beginning of the last window, and at that of the present one.
+/// Measures how many bytes each node recently sent to other nodes, so that steps can target the busiest one.
 #[derive(Default)]
 pub struct Traffic {
-    before: [Vec<u64>; 2],
-    began_ns: u64,
+    /// The total bytes that each node had sent when the previous window began. Empty until two windows have begun.
+    sent_before_previous_window: Vec<u64>,
+    /// The total bytes that each node had sent when the current window began.
+    sent_before_current_window: Vec<u64>,
+    window_began_ns: u64,
 }
 
 impl Traffic {
-    /// Begins the next window, if it is time.
+    // RENAME follow -> advance_window
+    /// Starts a new window for counting the nodes' traffic, if the current one is over.
     pub fn follow(&mut self, core: &mut Core<'_>) {
         let now_ns = core.now_ns();
-        if now_ns >= self.began_ns + WINDOW.0 {
-            self.before = [std::mem::take(&mut self.before[1]), sent(core)];
-            self.began_ns = now_ns;
+        if now_ns >= self.window_began_ns + WINDOW.0 {
+            self.sent_before_previous_window =
+                std::mem::replace(&mut self.sent_before_current_window, bytes_sent_to_nodes(core));
+            self.window_began_ns = now_ns;
         }
     }
 
-    /// Sorts nodes by the bytes that they have recently sent to other nodes, the busiest first.
+    // RENAME ranked -> busiest_first
+    /// Returns `nodes` sorted by the bytes that they recently sent to other nodes, the busiest first.
     pub fn ranked(&self, core: &Core<'_>, mut nodes: Vec<usize>) -> Vec<usize> {
-        let now = sent(core);
-        nodes.sort_by_key(|node| std::cmp::Reverse(now[*node] - self.before[0].get(*node).unwrap_or(&0)));
+        let sent = bytes_sent_to_nodes(core);
+        nodes.sort_by_key(|node| Reverse(sent[*node] - self.sent_before_previous_window.get(*node).unwrap_or(&0)));
         nodes
     }
 }
 
-/// The nodes with data that a client can reach, or all if it reaches none.
+// RENAME reached -> reachable_data_nodes
+/// Returns the nodes with data to which the link from the machine `client` is not cut. If every such link is cut, this
+/// returns all nodes with data.
 pub fn reached(core: &mut Core<'_>, client: usize) -> Vec<usize> {
     let mut nodes = core.machines.holders();
     nodes.retain(|node| !core.cluster.wire.link(client as HostId, *node as HostId).cut);
     if nodes.is_empty() { core.machines.holders() } else { nodes }
 }
 
-fn sent(core: &Core<'_>) -> Vec<u64> {
-    let of = |from| core.machines.nodes().map(|to| core.cluster.wire.delivered(from as HostId, to as HostId)).sum();
-    core.machines.nodes().map(of).collect()
+/// Returns, for each node, the total number of bytes that the network has delivered from it to any node.
+fn bytes_sent_to_nodes(core: &Core<'_>) -> Vec<u64> {
+    let sent_by =
+        |from| core.machines.nodes().map(|to| core.cluster.wire.delivered(from as HostId, to as HostId)).sum();
+    core.machines.nodes().map(sent_by).collect()
 }

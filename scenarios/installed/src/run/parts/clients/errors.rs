@@ -27,32 +27,33 @@ impl FrozenText for OperationError {
     }
 }
 
-/// A client that exited, was killed, or does not answer.
+/// A client that exited, was killed, or does not respond.
 #[derive(Clone, Debug)]
 pub struct ClientDown {
-    /// Whether the client belongs to a workload table, such as `[queue]`, and not to `[client]`.
+    /// Whether the client belongs to a workload table, such as `[workload.queue]`, and not to `[client]`.
     pub(super) is_worker: bool,
     /// `None` if the client is still running.
-    pub(super) end: Option<End>,
+    pub(super) exit: Option<ClientExit>,
     /// The line of the client's log that names an error, or else its last line.
     pub(super) log_tail: Option<String>,
 }
 
 /// The way in which a client's program stopped running.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum End {
+pub(super) enum ClientExit {
+    /// The client's program exited or crashed by itself.
     Exited(ExitStatus),
     /// The run killed the client.
-    Dismissed,
+    Killed,
 }
 
 impl fmt::Display for ClientDown {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let subject = if self.is_worker { "the program" } else { "the client" };
-        match self.end {
+        match self.exit {
             None => write!(f, "{subject} does not answer")?,
-            Some(End::Exited(status)) => write!(f, "{subject} ended with {status}")?,
-            Some(End::Dismissed) => write!(f, "{subject} was killed")?,
+            Some(ClientExit::Exited(status)) => write!(f, "{subject} ended with {status}")?,
+            Some(ClientExit::Killed) => write!(f, "{subject} was killed")?,
         }
         match &self.log_tail {
             Some(line) => write!(f, ": {line}"),
@@ -66,10 +67,10 @@ impl std::error::Error for ClientDown {}
 impl FrozenText for ClientDown {
     fn frozen_text(&self) -> String {
         let client = if self.is_worker { frozen::WORKER } else { frozen::CLIENT };
-        let text = match self.end {
+        let text = match self.exit {
             None => frozen::client_hangs(client),
-            Some(End::Exited(status)) => frozen::client_exited(client, status),
-            Some(End::Dismissed) => frozen::client_killed(client),
+            Some(ClientExit::Exited(status)) => frozen::client_exited(client, status),
+            Some(ClientExit::Killed) => frozen::client_killed(client),
         };
         frozen::with_client_log(&text, self.log_tail.as_deref())
     }

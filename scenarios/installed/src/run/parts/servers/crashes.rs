@@ -1,12 +1,16 @@
-//! Records exits and crashes as facts, and keeps the crashes that fail a run only later.
+//! Describes the exits and crashes of servers, and records them as facts for the checkers.
 //!
-//! A crash during the first start may be a mistake of the system file, so it waits until that is known. After a panic
-//! that `restart` or a wrapper survives, the run goes on, as a real system does. It fails at its end, so that a worse
-//! effect, such as a crash loop or a lost write, gives the fingerprint.
+//! Two kinds of crashes are recorded only later:
+//!
+//! * An *early crash* happens during the system's first start. It may be a mistake in the system file, so it waits
+//!   until the run knows whether the system starts.
+//! * A *late crash* is a panic that the `restart` policy or a supervisor process recovers from. The run continues, as a
+//!   real system would, and fails at its end. A worse effect, such as a crash loop or a lost write, can then determine
+//!   the fingerprint.
 
 use harness::{Body, event::Text};
 
-use super::{Around, QUIET_START, Servers, errors::Manner};
+use super::{Around, QUIET_START, Servers, excuses::ExitManner};
 use crate::{
     facts::{Fact, Status, excuse::Excused, frozen},
     last_words::{self, CrashReport},
@@ -16,188 +20,228 @@ use crate::{
     },
 };
 
-/// The most frames of a stack that a report shows.
+/// The maximum number of stack frames that the message about a crash lists.
 const FRAMES_MAX: usize = 8;
 
-/// An exit or a crash.
+/// The description of a server's exit or crash, from which its `ended` fact is built.
 #[derive(Clone)]
-pub struct End {
-    /// The description for people. `site` is the one for the fingerprint.
-    how: String,
+pub struct Termination {
+    /// The start of the message: how the server terminated, and the reason from its log.
+    summary: String,
+    /// The part of the fingerprint that tells this exit from others. It omits details that vary between runs.
     pub site: String,
-    /// The function in which the program crashed.
-    function: Option<String>,
-    /// Clauses for the description: one about the program's stack, and one about a missing file.
-    stack: String,
-    missing: String,
-    /// A clause about an earlier error. It stays out of `how`, whose words decide whether the set-up is to blame.
-    earlier: String,
     status: Status,
+    /// The function in which the server crashed.
+    function: Option<String>,
+    /// A clause for the message that lists the stack frames. It may be empty.
+    stack_clause: String,
+    /// The path of a removed file that the server's error calls missing.
     missing_file: Option<String>,
+    /// A clause for the message that says how `missing_file` disappeared. It may be empty.
+    missing_file_clause: String,
+    /// A clause for the message that quotes an earlier fatal error. It is kept out of `summary`, whose text decides
+    /// whether the setup is to blame.
+    earlier_error_clause: String,
 }
 
-/// A crash that is reported at the end of the run.
+/// A crash that the server survived or restarted from, and that is therefore reported only at the end of the run.
 pub struct LateCrash {
     node: usize,
-    /// The number of the node's start in which the program crashed.
-    start: u32,
+    /// The node's start count when it crashed.
+    start_count: u32,
     at_ns: u64,
-    end: End,
+    termination: Termination,
 }
 
-impl End {
-    /// Describes an exit or a crash of a node. `how` is for people, and `kind` for the fingerprint. `reason` is from
-    /// the log.
-    pub fn new(core: &Core<'_>, node: usize, [how, kind]: [&str; 2], reason: Option<&str>) -> Self {
-        let site = format!("{}: {kind}{}", core.kind(node), last_words::clauses(reason.unwrap_or_default()));
-        let how = reason.map_or_else(|| how.to_owned(), |reason| format!("{how}: {}", last_words::shown(reason)));
+impl Termination {
+    /// Describes an exit or a crash of a node's server. `how` says for the message how it terminated, and `frozen_how`
+    /// says that for the fingerprint, in words that never change. `reason` is the explanation from its log.
+    pub fn new(core: &Core<'_>, node: usize, how: &str, frozen_how: &str, reason: Option<&str>) -> Self {
+        let site = format!("{}: {frozen_how}{}", core.kind(node), last_words::clauses(reason.unwrap_or_default()));
+        let summary = match reason {
+            Some(reason) => format!("{how}: {}", last_words::shown(reason)),
+            None => how.to_owned(),
+        };
         Self {
-            how,
+            summary,
             site,
-            function: None,
-            stack: String::new(),
-            missing: String::new(),
-            earlier: String::new(),
             status: Status::default(),
+            function: None,
+            stack_clause: String::new(),
             missing_file: None,
+            missing_file_clause: String::new(),
+            earlier_error_clause: String::new(),
         }
     }
 
-    /// Adds the exit status or the signal.
+    /// Sets the exit code or the signal.
     pub fn with_status(self, status: impl Into<Status>) -> Self {
         Self { status: status.into(), ..self }
     }
 
-    /// Adds the function in which the program crashed, unless one is known.
+    /// Sets the function in which the server crashed, unless one is already known.
     pub fn with_function(self, function: Option<&str>) -> Self {
         Self { function: self.function.or_else(|| function.map(last_words::shown)), ..self }
     }
 
-    /// Adds the function that a crash report names as the place of the crash, unless one is known.
+    /// Takes the function in which the server crashed from a panic or exception report, unless one is already known.
     pub fn with_report(self, report: Option<&CrashReport>) -> Self {
         self.with_function(report.and_then(|report| report.function.as_deref()))
     }
 
-    /// Adds the stack. A single frame says no more than the function, and Go prints its stack itself.
+    /// Adds the first stack frames to the message. A single frame is left out, because it says no more than the
+    /// function does. Go prints its stack itself.
     pub fn with_stack(self, frames: &[String]) -> Self {
+        if frames.len() < 2 {
+            return self;
+        }
         let names: Vec<_> =
             frames.iter().take(FRAMES_MAX).map(|name| format!("`{}`", last_words::shown(name))).collect();
         let more = if frames.len() > FRAMES_MAX { " and more" } else { "" };
-        if frames.len() < 2 {
-            self
-        } else {
-            Self { stack: format!(", and its stack is {}{more}", names.join(", ")), ..self }
-        }
+        Self { stack_clause: format!(", and its stack is {}{more}", names.join(", ")), ..self }
     }
 
-    /// Adds who has removed a file that the error calls missing.
-    pub fn with_missing(self, core: &Core<'_>, programs: &Programs, node: usize, error: Option<&str>) -> Self {
+    /// If the server's `error` calls a file missing, adds that file and an explanation of how it disappeared.
+    pub fn with_missing_file(self, core: &Core<'_>, programs: &Programs, node: usize, error: Option<&str>) -> Self {
         let error = error.unwrap_or_default();
         let missing_file = missing::removal(core, node, error).map(|removal| removal.path);
-        Self { missing: missing::explanation(core, programs, node, error), missing_file, ..self }
+        let missing_file_clause = missing::explanation(core, programs, node, error);
+        Self { missing_file, missing_file_clause, ..self }
     }
 
-    /// Adds a fatal error from before the last lines of the log. The fingerprint lacks it, because some servers log
-    /// such lines for each client that they refuse.
+    /// Quotes a fatal error that the server logged before its last lines. The fingerprint does not include it, because
+    /// some servers log such a line for each client that they refuse.
     pub fn with_earlier_error(self, line: Option<&str>) -> Self {
-        let earlier = line.map(|line| format!("; some seconds before, it logged: {line}")).unwrap_or_default();
-        Self { earlier, ..self }
+        let clause = line.map(|line| format!("; some seconds before, it logged: {line}")).unwrap_or_default();
+        Self { earlier_error_clause: clause, ..self }
     }
 
-    fn words(&self) -> String {
-        self.function.as_ref().map_or_else(|| self.how.clone(), |name| format!("{}; it crashed in `{name}`", self.how))
+    /// Returns the message without its optional clauses: how and why the server terminated, and in which function.
+    fn short_message(&self) -> String {
+        match &self.function {
+            Some(name) => format!("{}; it crashed in `{name}`", self.summary),
+            None => self.summary.clone(),
+        }
     }
 }
 
 impl Servers {
-    /// Records an exit or a crash that has happened now.
-    pub(super) fn report(&mut self, core: &mut Core<'_>, node: usize, end: End) {
+    /// Records the `ended` fact for a server that has just exited or crashed. Unless it is excused, it fails the run.
+    pub(super) fn report(&mut self, core: &mut Core<'_>, node: usize, termination: Termination) {
         let now_ns = core.now_ns();
-        self.report_at(core, node, now_ns, end);
+        self.report_at(core, node, now_ns, termination);
     }
 
-    fn report_at(&mut self, core: &mut Core<'_>, node: usize, at_ns: u64, end: End) {
-        let how = Text::from(end.words() + &end.stack + &end.missing + &end.earlier);
-        let fact = Fact::Ended { how, site: end.site, status: end.status, missing_file: end.missing_file };
-        if !core.is_excused(node, Excused::Ends) && !core.recorder.has_violation() {
-            self.crashed_in = end.function;
+    /// Records the `ended` fact for a server that exited or crashed at `at_ns`. Unless it is excused, it fails the run.
+    fn report_at(&mut self, core: &mut Core<'_>, node: usize, at_ns: u64, termination: Termination) {
+        let message = termination.short_message()
+            + &termination.stack_clause
+            + &termination.missing_file_clause
+            + &termination.earlier_error_clause;
+        let Termination { site, status, function, missing_file, .. } = termination;
+
+        let is_first_violation = !core.is_excused(node, Excused::Ends) && !core.recorder.has_violation();
+        if is_first_violation {
+            self.crashed_in = function;
         }
-        core.record(node, at_ns, Body::Node(fact));
+        core.record(node, at_ns, Body::Node(Fact::Ended { how: Text::from(message), site, status, missing_file }));
     }
 
-    /// The function in which the crash happened that fails the run.
+    /// Returns the function in which a server crashed, if that crash is the run's first violation.
     pub fn crashed_in(&self) -> Option<&str> {
         self.crashed_in.as_deref()
     }
 
-    /// Keeps the first crash of a program during the first start of the system.
-    pub(super) fn keep_early_crash(&mut self, core: &mut Core<'_>, node: usize, end: End) {
-        let server = &mut self.all[node];
-        let is_guessed = core.system.nodes[node].ready.is_none();
-        if server.early_crash.is_none() {
-            server.was_ready |= is_guessed && core.now_ns() >= server.started_ns + QUIET_START.0;
-            server.early_crash = Some(end);
+    /// Stores a crash that happened during the system's first start, until the run knows whether the setup is to blame.
+    /// Only a node's first such crash is kept.
+    pub(super) fn defer_early_crash(&mut self, core: &mut Core<'_>, node: usize, termination: Termination) {
+        let server = &mut self.by_node[node];
+        if server.early_crash.is_some() {
+            return;
         }
+        // Without a `ready` command, having run for a while is taken as having been ready.
+        let has_ready_command = core.system.nodes[node].ready.is_some();
+        server.was_ready_before_crash |= !has_ready_command && core.now_ns() >= server.started_ns + QUIET_START.0;
+        server.early_crash = Some(termination);
     }
 
-    /// Notes that a program has answered during the first start of the system.
+    // RENAME note_first_answer -> note_first_readiness
+    /// Notes that a server passed its readiness check during the system's first start. A crash after this point is
+    /// likely to be a bug, and not a setup mistake.
     pub fn note_first_answer(&mut self, node: usize) {
-        self.all[node].was_ready |= self.all[node].early_crash.is_none();
+        let server = &mut self.by_node[node];
+        if server.early_crash.is_none() {
+            server.was_ready_before_crash = true;
+        }
     }
 
-    /// The words for a crash during the first start.
+    // RENAME early_crash -> early_crash_message
+    /// Describes the crash of a node's server during the system's first start, if it had one that is not reported yet.
     pub fn early_crash(&self, node: usize) -> Option<String> {
-        self.all[node].early_crash.as_ref().map(End::words)
+        self.by_node[node].early_crash.as_ref().map(Termination::short_message)
     }
 
-    /// Whether a crash during the first start is a bug even if the system does not start: the program was ready, and
-    /// its message does not point to the set-up.
+    /// Whether the node's server crashed during the system's first start in a way that is a bug even if the system
+    /// never starts: it had been ready, and its error does not point to the setup.
     pub fn has_crashed_when_ready(&self, node: usize) -> bool {
-        let server = &self.all[node];
-        server.was_ready && server.early_crash.as_ref().is_some_and(|end| !last_words::may_be_of_setup(&end.how))
+        let server = &self.by_node[node];
+        server.was_ready_before_crash
+            && server.early_crash.as_ref().is_some_and(|crash| !last_words::may_be_of_setup(&crash.summary))
     }
 
-    /// Records the crash of a program during the first start, if it had one.
+    /// If the node's server crashed during the system's first start, records that crash now, which fails the run.
     pub fn report_early_crash(&mut self, core: &mut Core<'_>, node: usize) {
-        if let Some(end) = self.all[node].early_crash.take() {
-            self.report(core, node, end);
+        if let Some(termination) = self.by_node[node].early_crash.take() {
+            self.report(core, node, termination);
         }
     }
 
-    /// Keeps a crash for the end of the run. The exit of a program says more than the report that came before it.
-    pub(super) fn keep_late_crash(&mut self, core: &mut Core<'_>, node: usize, end: End) {
-        let start = core.starts(node);
-        if self.late_crash.as_ref().is_none_or(|known| (known.node, known.start) == (node, start)) {
-            self.late_crash = Some(LateCrash { node, start, at_ns: core.now_ns(), end });
+    /// Stores a crash that is to fail the run only at its end. The first such crash wins. But a later one from the same
+    /// start of the same server replaces it, because a server's exit says more than the crash report before it.
+    pub(super) fn defer_late_crash(&mut self, core: &mut Core<'_>, node: usize, termination: Termination) {
+        let start_count = core.starts(node);
+        if self.late_crash.as_ref().is_none_or(|stored| stored.node == node && stored.start_count == start_count) {
+            self.late_crash = Some(LateCrash { node, start_count, at_ns: core.now_ns(), termination });
         }
     }
 
-    /// Records the crash that was kept for the end of the run, with the time at which it happened.
+    /// Records the crash that a server survived or restarted from earlier, if any, with its original time.
     pub fn report_late_crash(&mut self, core: &mut Core<'_>) {
-        if let Some(LateCrash { node, at_ns, end, .. }) = self.late_crash.take() {
-            self.report_at(core, node, at_ns, end);
+        if let Some(LateCrash { node, at_ns, termination, .. }) = self.late_crash.take() {
+            self.report_at(core, node, at_ns, termination);
         }
     }
 
-    /// Notices a process that its runtime has ended while the program goes on, as under a supervisor.
-    pub fn watch_reports(&mut self, around: &mut Around<'_, '_>) {
-        for node in 0..self.all.len() {
-            let is_open = self.late_crash.is_none() && self.runs(node);
-            let Some(report) = around.logs.fatal_report(node).filter(|_| is_open) else { continue };
-            // The rest of the report can name the function, or show that the program has recovered.
-            if report.is_complete(around.core.now_ns()) {
+    // RENAME watch_reports -> poll_crash_reports
+    /// Looks in the logs for a process that crashed while its server keeps running, as under a supervisor. Such a crash
+    /// is stored, and fails the run at its end.
+    pub fn watch_reports(&mut self, context: &mut Around<'_, '_>) {
+        for node in 0..self.by_node.len() {
+            if self.late_crash.is_some() || !self.runs(node) {
+                continue;
+            }
+            let Some(report) = context.logs.fatal_report(node) else { continue };
+            // The rest of the report can name the function, or show that the program recovered.
+            if report.is_complete(context.core.now_ns()) {
                 let report = report.clone();
-                self.keep_survived_crash(around, node, &report);
+                self.handle_survived_crash(context, node, &report);
             }
         }
     }
 
-    fn keep_survived_crash(&mut self, around: &mut Around<'_, '_>, node: usize, report: &CrashReport) {
-        let is_damaged = around.core.is_excused(node, Excused::Silence);
-        if !is_damaged && !report.gives_up() && self.error(around, node, Manner::Crash, report.error()).is_none() {
-            let end = End::new(around.core, node, ["one of its processes crashes", frozen::EXIT], Some(report.error()));
-            self.keep_late_crash(around.core, node, end.with_report(Some(report)));
+    /// Stores the crash of one process of a running server for the end of the run. It is ignored if a damaged file or
+    /// an injected error explains it, or if the process only gave up, for example on reaching a peer.
+    fn handle_survived_crash(&mut self, context: &mut Around<'_, '_>, node: usize, report: &CrashReport) {
+        let is_damaged = context.core.is_excused(node, Excused::Silence);
+        if !is_damaged
+            && !report.gives_up()
+            && self.injected_cause(context, node, ExitManner::Crash, report.error()).is_none()
+        {
+            let reason = Some(report.error());
+            let termination =
+                Termination::new(context.core, node, "one of its processes crashes", frozen::EXIT, reason);
+            self.defer_late_crash(context.core, node, termination.with_report(Some(report)));
         }
-        around.logs.settle_fatal_report(node);
+        context.logs.mark_fatal_report_handled(node);
     }
 }

@@ -22,7 +22,8 @@ pub enum NotReady {
 }
 
 impl NotReady {
-    /// Returns a shorter form of the frozen text, without the hint and without the output of the `ready` command.
+    /// Returns the text for a fingerprint, whose wording never changes. Unlike `frozen_text`, it omits the hint about a
+    /// missing port and the output of the `ready` command.
     pub fn frozen_summary(&self) -> String {
         match self {
             Self::Exited | Self::NoPort => self.frozen_text(),

@@ -1,0 +1,146 @@
+//! Decides whether an injected fault explains a server's exit, so that the checkers tolerate it.
+//!
+//! A server may give up after a disk error or a failed system call, and its own watchdog may stop it while a thread is
+//! suspended. It then restarts, and must work and have all its data like any other server.
+
+use harness::plan::Nanos;
+use machine::cluster::HostId;
+use serde::{Deserialize, Serialize};
+
+use super::{Around, STOP_TIMEOUT, Servers};
+use crate::{
+    facts::excuse::{Cause, Excused},
+    run::parts::calls,
+};
+
+/// A server's exit or crash within this time after an I/O error is attributed to that error.
+pub(super) const ERROR_EFFECT_WINDOW: Nanos = Nanos::secs(1);
+
+/// A crash within this time after a failed system call counts as a deliberate abort, if the server printed a message.
+const DELIBERATE_ABORT_WINDOW: Nanos = Nanos::millis(1);
+
+/// Lower-case phrases with which programs log the errors that disk faults cause.
+const DISK_ERROR_PHRASES: [&str; 3] = ["no space left", "input/output error", "i/o error"];
+
+/// Whether a server that exited by itself appears to have done so on purpose.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum ExitManner {
+    /// The server logged a message and exited, with any status.
+    Clean,
+    /// The server panicked, aborted, or exited without logging anything.
+    Crash,
+}
+
+// RENAME Stall -> ExitDuringHold
+/// A server's clean exit during or just after a long `hold` step, which suspended one of its threads. Only a control
+/// run can show whether the server's own watchdog caused it, in which case it is not a bug.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Stall {
+    /// The position of the `hold` step in the plan.
+    pub hold: usize,
+    /// The positions of the steps that took effect before the `hold` step.
+    pub earlier: Vec<usize>,
+    /// Whether the thread was still suspended when the server exited.
+    pub is_held: bool,
+    /// The part of the fingerprint that tells this exit from others.
+    pub site: String,
+}
+
+impl Servers {
+    /// Excuses a server's exit or crash if an injected disk error or a failed system call explains it. `reason` is the
+    /// explanation from its log.
+    pub(super) fn excuse_injected_error(
+        &self,
+        context: &mut Around<'_, '_>,
+        node: usize,
+        manner: ExitManner,
+        reason: &str,
+    ) {
+        if let Some(cause) = self.injected_cause(context, node, manner, reason) {
+            context.core.excuse(cause, &[node]);
+        }
+    }
+
+    /// Returns the injected error that explains why a server has just exited or crashed, if any: a disk error, or a
+    /// system call that a step made fail since the server started. `reason` is the explanation from its log.
+    pub(super) fn injected_cause(
+        &self,
+        context: &mut Around<'_, '_>,
+        node: usize,
+        manner: ExitManner,
+        reason: &str,
+    ) -> Option<Cause<'static>> {
+        if self.is_due_to_disk_fault(context, node, reason) {
+            return Some(Cause::DiskError);
+        }
+
+        let Around { core, logs, .. } = context;
+        let started_ns = self.by_node[node].started_ns;
+        let failed_ns = core.cluster.failed_call_ns(node as HostId).filter(|at_ns| *at_ns >= started_ns)?;
+        let elapsed_ns = core.now_ns() - failed_ns;
+
+        // A server may exit cleanly, abort at once with a message, or log the error and then panic with another
+        // message. Any other crash is a bug in its error handling.
+        let is_deliberate = manner == ExitManner::Clean || elapsed_ns <= DELIBERATE_ABORT_WINDOW.0;
+        let explained_itself =
+            is_deliberate && logs.has_printed_since(node, failed_ns) || logs.has_logged_injected_error(node, failed_ns);
+        let gave_up_promptly =
+            explained_itself && !calls::reports_unintended_crash(reason) && elapsed_ns <= ERROR_EFFECT_WINDOW.0;
+
+        let is_explained = gave_up_promptly || calls::reports_injected_error(core, node, reason);
+        is_explained.then_some(Cause::FailedCall(Excused::Ends))
+    }
+
+    /// Whether a disk fault explains why a server has just exited or crashed. The fault must have made a system call
+    /// fail since the server started. In addition, the disk must still be full, or that error must be recent. The
+    /// time limit is longer if the `reason` from the server's log names a disk error.
+    fn is_due_to_disk_fault(
+        &self,
+        Around { core, faults, .. }: &mut Around<'_, '_>,
+        node: usize,
+        reason: &str,
+    ) -> bool {
+        let started_ns = self.by_node[node].started_ns;
+        let Some(error_ns) = core.cluster.disk_error_ns(node as HostId).filter(|at_ns| *at_ns >= started_ns) else {
+            return false;
+        };
+        let reason = reason.to_lowercase();
+        let names_disk_error = DISK_ERROR_PHRASES.iter().any(|phrase| reason.contains(phrase));
+        let elapsed_ns = core.now_ns() - error_ns;
+        faults.is_disk_full(node)
+            || elapsed_ns <= ERROR_EFFECT_WINDOW.0
+            || names_disk_error && elapsed_ns <= STOP_TIMEOUT.0
+    }
+
+    /// Handles a server's clean exit that may come from its watchdog, because a `hold` step has long suspended one of
+    /// its threads. The exit is excused if its fingerprint `site` is known to be that of a watchdog. Otherwise it is
+    /// stored, so that a control run can find out.
+    pub(super) fn excuse_watchdog(&mut self, context: &mut Around<'_, '_>, node: usize, site: &str) {
+        let Around { core, logs, faults, .. } = context;
+        let Some((hold, span_ns)) = faults.recent_long_hold(core, node) else { return };
+        if !logs.has_printed_since(node, span_ns.start) {
+            return;
+        }
+
+        if self.watchdog_sites.iter().any(|known| known == site) {
+            core.excuse(Cause::Watchdog, &[node]);
+        } else if !core.recorder.has_violation() {
+            let earlier = core.effective_until(u64::MAX).take_while(|position| *position != hold).collect();
+            let is_held = span_ns.contains(&core.now_ns());
+            self.exit_during_hold = Some(Stall { hold, earlier, is_held, site: site.to_owned() });
+        }
+    }
+
+    /// Allows servers to exit with one of these fingerprint `sites` during a long `hold` step. Control runs have shown
+    /// that a watchdog causes these exits.
+    pub fn allow_watchdogs(&mut self, sites: &[String]) {
+        self.watchdog_sites = sites.to_vec();
+    }
+
+    // RENAME stall -> exit_during_hold
+    /// Returns the server exit that failed the run, if it happened during a long `hold` step and so may be due to a
+    /// watchdog.
+    pub fn stall(&self) -> Option<&Stall> {
+        self.exit_during_hold.as_ref()
+    }
+}

@@ -1,0 +1,418 @@
+//! Handles a server that exits or crashes without a step having killed it.
+//!
+//! The run learns about that in three ways: the server's first process exits, its last background process is gone, or a
+//! signal kills one of its processes. This module then tells the cases apart: a finished job, a daemon that forked into
+//! the background, a requested stop, a mistake in the system file, an excused exit, or a bug.
+
+use std::{os::unix::process::ExitStatusExt as _, process::ExitStatus};
+
+use harness::{
+    event::{Exit, Text},
+    plan::Nanos,
+};
+use machine::cluster::{Death, HostId, ProgramId};
+
+use super::{
+    STOP_TIMEOUT, Servers, Termination,
+    excuses::{ERROR_EFFECT_WINDOW, ExitManner},
+};
+use crate::{
+    facts::{
+        Fact, Status,
+        excuse::{Cause, Excused},
+        frozen,
+    },
+    last_words::{self, CrashReport, LastWords},
+    run::{
+        core::{Core, Phase, Stop, Task, fail},
+        parts::{
+            calls,
+            faults::Faults,
+            logs::{Logs, READ_ONLY_ERROR},
+            programs::{Programs, is_not_found, not_found},
+        },
+    },
+    spec::{container::State, settings::Restart, terms::Gap},
+};
+
+/// How long a server stays down after an excused exit, before the run starts it again.
+const RESTART_DELAY: Nanos = Nanos::secs(1);
+
+/// A signal whose delivery means that a process crashed, as opposed to being told to stop.
+struct CrashSignal {
+    number: i32,
+    name: &'static str,
+    /// Whether an injected error can excuse the crash. A program may abort on purpose after an error, and a
+    /// memory-mapped file reports I/O errors with SIGBUS.
+    is_excusable: bool,
+}
+
+/// The signals that count as a crash if they kill any process of a server. Deaths by other signals are ignored.
+const CRASH_SIGNALS: [CrashSignal; 7] = [
+    CrashSignal { number: libc::SIGSEGV, name: "SIGSEGV", is_excusable: false },
+    CrashSignal { number: libc::SIGILL, name: "SIGILL", is_excusable: false },
+    CrashSignal { number: libc::SIGFPE, name: "SIGFPE", is_excusable: false },
+    CrashSignal { number: libc::SIGTRAP, name: "SIGTRAP", is_excusable: false },
+    CrashSignal { number: libc::SIGSYS, name: "SIGSYS", is_excusable: false },
+    CrashSignal { number: libc::SIGABRT, name: "SIGABRT", is_excusable: true },
+    CrashSignal { number: libc::SIGBUS, name: "SIGBUS", is_excusable: true },
+];
+
+// RENAME Around -> ExitContext
+/// The other parts of a run that [`Servers`] needs to find out why a server exited or crashed, and to record that.
+pub struct Around<'w, 'a> {
+    pub core: &'w mut Core<'a>,
+    pub programs: &'w Programs,
+    pub logs: &'w mut Logs,
+    pub faults: &'w Faults,
+}
+
+impl Servers {
+    // RENAME end_stop -> handle_stop_timeout
+    /// Kills a server that was asked to stop and has not exited in time. `start_count` is the node's start count at the
+    /// time of that request. If the server has restarted since, nothing happens.
+    pub fn end_stop(&mut self, context: &mut Around<'_, '_>, node: usize, start_count: u32) -> Result<(), Stop> {
+        if context.core.starts(node) != start_count || self.by_node[node].downtime_after_stop.is_none() {
+            return Ok(());
+        }
+        context.core.fact(node, Fact::NotStopped {});
+        self.handle_requested_stop(context, node, Exit::Killed)
+    }
+
+    // RENAME ended -> handle_first_process_exit
+    /// Handles the exit of a server's first process. That is the exit of the whole server, unless it is a daemon whose
+    /// other processes keep running, or it is shutting down. An exit from an earlier start of the server is ignored.
+    pub fn ended(
+        &mut self,
+        context: &mut Around<'_, '_>,
+        node: usize,
+        program: ProgramId,
+        status: ExitStatus,
+    ) -> Result<(), Stop> {
+        if self.by_node[node].program != Some(program) {
+            return Ok(());
+        }
+        check_recent_read_only_error(context, node, status)?;
+        if self.retire_if_finished_job(context, node, status)? {
+            return Ok(());
+        }
+
+        let server = &mut self.by_node[node];
+        let core = &mut *context.core;
+        let is_stopping = server.downtime_after_stop.is_some();
+        // A daemon forks into the background at every start, so it is recognised when its command runs for the first
+        // time. Any other server has exited, whatever helper processes it leaves behind.
+        let is_first_start_of_spare = core.system.nodes[node].is_spare && core.starts(node) == 1;
+        let may_be_new_command = core.phase() == Phase::Start || core.is_upgraded(node) || is_first_start_of_spare;
+        server.is_daemon |= !is_stopping && may_be_new_command;
+
+        let still_listens =
+            !server.ports.is_empty() && server.missing_port(&core.cluster.listens(node as HostId)).is_none();
+        // A container exits with its main process, as in Docker.
+        let keeps_running =
+            status.success() && (server.is_daemon || still_listens) && !context.programs.has_image(node);
+        // During a requested stop, the first process may be just a shell, which exits before the server does.
+        if !is_stopping && !keeps_running {
+            return self.handle_unexpected_exit(context, node, status);
+        }
+
+        server.first_process_status = Some(status);
+        // With `stop-grace`, the other processes got no signal, so they are killed now, as in a container.
+        if is_stopping && core.system.nodes[node].stop_grace.is_some() {
+            return self.handle_requested_stop(context, node, Exit::Stopped);
+        }
+        self.watch_background(context)
+    }
+
+    /// Takes a node out of the system if its program was a one-off job that has just succeeded, and returns whether it
+    /// did. A program is such a job if another node waits for it to be `done` during the first start, or if it runs in
+    /// a container image, never listened on a port, and is not always restarted.
+    fn retire_if_finished_job(
+        &mut self,
+        context: &mut Around<'_, '_>,
+        node: usize,
+        status: ExitStatus,
+    ) -> Result<bool, Stop> {
+        let Around { core, programs, logs, .. } = context;
+        let has_crashed = logs.crash_report(node, core.now_ns(), status).is_some();
+        if !status.success() || has_crashed || !self.is_up(node) {
+            return Ok(false);
+        }
+        let is_awaited = core.system.after.iter().flatten().any(|awaited| *awaited == (node, State::Done));
+        let looks_like_job =
+            programs.has_image(node) && self.may_be_job(node) && core.system.nodes[node].restart != Restart::Always;
+        if !(looks_like_job || is_awaited && core.phase() == Phase::Start) {
+            return Ok(false);
+        }
+
+        self.kill(core, node, Exit::Exited(Text::from(status.to_string())));
+        self.by_node[node].is_finished_job = true;
+        core.machines.set_absent(node, true);
+
+        let name = core.name(node);
+        if core.machines.members().is_empty() || core.system.client.count > 0 && core.machines.holders().is_empty() {
+            return fail("system-starts", format!("`{name}` has ended with the status 0, so nothing is left to test"));
+        }
+        if !is_awaited {
+            core.gap(Gap::Job.with(&[&name]));
+        }
+        Ok(true)
+    }
+
+    // RENAME watch_background -> poll_background_processes
+    /// Handles the exit of each server whose first process exited earlier, and whose remaining processes are now gone.
+    pub fn watch_background(&mut self, context: &mut Around<'_, '_>) -> Result<(), Stop> {
+        for node in 0..self.by_node.len() {
+            let Some(status) = self.by_node[node].first_process_status else { continue };
+            if context.core.cluster.is_running(node as HostId) {
+                continue;
+            }
+            if self.by_node[node].downtime_after_stop.is_some() {
+                self.handle_requested_stop(context, node, Exit::Stopped)?;
+            } else {
+                self.handle_unexpected_exit(context, node, status)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Completes the stop of a server that was asked to stop, and schedules its restart. A panic during the shutdown is
+    /// reported. The exit status alone is not, because many programs use it to report the stop signal.
+    fn handle_requested_stop(&mut self, context: &mut Around<'_, '_>, node: usize, cause: Exit) -> Result<(), Stop> {
+        let reason = context.logs.exit_reason(context.core, node, LastWords::crash)?;
+        let known_status = self.by_node[node].first_process_status;
+        let status = known_status.unwrap_or_default();
+        let now_ns = context.core.now_ns();
+        let report = context.logs.crash_report(node, now_ns, status).filter(|report| !report.gives_up());
+
+        let has_crashed = report.is_some() || context.logs.has_panic(node) && !status.success();
+        if has_crashed && let Some(reason) = context.logs.reason_or_report(node, reason, report.as_ref()) {
+            self.excuse_injected_error(context, node, ExitManner::Crash, &reason);
+            let how = "it panics while it stops";
+            let termination = Termination::new(context.core, node, how, frozen::PANIC_DURING_STOP, Some(&reason))
+                .with_status(known_status.map(Status::from).unwrap_or_default())
+                .with_report(report.as_ref());
+            self.report(context.core, node, termination);
+        }
+
+        let planned_downtime = self.kill(context.core, node, cause).unwrap_or(Nanos::ZERO);
+        let downtime = if context.core.phase() == Phase::Healed { Nanos::ZERO } else { planned_downtime };
+        context.core.at(downtime, Task::Start(node));
+        Ok(())
+    }
+
+    /// Handles the exit of a server that no step asked to stop. If the exit is excused, the server restarts, or leaves
+    /// the system if its disk was damaged. Otherwise it is a violation, except during the system's first start.
+    fn handle_unexpected_exit(
+        &mut self,
+        context: &mut Around<'_, '_>,
+        node: usize,
+        status: ExitStatus,
+    ) -> Result<(), Stop> {
+        let reason = context.logs.exit_reason(context.core, node, LastWords::reasons)?;
+        let report = context.logs.crash_report(node, context.core.now_ns(), status);
+        let reason = context.logs.reason_or_report(node, reason, report.as_ref());
+        let full_reason = reason.as_deref().unwrap_or_default();
+        let short_reason = last_words::shown(full_reason);
+        self.check_command_works(context.core, node, status, &short_reason)?;
+
+        self.kill(context.core, node, Exit::Exited(Text::from(status.to_string())));
+        let termination = describe_exit(context, node, status, reason.as_deref(), report.as_ref());
+        let has_crashed = report.as_ref().is_some_and(|report| !report.gives_up());
+        let manner = if report.is_none() && reason.is_some() { ExitManner::Clean } else { ExitManner::Crash };
+
+        // Look for an excuse. A node with a damaged file already has one that covers all its exits.
+        let is_damaged = context.core.is_excused(node, Excused::Silence);
+        if !is_damaged {
+            self.excuse_exit(context, node, status, manner, full_reason);
+        }
+        if manner == ExitManner::Clean
+            && !calls::reports_unintended_crash(&short_reason)
+            && !context.core.is_excused(node, Excused::Ends)
+        {
+            self.excuse_watchdog(context, node, &termination.site);
+        }
+        let is_excused = context.core.is_excused(node, Excused::Ends);
+
+        // Even if the exit is excused, a panic that no injected error explains fails the run at its end.
+        if is_excused && has_crashed && !is_damaged && self.injected_cause(context, node, manner, full_reason).is_none()
+        {
+            self.defer_late_crash(context.core, node, termination.clone());
+        }
+
+        let has_restart_policy = context.core.system.nodes[node].restart != Restart::Never;
+        if is_excused || context.core.phase() != Phase::Start {
+            if has_restart_policy && !status.success() && !is_damaged {
+                self.count_repeated_failure(context.core, node, &termination.site);
+            }
+            self.report(context.core, node, termination);
+        } else if has_crashed {
+            self.defer_early_crash(context.core, node, termination);
+        }
+
+        if is_damaged {
+            self.abandon(context.core, node)?;
+        } else if is_excused {
+            if has_restart_policy {
+                let has_error = report.is_some() || last_words::is_error(&short_reason);
+                self.count_allowed_exit(context, node, status, has_error);
+            }
+            context.core.at(RESTART_DELAY, Task::Start(node));
+        }
+        Ok(())
+    }
+
+    /// Stops the run without a verdict if a server's exit shows that its `command` or `upgrade` key is wrong: it cannot
+    /// be started, and no server of this kind and release has ever been ready. `reason` is from the server's log.
+    fn check_command_works(&self, core: &Core<'_>, node: usize, status: ExitStatus, reason: &str) -> Result<(), Stop> {
+        let is_mistake = is_not_found(status) || core.is_upgraded(node) && last_words::names_a_mistake(reason);
+        if !is_mistake || self.has_worked(core, node) {
+            return Ok(());
+        }
+        let key = if core.is_upgraded(node) { "upgrade" } else { "command" };
+        not_found(&format!("`{key}` of `{}`", core.name(node)), reason)
+    }
+
+    /// Excuses a server's exit if one of these explains it: its `restart` policy, faults while a procedure adds it to
+    /// the cluster, a step that killed one of its processes, or an injected error. `reason` is from the server's log.
+    fn excuse_exit(
+        &self,
+        context: &mut Around<'_, '_>,
+        node: usize,
+        status: ExitStatus,
+        manner: ExitManner,
+        reason: &str,
+    ) {
+        let server = &self.by_node[node];
+        let policy = context.core.system.nodes[node].restart;
+        let now_ns = context.core.now_ns();
+
+        let policy_allows_exit = policy == Restart::Always || policy == Restart::OnFailure && !status.success();
+        let was_joining_under_faults = server.procedure_variables.is_some() && context.faults.has_faulted();
+        let is_recent = |at_ns: u64| at_ns >= server.started_ns && now_ns - at_ns <= STOP_TIMEOUT.0;
+        let lost_a_process = context.faults.process_killed_ns(node).is_some_and(is_recent);
+
+        if policy_allows_exit {
+            context.core.excuse(Cause::RestartPolicy, &[node]);
+        } else if was_joining_under_faults && !context.logs.has_panic(node) {
+            context.core.excuse(Cause::Joining, &[node]);
+        } else if lost_a_process && !context.logs.has_panic(node) {
+            context.core.excuse(Cause::KilledProcess, &[node]);
+        } else {
+            self.excuse_injected_error(context, node, manner, reason);
+        }
+    }
+
+    /// Counts an excused exit of a server that has a `restart` policy, with the time for which it had been running.
+    /// `has_error` says whether its log ends with an error or a crash report.
+    fn count_allowed_exit(&mut self, context: &mut Around<'_, '_>, node: usize, status: ExitStatus, has_error: bool) {
+        let looks_like_job = status.success() && !has_error && self.may_be_job(node);
+        let server = &mut self.by_node[node];
+        let uptime = Nanos(context.core.now_ns() - server.started_ns);
+        server.allowed_exits.note_exit(uptime, looks_like_job, context.faults.first_ns());
+        if !status.success() {
+            server.allowed_exits.note_failure(uptime);
+        }
+    }
+
+    /// Counts how many times in a row a server has failed with this fingerprint `site`, to detect a crash loop. The
+    /// count is reset if the fault phase is not over or a peer is down, because either could explain the failure.
+    fn count_repeated_failure(&mut self, core: &Core<'_>, node: usize, site: &str) {
+        let are_peers_up = core.machines.members().into_iter().all(|peer| peer == node || self.is_up(peer));
+        let server = &mut self.by_node[node];
+        if core.phase() != Phase::Healed || !are_peers_up {
+            server.repeated_failures = 0;
+        } else if server.last_failure_site == site {
+            server.repeated_failures += 1;
+        } else {
+            server.repeated_failures = 1;
+        }
+        server.last_failure_site = site.to_owned();
+    }
+
+    // RENAME died -> handle_fatal_signal
+    /// Handles the death of any process of a node's server by a signal. A signal such as SIGSEGV or SIGABRT is reported
+    /// as a crash, whatever the `restart` policy says. Other signals are ignored.
+    pub fn died(&mut self, context: &mut Around<'_, '_>, node: usize, death: &Death) -> Result<(), Stop> {
+        let Some(signal) = CRASH_SIGNALS.iter().find(|signal| signal.number == death.signal) else { return Ok(()) };
+        let status = ExitStatus::from_raw(death.signal);
+        let reason = context.logs.exit_reason(context.core, node, LastWords::crash)?;
+        let report = context.logs.crash_report(node, context.core.now_ns(), status);
+        let reason = context.logs.reason_or_report(node, reason, report.as_ref());
+        if signal.is_excusable {
+            let last_message = reason.clone().or_else(|| context.logs.last_reason(node));
+            self.excuse_injected_error(context, node, ExitManner::Crash, &last_message.unwrap_or_default());
+        }
+
+        let executable = last_words::shown(&death.path.file_name().unwrap_or_default().to_string_lossy());
+        let how = format!("`{executable}` dies of {}", signal.name);
+        // Fingerprints contain no numbers, so `python3.12` becomes `python`.
+        let without_digits = executable.replace(char::is_numeric, "");
+        let frozen_how = frozen::killed_by_signal(signal.name, without_digits.trim_end_matches(['.', '-']));
+        let termination = Termination::new(context.core, node, &how, &frozen_how, reason.as_deref())
+            .with_status(status)
+            .with_function(death.function.as_deref())
+            .with_report(report.as_ref())
+            .with_stack(&death.stack)
+            .with_missing_file(context.core, context.programs, node, reason.as_deref());
+
+        if context.core.phase() == Phase::Start {
+            self.defer_early_crash(context.core, node, termination);
+        } else {
+            self.report(context.core, node, termination);
+        }
+        Ok(())
+    }
+}
+
+/// Describes a server's unexpected exit with `status`. `reason` is the explanation from its log, and `report` the panic
+/// or uncaught exception in it.
+fn describe_exit(
+    Around { core, programs, logs, .. }: &mut Around<'_, '_>,
+    node: usize,
+    status: ExitStatus,
+    reason: Option<&str>,
+    report: Option<&CrashReport>,
+) -> Termination {
+    // Without a reason in the log, only the status tells exits apart.
+    let frozen_how =
+        if reason.is_some() { frozen::EXIT.to_owned() } else { frozen::silent_exit(&status_in_words(status)) };
+    Termination::new(core, node, &status.to_string(), &frozen_how, reason)
+        .with_report(report)
+        .with_status(status)
+        .with_missing_file(core, programs, node, reason)
+        .with_earlier_error(logs.earlier_fatal(node, core.now_ns()))
+}
+
+/// Stops the run without a verdict if a server in a container image failed right after it logged an error about a
+/// read-only file system. During the system's first start, such an error counts however old it is.
+fn check_recent_read_only_error(context: &mut Around<'_, '_>, node: usize, status: ExitStatus) -> Result<(), Stop> {
+    let Around { core, programs, logs, .. } = context;
+    let Some((logged_ns, line)) = logs.read_only_error(node) else { return Ok(()) };
+    // An older error may have been harmless, and the exit a real bug.
+    let is_cause = core.phase() == Phase::Start || logged_ns + ERROR_EFFECT_WINDOW.0 >= core.now_ns();
+    if is_cause && !status.success() { refuse_read_only(core, programs, node, line) } else { Ok(()) }
+}
+
+// RENAME refuse_read_only -> check_read_only_error
+/// Stops the run without a verdict if the node has a container image, and a failed program's `error` is about a
+/// read-only file system. That is not the program's bug: Reenact mounts the large directories of an image read-only.
+pub fn refuse_read_only(core: &Core<'_>, programs: &Programs, node: usize, error: &str) -> Result<(), Stop> {
+    if !programs.has_image(node) || !error.contains(READ_ONLY_ERROR) {
+        return Ok(());
+    }
+    let remedy = "large folders of an image are read-only; make a volume of the folder that it writes in";
+    fail("read-only", format!("a program of `{}` fails with `{error}`; {remedy}", core.name(node)))
+}
+
+/// Spells out an exit status or a signal digit by digit, as in `status one-two`, because fingerprints contain no
+/// numbers.
+fn status_in_words(status: ExitStatus) -> String {
+    const DIGITS: [&str; 10] = ["zero", "one", "two", "three", "four", "five", "six", "seven", "eight", "nine"];
+    let (kind, number) = match status.code() {
+        Some(code) => ("status", code),
+        None => ("signal", status.signal().unwrap_or(0)),
+    };
+    let digits: Vec<&str> = number.to_string().bytes().map(|digit| DIGITS[usize::from(digit - b'0')]).collect();
+    format!("{kind} {}", digits.join("-"))
+}
