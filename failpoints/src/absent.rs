@@ -1,4 +1,5 @@
-//! The registry of a build without the feature `points`. It has the same functions and no size.
+//! The stub registry for builds without the feature `points`. It has the same functions as the real one, and is
+//! zero-sized.
 //!
 //! No failpoint can be set and none fires. [`Arg`] has no values, so the compiler removes the code
 //! that would use one.

@@ -8,10 +8,10 @@
 //!
 //! Each hit runs the first term that is ready to fire:
 //!
-//! * With a percentage, the term fires with this probability. The draw comes from a seeded stream.
+//! * With a percentage, the term fires with this probability. The decision comes from a seeded random stream.
 //! * With a count, it fires this many times.
-//! * With `nth`, it fires once, at the nth hit that reaches it. With `nth` and a count, it fires
-//!   this many times from that hit on. fail-rs does not have `nth`.
+//! * With `nth`, it fires once, at the nth hit that reaches it. With `nth` and a count, it fires this many times from
+//!   that hit on. fail-rs does not have `nth`.
 //!
 //! If no term is ready, nothing happens. A duration has a unit, for example `250us` or `1.5s`;
 //! without a unit it is in milliseconds, as in fail-rs. Parentheses in a text must match.

@@ -1,7 +1,7 @@
 //! Historic defects: bugs of published releases that can be switched on in a node.
 //!
-//! This file has only the switch. The scenario that reproduces a defect, and the check that finds
-//! it, are not part of the node.
+//! This file defines only the switch. The scenario that reproduces a defect, and the checker that finds it, are not
+//! part of the node.
 
 /// A list of historic defects.
 pub type DefectTable = &'static [&'static Defect];

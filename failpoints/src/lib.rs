@@ -1,10 +1,9 @@
 //! Failpoints, and switches for historic defects.
 //!
-//! A failpoint is a named place in code that a test can make fail, wait or panic. [`Points`] has
-//! the failpoints of one node. There is no global registry, so two nodes in one process can fail in
-//! different ways. The owner of the node passes in a seed for random draws, a [`Timer`] on which
-//! actions wait, and an [`Observer`] that sees each action. Failpoints are constants, so a misspelt
-//! name does not compile:
+//! A failpoint is a named place in code that a test can make fail, wait or panic. [`Points`] holds the failpoints of
+//! one node. There is no global registry, so two nodes in one process can fail in different ways. The owner of the node
+//! passes in a random seed, a [`Timer`] on which actions wait, and an [`Observer`] that sees each action. Failpoints
+//! are constants, so a misspelt name does not compile:
 //!
 //! ```
 //! failpoints::sites! {
@@ -37,9 +36,8 @@
 //! # });
 //! ```
 //!
-//! The crate fail-rs does not suit simulations, where all nodes share one process and one thread.
-//! It has one registry per process, blocks the waiting thread, and draws from the random generator
-//! of the thread.
+//! The crate fail-rs does not suit simulations, where all nodes share one process and one thread. It has one registry
+//! per process, blocks the waiting thread, and uses the thread's random generator.
 //!
 //! Without the feature `points`, all of this compiles to nothing: `point!` and `point_sync!` return
 //! `None`, `defect!` returns false, and the binary contains no names of sites or defects.
@@ -51,9 +49,9 @@
 //! | [`site`](Site) | the tables of failpoints |
 //! | [`defect`](Defect) | the tables of historic defects |
 //! | `points` | the failpoints of one node: hits, actions, pauses |
-//! | [`mutation`] | switches for small wrong changes of a build made for them |
-//! | `mutation`, `watch` | switches for searches that fork a run |
-//! | `absent` | the same without the feature `points` |
+//! | [`mutation`] | switches for the mutations in a mutation testing build |
+//! | `mutation`, `watch` | hooks that let a search fork a run where a mutation or defect first acts |
+//! | `absent` | the stub that replaces `points` in builds without the feature `points` |
 
 mod action;
 mod defect;

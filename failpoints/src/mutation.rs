@@ -1,7 +1,7 @@
-//! Switches for *mutations*: small wrong changes that the program `mutator` puts into a build of the store.
+//! Switches for mutation testing. A *mutation* is a small bug that the `mutator` program compiles into the store.
 //!
-//! The switches belong to the whole process, because mutations can be in code that knows no node. A search can
-//! also watch mutations that are off, and learns when one of them would act.
+//! The switches are global to the process, because a mutation can be in code that has no access to a node. A search can
+//! also watch mutations that are off, to learn when one of them would first take effect.
 
 use std::sync::{
     OnceLock,

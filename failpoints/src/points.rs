@@ -4,8 +4,8 @@
 //! slot by the hash of the site's name, counts the hit and reads one flag. It takes no lock and
 //! compares no strings.
 //!
-//! Each site has its own random stream, so the draws of one site do not change those of another. No
-//! lock is held while an action runs or an observer is called.
+//! Each site has its own random stream, so the random choices of one site do not affect those of another. No lock is
+//! held while an action runs or an observer is called.
 //!
 //! Code may also reach sites and defects that are not in the catalog of the node. They are always
 //! off.

@@ -1,7 +1,7 @@
-//! Lets a search decide whether a defect acts, although no registry has switched it on.
+//! Lets a search decide whether a defect takes effect, even though no registry has switched it on.
 //!
-//! The search learns where each defect would act first, and can fork the run there. The watcher belongs to a
-//! thread, so it sees all nodes of one simulation, and no other simulation.
+//! The search learns where each defect would first take effect, and can fork the run there. The watcher is
+//! thread-local, so it sees all nodes of one simulation and no other simulation.
 
 use std::cell::Cell;
 

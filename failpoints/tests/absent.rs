@@ -1,4 +1,4 @@
-//! Tests of a build without points: the same code compiles, does nothing and has no size.
+//! Tests of a build without the feature `points`: the same code compiles, does nothing and takes up no space.
 #![cfg(not(feature = "points"))]
 
 use std::future::ready;

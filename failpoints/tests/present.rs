@@ -1,4 +1,4 @@
-//! Tests of a build with points: actions, conditions, counts and errors.
+//! Tests of a build with the feature `points`: actions, conditions, counts and errors.
 #![cfg(feature = "points")]
 
 use std::future::{Future, ready};

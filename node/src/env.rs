@@ -1,4 +1,4 @@
-//! The crate [`env`](::env) with the events of this store.
+//! Re-exports the crate [`env`](::env), with `Env` specialized to emit the node's facts.
 
 pub use ::env::*;
 

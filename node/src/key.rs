@@ -1,7 +1,6 @@
-//! The keys of the store in the engine: those of user data ([`engine::key`]), and those of the store
-//! itself.
+//! The keys that a store writes to the engine: user data keys ([`engine::key`]), and local keys for its own state.
 //!
-//! Local keys of the store start with `\x01` and are in the family `raft`.
+//! Local keys start with `\x01` and are in the column family `raft`.
 
 use bytes::Bytes;
 

@@ -1,4 +1,4 @@
-//! Every release opens the directories that each release has written.
+//! Tests that each release can open, or safely refuses, the data directories that each release wrote.
 //!
 //! The directories are in `tests/golden/<release>/`. They show when a change breaks a format that a
 //! release has already written. A release must find all data in a directory whose formats it can

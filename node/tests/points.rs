@@ -1,4 +1,4 @@
-//! A build with failpoints must never hold the data of users.
+//! Tests that a build with failpoints refuses to serve, because it must never hold user data.
 
 #![cfg(feature = "points")]
 

@@ -1,10 +1,10 @@
 //! The raft-rs baseline: raft-rs alone on the simulated network, as an upper bound for the speed of
 //! runs.
 //!
-//! Each store is a process, and each region is a raft group with its log in memory. Stores encode
-//! messages into frames and send them over lossy connections. A proposal counts when its leader
-//! applies it. The benchmark divides the speed of a full run by that of the baseline with the same
-//! shape and the same proposals. The caller measures the time.
+//! Each store is a process, and each region is a raft group with its log in memory. Stores encode messages into frames
+//! and send them over lossy connections. A proposal counts when its leader applies it. The benchmark divides the speed
+//! of a full run by that of a baseline with the same cluster size and the same number of proposals. The caller measures
+//! the time.
 
 mod log;
 mod store;

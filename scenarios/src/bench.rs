@@ -1,10 +1,10 @@
 //! `bench`: measures how fast runs are, compared with raft-rs alone.
 //!
-//! A figure depends on the machine, but a ratio of two figures from one process does not. So each
-//! comparison divides the processor time of a full run by that of the raft-rs baseline. The two run
-//! alternately, and `bench` takes the median, because the machine may slow down meanwhile.
+//! An absolute figure depends on the host, but the ratio of two figures from one process does not. So each comparison
+//! divides the CPU time of a full run by that of the raft-rs baseline. The two run alternately, and `bench` takes the
+//! median, because the host may slow down during the measurement.
 //!
-//! A plan that fails measures nothing. Its figures are left out, and the exit status says so.
+//! A failing plan yields no measurement. Its figures are omitted, and the exit status reports the failure.
 
 mod shape;
 

@@ -1,13 +1,12 @@
-//! The fault budget: how much a plan may take away for good.
+//! The fault budget: how many stores a plan may remove permanently.
 //!
-//! The store promises to survive the loss of a minority of each region's replicas, if enough stores
-//! remain to replace them. [`Losses`] lists the stores that a plan takes away, and [`Excess`]
-//! measures how far the plan goes beyond the promise.
+//! The store guarantees to survive the loss of a minority of each region's replicas, if enough stores remain to replace
+//! them. [`Losses`] lists the stores that a plan removes, and [`Excess`] measures how far the plan exceeds this
+//! guarantee.
 //!
-//! Plans of the swarm stay within the budget. A plan that a person wrote may exceed it on purpose,
-//! but shrinking must not make it worse. A plan without its recovery, or with fewer stores beside
-//! the lost ones, fails because too many replicas are lost. That failure can look like the real
-//! one.
+//! Random plans stay within the budget. A hand-written plan may exceed it on purpose, but shrinking must not increase
+//! the excess. If shrinking dropped the unsafe recovery step or some of the surviving stores, the plan would fail
+//! simply because too many replicas are lost, and that failure can look like the original one.
 
 use sorted_vector_map::SortedVectorSet;
 

@@ -1,6 +1,7 @@
 //! Scenarios that re-enact upstream issues, one file per scenario.
 //!
-//! Each history has a recipe: a situation that random plans use, too, in a cluster that suits it.
+//! A scenario covers several *histories*, each of which describes one historic bug. Each history has a recipe for its
+//! plans: a situation that random plans also use, in a cluster that suits it.
 
 mod cache_split;
 mod concurrent_split;

@@ -1,8 +1,8 @@
 //! The simulated processes of a plan: the placement driver, the stores and the clients.
 //!
-//! A process keeps its disk, its release and its failpoints from one incarnation to the next.
-//! Everything else is new at each start. The supervisor restarts a process that exits by itself. A
-//! process that a step stops stays down.
+//! A process keeps its disk, its release and its failpoints from one incarnation to the next. Everything else is new at
+//! each start. The supervisor restarts a process that exits by itself. If a step of the plan stops a process, it stays
+//! down.
 
 mod options;
 

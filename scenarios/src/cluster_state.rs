@@ -1,8 +1,8 @@
 //! The state of the cluster during a run, and the reasons why it has not converged yet.
 //!
-//! The recorder updates it with every event: which regions exist, which peer leads each of them,
-//! how far each peer has applied its log, and which peers each store has. The runner asks for it
-//! until nothing is missing or the time limit has passed. Then it reports what is missing.
+//! The recorder updates it with every event: which regions exist, which peer leads each of them, how far each peer has
+//! applied its log, and which peers each store has. The runner polls this state until the cluster has converged or the
+//! time limit has passed, and then reports any unmet conditions.
 
 mod abstract_states;
 mod dead_files;

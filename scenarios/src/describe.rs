@@ -1,4 +1,4 @@
-//! Describes frames of the store, for people who read a trace.
+//! Formats the store's network frames as readable text for traces.
 
 use bytes::Bytes;
 use node::{

@@ -1,8 +1,8 @@
-//! Runs a plan with many defects or mutations, one at a time.
+//! Tests one plan against many defects or mutations, each on its own, by forking a single run.
 //!
-//! A run with a defect is the run without it up to the moment at which the defect first acts. So one run serves
-//! all of them: at that moment, the process forks, and the child goes on with the defect. The traces are those of
-//! separate runs.
+//! A run with a defect is identical to the run without it until the defect first takes effect. So all defects can share
+//! one run: at that point the process forks, and the child continues with the defect switched on. The traces are the
+//! same as those of separate runs.
 
 use std::{
     cell::{Cell, RefCell},

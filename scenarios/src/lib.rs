@@ -10,12 +10,12 @@
 //! | [`plan`] | steps, knobs, cluster and workload of a plan |
 //! | [`catalog`] | scenarios that re-enact upstream issues |
 //! | [`swarm`] | random plans over all faults and commands |
-//! | `situations` | groups of steps that both use |
+//! | `situations` | groups of steps that the catalog and the swarm share |
 //! | [`sim_env`] | the simulator as the environment of a node |
 //! | [`cluster`] | the processes of a plan |
 //! | [`workload`] | the clients |
 //! | [`nemesis`] | carries out the steps of a plan, and ends all faults |
-//! | [`describe`] | frames in words, for traces |
+//! | [`describe`] | readable descriptions of network frames, for traces |
 //! | [`subjects`] | the replicas and keys that events concern, for reports |
 //! | [`event`] | topics of events, and the events of clients |
 //! | [`pattern`] | triggers that need several events |
@@ -23,12 +23,12 @@
 //! | [`check`] | the checkers |
 //! | [`run`] | a run from boot to convergence |
 //! | [`site`] | coverage marks of the checkers and the operator |
-//! | [`budget`] | how much a plan may take away for good |
+//! | [`budget`] | how many stores a plan may remove permanently |
 //! | [`baseline`] | the raft-rs baseline, against which the benchmark measures speed |
 //! | [`program`] | the program `reenact` |
-//! | `forks` | one run of a plan that serves many defects |
-//! | `mutations` | searches for small wrong changes that a program puts into the store |
-//! | `bench` | its command that measures speed |
+//! | `forks` | tests many defects by forking a single run |
+//! | `mutations` | mutation testing of the store |
+//! | `bench` | the command `bench`, which measures speed |
 
 #![doc(hidden)]
 #![allow(missing_docs, reason = "only crates that others use document every item")]

@@ -1,7 +1,7 @@
-//! `defects --mutations`: the share of small wrong changes that random plans find.
+//! `defects --mutations`: mutation testing, which measures the share of small injected bugs that random plans find.
 //!
-//! A program chooses the changes by a seed, so a new seed gives unknown ones. It makes a build of the
-//! store that contains all of them, switched off. That build then searches; see `search`.
+//! The `mutator` program chooses the mutations from a seed, so a new seed gives a fresh set. It builds the store with
+//! all of them compiled in but switched off. That build then runs the search; see `search`.
 
 mod search;
 

@@ -1,8 +1,8 @@
 //! Carries out the steps of a plan, and ends all faults afterwards.
 //!
-//! The simulator changes processes, disks and the network before a call returns. A step that waits
-//! for a fact thus takes effect at the very moment of that fact. Steps that need the cluster's
-//! cooperation, such as a split, go to the operator, a process of its own that no fault reaches.
+//! The simulator applies faults to processes, disks and the network synchronously, so a step that waits for a fact
+//! takes effect exactly when that fact occurs. Steps that need the cluster's cooperation, such as a split, go to the
+//! operator, a separate process that faults never affect.
 
 mod damage;
 mod expectations;

@@ -1,7 +1,7 @@
-//! Triggers that need several events.
+//! Patterns: triggers that are reached by a sequence of events instead of a single one.
 //!
-//! Some bugs need events in a certain order, although each of the events happens in almost every
-//! run. Each pattern is a small state machine over events. `TABLE` has one row for each.
+//! Some bugs need events in a particular order, even though each of the events happens in almost every run. Each
+//! pattern is a small state machine over events, with one row in `TABLE`.
 
 mod cache;
 mod elections;

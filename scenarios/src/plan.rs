@@ -1,4 +1,4 @@
-//! Plans of the store: its steps, its knobs, its cluster and its workload.
+//! The parts of a plan that are specific to the store: steps, knobs, cluster and workload.
 
 pub mod action;
 pub mod builder;

@@ -1,4 +1,4 @@
-//! The simulator, as the rest of this library uses it.
+//! Re-exports the parts of the simulator that the rest of this crate uses.
 //!
 //! Nodes get the simulator's environment from [`Recorder::env`](sim::run::Recorder::env).
 

@@ -1,6 +1,6 @@
 //! The coverage marks of the checkers, and of the simulated operator and supervisor.
 //!
-//! They mark situations in which an earlier version reported a false failure.
+//! They mark rare but legal situations that are known to have caused false positives.
 
 failpoints::sites! {
     /// The marks of the checkers.

@@ -1,8 +1,8 @@
-//! Situations in which a store can fail, and which few random steps reach.
+//! Situations in which a store is likely to fail, but which independent random steps rarely reach.
 //!
-//! Each function draws a group of steps that puts a region or a store into a general situation,
-//! such as a merge whose target changes. Everything else about it is random. The scenarios of the
-//! catalog repeat one situation. Random plans mix them.
+//! Each function generates a group of steps that puts a region or a store into a general situation, such as a merge
+//! whose target changes. All other details are random. The catalog's scenarios repeat a single situation, and random
+//! plans mix them.
 //!
 //! | file | contents |
 //! |---|---|
@@ -13,15 +13,15 @@
 //! | `facts` | the facts for which steps wait |
 //! | `failpoints` | failpoints, and slow components |
 //! | `faults` | faults of processes and of the network |
-//! | `narrow` | faults of one kind of message, one task or one file |
-//! | `outages` | a minority of stores that stays away |
-//! | `merges` | merges that a store misses in part |
-//! | `commands` | admin commands that meet each other and faults |
-//! | `requests` | requests that are held up while their region changes |
+//! | `narrow` | faults that affect one kind of message, one task or one file |
+//! | `outages` | a store that stays unavailable until all faults end |
+//! | `merges` | merges that a store partly misses |
+//! | `commands` | admin commands that race with each other and with faults |
+//! | `requests` | requests that are delayed while their region changes |
 //! | `cached` | cached regions |
 //! | `elections` | regions that change their leader |
 //! | `snapshots` | stores that need snapshots |
-//! | `splits` | stores that learn late of a split |
+//! | `splits` | stores that learn about a split late |
 //! | `stores` | stores that join and leave |
 //! | `recovery` | unsafe recovery |
 //! | `releases` | upgrades and rollbacks |

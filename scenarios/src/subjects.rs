@@ -1,4 +1,4 @@
-//! The things that reports show: the replicas of regions, and the keys of operations.
+//! Maps each event to its subjects, which reports display: the replicas and keys that the event concerns.
 
 use std::fmt::Write as _;
 

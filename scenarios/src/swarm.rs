@@ -1,13 +1,13 @@
 //! The swarm: random plans over everything that can happen to the store.
 //!
-//! The swarm re-enacts no history. A plan without a theme has a half, a quarter or an eighth of all kinds of
-//! faults and admin commands, each with a weight of its own. With many kinds, the cluster seldom serves its clients.
-//! A few kinds in large numbers reach states that a mixture of all kinds never reaches.
+//! The swarm does not re-enact any particular incident. A plan without a theme uses a half, a quarter or an eighth of
+//! all kinds of faults and admin commands, each with its own weight. With too many kinds at once, the cluster rarely
+//! serves its clients. Many repetitions of a few kinds also reach states that a mixture of all kinds never does.
 //!
-//! Each kind draws from random streams that are named after it, so a new kind does not change the others.
+//! Each kind uses random streams that are named after it, so adding a kind does not change the others.
 //!
-//! Steps that belong together form a group. Most groups are `situations`. A group
-//! begins at a time, or when a process reports a fact.
+//! Related steps form a group. Most groups come from `situations`. A group begins either at a fixed time or when a
+//! process reports a fact.
 //!
 //! | file | contents |
 //! |---|---|
@@ -15,13 +15,13 @@
 //! | `shape` | the cluster and the workload |
 //! | `knobs` | the knobs |
 //! | `topology` | changes of stores and releases, each at most once in a plan |
-//! | `kinds` | everything that can happen often |
-//! | `strikes` | faults at every kind of fact and file operation alike |
-//! | `additions` | narrow faults, outages and last restarts, for plans of every theme |
+//! | `kinds` | the faults and commands that can occur several times in a plan |
+//! | `strikes` | faults injected at a uniformly chosen fact or file operation |
+//! | `additions` | narrow faults, outages and final restarts, for plans of every theme |
 //! | `aged` | stores whose data has aged before the first step |
 //! | `opening` | long chains of commands, which need a calm cluster |
 //! | `schedule` | when each group begins |
-//! | `limits` | rules that keep plans within what the store promises to survive |
+//! | `limits` | rules that keep plans within what the store guarantees to survive |
 
 mod additions;
 mod aged;

@@ -1,4 +1,4 @@
-//! The store as a system under test.
+//! Describes the store to the harness as a system under test: its scenarios, checkers, facts, knobs and failpoints.
 
 use std::path::Path;
 

@@ -1,8 +1,8 @@
-//! The clients of a run: each key is a register, and every write has a value of its own.
+//! The clients of a run. They treat each key as a register, and every write has a unique value.
 //!
-//! Each client is a simulated process. It records every operation before it sends a request, each
-//! timestamp of a write, and the result. A client runs its operations one after the other, and all
-//! clients run concurrently. Checkers judge the results.
+//! Each client is a simulated process. It records every operation before it sends a request, each timestamp of a write,
+//! and the result. A client runs its operations one after the other, and all clients run concurrently. Checkers verify
+//! the results.
 
 pub mod operation;
 

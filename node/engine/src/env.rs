@@ -1,4 +1,4 @@
-//! The crate [`env`](::env) with the events of the engine.
+//! Re-exports the crate [`env`](::env), with `Env` specialized to emit the engine's facts.
 
 pub use ::env::*;
 

@@ -1,4 +1,4 @@
-//! The facts of the storage engine.
+//! The facts (events) that the storage engine emits.
 
 use events::Text;
 

@@ -1,4 +1,4 @@
-//! The crate [`env`](::env) with the events of the raft log.
+//! Re-exports the crate [`env`](::env), with `Env` specialized to emit the raft log's facts.
 
 pub use ::env::*;
 

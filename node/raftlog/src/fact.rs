@@ -1,4 +1,4 @@
-//! The facts of the raft log. `file` and `end` locate a record, so that checks can tell from the
+//! The facts (events) that the raft log emits. `file` and `end` locate a record, so that checkers can tell from the
 //! disk's events whether it was synced.
 
 use std::sync::Arc;

@@ -5,7 +5,7 @@
 //! leave dead records behind. [`RaftLog::collect`] deletes old segments, oldest first, and moves
 //! the few records that are still live to the end of the stream.
 //!
-//! The first failed write or sync stops the log for good. After a failed sync the log cannot know
+//! The first failed write or sync stops the log permanently. After a failed sync the log cannot know
 //! which bytes are on disk, and a retry could report success for lost bytes.
 //!
 //! The raft log and the engine are not written atomically. Store recovery handles a crash between

@@ -1,4 +1,4 @@
-//! The failpoint sites of the raft log. All failpoints are in a move between layouts.
+//! The failpoint sites of the raft log. All of them are in the code that moves the log between layouts.
 
 failpoints::sites! {
     pub mod table in "raft-log" {

@@ -1,9 +1,8 @@
 //! The background work of the region cache: loads, deletions, and periodic rounds.
 //!
-//! One task waits for work and starts a new task for each load and deletion, so a slow load delays
-//! nothing else. A round collects old versions, compares one region with the engine, and loads or
-//! evicts regions by their reads. Rounds only run after the cache was used; an idle cache has no
-//! timer.
+//! One task waits for work and starts a new task for each load and deletion, so a slow load delays nothing else. A
+//! round collects old versions, compares one region with the engine, and loads or evicts regions depending on how often
+//! they are read. Rounds only run after the cache was used; an idle cache has no timer.
 
 use std::sync::atomic::Ordering::SeqCst;
 

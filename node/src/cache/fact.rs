@@ -1,4 +1,4 @@
-//! The facts of the region cache.
+//! The facts (events) that the region cache emits.
 
 use crate::{
     fact::{Digest, Text},

@@ -1,4 +1,4 @@
-//! A client with a real placement driver and fake stores whose answers are scripted.
+//! Tests of the client against a real placement driver and fake stores with scripted responses.
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 

@@ -1,4 +1,4 @@
-//! `reenact-node admin`: the commands of operators. They name a region by one of its keys.
+//! `reenact-node admin`: commands for operators. They identify a region by one of its keys.
 
 use std::time::Duration;
 

@@ -1,8 +1,7 @@
 //! `reenact-node up` runs a whole cluster on loopback, with one process per member.
 //!
-//! The members are child processes of the same program. `up` restarts a member that exits, unless it
-//! fails again and again. If `up` itself ends, even by `kill -9`, the members stop too, because they
-//! watch their standard input.
+//! The members are child processes of the same program. `up` restarts a member that exits, unless it keeps failing. If
+//! `up` itself exits, even by `kill -9`, the members stop too, because they watch their standard input.
 
 use std::{
     path::{Path, PathBuf},

@@ -1,4 +1,5 @@
-//! The paths that the first release had for the fields of facts. New code uses the crate `events`.
+//! Keeps the import paths that the first release offered for the field types of facts. New code uses the crate
+//! `events`.
 
 pub use super::{Digest, FactSpec, Feed, Field, Mark, Marks, Text, Value};
 

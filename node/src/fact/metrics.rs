@@ -1,4 +1,4 @@
-//! The Prometheus metrics of a node. Each metric follows one or more facts.
+//! The Prometheus metrics of a node. Each metric is derived from one or more facts.
 
 use env::real::{
     Metric, MetricTable,

@@ -1,4 +1,4 @@
-//! A placement driver on a real disk that is stopped and started several times.
+//! Tests that run a placement driver on a real disk, including across several restarts.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 

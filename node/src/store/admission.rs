@@ -1,4 +1,4 @@
-//! Puts the raft messages of one connection into the mailbox, unless it stays full.
+//! Delivers the raft messages of one connection to the raft loop's mailbox, and drops them if the mailbox stays full.
 
 use std::time::Duration;
 

@@ -1,9 +1,9 @@
-//! Notices a disk that does not answer.
+//! Detects a hung disk.
 //!
-//! A write can hang for minutes, for example if a network disk has lost its connection. The store
-//! cannot confirm writes then, but its raft loop goes on: its leaders send heartbeats, so no other
-//! peer takes over. The log writer and apply therefore note when a write begins and ends. If one takes
-//! too long, the leaders of the store step down; see `peer/guard`.
+//! A write can hang for minutes, for example if a network disk loses its connection. The store then cannot acknowledge
+//! writes, but its raft loop keeps running: its leaders still send heartbeats, so no other peer takes over. The log
+//! writer and apply therefore record when each write begins and ends. If a write takes too long, the store's leaders
+//! step down; see `peer/guard`.
 
 use std::{
     sync::{

@@ -1,4 +1,4 @@
-//! Takes the requests, raft messages and snapshots of other processes, unless their queue is full.
+//! Accepts client requests, raft messages and snapshots from other processes, unless the queue for them is full.
 
 use std::sync::Arc;
 

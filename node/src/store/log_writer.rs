@@ -1,8 +1,8 @@
 //! The task that writes the raft log: entries and hard states of many regions in one write and one
 //! sync.
 //!
-//! A follower's acknowledgements and all votes wait for the sync, because they promise durable
-//! data. After the sync the raft loop learns that its readies are durable.
+//! A follower's acknowledgements and all votes wait for the sync, because they guarantee that the data is durable.
+//! After the sync the raft loop learns that its readies are durable.
 //!
 //! When a peer starts to apply a snapshot, its new state goes to the engine before the log drops
 //! the old entries. After a crash between these two writes both are there, and recovery repairs the

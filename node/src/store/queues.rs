@@ -1,8 +1,9 @@
 //! The limits of a store's queues.
 //!
-//! Tasks must not lose each other's results, so a store limits its work where it enters: a full queue refuses a request
-//! as busy, and drops a raft message or a snapshot, which raft sends again. Every other entry of a queue is the result
-//! of admitted work, or exists once for each peer. The limits of outgoing messages and of proposals are in `options`.
+//! Tasks must not lose each other's results, so a store limits work at the point where it enters. If a queue is full,
+//! the store refuses a request as busy, and drops a raft message or a snapshot, which raft sends again. Every other
+//! queue entry either results from admitted work or exists once per peer. The limits on outgoing messages and proposals
+//! are in `options`.
 
 use std::sync::Arc;
 

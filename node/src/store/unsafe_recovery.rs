@@ -6,8 +6,7 @@
 //! store sends its report. A plan that only elects force leaders skips the second phase, and the
 //! force leaders stay.
 //!
-//! The module `peer/unsafe_recovery` has the part of a peer, and `raft_loop/unsafe_recovery` that
-//! of the raft loop.
+//! The module `peer/unsafe_recovery` implements the peer's side, and `raft_loop/unsafe_recovery` the raft loop's side.
 
 use std::sync::Arc;
 

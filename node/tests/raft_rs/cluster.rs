@@ -1,4 +1,4 @@
-//! Nodes with memory storage. They exchange messages only when a test says so.
+//! A test cluster of raft-rs nodes with in-memory storage. They exchange messages only when a test says so.
 
 use raft::{
     Config, GetEntriesContext, RawNode, Storage,

@@ -1,4 +1,4 @@
-//! Cached regions are split and merged, receive snapshots, and drop old versions.
+//! The scenario in which cached regions split, merge, receive snapshots and drop old versions.
 //!
 //! The cache has to follow every change of a region's range, epoch and data, on followers too. A
 //! load has to include writes that have not reached the engine yet. The cache must not delete

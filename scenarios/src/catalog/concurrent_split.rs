@@ -1,4 +1,4 @@
-//! Regions split and merge while leaders, members and stores change.
+//! The scenario in which regions split and merge while leaders, members and stores change.
 //!
 //! A replica that applies a split late can meet newer peers of the new region. A replica that
 //! misses a merge gets a snapshot of the merged region and still has the source. Stores forget

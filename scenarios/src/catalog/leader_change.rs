@@ -1,8 +1,8 @@
-//! Regions change their leader while disks are slow and the network repeats messages.
+//! The scenario in which regions change leaders while disks are slow and the network duplicates messages.
 //!
-//! The library raft-rs lets three such events break a promise of raft, and one event did so in this
-//! store. `FINDINGS.md` describes these bugs. The network may delay and repeat every message, so
-//! the plans need only delays, pauses and stalled disks.
+//! In three such situations, a bug in raft-rs violates a guarantee of raft. In a fourth, a bug in this store did.
+//! `FINDINGS.md` describes these bugs. The network may delay and duplicate any message, so the plans need only delays,
+//! pauses and stalled disks.
 
 use super::{
     History, Scenario,

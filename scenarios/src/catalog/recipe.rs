@@ -1,7 +1,7 @@
-//! Recipes: how plans reach the events of a history.
+//! Recipes, which build the plan that re-enacts a history (the events that led to one historic bug).
 //!
-//! A recipe repeats a situation that random plans use, too. Nothing else happens in these plans,
-//! because the swarm mixes the situations with each other and with further faults.
+//! A recipe runs one situation that random plans also use, once or several times. Nothing else happens in these plans,
+//! because the swarm already mixes situations with each other and with other faults.
 
 use harness::{Seed, Stream};
 

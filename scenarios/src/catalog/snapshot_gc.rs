@@ -1,4 +1,4 @@
-//! A follower needs a snapshot while other events can interfere with it.
+//! The scenario in which a follower needs a snapshot while other events can interfere with it.
 //!
 //! The follower misses entries that others have compacted, comes back from a crash, or is new.
 //! Meanwhile stores compact, collect snapshots, split regions and crash. Upstream had five such

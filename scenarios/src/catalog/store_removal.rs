@@ -1,4 +1,4 @@
-//! Stores leave a cluster and join it.
+//! The scenario in which stores leave and join a cluster.
 //!
 //! Stores are drained, become tombstones, register late, or die with all their replicas. To other
 //! stores, a deleted store looks like one that has not registered yet, and upstream confused the

@@ -1,11 +1,11 @@
-//! Stores are lost for good with majorities, and unsafe recovery has to restore the regions.
+//! The scenario in which regions permanently lose their majority, and unsafe recovery has to restore them.
 //!
 //! Two or more stores are lost at the same time, and the operator requests the recovery soon after
 //! that. Upstream had six such bugs, from a learner that is never removed to a plan that makes
 //! force leaders step down.
 //!
-//! Random plans draw the lost stores and the time of the loss, and rarely meet these bugs. So most of
-//! the histories here have steps of their own.
+//! Random plans choose the lost stores and the time of the loss at random, and rarely hit these bugs. So most of the
+//! histories here script their own steps.
 
 use harness::Stream;
 

@@ -1,4 +1,4 @@
-//! Stores change to later releases and back while clients work.
+//! The scenario in which stores are upgraded and rolled back under client load.
 //!
 //! One release has to read what another one wrote, and a bug shows only when such a file exists. So
 //! values are large enough for blob files, and memtables are small enough to be flushed. Upstream

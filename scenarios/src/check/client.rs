@@ -1,4 +1,4 @@
-//! Checkers of the answers that clients get.
+//! Checkers of the responses that clients receive.
 
 mod acknowledged_writes_survive;
 mod atomic_batches;

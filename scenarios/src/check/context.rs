@@ -1,9 +1,8 @@
 //! The state that all checkers share.
 //!
-//! The harness updates it before any checker sees an event. It holds only state that several
-//! checkers or the runner need: the knobs, the clocks, the files, the processes with their peers, faults and jobs, the
-//! records of the placement driver, the operations of clients, the reference data of regions, and the entries that
-//! unsafe recovery lost.
+//! The harness updates it before any checker sees an event. It holds only state that the runner or several checkers
+//! need: the knobs, clocks and files; the processes with their peers, faults and jobs; the placement driver's records;
+//! client operations; the reference data of each region; and the entries that unsafe recovery lost.
 
 pub mod client_ops;
 pub mod cuts;

@@ -1,7 +1,7 @@
-//! The table of deadlines: each kind of work, the processes that it needs, and the time that it may take.
+//! The deadline table: for each kind of work, the processes that it depends on and how long it may take.
 //!
-//! The time of a piece of work runs while all that it needs is healthy, and begins anew when the work makes progress.
-//! A store that is down, paused or cut off stops the time only for work that cannot do without it.
+//! A job's clock runs only while all the processes that it depends on are healthy, and restarts whenever the job makes
+//! progress. A store that is down, paused or partitioned stops the clock only for jobs that cannot finish without it.
 
 mod find;
 mod pace;

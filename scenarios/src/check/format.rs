@@ -1,4 +1,4 @@
-//! Checkers of formats on disk.
+//! Checkers of on-disk formats and release changes.
 
 mod opened_is_readable;
 mod releases_follow_the_table;

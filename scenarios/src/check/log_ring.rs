@@ -1,7 +1,7 @@
 //! A map from log index to value that keeps only the newest indexes.
 //!
-//! Logs have no gaps and checkers read them near their ends, so a ring buffer is small and fast.
-//! Checkers do not judge indexes that the ring has dropped.
+//! Logs have no gaps and checkers read them near their ends, so a ring buffer is small and fast. Checkers skip indexes
+//! that the ring has dropped.
 
 use std::collections::VecDeque;
 

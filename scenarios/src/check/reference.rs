@@ -1,15 +1,15 @@
-//! The reference data of every region: a map that applies each committed entry once.
+//! A reference model of every region's data: a map to which each committed entry is applied once.
 //!
-//! The reference decodes the commands itself, by the rules of `node::wire::command`. It shares no
-//! code with the apply worker of the node. It keeps a digest for each recent index, so a checker
-//! can judge a hash of the engine at the index of the hash, even if the hash comes late. A split
-//! divides a map, and a merge joins two maps.
+//! The reference decodes the commands itself, by the rules of `node::wire::command`. It shares no code with the apply
+//! worker of the node. It keeps a digest for each recent index, so a checker can verify a hash of the engine's data at
+//! the index at which it was computed, even if the hash is reported late. A split divides a map, and a merge joins two
+//! maps.
 //!
-//! The data of a region is certain only if the reference has seen every entry since the cluster was
-//! bootstrapped. Checkers do not judge a region that appears without a known origin, or whose
-//! entries have gaps. Only the newest version of each key counts.
+//! The data of a region is certain only if the reference has seen every entry since the cluster was bootstrapped.
+//! Checkers skip a region that appears without a known origin, or whose entries have gaps. Only the newest version of
+//! each key counts.
 //!
-//! The submodule `undo` takes back the entries that unsafe recovery loses.
+//! The submodule `undo` rolls back the entries that unsafe recovery loses.
 
 mod undo;
 

@@ -1,4 +1,4 @@
-//! Files that a store has to delete, judged by the events of its disk and not by its own count.
+//! Finds obsolete files that a store should have deleted. It relies on disk events, not on the store's own file count.
 
 use std::collections::{BTreeSet, VecDeque};
 

@@ -1,8 +1,8 @@
-//! Housekeeping: work that a cluster has to finish once all faults have ended and clients rest.
+//! Tracks housekeeping: the background work that a cluster must finish once all faults have ended and clients are idle.
 //!
-//! Stores delete files to which nothing refers, split regions that have grown, and end the loads of
-//! their caches. The placement driver raises the safe point and evens out the load. If one of these
-//! never happens, no client notices it for a long time.
+//! Stores delete unreferenced files, split regions that have grown too large, and finish loading their caches. The
+//! placement driver advances the safe point and balances the load. If one of these never happened, clients would not
+//! notice for a long time.
 
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -1,6 +1,7 @@
-//! The part of each log in which a store has to notice damage.
+//! Tracks the prefix of each log file in which a store must be able to detect corruption.
 //!
-//! A damaged last record looks like a torn write, which a store cuts off. Only a later record shows that it was synced.
+//! A corrupt last record looks like a torn write, which a store truncates. Only a later record proves that it was
+//! synced.
 
 use harness::event::Text;
 use sorted_vector_map::SortedVectorMap;

@@ -1,4 +1,4 @@
-//! A set of keys, as ranges.
+//! A set of keys, stored as ranges that do not overlap.
 
 use bytes::Bytes;
 

@@ -1,7 +1,7 @@
-//! Searches for many mutations at once.
+//! Runs random plans to search for many mutations at once.
 //!
-//! One run of each plan serves all mutations; see `forks`. Each mutation has an account with the processor time of
-//! the runs that a search for it alone would need.
+//! All mutations share one run of each plan; see `forks`. Each mutation is charged the CPU time that a separate search
+//! for it would have used.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Damages one byte of a file.
+//! Corrupts one durable byte of a randomly chosen file that matches a pattern.
 
 use crate::{
     cluster::Cluster,

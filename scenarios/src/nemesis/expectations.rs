@@ -1,6 +1,6 @@
-//! Fails a run if the cluster does not do what a step of the plan expects by its deadline.
+//! Fails a run if the cluster does not meet a step's expectation, such as `expect` or `forbid`, within its time limit.
 //!
-//! An expectation whose step never begins has checked nothing, so its run does not count as passed.
+//! If such a step never begins, it has checked nothing, so the run does not count as a pass.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 

@@ -1,7 +1,7 @@
-//! Faults of single messages between stores: filters, and damage to snapshots on their way.
+//! Faults that affect individual messages between stores: message filters, and corruption of snapshots in transit.
 //!
-//! A store sends the messages of many regions in one frame. A filter first takes such a frame apart, so that all other
-//! messages pass.
+//! A store batches the messages of many regions into one frame. A filter first splits such a frame, so that the
+//! messages that it does not match still get through.
 
 use bytes::Bytes;
 use node::{

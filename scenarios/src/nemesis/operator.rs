@@ -1,8 +1,7 @@
 //! The operator: the process that sends admin commands to the cluster.
 //!
-//! No fault reaches the operator. It carries out its commands concurrently, each with a deadline.
-//! The cluster may refuse a command while faults are active, and the operator does not repeat
-//! those.
+//! Faults never affect the operator. It runs its commands concurrently, each with a deadline. The cluster may refuse a
+//! command while faults are active, and the operator does not retry such a command.
 
 mod requests;
 

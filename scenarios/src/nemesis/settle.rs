@@ -1,6 +1,6 @@
-//! Lets a run go on until its work has ended or has missed its deadline.
+//! Keeps a run going until the work in progress has finished or missed its deadline.
 //!
-//! Otherwise a run would often end before the deadline of work that never ends.
+//! Otherwise a run would often end before a stuck job reached its deadline.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Patterns of the region cache.
+//! Trigger patterns that involve the region cache.
 
 use node::{cache::fact, fact::Fact, region::RegionId, store::fact::region};
 use sorted_vector_map::SortedVectorSet;

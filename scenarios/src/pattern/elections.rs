@@ -1,4 +1,4 @@
-//! Patterns of elections and of removed leaders.
+//! Trigger patterns that involve elections and removed leaders.
 
 use std::sync::Arc;
 

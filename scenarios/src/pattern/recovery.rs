@@ -1,4 +1,4 @@
-//! Patterns of unsafe recovery.
+//! Trigger patterns that involve unsafe recovery.
 
 use std::sync::Arc;
 

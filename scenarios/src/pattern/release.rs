@@ -1,4 +1,4 @@
-//! Patterns of upgrades and rollbacks.
+//! Trigger patterns that involve upgrades and rollbacks.
 
 use node::{engine::fact as engine, fact::Fact, release::Release, store::fact::lifecycle};
 use sorted_vector_map::{SortedVectorMap, SortedVectorSet};

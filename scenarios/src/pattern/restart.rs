@@ -1,4 +1,4 @@
-//! Patterns of crashes and restarts.
+//! Trigger patterns that involve crashes and restarts.
 
 use node::{
     fact::Fact,

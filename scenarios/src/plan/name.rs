@@ -1,4 +1,4 @@
-//! Names and words that only plans of the store use.
+//! The value types that only the store's plans use, such as keys, releases, disk faults and message kinds.
 
 use bytes::Bytes;
 use harness::plan::Nanos;

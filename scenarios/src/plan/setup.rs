@@ -1,4 +1,4 @@
-//! The cluster and the workload of a plan.
+//! The sections of a plan that describe the cluster and the workload.
 
 use harness::{
     plan::{Field, Fields, Nanos, Node, PlanError, Problem, field::quote},

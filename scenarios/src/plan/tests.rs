@@ -1,5 +1,4 @@
-//! The sections, steps and knobs of the store's plans. The crate `harness` tests the text form
-//! itself.
+//! Tests of the sections, steps and knobs of the store's plans. The crate `harness` tests the text format itself.
 
 use harness::shrink::Search;
 

@@ -1,4 +1,5 @@
-//! Takes the place of the crate `installed` on computers that the simulated Linux machine does not support.
+//! A stub for the crate `installed`, for builds without the simulated Linux machine, such as those on unsupported
+//! hosts.
 
 use std::{
     path::{Path, PathBuf},

@@ -4,8 +4,7 @@
 //! faults end and the cluster has to converge within the time limit of the plan. The first
 //! violation that a checker reports ends the run in any phase.
 //!
-//! A phase itself fails only if no checker can judge the run, for example if the cluster does not
-//! boot.
+//! A phase itself reports a failure only if no checker can evaluate the run, for example if the cluster does not boot.
 
 use std::{
     collections::BTreeMap,

@@ -1,4 +1,4 @@
-//! Situations that concern cached regions. Without a cache, they do not occur.
+//! Situations that involve cached regions. They occur only in plans that enable the region cache.
 
 use harness::Stream;
 use node::{cache::site, store::site as store_site};

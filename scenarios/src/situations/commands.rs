@@ -1,4 +1,4 @@
-//! Admin commands that meet each other and faults.
+//! Situations in which admin commands race with each other and with faults.
 
 use harness::Stream;
 use node::store::site as store_site;

@@ -1,4 +1,4 @@
-//! The facts for which steps wait.
+//! Chooses the facts that randomly generated steps wait for.
 
 use harness::{Stream, System as _};
 

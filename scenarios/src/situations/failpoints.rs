@@ -1,4 +1,4 @@
-//! Failpoints in random plans.
+//! Generates the failpoint steps of random plans, including those that slow down or hang one component.
 
 use harness::{Stream, plan::vocabulary};
 

@@ -1,4 +1,4 @@
-//! Faults of processes and of the network.
+//! Generates process and network faults, and situations that are built from them.
 
 use std::slice;
 

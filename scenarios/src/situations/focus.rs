@@ -1,7 +1,7 @@
-//! The focus of a plan: the store and the key that most of its steps concern.
+//! The focus of a plan: the store and the key that most of its steps target.
 //!
-//! Half of the plans focus on one store, and half on one key. Events that concern different stores
-//! and regions rarely interfere with each other.
+//! Events on different stores and regions rarely interfere with each other. So half of the plans focus on one store,
+//! and, independently, half focus on one key.
 
 use harness::Stream;
 

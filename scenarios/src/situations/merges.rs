@@ -1,4 +1,4 @@
-//! Merges that a store misses in part.
+//! Situations in which a store misses part of a merge.
 
 use harness::Stream;
 

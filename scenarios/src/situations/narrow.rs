@@ -1,6 +1,6 @@
-//! Faults of one kind of message, one task or one file, while everything else goes on.
+//! Narrow faults, which affect one kind of message, one task or one file while everything else keeps working.
 //!
-//! Such a fault matters only if something happens meanwhile, so most come with commands for the same region.
+//! Such a fault matters only if something happens while it lasts, so most come with admin commands for the same region.
 
 use harness::Stream;
 

@@ -1,4 +1,4 @@
-//! A store stays away until the others have finished their work without it.
+//! The situation in which one store stays unavailable until the others have finished their work without it.
 
 use harness::Stream;
 

@@ -1,4 +1,4 @@
-//! Stores are lost for good with majorities, and unsafe recovery restores the regions.
+//! Situations in which regions permanently lose their majority, and unsafe recovery restores them.
 
 use harness::Stream;
 use node::store::site as store_site;

@@ -1,8 +1,8 @@
-//! Follows the regions through the commands of a plan, and replaces commands that could have no effect.
+//! Predicts how a plan's commands change the regions, and corrects commands that would have no effect.
 //!
-//! Situations draw their keys without knowing each other, so they split at the same key again, or merge the only
-//! region. Faults and the placement driver also change regions. So a run may still refuse some commands, which tests
-//! the refusals.
+//! Situations choose their keys independently, so they might split twice at the same key, or merge the only region. The
+//! prediction is not exact, because faults and the placement driver also change regions. So the cluster may still
+//! refuse some commands, which tests the refusals.
 
 use sorted_vector_map::{SortedVectorMap, SortedVectorSet};
 

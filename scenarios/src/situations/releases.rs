@@ -1,4 +1,4 @@
-//! Stores change their releases.
+//! Situations in which stores are upgraded and rolled back.
 
 use harness::Stream;
 use node::release::{RELEASES, Release as ReleaseRow};

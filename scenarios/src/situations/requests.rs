@@ -1,4 +1,4 @@
-//! Requests of clients that are held up while their region changes.
+//! The situation in which client requests are delayed while their region changes.
 
 use harness::Stream;
 

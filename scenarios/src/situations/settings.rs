@@ -1,6 +1,6 @@
-//! Clusters, workloads and knobs in which situations occur.
+//! Settings: the combinations of cluster, workload and knobs that particular situations need.
 //!
-//! Some states need a certain cluster, certain knobs and several related steps at the same time.
+//! Some states can be reached only with a particular cluster, particular knobs and several related steps together.
 
 use harness::Stream;
 use node::release::RELEASES;

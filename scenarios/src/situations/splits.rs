@@ -1,4 +1,4 @@
-//! Situations in which a store learns late of a split.
+//! Situations in which a store learns about a split late.
 
 use harness::Stream;
 use node::store::site as store_site;

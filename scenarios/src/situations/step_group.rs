@@ -1,4 +1,4 @@
-//! Groups of steps that belong together, and what most of them draw.
+//! Groups of related steps, and generators for the random values that most groups need, such as fault durations.
 
 use harness::Stream;
 

@@ -1,4 +1,4 @@
-//! Stores join the cluster and leave it.
+//! Situations in which stores join and leave the cluster.
 
 use harness::Stream;
 

@@ -1,4 +1,5 @@
-//! Groups that plans of every theme may get in addition. They disturb little, or begin when the others are over.
+//! Extra step groups that any plan may get, whatever its theme: narrow faults, interrupted raft log moves, and a final
+//! outage or restart. They either cause little disruption or begin after the other groups.
 
 use harness::Stream;
 

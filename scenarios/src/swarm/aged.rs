@@ -1,7 +1,9 @@
-//! Stores that have lived: their tables are on several levels, and compactions have dropped deleted keys.
+//! Ages a plan's stores before its first step, so that their tables span several levels and compactions have dropped
+//! deleted keys.
 //!
-//! Most runs are so short that all data is still in memory. In an aged plan, clients first write and delete for a
-//! while without faults. Small sizes and a safe point that follows closely make this while stand for days.
+//! Most runs are so short that all data is still in memory. In an aged plan, clients first write and delete for a while
+//! without faults. Small memtables and tables, and a safe point that trails closely, make this period resemble days of
+//! operation.
 
 use harness::Stream;
 

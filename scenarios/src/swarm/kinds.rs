@@ -1,4 +1,4 @@
-//! The table of everything that can happen often in a plan of the swarm.
+//! The table of faults, commands and situations that can occur several times in a random plan.
 
 use harness::Stream;
 

@@ -1,8 +1,8 @@
-//! The knobs of a plan of the swarm.
+//! Chooses the knobs of a random plan.
 //!
-//! Each knob is set in some of the plans, to a value that takes effect within a few simulated
-//! seconds. Some code needs several knobs together, such as small segments and frequent purges of the raft log. So
-//! one of four plans sets most knobs of an area. In one of five plans, one or two knobs get extreme values.
+//! Each knob is set in some of the plans, to a value that takes effect within a few simulated seconds. Some code is
+//! reached only with several knobs together, such as small raft log segments and frequent purges. So for each area of
+//! related knobs, one plan in four sets most of them. In one plan in five, one or two knobs get extreme values.
 
 use harness::{
     Seed, Stream,

@@ -1,25 +1,24 @@
-//! Keeps plans of the swarm within what the store promises to survive.
+//! Keeps random plans within the faults that the store guarantees to survive.
 //!
-//! A plan that exceeds the promise fails without any bug. The tables list what no plan contains,
-//! with the reasons. The rules in [`apply`] depend on the plan:
+//! A plan that exceeds this guarantee fails even if the store has no bug. The tables list the steps and knobs that no
+//! plan uses, with the reasons. The rules in [`apply`] depend on the plan:
 //!
-//! - Errors of writes and syncs stop a store, and the supervisor restarts it. A store meets at most
-//!   two such errors, so that the supervisor does not give it up.
-//! - A store that finds corrupt data stops, so each damage to a file ends by itself. It spares the end of a log.
-//! - If stores are lost without a recovery, no step changes the membership of a region. So each
-//!   region loses only a minority.
-//! - If TiFlash stores are lost, tables want no more replicas than the remaining ones can hold.
+//! - Write and sync errors stop a store, and the supervisor restarts it. A store gets at most two such errors, so that
+//!   the supervisor does not give up on it.
+//! - A store that finds corrupt data stops, so file corruption is always temporary. It never affects the end of a log.
+//! - If stores are lost without a recovery, no step changes the membership of a region. So each region loses only a
+//!   minority.
+//! - If TiFlash stores are lost, tables ask for no more replicas than the remaining ones can hold.
 //! - No step adds a replica on a store that leaves. Such a region would never be repaired.
 //! - The placement driver forgets a recovery when it restarts, so no step stops it during one.
-//! - During a recovery, no step removes a replica from a store that stays. Recovery counts the
-//!   replicas of a region by store, as upstream does. It takes a removed replica for a voter if the
-//!   log of the force leader no longer contains the removal.
-//! - The placement driver checks releases only against the disks of its members. If a store becomes
-//!   a tombstone, no operator starts a wrong release.
-//! - If all stores change their releases, no step changes the release of a single one. The next
-//!   release might not fit it, and then the placement driver refuses the other stores.
-//! - Nothing else happens shortly before and after a restore, because all regions need leaders
-//!   first.
+//! - During a recovery, no step removes a replica from a store that stays. Recovery counts the replicas of a region by
+//!   store, as upstream does. It mistakes a removed replica for a voter if the force leader's log no longer contains
+//!   the removal.
+//! - The placement driver checks releases only against the disks of its members. If a store becomes a tombstone, no
+//!   operator starts a wrong release.
+//! - If all stores change their releases, no step changes the release of a single one. The next release might not fit
+//!   it, and then the placement driver refuses the other stores.
+//! - Nothing else happens shortly before and after a restore, because all regions need leaders first.
 
 use sorted_vector_map::SortedVectorMap;
 

@@ -1,7 +1,7 @@
-//! Long chains of commands at the beginning of a mixed plan.
+//! Chooses a long chain of commands with which a plan without a theme may begin.
 //!
-//! Among other faults, one command of such a chain is nearly always late or refused. So all other steps wait, as they
-//! do in a plan with aged data.
+//! If other faults are active, one command in such a chain is nearly always late or refused. So all other steps are
+//! postponed, as they are in a plan with aged data.
 
 use harness::Stream;
 

@@ -1,12 +1,12 @@
-//! When the groups of steps begin.
+//! Decides when each group of steps begins.
 //!
-//! Most groups begin at a time, some of them in bursts. The others begin when a process reports a
-//! fact, because some states occur only if something happens at exactly that moment. In some plans,
-//! groups also begin shortly after others, so that their effects collide.
+//! Most groups begin at a fixed time, some of them in bursts. The others begin when a process reports a fact, because
+//! some states occur only if something happens at exactly that point. In some plans, groups also begin shortly after
+//! others, so that their effects collide.
 //!
-//! Other states occur only if nothing happens for a while: stores compact their logs, regions
-//! hibernate, repairs end. So plans without a theme have quiet periods, and pauses after shocks.
-//! They do not affect groups that wait for facts.
+//! Other states occur only if nothing happens for a while: stores compact their logs, regions hibernate, and repairs
+//! finish. So plans without a theme have quiet periods, and pauses after disruptive faults such as crashes and
+//! partitions. Neither affects groups that wait for facts.
 
 use harness::{Seed, Stream};
 

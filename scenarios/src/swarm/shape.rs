@@ -1,4 +1,4 @@
-//! The cluster and the workload of a plan of the swarm.
+//! Chooses the cluster and the workload of a random plan.
 
 use harness::{Seed, Stream};
 use node::release::{RELEASES, Release as ReleaseRow};

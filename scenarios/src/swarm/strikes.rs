@@ -1,8 +1,8 @@
-//! Strikes: a process fails at the very moment at which it reports a fact, or changes a file.
+//! Strikes: faults that hit a process exactly when it reports a fact or performs a file operation.
 //!
-//! Faults at random times hit the frequent states, and situations hit the facts that their authors thought of. Here
-//! each kind of fact has the same chance, and so has each operation on each kind of file. A new fact is a target at
-//! once. Many targets never occur in a run, so a plan has a dozen strikes.
+//! Faults at random times mostly hit common states, and situations hit only the facts that their authors thought of.
+//! Strikes choose uniformly among all kinds of facts, and all operations on each kind of file, so a new fact
+//! automatically becomes a target. Many targets never occur in a given run, so a plan with strikes has about a dozen.
 
 use harness::{Stream, System as _};
 

@@ -1,4 +1,4 @@
-//! Plans of the swarm parse, differ, cover everything and stay within the fault budget.
+//! Tests that random plans parse, differ by seed, cover every kind of step and knob, and stay within the fault budget.
 
 use std::collections::BTreeSet;
 

@@ -1,12 +1,11 @@
 //! Themes: areas of the store on which a plan concentrates.
 //!
-//! Some states need a certain cluster, certain knobs and several related steps at the same time.
-//! Independent draws rarely give all of them. So most plans have a theme, which draws them
-//! together. The other plans mix everything.
+//! Some states can be reached only with a particular cluster, particular knobs and several related steps together.
+//! Independent random choices rarely produce all of them, so most plans have a theme, which chooses them together. The
+//! other plans mix everything.
 //!
-//! Some themes mix related steps. Others contain situations that take seconds, such as an
-//! interrupted snapshot. Further steps would often interfere with these situations, so they are
-//! rare.
+//! Some themes mix related steps. Others contain situations that take seconds, such as an interrupted snapshot. Other
+//! steps would often interfere with these situations, so such themes include few of them.
 
 use harness::Seed;
 

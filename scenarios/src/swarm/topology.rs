@@ -1,8 +1,8 @@
-//! Changes of the set of stores and of their releases. Each happens at most once in a plan, but stores may be
-//! lost one after the other, with an unsafe recovery after each.
+//! Generates topology changes, which alter the set of stores or their releases. Each happens at most once in a plan,
+//! but stores may be lost one after the other, with an unsafe recovery after each loss.
 //!
-//! Each change occurs in half of the plans, as far as the others allow it. At most one of them
-//! takes replicas away for good. The cluster gets the stores that the changes need.
+//! Without a theme, each change is chosen for half of the plans, unless it conflicts with another one. At most one
+//! change in a plan removes replicas permanently. The cluster is given enough stores for the chosen changes.
 
 use harness::Stream;
 

@@ -1,4 +1,4 @@
-//! Draws the operations of a client from the weights of the plan. Every written value is unique.
+//! Generates a client's operations at random, using the weights in the plan. Every written value is unique.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Events of regions that take no writes although a majority of them is healthy.
+//! Checker test cases for regions that accept no writes although a majority of their voters is healthy.
 
 use node::{pd::fact as placement, store::fact::lifecycle};
 use scenarios::event::{OpOutcome, SimulatorEvent};

@@ -1,4 +1,4 @@
-//! Events of the region cache.
+//! Checker test cases for the region cache.
 
 use node::{
     cache::fact::Fact,

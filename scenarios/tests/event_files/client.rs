@@ -1,4 +1,4 @@
-//! Events of clients.
+//! Checker test cases for client operations and their results.
 
 use scenarios::event::{ClientEvent, OpOutcome, Request, SimulatorEvent};
 

@@ -1,4 +1,4 @@
-//! Work that ends in time, late, or not at all because of a fault.
+//! Checker test cases for deadlines: work that finishes in time, finishes late, or is blocked by a fault.
 
 use node::{
     cache::fact as cache,

@@ -1,4 +1,4 @@
-//! Decisions of the placement driver and of the cache, with and without a reason.
+//! Checker test cases for justified and unjustified decisions of the placement driver, the cache and the engine.
 
 use node::{
     cache::fact as cache,

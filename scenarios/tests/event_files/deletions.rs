@@ -1,4 +1,4 @@
-//! Events of files and log entries that a store deletes before or after their replacement is durable.
+//! Checker test cases in which a store deletes files and log entries before or after their replacement is durable.
 
 use node::{engine::fact as engine, raftlog::fact as raftlog, store::fact::apply};
 use scenarios::event::SimulatorEvent;

@@ -1,4 +1,4 @@
-//! Events of files that a process relies on, gives up or deletes.
+//! Checker test cases for files that a process relies on, fails to write, or deletes.
 
 use node::{engine::fact as engine, store::fact::snapshot};
 use scenarios::event::SimulatorEvent;

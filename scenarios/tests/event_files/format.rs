@@ -1,4 +1,4 @@
-//! Events of files that another release has to read.
+//! Checker test cases for file formats that another release has to read.
 
 use node::{engine::fact as engine, store::fact::lifecycle};
 use scenarios::event::SimulatorEvent;

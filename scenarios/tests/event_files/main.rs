@@ -1,8 +1,8 @@
-//! Runs the checkers over short lists of events.
+//! Tests the checkers on short, hand-written lists of events.
 //!
-//! Each checker has lists that it must report, with the rule, and lists that no checker may report.
-//! The modules build them in memory. The `.jsonl` files are examples of event files, which later
-//! builds must still read.
+//! Each checker has lists in which it must report a violation of a given rule, and lists in which no checker may report
+//! anything. The modules build these lists in memory. The `.jsonl` files are example event files that later builds must
+//! still be able to read.
 
 #![expect(clippy::disallowed_methods, reason = "the test reads real files and simulates nothing")]
 

@@ -1,4 +1,4 @@
-//! Reads, merges, operators, logs and records that differ from their models.
+//! Checker test cases for reads, merges, operators, logs and records that differ from the checkers' models.
 
 use node::{
     fact::{Mark, Marks},

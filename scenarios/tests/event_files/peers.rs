@@ -1,4 +1,4 @@
-//! Events of peers that act late, refuse without a reason, or act against their state.
+//! Checker test cases for peers that act late, refuse requests without a reason, or do what their state forbids.
 
 use node::{
     pd::fact as placement,

@@ -1,4 +1,4 @@
-//! Events of columnar replicas, store records, and missing stores.
+//! Checker test cases for columnar replicas, store records and missing stores.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Events of processes, and of convergence.
+//! Checker test cases for panics, exits, crash loops and convergence.
 
 use node::{
     cache::fact as cache,

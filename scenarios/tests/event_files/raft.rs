@@ -1,4 +1,4 @@
-//! Events of consensus, raft logs and leases.
+//! Checker test cases for consensus, raft logs and leases.
 
 use bytes::Bytes;
 use node::{

@@ -1,4 +1,4 @@
-//! Events of unsafe recovery: what it may lose, and what it must keep.
+//! Checker test cases for unsafe recovery: what it may lose, and what it must keep.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Events of key ranges, epochs, peers, region maps and data.
+//! Checker test cases for key ranges, epochs, peers, region maps and region data.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Events of snapshots and their files.
+//! Checker test cases for snapshots and their files.
 
 use node::store::fact::{raft, snapshot};
 use scenarios::event::SimulatorEvent;

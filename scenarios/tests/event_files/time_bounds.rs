@@ -1,4 +1,4 @@
-//! Events of leases, votes and timestamps that come too early or reach too far.
+//! Checker test cases for leases, votes and timestamps that violate their time bounds.
 
 use node::{
     env::Instant,

@@ -1,4 +1,4 @@
-//! Every historic defect of the node is caught by the checker that its history names.
+//! Tests that every historic defect is caught by the checker that its history in the catalog names.
 //!
 //! The test tries a few seeds of each history. `cargo reenact run --defect` measures how often a
 //! defect is caught.

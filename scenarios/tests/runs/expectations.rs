@@ -1,4 +1,4 @@
-//! The steps that say what an incident report says: requests, pauses of the clients, and expectations.
+//! Tests of the steps that are used to script an incident report: requests, client pauses and expectations.
 
 use harness::{
     Outcome, RunOptions,

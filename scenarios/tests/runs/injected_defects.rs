@@ -1,5 +1,5 @@
-//! Every injected defect is caught by its checker in a real run. Without the defect, the same plan
-//! passes.
+//! Tests that every injected defect is caught by its checker in a full run, and that the same plan passes without the
+//! defect.
 
 use harness::{RunOptions, plan::Vocabulary, verdict::Class};
 use scenarios::{Store, plan::Plan, run, swarm};

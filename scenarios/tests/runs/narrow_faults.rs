@@ -1,4 +1,5 @@
-//! Each narrow fault has its effect, and only that one.
+//! Tests that each narrow fault (a message filter, a suspended task or a corrupt file) has its intended effect and no
+//! other.
 
 use harness::{RunOptions, plan::Vocabulary, verdict::Class};
 use scenarios::{Store, plan::Plan, run};

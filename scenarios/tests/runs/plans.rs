@@ -1,4 +1,5 @@
-//! Runs plans from their text: printing does not change a run, and some plans have known outcomes.
+//! Tests that run plans from their text: printing and parsing a plan does not change its run, and some plans have known
+//! outcomes.
 
 use harness::{GenerateOptions, RunOptions, event::file, plan::Vocabulary, scenario, verdict::Class};
 use scenarios::{

@@ -1,7 +1,7 @@
-//! Plans that once found a bug in the store and have passed since its fix.
+//! Replays the regression plans. Each one found a bug in the store, and must pass with the fix.
 //!
-//! The first lines of each plan describe the bug. Its triggers show that the run still reaches the
-//! situation in which the bug acted. A plan that no longer does so fails.
+//! The first lines of each plan describe the bug. Its triggers prove that the run still reaches the situation in which
+//! the bug occurred. If the run misses them, the test fails.
 
 use std::{collections::BTreeMap, path::PathBuf, sync::Mutex, thread};
 

@@ -1,4 +1,4 @@
-//! Blob files: formats of each release, refused formats, and garbage collection.
+//! Tests of blob files: the formats of each release, refused formats, and garbage collection.
 
 use std::{collections::BTreeMap, time::Duration};
 

@@ -1,4 +1,4 @@
-//! The engine on a disk that fails, and other tests that need a whole engine.
+//! Tests of the engine on a failing disk, and other tests that need a whole engine.
 
 use std::{sync::Arc, time::Duration};
 

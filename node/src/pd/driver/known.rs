@@ -1,4 +1,4 @@
-//! Questions of stores about regions that they may have lost touch with.
+//! Answers a store's queries about regions that it may have lost touch with.
 
 use failpoints::mark;
 

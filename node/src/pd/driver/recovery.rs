@@ -1,7 +1,7 @@
-//! Unsafe recoveries: begins them, and passes heartbeats to the running one.
+//! Starts unsafe recoveries, and passes heartbeats to the one in progress.
 //!
-//! A request has an id, so that a client without an answer can ask again. The driver saves the id when the
-//! recovery has finished. If it restarts earlier, it forgets the recovery, and the same request begins another.
+//! Each request has an id, so a client that got no response can safely retry. The driver saves the id when the recovery
+//! finishes. If the driver restarts before that, it forgets the recovery, and the same request starts a new one.
 
 use std::time::Duration;
 

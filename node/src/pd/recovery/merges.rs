@@ -1,4 +1,4 @@
-//! Gives each merge that an unsafe recovery finds unfinished one outcome.
+//! Decides the outcome of each unfinished merge that an unsafe recovery finds.
 //!
 //! The source and the target of a merge are on the same stores, so they lose their majority together. But their
 //! surviving logs need not agree on the outcome:

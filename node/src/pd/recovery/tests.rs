@@ -1,4 +1,4 @@
-//! Recoveries of small clusters. The test stores carry out each plan at once.
+//! Tests of unsafe recovery on small clusters. The fake stores carry out each plan immediately.
 
 use sorted_vector_map::SortedVectorSet;
 

@@ -1,4 +1,4 @@
-//! Applies writes. The head comment of `wire::command` has the rules.
+//! Applies write commands. The module comment of `wire::command` defines the rules.
 
 use std::collections::VecDeque;
 

@@ -5,8 +5,8 @@
 //! off, which shows that the store needs it. The defect `raft-rs-unguarded` turns off all guards against bugs of
 //! raft-rs, including those in other files.
 //!
-//! The guard against votes that leave too early is here, too. That bug was in this store. So is the
-//! guard against leaders whose disk does not answer.
+//! This file also contains two guards that are unrelated to raft-rs: one against sending votes too early, which was a
+//! bug in this store, and one against leaders whose disk hangs.
 
 use failpoints::{defect, mark};
 use raft::{

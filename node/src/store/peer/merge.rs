@@ -1,4 +1,4 @@
-//! The decisions of a merge, and the part of a single peer in it.
+//! The decisions that a merge involves, and the role of a single peer in it.
 //!
 //! A merge moves the range and the data of one region, the source, into its neighbour, the target.
 //! The source's leader proposes `PrepareMerge`. Once it is applied, the source accepts no more
@@ -7,12 +7,11 @@
 //! * If the target has changed since the merge was prepared, the merge can never happen. The peer
 //!   tells its leader so, and the leader proposes `RollbackMerge` once a quorum agrees.
 //!
-//! The change of the target is proof. If the target had committed the merge, through its log or a
-//! snapshot, it would have removed the source's peer on that store. If the target merely has no
-//! peer on the store any more, the source's peer supports a rollback, but that is no proof.
+//! A changed target proves that the merge cannot happen. If the target had committed the merge, through its log or a
+//! snapshot, it would have removed the source's peer on that store. If the target merely has no peer on the store any
+//! more, the source's peer supports a rollback, but that is no proof.
 //!
-//! The module `raft_loop/merge` has the part of the raft loop, and `apply/merge` applies the
-//! commands.
+//! The module `raft_loop/merge` implements the raft loop's side, and `apply/merge` applies the commands.
 
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
 //! Handles the output of raft-rs: messages, entries, commits and snapshots.
 //!
-//! A leader sends its messages at once, in parallel with its own write. Other peers send theirs
-//! after the write, because the messages promise durable data. Committed entries go to apply,
-//! together with their proposals.
+//! A leader sends its messages at once, in parallel with its own write. Other peers send theirs after the write,
+//! because the messages guarantee that the data is durable. Committed entries go to apply, together with their
+//! proposals.
 //!
 //! The peer takes a snapshot from raft-rs only when apply has returned everything that it was
 //! given. While the snapshot is being applied, the peer takes no further output. Its votes and

@@ -1,5 +1,4 @@
-//! The snapshots of a peer: one that it offers to its followers, and one that replaces its own
-//! data.
+//! A peer's side of snapshots: offering one to its followers, and replacing its own data with one that it received.
 
 use std::sync::{
     Arc,

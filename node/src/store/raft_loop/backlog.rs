@@ -1,7 +1,7 @@
-//! Keeps new entries from a peer whose log writer or apply lags too far behind.
+//! Backpressure: withholds new entries from a peer if the log writer or apply lags too far behind it.
 //!
-//! Otherwise a follower with a slow disk would take entries until its memory ends. It still answers heartbeats and
-//! votes, and the leader sends the entries again.
+//! Otherwise a follower with a slow disk would accept entries until it ran out of memory. The peer still responds to
+//! heartbeats and vote requests, and the leader resends the entries.
 
 use failpoints::mark;
 use raft::eraftpb::MessageType;

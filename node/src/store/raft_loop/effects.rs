@@ -1,4 +1,5 @@
-//! The end of a poll, and the requests of peers that need another task.
+//! Hands work to the other tasks: the work collected during a poll, and requests from peers, such as building a
+//! snapshot.
 
 use std::{
     collections::VecDeque,

@@ -1,4 +1,4 @@
-//! The map from end key to region.
+//! Maintains and queries the store's range map, which finds a region by its end key.
 
 use std::ops::Bound;
 

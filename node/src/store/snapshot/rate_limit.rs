@@ -1,7 +1,7 @@
 //! Limits the disk traffic that building a snapshot may cause.
 //!
-//! The traffic is what the operating system counts for the task. If its statistics are unreadable,
-//! the builder's own estimate counts, because missing statistics must never stop a store.
+//! It uses the operating system's I/O statistics for the task. If they are unreadable, it falls back to the builder's
+//! own estimate, because missing statistics must never stop a store.
 
 use std::time::Duration;
 

@@ -1,5 +1,4 @@
-//! Tests of snapshots: the way from one store to another, registrations, the collector's rules, and
-//! crashes.
+//! Tests of snapshots: transfers between stores, registrations, the collector's rules, and crashes.
 
 use std::{
     sync::{

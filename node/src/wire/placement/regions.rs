@@ -1,4 +1,4 @@
-//! Regions in requests to the placement driver, and the steps that it wants from their leaders.
+//! Placement driver messages about regions, including the steps that it asks their leaders to carry out.
 
 use bytes::Bytes;
 

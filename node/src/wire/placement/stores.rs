@@ -1,4 +1,4 @@
-//! Stores in the requests to the placement driver, and in its answers.
+//! Placement driver messages about stores, such as their records and heartbeats.
 
 use crate::{
     region::{Region, RegionId, StoreId},

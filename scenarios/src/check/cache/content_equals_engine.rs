@@ -1,7 +1,7 @@
 //! Checks that the cache and the engine hold the same data of a region at the same time.
 //!
-//! A store compares the two before it serves a region from the cache, and regularly afterwards. It
-//! reports both digests. `content-equals-reference` judges the data in the engine itself.
+//! A store compares the two before it serves a region from the cache, and regularly afterwards. It reports both
+//! digests. `content-equals-reference` checks the data in the engine itself.
 
 use node::{cache::fact, fact::Fact};
 

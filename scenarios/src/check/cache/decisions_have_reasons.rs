@@ -1,6 +1,6 @@
-//! Checks the reasons for which the cache refuses loads and evicts regions.
+//! Checks that the region cache refuses a load or evicts a region only when the reason that it gives is true.
 //!
-//! The engine serves the reads that the cache does not serve, so no client notices a cache that is always empty.
+//! Reads that miss the cache fall back to the engine, so clients would not notice a cache that is always empty.
 
 use std::sync::Arc;
 

@@ -1,9 +1,9 @@
-//! Checks that the cache has the current epoch version of each region that loads or is active.
+//! Checks that the cache has the current epoch version of each region that is loading or active.
 //!
-//! A pending region may lag, because the cache updates it before it loads it. A region that the
-//! cache evicts keeps its old version. Any other change of a version must reach the cache first.
-//! The checker compares the versions when a store writes the state of a region, and when a region
-//! begins to load or becomes active. The site names the change that did not reach the cache.
+//! A pending region may lag, because the cache updates it before it loads it. A region that the cache evicts keeps its
+//! old version. Any other change of a version must reach the cache first. The checker compares the versions when a
+//! store writes the state of a region, and when a region begins to load or becomes active. A violation's site names the
+//! change that did not reach the cache.
 
 use node::{cache::fact, fact::Fact, region::RegionId, store::fact::region};
 use sorted_vector_map::SortedVectorMap;

@@ -1,9 +1,9 @@
 //! Checks that a pending region of the cache begins to load when its store applies entries.
 //!
-//! The apply worker looks at the cache before it applies entries of a region, and starts the load
-//! there. When a region becomes pending, the worker may still have older entries to write, in any
-//! number of writes. So the checker counts only writes of entries that were committed later. The
-//! third one must come with a load. When the cluster is at rest, no region may be pending.
+//! The apply worker consults the cache before it applies a region's entries, and starts the load at that point. When a
+//! region becomes pending, the worker may still have older entries to write, in any number of writes. So the checker
+//! counts only writes of entries that were committed later, and the load must start by the third such write. Once the
+//! cluster is at rest, no region may be pending.
 
 use node::{
     cache::fact,

@@ -1,9 +1,9 @@
 //! Checks that an acknowledged write has been applied, and that every later leader has it.
 //!
-//! A client reports the acknowledgement. The commands that replicas apply show the log entry of the
-//! write. From then on, the log of every new leader of the region must reach this entry. The
-//! checker judges an election only if its term is above all terms that it had seen at the
-//! acknowledgement. A candidate of an older term may still win late without the entry.
+//! A client reports the acknowledgement. The commands that replicas apply show the log entry of the write. From then
+//! on, the log of every new leader of the region must reach this entry. The checker considers an election only if its
+//! term is higher than every term seen at the time of the acknowledgement. A candidate of an older term may still win
+//! late without the entry.
 //!
 //! Unsafe recovery may lose acknowledged writes, but only if no surviving voter has the first lost
 //! entry.

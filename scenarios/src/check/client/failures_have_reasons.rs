@@ -1,6 +1,7 @@
-//! Checks that stores refuse requests, and clients give up, only for a reason.
+//! Checks that stores refuse requests, and clients give up, only for a valid reason.
 //!
-//! A client repeats a refused request, and a failed read is always linearizable. So histories show neither.
+//! A client retries a refused request, and a failed read is always linearizable, so neither mistake would show up in a
+//! history.
 
 use std::collections::BTreeMap;
 

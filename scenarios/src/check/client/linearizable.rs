@@ -1,10 +1,9 @@
 //! Checks that every key behaves like a register.
 //!
-//! The store refuses a write whose timestamp is below the newest version of the key. So the
-//! timestamps give the order of the writes. If this order is known, two rules make a history
-//! linearizable. Once an operation has shown a version, operations that begin after its end show no
-//! older one. No operation shows a version that was never written. The checker applies these rules
-//! to each answer, in linear time (Gibbons and Korach 1997).
+//! The store refuses a write whose timestamp is below the newest version of the key. So the timestamps give the order
+//! of the writes. If this order is known, two rules make a history linearizable. Once an operation has shown a version,
+//! operations that begin after its end show no older one. No operation shows a version that was never written. The
+//! checker applies these rules to each response, in linear time (Gibbons and Korach 1997).
 //!
 //! * No client may see a write that failed. A write with an unknown outcome may have taken effect
 //!   or not.

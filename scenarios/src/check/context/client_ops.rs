@@ -1,4 +1,4 @@
-//! The operations of clients, and the outcomes of their writes.
+//! Tracks client operations and the outcomes of their writes.
 //!
 //! Each attempt of a write has its own timestamp. The attempt may take effect at any time after it
 //! got its timestamp, unless its operation fails or succeeds with another timestamp.

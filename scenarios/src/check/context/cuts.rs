@@ -1,12 +1,12 @@
-//! Committed entries that unsafe recovery loses.
+//! Tracks the committed entries that unsafe recovery loses.
 //!
 //! A force leader continues with its own log. The committed entries that are not in this log are
 //! lost, and new entries take their indexes. The point at which the log continues is called a cut.
 //! A cut is legal only if no surviving voter has the first lost entry.
 //!
-//! The facts about logs and applied entries show which peer has which entries. The store's own
-//! report of the loss does not count, because it may be wrong. A store that was declared failed has
-//! nothing any more, and neither has a wiped disk.
+//! The checkers learn which peer has which entries from the facts about logs and applied entries. They ignore the
+//! store's own report of the loss, because it may be wrong. A store that was declared failed counts as having no
+//! entries, and so does a wiped disk.
 //!
 //! A force leader can also commit a merge that only lost stores had rolled back. That cuts the log of
 //! the source at the rollback.

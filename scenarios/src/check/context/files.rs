@@ -1,4 +1,4 @@
-//! The files of every process, as the simulator reports them: which bytes and names are durable.
+//! Tracks which bytes and file names are durable on each process's disk, based on the simulator's events.
 
 use sorted_vector_map::SortedVectorMap;
 

@@ -1,4 +1,4 @@
-//! The faults that concern each process now, and the time from which they have no effect any more.
+//! Tracks the faults that currently affect each process, and when the effects of past faults wear off.
 
 use node::{fact::Fact, store::fact::lifecycle};
 use sorted_vector_map::SortedVectorMap;

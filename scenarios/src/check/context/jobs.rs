@@ -1,6 +1,6 @@
-//! The jobs that stores and the placement driver have begun and not ended.
+//! Tracks the jobs in progress in the stores and the placement driver, such as merges, snapshots and operators.
 //!
-//! A job is marked with the number of the event at which it began or last made progress.
+//! Each job records the number of the event at which it began or last made progress.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! The keys that clients try to write. Each has a number, so that checkers rarely search for a key.
+//! Numbers the keys that clients try to write, so that checkers can use an index instead of searching for a key.
 
 use std::{
     collections::BTreeMap,

@@ -1,4 +1,4 @@
-//! The processes: the peers that each one runs, and the faults that can delay its work.
+//! Tracks the peers that each process runs, and the faults that can delay its work.
 
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -1,6 +1,6 @@
-//! The records of the placement driver, as far as it has reported them since its start.
+//! Tracks the store and region records that the placement driver has reported since it last started.
 //!
-//! It may crash after it has saved a record and before it reports it. So older reports are not certain.
+//! Reports from before a restart are unreliable, because the driver may crash between saving a record and reporting it.
 
 use std::sync::Arc;
 

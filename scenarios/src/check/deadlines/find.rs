@@ -1,4 +1,4 @@
-//! Finds the work of each kind that has begun and not ended.
+//! Finds the unfinished jobs of each kind of work in the deadline table.
 
 use node::region::{Region, RegionId, Role, StoreId};
 

@@ -1,4 +1,5 @@
-//! The times from which all deadlines follow. Each is the worst case for the knobs of a plan, in nanoseconds.
+//! The basic durations from which all deadlines are computed. Each is the worst case for a plan's knobs, in
+//! nanoseconds.
 
 use crate::plan::{Knobs, Ratio, Size, knobs};
 

@@ -1,4 +1,5 @@
-//! The cluster at one moment: its newest regions, and since when no fault holds up a piece of work.
+//! A view of the cluster at one point in time: its newest regions, and since when each job has been unaffected by
+//! faults.
 
 use std::{cell::OnceCell, cmp::Reverse, collections::BTreeMap, sync::Arc};
 

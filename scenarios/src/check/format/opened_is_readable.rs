@@ -1,8 +1,7 @@
 //! Checks that a release reads every format that the release table lists for it.
 //!
-//! A release must refuse any other format, so that is no violation. If a store calls a blob file
-//! corrupt, or finds an unknown value in it, although the file never had a fault, then the release
-//! misreads the file.
+//! A release must refuse any other format, so such a refusal is not a violation. But if a store reports a blob file as
+//! corrupt, or finds an unknown value in it, although no fault ever affected the file, then the release misread it.
 
 use node::{
     engine::fact as engine,

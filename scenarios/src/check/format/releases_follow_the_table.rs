@@ -1,6 +1,7 @@
-//! Checks that the placement driver admits exactly the releases that the table allows, and that stores use them.
+//! Checks that the placement driver admits exactly the releases that the release table allows, and that stores use
+//! them.
 //!
-//! After a needless refusal, the store goes back to its old release, and the upgrade never happens.
+//! If the driver wrongly refuses a release, the store goes back to its old one, and the upgrade never happens.
 
 use harness::verdict::Class;
 use node::{

@@ -1,9 +1,8 @@
 //! Checks that a store writes only formats that all its rollback targets can read.
 //!
-//! The checker judges each write, because an unreadable file is a defect even if no rollback
-//! follows. The release table lists the allowed rollbacks and the formats that each release reads.
-//! The store reports the version of each format that it writes. The writing release must be able to
-//! read the file, too.
+//! The checker examines each write, because an unreadable file is a defect even if no rollback follows. The release
+//! table lists the allowed rollbacks and the formats that each release reads. The store reports the version of each
+//! format that it writes. The writing release must be able to read the file, too.
 
 use node::{engine::fact as engine, fact::Fact, release::Release};
 

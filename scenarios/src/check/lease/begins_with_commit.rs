@@ -1,7 +1,7 @@
-//! Checks that a lease does not count from a moment at which no quorum had heard from the leader yet.
+//! Checks that a lease renewed by a commit starts no later than the time at which the leader appended the entry.
 //!
-//! When an entry is committed, a quorum has heard from the leader since it proposed this entry. So the new
-//! lease must begin before the entry got into the leader's own log, or at that moment.
+//! A commit proves only that a quorum heard from the leader at some time after it proposed the entry. So the new lease
+//! must start at or before the time at which the entry entered the leader's own log.
 
 use std::ops::RangeInclusive;
 

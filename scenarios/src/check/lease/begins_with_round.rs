@@ -1,7 +1,9 @@
-//! Checks that a commit or a read-index round earns each lease, and that the lease does not begin after that round.
+//! Checks that only a commit or a read-index round renews a lease, and that a lease renewed by a round starts no later
+//! than the round did.
 //!
-//! The answers to a round only show that a quorum heard from the leader at some time after the round began. The checker
-//! takes this time from the simulator's clock. `lease-begins-with-commit` checks the start of the other leases.
+//! The responses to a round prove only that a quorum heard from the leader at some time after the round began. The
+//! checker takes the round's start time from the simulator's clock. `lease-begins-with-commit` checks the start of
+//! leases that a commit renews.
 
 use std::collections::BTreeMap;
 

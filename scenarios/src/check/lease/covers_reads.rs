@@ -1,7 +1,7 @@
-//! Checks that a leader serves reads alone only while it has a lease.
+//! Checks that a leader serves reads without asking a quorum only while it holds a valid lease.
 //!
-//! The checker follows each lease by the facts that renew and revoke it, and by the clock that the simulator
-//! gives to the process. So it also notices a leader that reads its own lease wrongly.
+//! The checker tracks each lease itself, from the facts that renew and revoke it and from the process's simulated
+//! clock. So it also catches a leader that is mistaken about its own lease.
 
 use node::{
     env::Instant,

@@ -1,9 +1,9 @@
 //! Checks two time bounds that keep a new leader from being elected during a lease.
 //!
-//! A lease is shorter than the shortest election timeout, by the drift that clocks may have. A restarted peer does not
-//! know when it last heard from its leader, so it waits for that timeout before it votes for another peer.
+//! A lease must be shorter than the shortest election timeout by the allowed clock drift. A restarted peer does not
+//! know when it last heard from its leader, so it must wait for that timeout before it votes for another peer.
 //!
-//! `one-lease` sees a mistake in these bounds only if an election falls into the gap.
+//! `one-lease` catches a mistake in these bounds only if an election happens to fall into the gap.
 
 use harness::verdict::Class;
 use node::{

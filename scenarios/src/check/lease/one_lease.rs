@@ -1,9 +1,8 @@
 //! Checks that at most one peer of a region holds a valid lease at any time.
 //!
-//! A lease is valid until the monotonic clock of its holder shows the end. It ends earlier if the
-//! peer revokes it, stops being leader or closes, or if its process exits. Clocks may drift. The
-//! simulator knows what each clock shows at a given true time, so the checker uses the times of the
-//! simulator and not those of the node.
+//! A lease is valid until its holder's monotonic clock reaches the expiry time. It ends earlier if the peer revokes it,
+//! steps down or closes, or if its process exits. Clocks may drift. The simulator knows what each clock shows at any
+//! true time, so the checker uses the simulator's times and not the node's.
 
 use node::{
     env::Instant,

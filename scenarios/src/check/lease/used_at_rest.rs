@@ -1,8 +1,9 @@
-//! Checks that leaders get leases, and read by them.
+//! Checks that leaders obtain leases and use them to serve reads.
 //!
-//! Without a lease, every read asks a quorum. No client notices it, but each read costs messages and
-//! time. After the cluster has converged, clients work for a while. Then a leader that commits writes must
-//! renew its lease. A leader that has started to hand over its leadership has none for the rest of its term.
+//! Without a lease, every read needs a quorum. Clients still get correct results, but each read costs messages and
+//! time. After the cluster converges, clients keep working for a while, and a leader that commits writes during that
+//! time must renew its lease. The exception is a leader that started a leadership transfer, because it has no lease for
+//! the rest of its term.
 
 use node::{
     env::Instant,

@@ -1,8 +1,7 @@
 //! Checks that a healthy cluster answers its clients.
 //!
-//! After the cluster has converged, clients work for a while without any fault. Stores may refuse
-//! some requests, for example because a client knows an old leader, but only a small share. No
-//! operation may take long.
+//! After the cluster converges, clients keep working for a while without any faults. Stores may refuse a small share of
+//! the requests, for example because a client still knows an old leader. No operation may take long.
 
 use node::{fact::Fact, store::fact::raft};
 use sorted_vector_map::SortedVectorMap;

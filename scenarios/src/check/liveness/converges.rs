@@ -1,8 +1,8 @@
 //! Checks that the cluster converges after all faults have ended.
 //!
-//! Every region must have a leader, replicas must agree, and clients must make progress. The runner
-//! waits for this. If the time is up, it reports the missing conditions, each as `condition:
-//! detail`. The checker reports them as one violation, with the first condition as its site.
+//! Every region must have a leader, replicas must agree, and clients must make progress. The runner waits for this. If
+//! it times out, it reports the unmet conditions, each as `condition: detail`. The checker reports them as one
+//! violation, with the first condition as its site.
 
 use harness::verdict::Class;
 

@@ -1,9 +1,9 @@
-//! Checks that a region takes writes while a majority of its voters is healthy.
+//! Checks that a region accepts writes while a majority of its voters is healthy.
 //!
-//! It judges during faults, not only after them. A process is healthy if it runs and no fault
-//! concerns it. If a majority of a region, the placement driver and a client have been healthy for
-//! [`LIMIT_NS`], the client's writes to the region must not have failed all this time. A filter or a held task can let
-//! a leader send heartbeats and nothing else, so the checker does not judge a region with such a peer.
+//! The check applies during faults, not only after them. A process is healthy if it is running and no fault affects it.
+//! If a majority of a region, the placement driver and a client have all been healthy for [`LIMIT_NS`], the client's
+//! writes to the region must not have failed for that whole time. A message filter or a suspended task can leave a
+//! leader sending heartbeats and nothing else, so the checker skips regions with such a peer.
 
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
-//! Checks that all work ends before its deadline; see `deadlines` for the table.
+//! Checks that every command and background job finishes before its deadline; see `deadlines` for the table.
 //!
-//! The checker notes the first missed deadline, and reports it at the end of the run. If the work never ends, another
-//! checker may report that before, with the state in which the cluster stays.
+//! The checker records the first missed deadline, but reports it only at the end of the run. If the work never
+//! finishes, another checker may then report that first, along with the state in which the cluster is stuck.
 
 use std::collections::BTreeMap;
 

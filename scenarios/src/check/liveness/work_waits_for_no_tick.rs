@@ -1,7 +1,8 @@
-//! Checks that a store goes on with its work as soon as it can.
+//! Checks that a store continues its work as soon as it can, instead of waiting for the next tick.
 //!
-//! Ticks and heartbeats make up for a lost wake-up, so everything still ends. But a read or a split then takes a
-//! whole tick, which is a second in production. The checker measures from each cause to its effect.
+//! Ticks and heartbeats hide a lost wake-up, because the work still finishes eventually. But a read or a split then
+//! takes a whole tick, which is a second in production. The checker measures the delay between each cause and its
+//! effect.
 
 use std::collections::BTreeMap;
 

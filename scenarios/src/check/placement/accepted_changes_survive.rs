@@ -1,6 +1,7 @@
-//! Compares the records with which the placement driver starts with a model of all that it has accepted.
+//! Checks that the placement driver restarts with the records that it had accepted, by comparing them with a model.
 //!
-//! It saves a change before it reports it. So as many records may differ as it was saving when it ended.
+//! The driver saves a change before it reports it. So if it exited in the middle of a save, the number of records that
+//! differ may be as large as the number of changes in that save.
 
 use harness::verdict::Class;
 use node::{fact::Fact, pd::fact};

@@ -1,7 +1,8 @@
-//! Checks that the counters of the placement driver only grow, also over restarts.
+//! Checks that the placement driver's counters (ids, recovery steps and the safe point) never decrease, even across
+//! restarts, and that no store collects versions above the safe point.
 //!
-//! A repeated id or recovery step does harm only if it meets its first use. A store that collects too many
-//! versions does harm only if a client asks for them.
+//! These mistakes rarely have a visible effect. A reused id or recovery step does harm only if it collides with its
+//! first use, and collecting too many versions does harm only if a client asks for them.
 
 use harness::verdict::Class;
 use node::{cache::fact as cache, fact::Fact, pd::fact, store::fact::region};

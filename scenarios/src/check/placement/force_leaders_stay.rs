@@ -1,9 +1,8 @@
 //! Checks that force leaders do not step down too early, and that they commit entries.
 //!
-//! The placement driver may need several attempts until all regions that need a force leader have
-//! one. In the meantime, a force leader must not step down because of the plan. A force leader
-//! commits the entries that all surviving voters have. So it soon commits the first entry of its
-//! own, whatever learners do.
+//! The placement driver may need several attempts until all regions that need a force leader have one. In the meantime,
+//! a force leader must not step down because of the plan. A force leader commits the entries that all surviving voters
+//! have. So it must soon commit its own first entry, regardless of what learners do.
 
 use failpoints::mark;
 use node::{

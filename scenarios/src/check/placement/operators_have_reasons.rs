@@ -1,7 +1,7 @@
-//! Checks that the placement driver changes a region only for a reason.
+//! Checks that the placement driver changes a region only when the region needs it.
 //!
-//! The next repair undoes a needless change, so the cluster still converges. But each change copies a whole
-//! replica, and the region has less redundancy meanwhile.
+//! The next repair undoes an unnecessary change, so the cluster would still converge. But each change copies a whole
+//! replica, and the region has less redundancy in the meantime.
 
 use harness::verdict::Class;
 use node::{

@@ -1,8 +1,7 @@
 //! Checks that an unsafe recovery finishes.
 //!
-//! It must not fail, and it must finish before its own time limit and before the end of the run. If
-//! the placement driver restarts, it forgets the recovery, and the operator must ask for it again.
-//! The checker does not judge such a recovery.
+//! It must not fail, and it must finish before its own time limit and before the end of the run. If the placement
+//! driver restarts, it forgets the recovery, and the operator must ask for it again. The checker skips such a recovery.
 
 use node::{fact::Fact, pd::fact};
 

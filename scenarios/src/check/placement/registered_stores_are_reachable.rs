@@ -1,7 +1,7 @@
 //! Checks that no live store has blocked another live and registered store at the end of the run.
 //!
-//! A store may block another one for good only if the placement driver has a tombstone for it. A
-//! store without a record may still register later.
+//! A store may block another one permanently only if the placement driver has a tombstone for it. A store without a
+//! record may still register later.
 
 use node::{fact::Fact, pd::fact as placement, region::StoreId, store::fact::lifecycle};
 use sorted_vector_map::{SortedVectorMap, SortedVectorSet};

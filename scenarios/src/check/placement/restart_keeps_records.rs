@@ -1,8 +1,8 @@
 //! Checks that the placement driver still has its records after a restart.
 //!
-//! It saves every record before it reports it. So it must find at least as many as it has reported, apart from
-//! changes that it had no time to report. It syncs all records but those of regions, because heartbeats repeat
-//! them. So a power loss may take the regions since the last sync.
+//! The driver saves every record before it reports it. So after a restart it must find at least as many records as it
+//! reported, apart from changes that it had no time to report. It syncs all records except region records, which
+//! heartbeats repeat anyway. So a power loss may lose the regions that were saved since the last sync.
 
 use node::{
     fact::Fact,

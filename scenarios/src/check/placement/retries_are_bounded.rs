@@ -6,8 +6,8 @@
 //! * It does not reconnect to the placement driver because a store is missing.
 //! * It waits at least the minimum interval between two reconnections.
 //!
-//! The checker uses true time and allows for clocks that drift. It judges only stores, because an
-//! operator uses a new client for each command.
+//! The checker uses true time and allows for clocks that drift. It checks only stores, because an operator uses a new
+//! client for each command.
 
 use std::collections::VecDeque;
 

@@ -1,6 +1,7 @@
-//! Checks each step of the placement driver against the epoch of its region.
+//! Checks that each operator step from the placement driver matches the epoch of its region.
 //!
-//! A step for another epoch does harm only if the change in between concerns the same peer.
+//! A step for the wrong epoch rarely has a visible effect: it does harm only if the change between the two epochs
+//! involves the same peer.
 
 use harness::verdict::Class;
 use node::{

@@ -1,6 +1,6 @@
-//! Checks that the record of a store follows the administrator's commands.
+//! Checks that the administrator's commands take effect on a store's record in the placement driver.
 //!
-//! A command that does nothing breaks no other property: the cluster just stays as it is.
+//! No other checker would catch a command that does nothing, because the cluster simply stays as it is.
 
 use harness::verdict::Class;
 use node::{fact::Fact, pd::fact, region::StoreId};

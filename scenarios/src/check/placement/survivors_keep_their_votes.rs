@@ -1,6 +1,7 @@
 //! Checks that an unsafe recovery demotes only lost voters.
 //!
-//! The placement driver would promote a surviving one again. Until then, the region depends on one store.
+//! If it demoted a surviving voter, the placement driver would promote that peer again, but until then the region would
+//! depend on a single store.
 
 use harness::verdict::Class;
 use node::{

@@ -5,7 +5,7 @@
 //! for, or one on each columnar store if there are fewer stores. If a region lists a peer that no
 //! store has, its table waits for ever.
 //!
-//! The checker does not judge a table that no columnar store can serve.
+//! The checker skips a table that no columnar store can serve.
 
 use node::{
     fact::Fact,

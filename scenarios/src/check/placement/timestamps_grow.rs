@@ -1,11 +1,10 @@
-//! Checks that the timestamps of the placement driver grow.
+//! Checks that the placement driver's timestamps always increase.
 //!
-//! A client gets a timestamp after it has asked for it. So the timestamp must be above all those
-//! that any client had got before the question. This also holds if the placement driver restarts or
-//! its clock steps back between the two.
+//! A timestamp is allocated after the client requests it, so it must be greater than every timestamp that any client
+//! received before the request. This holds even if the placement driver restarts or its clock steps back in between.
 //!
-//! A restart continues above the saved bound. So no client may get a timestamp above that bound, even in a run in which
-//! the placement driver never restarts.
+//! After a restart, the driver continues above the upper bound that it saved. So no client may receive a timestamp
+//! above that bound, even in a run in which the driver never restarts.
 
 use node::{fact::Fact, pd::fact};
 use sorted_vector_map::SortedVectorMap;

@@ -1,9 +1,9 @@
-//! Checks that caches keep their limits.
+//! Checks that caches stay within their memory limits.
 //!
-//! A cache that never evicts works well until the process has no memory left. The block cache of an
-//! engine never exceeds its capacity. The region cache may exceed its limit for a while, because it
-//! evicts one region at a time, and live snapshots keep old data. Faults can delay it for any time, so the
-//! check counts its rounds only after they have ended.
+//! A cache that never evicts works fine until the process runs out of memory. An engine's block cache must never exceed
+//! its capacity. The region cache may exceed its limit for a while, because it evicts one region at a time and live
+//! snapshots keep old data. Faults can delay eviction indefinitely, so the checker counts the cache's housekeeping
+//! rounds only after all faults have ended.
 
 use node::{cache::fact as cache, engine::fact as engine, fact::Fact};
 use sorted_vector_map::SortedVectorMap;

@@ -1,7 +1,7 @@
 //! Checks that a process deletes a file only after the data that replaces it is durable.
 //!
 //! The raft log and the engine report where that data ends, and the simulator knows whether these bytes are durable. So
-//! a missing sync shows in every run, and not only if the power fails right after the deletion.
+//! a missing sync is caught in every run, not only if the power fails right after the deletion.
 
 use std::collections::BTreeSet;
 

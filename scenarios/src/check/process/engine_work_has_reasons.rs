@@ -1,6 +1,8 @@
-//! Checks that an engine does no needless work.
+//! Checks that the engine does no unnecessary work: compactions stop when no new data arrives, and only large values go
+//! to blob files.
 //!
-//! An engine that compacts for ever makes progress all the time, so it misses no deadline, and it gives right answers.
+//! Other checkers would miss an engine that compacts forever. It keeps making progress, so it misses no deadline, and
+//! its results are correct.
 
 use harness::verdict::Class;
 use node::{engine::fact as engine, fact::Fact};

@@ -1,12 +1,13 @@
-//! Checks that every disk error, every corruption and every exit has a disk fault as its cause.
+//! Checks that every disk error, corruption and process exit was caused by an injected disk fault.
 //!
 //! A store may stop if a write or a sync fails, if the disk is full, or if it reads corrupt data.
 //! Then the plan must have put a fault on that file, or on the whole disk of the process. Without a
 //! disk fault, a process must not exit, find corruption, or report a failure.
 //!
-//! Errors about existing or missing files, such as `not-found`, need no fault. A store may also
-//! exit if it does not read the format of a file, or if the placement driver refuses its release.
-//! Other checkers judge formats and crash loops. A pause, a held task or a hung disk can keep a process from stopping.
+//! Errors about existing or missing files, such as `not-found`, need no fault. A store may also exit if it cannot read
+//! the format of a file, or if the placement driver refuses its release. Other checkers cover formats and crash loops.
+//! A process may also fail to shut down on request while it is paused, one of its tasks is suspended, or its disk
+//! hangs.
 
 use node::{fact::Fact, store::fact::lifecycle};
 use sorted_vector_map::SortedVectorMap;

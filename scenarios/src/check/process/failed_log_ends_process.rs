@@ -1,6 +1,6 @@
-//! Checks that a process ends after a failed write or sync of a raft log, a write-ahead log or a manifest.
+//! Checks that a process exits after a write or sync of a raft log, a write-ahead log or a manifest fails.
 //!
-//! The log then has a hole, and recovery stops there. A later sync succeeds, but does not close the hole.
+//! The failure leaves a hole in the log, and recovery stops at that hole. A later sync succeeds, but does not fill it.
 
 use harness::{event::Text, verdict::Class};
 use sorted_vector_map::SortedVectorMap;

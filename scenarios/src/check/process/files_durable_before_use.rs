@@ -1,7 +1,7 @@
-//! Checks that a process syncs a file and its name before it relies on the file.
+//! Checks that a process syncs a file and its directory entry before it relies on the file.
 //!
-//! A missing sync does harm only if the power fails within a few milliseconds, and the disk then loses the right
-//! change. The order of the calls shows the mistake in every run.
+//! A missing sync does harm only if the power fails within a few milliseconds and the disk loses that particular
+//! change. Checking the order of the calls catches the mistake in every run.
 
 use harness::verdict::Class;
 use node::{engine::fact as engine, fact::Fact, store::fact::snapshot};

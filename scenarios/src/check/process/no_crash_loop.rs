@@ -1,8 +1,8 @@
-//! Checks that no process keeps ending soon after its start.
+//! Checks that no process is in a crash loop, exiting repeatedly soon after it starts.
 //!
-//! The supervisor of the simulator counts restarts and reports crash loops. The checker accepts a
-//! crash loop if a fault on the disk makes a correct store stop each time, such as a full disk or a
-//! failing sync. Such a fault comes from the plan, or the last incarnation met an injected error.
+//! The simulator's supervisor counts restarts and reports crash loops. The checker accepts a crash loop if a disk
+//! fault, such as a full disk or a failing sync, would stop a correct store every time. It assumes such a fault if the
+//! plan injected one, or if the last incarnation of the process hit an injected error.
 
 use sorted_vector_map::SortedVectorMap;
 

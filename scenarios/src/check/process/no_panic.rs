@@ -1,7 +1,7 @@
 //! Checks that no process panics.
 //!
-//! A store that cannot continue must report the cause and exit. No fault of a plan excuses a panic.
-//! The site consists of the source file and the message.
+//! A store that cannot continue must report the cause and exit. No injected fault excuses a panic. A violation's site
+//! consists of the source file and the message.
 
 use harness::verdict::{self, Class};
 

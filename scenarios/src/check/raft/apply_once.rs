@@ -1,8 +1,7 @@
 //! Checks that a peer applies every entry once and in log order.
 //!
-//! After a snapshot, a peer continues after the index of the snapshot. After a restart, it applies
-//! entries again if they were not persisted. The checker `commit-and-apply-monotone` judges where
-//! it continues.
+//! After a snapshot, a peer continues after the index of the snapshot. After a restart, it applies entries again if
+//! they were not persisted. The checker `commit-and-apply-monotone` checks where it continues.
 
 use node::{
     fact::Fact,

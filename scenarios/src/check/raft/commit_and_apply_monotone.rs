@@ -1,8 +1,7 @@
 //! Checks that commit and applied indexes only grow, and that peers apply only committed entries.
 //!
-//! A restart may take both indexes back, because a crash loses unsynced data. But the applied index
-//! must not fall below the last synced one. A peer that restarts while it applies a snapshot has no
-//! applied index of its own yet.
+//! A restart may lower both indexes, because a crash loses unsynced data. But the applied index must not fall below the
+//! last synced one. A peer that restarts while it applies a snapshot has no applied index of its own yet.
 
 use node::{
     fact::Fact,

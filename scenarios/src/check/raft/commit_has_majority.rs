@@ -1,12 +1,11 @@
 //! Checks that a majority has an entry before any peer counts it as committed.
 //!
-//! A leader commits entries after a majority has acknowledged them in its term. The checker follows
-//! these acknowledgements. It judges a commit index when the first peer of the region learns it. A
-//! leader that learns of a later term in the same turn reports the commit with this later term.
+//! A leader commits entries after a majority has acknowledged them in its term. The checker tracks these
+//! acknowledgements. It verifies a commit index when the first peer of the region learns it. A leader that learns of a
+//! later term in the same turn reports the commit with this later term.
 //!
-//! Apply changes the membership of a region before consensus uses it. So a majority of the current
-//! or of the previous membership is enough. A force leader commits without a majority, so regions
-//! that ever had one are not judged.
+//! Apply changes the membership of a region before consensus uses it. So a majority of the current or of the previous
+//! membership is enough. A force leader commits without a majority, so regions that ever had one are skipped.
 
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
 //! Checks that the hard state of a peer never goes back.
 //!
-//! The rule also holds if a split replaces an uninitialized peer with one of the same id, because
-//! the first one may have voted. A crash may lose unsynced hard states, so the checker starts again
-//! with each incarnation of a process. `votes-durable` judges votes across restarts.
+//! The rule also holds if a split replaces an uninitialized peer with one of the same id, because the first one may
+//! have voted. A crash may lose unsynced hard states, so the checker starts again with each incarnation of a process.
+//! `votes-durable` checks votes across restarts.
 
 use node::{fact::Fact, raftlog::fact as raftlog, region::PeerId};
 use sorted_vector_map::SortedVectorMap;

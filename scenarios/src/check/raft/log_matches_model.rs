@@ -1,8 +1,8 @@
 //! Compares the raft log of each store with a model: a list of entries and a hard state for each region.
 //!
-//! Appends leave no gap, and reads return what was written. After a clean stop, the store recovers exactly the model.
-//! After a crash, it may lack what was not synced, and may have one batch that it had no time to report. So only the
-//! synced part is judged then.
+//! Appends must leave no gap, and reads must return what was written. After a clean shutdown, the store must recover
+//! exactly the model. After a crash, the log may lack unsynced writes, and may contain one batch that the store had no
+//! time to report, so the checker compares only the synced part.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -4,9 +4,9 @@
 //! compares the terms of the entries before them. By induction, the logs are then the same up to
 //! these entries.
 //!
-//! A power loss can take entries that no other process has. If the term was not durable either, the
-//! peer may lead this term again, with other entries. So when a store opens its log, the checker
-//! forgets all entries that only this store had, and then reads back those that are left.
+//! A power loss can destroy entries that no other process has. If the term was not durable either, the peer may lead
+//! this term again, with other entries. So when a store opens its log, the checker forgets all entries that only this
+//! store had, and then reads back those that are left.
 //!
 //! After an unsafe recovery, new entries may reuse the terms of lost ones. The checker then forgets
 //! all entries after the last one of the force leader.

@@ -1,8 +1,8 @@
-//! Checks that the raft log drops entries only after the engine has made the state durable that replaces them.
+//! Checks that the raft log drops entries only after the state that replaces them is durable in the engine.
 //!
-//! For a compaction this is the applied state. For a snapshot it is the state `Applying`, and for a removed peer its
-//! tombstone. The raft log and the engine are separate files, so a power loss in the wrong order leaves a peer with
-//! neither.
+//! For a log compaction, this is the applied state. For a snapshot it is the state `Applying`, and for a removed peer
+//! it is the tombstone. The raft log and the engine use separate files, so if the order is wrong, a power loss can
+//! leave a peer with neither the entries nor the state.
 
 use harness::verdict::Class;
 use node::{

@@ -1,7 +1,7 @@
-//! Takes back the newest entries of a region, because unsafe recovery can lose them.
+//! Rolls back a region's newest entries in the reference model when unsafe recovery loses them.
 //!
-//! The log of changes has a limited length. If a cut goes further back, the data of the region
-//! becomes uncertain and checkers no longer judge it.
+//! The undo log has a limited length. If the loss reaches further back, the region's data becomes uncertain, and
+//! checkers skip it from then on.
 //!
 //! A region that was merged into another one can come back: a peer that never heard of the merge may
 //! be the only survivor. The merge is then lost, with everything that the target did after it.

@@ -1,9 +1,9 @@
 //! Checks that a clean restart keeps the durable state of all regions.
 //!
-//! A store that has shut down cleanly finds each region at least as its peer last knew it, also if it
-//! starts as another release. It may find a newer state, which apply has written and the peer has not
-//! handled. If its disk lost power, was emptied or had a fault, the checker judges nothing. The store or the simulator
-//! may report the shutdown.
+//! After a clean shutdown, a store must find each region in a state at least as new as its peer last knew, even if it
+//! restarts as another release. The state may be newer, if apply wrote a change that the peer had not handled yet. The
+//! checker skips a store whose disk lost power, was wiped or had a fault. Either the store or the simulator may report
+//! the shutdown.
 
 use std::sync::Arc;
 

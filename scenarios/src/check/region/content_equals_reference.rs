@@ -1,9 +1,8 @@
 //! Checks that the engine holds exactly the data that the committed entries of a region produce.
 //!
-//! A store hashes the data of a region at splits, merges, restarts, convergence and on command. The
-//! reference knows the digest at every recent index, so the checker judges a lagging replica at its
-//! own index. It finds a key that a compaction dropped, even if no client reads the key.
-//! `snapshot-equals-state` judges snapshots.
+//! A store hashes the data of a region at splits, merges, restarts, convergence and on command. The reference knows the
+//! digest at every recent index, so the checker verifies a lagging replica at its own index. It finds a key that a
+//! compaction dropped, even if no client reads the key. `snapshot-equals-state` checks snapshots.
 
 use node::{fact::Fact, store::fact::apply};
 

@@ -1,6 +1,8 @@
-//! Checks each merge against the ranges and counters of both regions.
+//! Checks that a merged region covers both ranges, has a newer version than both regions, and keeps the greater safe
+//! point and timestamp.
 //!
-//! A counter that falls does harm only if a late message or an old read meets it.
+//! A counter that decreases rarely has a visible effect: it does harm only if a late message or an old read runs into
+//! it.
 
 use std::sync::Arc;
 

@@ -1,8 +1,7 @@
 //! Checks that no two peers on one store own the same key, also after a crash.
 //!
-//! The checker judges the regions that a store finds at its start, because a crash between two
-//! related writes shows there. It also judges a running store whenever its region maps have
-//! settled.
+//! The checker examines the regions that a store finds at its start, because a crash between two related writes shows
+//! there. It also examines a running store whenever its region maps have settled.
 
 use std::sync::Arc;
 

@@ -1,6 +1,8 @@
-//! Checks that the actions of a peer fit its state.
+//! Checks that a peer does only what its state allows. For example, it must not read or write data that it has given
+//! up.
 //!
-//! Each of these mistakes needs a rare second event to do harm, such as a restart or a late message.
+//! Such a mistake rarely has a visible effect: it does harm only together with a rare second event, such as a restart
+//! or a late message.
 
 use harness::verdict::Class;
 use node::{

@@ -1,6 +1,7 @@
-//! Checks each served read against the region of the peer that serves it.
+//! Checks that a peer serves a read only for the current version of its region, and only for keys in its range.
 //!
-//! A read with an old epoch or a foreign key returns a wrong value only if another region has just written that key.
+//! Clients rarely notice a read with an old epoch or an out-of-range key, because it returns a wrong value only if
+//! another region has just written that key.
 
 use harness::verdict::Class;
 use node::{fact::Fact, store::fact::raft};

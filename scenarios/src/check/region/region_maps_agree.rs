@@ -4,8 +4,8 @@
 //! range must belong to a region in the first map and end where that region ends. Every initialized
 //! region must have exactly one range, and an uninitialized peer must have none.
 //!
-//! The maps may differ while a store changes them. So the checker waits until the store reports
-//! that they have settled, and then judges the regions that have changed.
+//! The maps may differ while a store changes them. So the checker waits until the store reports that they have settled,
+//! and then checks the regions that have changed.
 
 use bytes::Bytes;
 use node::{fact::Fact, region::RegionId, store::fact::region};

@@ -1,4 +1,4 @@
-//! Names of snapshot files: `gen_` or `rev_`, region, term and index, as in TiKV's SnapManager.
+//! Parses snapshot file names: `gen_` or `rev_`, followed by region, term and index, as in TiKV's SnapManager.
 
 use super::super::context::files::file_name;
 

@@ -1,6 +1,7 @@
-//! Checks that the collector keeps a snapshot while a follower can use it.
+//! Checks that the snapshot collector keeps a snapshot as long as a follower can use it.
 //!
-//! The leader would build and send the snapshot again, so only disks and the network notice.
+//! If the snapshot were deleted early, the leader would build and send it again, so the only symptom would be extra
+//! disk and network traffic.
 
 use harness::verdict::Class;
 use node::{

@@ -1,6 +1,6 @@
-//! The part of a force leader in the merges that an unsafe recovery finds unfinished.
+//! How a force leader handles the unfinished merges that an unsafe recovery finds.
 //!
-//! The module `pd/recovery/merges` has the rules that give each merge one outcome.
+//! The module `pd/recovery/merges` contains the rules that decide the outcome of each merge.
 
 use failpoints::mark;
 use protobuf::Message as _;
