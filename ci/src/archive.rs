@@ -1,4 +1,5 @@
-//! Tries the archive of a release as a user does: with the lines of the manual, in a directory with the user's files.
+//! Tests the release archive as a user would: it runs the manual's installation commands in a directory that already
+//! contains the user's files.
 
 use std::{fs, path::Path, process::Command};
 

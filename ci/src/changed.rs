@@ -1,7 +1,7 @@
 //! Works out which steps and tests a diff can affect, for `check --changed`.
 //!
 //! A file in a crate affects that crate and all crates that depend on it. Some tests also read files outside their own
-//! crate, which [`READERS`] lists. A file that no rule knows affects everything.
+//! crate, which [`READERS`] lists. A file that matches no rule affects everything.
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -1,7 +1,7 @@
 //! Runs clippy so that `cargo doc` can reuse its results.
 //!
-//! `cargo clippy` is `cargo check` with a compiler wrapper, and cargo keeps the results of each wrapper apart. The
-//! interface check needs the same crates checked, so it uses the same wrapper instead of checking them again.
+//! `cargo clippy` is `cargo check` with a compiler wrapper, and cargo caches the results of each wrapper separately.
+//! The interface check needs the same crates checked, so it uses the same wrapper instead of checking them again.
 
 use std::path::Path;
 use std::process::{Command, Stdio};

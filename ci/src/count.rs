@@ -1,4 +1,4 @@
-//! Counts the checks that pass and fail, also those in the output of `cargo test`.
+//! Counts passed and failed checks, including the tests that `cargo test` reports.
 
 use std::fmt;
 use std::ops::AddAssign;

@@ -1,4 +1,4 @@
-//! A violation of a rule: its place, the problem and a remedy.
+//! A violation of a source rule: its location, the problem and how to fix it.
 
 use std::fmt;
 

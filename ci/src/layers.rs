@@ -1,7 +1,7 @@
 //! The rules for dependencies between crates and between modules.
 //!
-//! `CRATES` says which crates a crate may depend on. `NAME_RULES` forbids names in some files of a
-//! crate, although the crate as a whole may use them. The module `installed` has the layers within that crate.
+//! `CRATES` says which crates a crate may depend on. `NAME_RULES` forbids names in some files of a crate, although the
+//! crate as a whole may use them. The `installed` module checks the layers within the crate of that name.
 
 mod installed;
 

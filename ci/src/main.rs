@@ -1,6 +1,6 @@
-//! The program behind `cargo check-all`: it checks the whole repository, on a laptop as in CI.
+//! The program behind `cargo check-all`, which checks the whole repository, both locally and in CI.
 //!
-//! It changes no source file. Each finding has a place and a remedy.
+//! It never changes a source file. Each finding states its location and how to fix it.
 //!
 //! | module | contents |
 //! |---|---|
@@ -11,21 +11,21 @@
 //! | `suite` | builds the test binaries, and lists their tests |
 //! | `summary` | the report of results and costs |
 //! | `cpu` | measures the CPU time of a job |
-//! | `quick` | the tests of the README's test command |
+//! | `quick` | the tests that the README's test command runs |
 //! | `night` | the tests that run only at night |
-//! | `test` | calls of `cargo test` that use the build of `cargo reenact` |
+//! | `test` | `cargo test` commands that reuse the build of `cargo reenact` |
 //! | `metadata` | the crates of the workspace |
-//! | `program` | builds and runs the program `reenact` |
+//! | `program` | builds and runs the `reenact` binary |
 //! | `count` | counts the checks that pass and fail |
 //! | `clippy` | runs clippy |
 //! | `style` | rules for single source files |
 //! | `layers` | rules for dependencies between crates and between modules |
-//! | `lockfile` | rules for `Cargo.lock`, as part of the step `layers` |
+//! | `lockfile` | rules for `Cargo.lock`, as part of the `layers` step |
 //! | `version` | compares the changelog, the manifest and the list of releases |
-//! | `production` | the check that the production program contains no failpoint and no defect |
-//! | `archive` | tries the archive of a release |
+//! | `production` | checks that the production binary contains no failpoints or defects |
+//! | `archive` | tests the release archive |
 //! | `workspace` | the files that the rules read |
-//! | `tokens` | the tokens and the comments of a source |
+//! | `tokens` | the tokens and comments of a source file |
 //! | `cargo` | runs cargo |
 
 #![allow(missing_docs, reason = "only crates that others use document every item")]

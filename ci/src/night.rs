@@ -1,6 +1,6 @@
 //! Finds the tests that run only at night: those with `#[ignore = "night: REASON"]`.
 //!
-//! A test binary does not list the reason of `ignore`, so this module reads the names from the sources.
+//! A test binary does not list the reasons given in `#[ignore]`, so this module reads the test names from the sources.
 
 use std::path::Path;
 

@@ -1,9 +1,8 @@
-//! The check that the production program contains no failpoint and no defect.
+//! Checks that the production binary contains no failpoints or defects.
 //!
-//! A build of the whole workspace switches failpoints on in every crate, so this check builds the
-//! crate `node` alone. It uses its own target directory, so that the two builds do not replace each
-//! other. Then it searches the program for the names of all failpoints and defects. It reads them
-//! from the sources, and thus needs no second build that lists them.
+//! Building the whole workspace enables failpoints in every crate, so this check builds `node` alone. It uses its own
+//! target directory, so that the two builds do not overwrite each other. It then searches the binary for the names of
+//! all failpoints and defects. It reads those names from the sources, which saves a second build to list them.
 
 use std::fs;
 use std::path::Path;

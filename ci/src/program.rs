@@ -1,4 +1,4 @@
-//! Builds and runs the program `reenact`, exactly as `cargo reenact` does.
+//! Builds and runs the `reenact` binary, exactly as `cargo reenact` does.
 
 use std::path::Path;
 use std::process::Command;

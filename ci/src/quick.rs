@@ -1,7 +1,7 @@
-//! The tests of the README's test command. CI runs all others.
+//! Lists the tests that the README's test command runs. CI runs all the others.
 //!
-//! They are chosen by what they show: each checker notices a broken system, and each command works once. A new test
-//! belongs here only if it is the first one of a checker or of a command, so the command stays quick.
+//! Together they show that each checker detects a broken system, and that each command works once. To keep the command
+//! quick, add a test here only if it is the first one for a checker or a command.
 
 use crate::suite::Test;
 

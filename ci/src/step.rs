@@ -3,9 +3,9 @@
 //! | module | contents |
 //! |---|---|
 //! | `sources` | steps that only read the sources |
-//! | `runs` | steps that run the program of `cargo reenact` |
+//! | `runs` | steps that run the binary that `cargo reenact` builds |
 //! | `tests` | assigns each test to its step |
-//! | `builds` | steps that need a further build |
+//! | `builds` | steps that need an additional build |
 
 mod builds;
 mod runs;

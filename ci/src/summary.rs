@@ -1,7 +1,7 @@
-//! The report at the end of `cargo check-all check`: the result and the CPU time of each step, and the costliest tests.
+//! The report at the end of `cargo check-all check`: each step's result and CPU time, and the most expensive tests.
 //!
-//! Hosts differ in speed, so the times decide nothing. The report also gives each time as a multiple of the first build
-//! of the same clone. That ratio is comparable between hosts, and shows which step has grown.
+//! Hosts differ in speed, so the times never fail a check. The report also gives each time as a multiple of the clone's
+//! first build. That ratio is comparable between hosts, and shows which step became slower.
 
 use std::cmp::Reverse;
 use std::fs;

@@ -1,8 +1,8 @@
-//! Calls of `cargo test`. Those for the workspace compile no library of `cargo reenact` again.
+//! Builds `cargo test` commands. The workspace-wide ones reuse the libraries that `cargo reenact` compiled.
 //!
-//! Cargo compiles a crate once for each set of features, and the set depends on the crates that a command names. So
-//! these calls include `reenact`, and leave out the feature `metrics` of `node`. `ci/rustc-for-tests` keeps the test
-//! programs themselves cheap.
+//! Cargo compiles a crate once for each set of features, and that set depends on which crates a command selects. So
+//! these commands include `reenact`, and leave out the `metrics` feature of `node`. `ci/rustc-for-tests` keeps the test
+//! binaries themselves cheap to compile.
 
 use std::path::Path;
 use std::process::Command;

@@ -1,7 +1,7 @@
-//! The tokens of a Rust source as a flat list, from `proc-macro2`.
+//! Splits a Rust source file into a flat list of tokens, using `proc-macro2`.
 //!
-//! The rules also look into the bodies of macros, which `syn` leaves as tokens. And `syn` would take longer to compile
-//! and to run than all the quick steps that read sources.
+//! The rules work on tokens because they also look inside macro bodies, which `syn` does not parse. Besides, `syn`
+//! would take longer to compile and run than all the quick source checks together.
 
 use std::ops::Range;
 

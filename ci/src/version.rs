@@ -1,7 +1,7 @@
-//! Checks that all places that name a release agree: the changelog, the programs, and the tool `interface`.
+//! Checks that the changelog, the binaries and the `interface` tool agree on the releases.
 //!
-//! The first section of the changelog is the release that the programs report. Each other one names its commit. The
-//! libraries keep one version in all releases, because Cargo treats 0.6 and 0.7 as incompatible.
+//! The first section of the changelog must be the release that the binaries report. Every other section names its
+//! commit. The libraries keep the same version in all releases, because Cargo treats 0.6 and 0.7 as incompatible.
 
 use std::path::Path;
 

@@ -1,7 +1,6 @@
-//! The files of the workspace that the rules read.
+//! Loads the workspace files that the rules check.
 //!
-//! The rules get the files as values and never touch the disk, so their tests can pass in a few
-//! short files.
+//! The rules receive the files as values and never touch the disk, so their tests can pass in a few short files.
 
 use std::fs;
 use std::path::Path;

@@ -1,7 +1,8 @@
-//! Builds and runs programs of users, in an empty directory outside of this repository.
+//! Builds and runs programs that users might write, in an empty directory outside this repository.
 //!
-//! CI compiles them with the libraries that the workspace has built. The night builds them as their users do: with
-//! cargo's default profile and the newest dependencies. That takes minutes, and can fail without a commit.
+//! CI compiles them against the libraries that the workspace already built. The nightly workflow builds them as users
+//! do, with cargo's default profile and the newest dependencies. That takes minutes, and can start failing without a
+//! new commit.
 
 #[path = "outside/libraries.rs"]
 mod libraries;

@@ -1,4 +1,5 @@
-//! Compiles `src/voidstar.c` into a library and a program, which all machines get.
+//! Compiles `src/voidstar.c` into the library that Antithesis SDKs load, and into the `stop-faults` program. Every
+//! simulated machine gets both.
 
 use std::{env, path::PathBuf, process::Command};
 

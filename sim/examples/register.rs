@@ -1,7 +1,7 @@
 //! Tests a register with a write-ahead log, and finds a missing sync.
 //!
-//! The server appends each value to its log and then confirms it. After a restart it reads the log
-//! back. With the defect `no-sync` it confirms values that are not on the disk yet.
+//! The server appends each value to its log, and then acknowledges it. After a restart, it reads the log back. With the
+//! `no-sync` defect, it acknowledges values that are not on the disk yet.
 //!
 //! ```sh
 //! cargo run --example register -p sim -- run --defect no-sync

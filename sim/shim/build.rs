@@ -1,8 +1,8 @@
-//! Compiles this crate a second time, into the image that enters each program.
+//! Compiles this crate a second time, into the image that is loaded into each program.
 //!
-//! The image runs without a loader, so it is flat: the machine maps it at the address for which it was linked. A build
-//! script cannot hand a crate to the compiler. So it writes the numbers of `linux-raw-sys` into source files, which
-//! both compilations include.
+//! The image runs without a loader, so it is a flat binary that the machine maps at its link address. A build script
+//! cannot pass a dependency to the compiler that it starts. So this one writes the constants from `linux-raw-sys` into
+//! source files, which both compilations include.
 
 use std::{
     env, fs,

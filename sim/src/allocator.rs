@@ -1,14 +1,14 @@
 //! An allocator that makes simulations faster.
 //!
-//! A run allocates and frees many small blocks. While it lasts, its thread keeps freed blocks in one list
-//! for each size, and reuses them. All blocks come from the system's allocator, and return to it after the run. So any
-//! thread may free any block.
+//! A run allocates and frees many small blocks. During the run, its thread keeps freed blocks in one free list per
+//! size, and reuses them. All blocks come from the system allocator and return to it after the run, so any thread may
+//! free any block.
 //!
-//! A committed write makes about 150 allocations, mostly messages, frames and records that pass between tasks. With
-//! these lists, they take a twentieth of its instructions, so pools in the store would gain little.
+//! A committed write makes about 150 allocations, mostly for messages, frames and records that pass between tasks. With
+//! the free lists, these take a twentieth of its instructions, so object pools in the store would gain little.
 //!
-//! The allocators of libraries fit less well: they read the clock and draw random numbers, which a simulation
-//! intercepts, and they build a new heap for the thread of each run.
+//! Third-party allocators fit less well. They read the clock and request random numbers, which a simulation intercepts,
+//! and they build a new heap for each run's thread.
 #![allow(unsafe_code)]
 
 use std::{

@@ -1,17 +1,17 @@
-//! Keeps a simulation apart from the host: random bytes are seeded, and files, sockets and threads
-//! of the host are refused.
+//! Isolates a simulation from the host: random bytes are seeded, and calls for the host's files, sockets and threads
+//! are refused.
 //!
-//! This file defines functions of libc itself, so all code of the program calls them. On the thread
-//! of a simulation they behave as described below. On all other threads they call libc.
+//! This file overrides some libc functions, so all code in the program calls these versions. On a simulation's thread,
+//! they behave as described below. On all other threads, they forward to libc.
 //!
 //! * **Random bytes.** raft-rs draws its election timeouts from `thread_rng` of rand 0.8, and that
 //!   calls `syscall(SYS_getrandom)`. madsim intercepts only `getrandom`, so the timeouts would
-//!   differ from run to run. `syscall` answers `SYS_getrandom` by `getrandom`.
+//!   differ from run to run. `syscall` forwards `SYS_getrandom` to `getrandom`.
 //! * **Files, sockets, threads.** `open`, `socket`, `pthread_create` and others fail with EPERM. A
 //!   simulation that used them would depend on the host. [`WorldOutcome::refused_calls`] lists the
 //!   calls. Rust's backtraces may still read the program and its debug information.
 //!
-//! A function of libc cannot be replaced without `unsafe` code.
+//! Replacing a libc function requires `unsafe` code.
 //!
 //! [`WorldOutcome::refused_calls`]: crate::WorldOutcome::refused_calls
 #![allow(unsafe_code)]

@@ -1,6 +1,6 @@
-//! Forks the process in the middle of a run. The child goes on with the same run, and the parent waits for it.
+//! Forks the process in the middle of a run. The child continues the run, and the parent waits for it.
 //!
-//! The child has only the thread of the run, so the run must be on the thread that also ends the child; see
+//! The child inherits only the run's thread, so that thread must also be the one that makes the child exit; see
 //! [`on_own_thread`].
 #![allow(unsafe_code)]
 

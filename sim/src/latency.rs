@@ -1,4 +1,4 @@
-//! Random delays of network and disk.
+//! Random delays for network and disk operations.
 
 use crate::seed::Stream;
 

@@ -17,7 +17,7 @@
 //! | [`event`] | the steps of the trace, and the [`Observer`] that sees them |
 //! | [`trace`] | the hash of a run, and the first difference of two runs |
 //! | [`seed`] | named random streams |
-//! | [`fork`] | processes that go on with a run in several ways |
+//! | [`fork`] | forks the process, to continue a run in several ways |
 //! | [`entropy`] | seeded random bytes, and the refusal of calls to the host |
 //!
 //! ```

@@ -1,7 +1,7 @@
 //! Turns panics inside a simulation into values.
 //!
 //! An operating-system process has only one panic hook. On the thread of a simulation, the hook
-//! stores the message and the place, and prints nothing. On other threads it calls the previous
+//! stores the message and location, and prints nothing. On other threads it calls the previous
 //! hook.
 
 use std::{

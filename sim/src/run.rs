@@ -1,8 +1,8 @@
 //! Runs plans of a [`System`] in the simulator.
 //!
-//! [`run`] makes a world for one plan, records its events and turns its end into an outcome. The
-//! system supplies the phases of a run: it starts its processes, lets the steps of the plan take
-//! effect ([`Run::steps`]) and looks at the result.
+//! [`run`] creates a world for one plan, records its events and converts the result into an outcome. The system
+//! supplies the phases of a run: it starts its processes, executes the plan's steps ([`Run::steps`]) and checks the
+//! result.
 
 mod costs;
 mod failed;

@@ -1,4 +1,4 @@
-//! The trace of a simulation: every step is numbered, and hashed unless the run needs no hash.
+//! The trace of a simulation. Every step is numbered, and is also hashed if the run needs a hash.
 //!
 //! The trace keeps only the last steps, because the same seed gives the same trace again.
 //! [`World::record`](crate::World::record) keeps all of them. A run has tens of thousands of steps,

@@ -1,8 +1,7 @@
 //! Runs one simulation: one seed, one thread, one madsim runtime.
 //!
-//! A run returns a value however it ends: with the result of the test, a panic, a deadlock or the
-//! time limit. At the end all tasks of all processes are dropped, because madsim does not free
-//! running tasks.
+//! A run always returns a value, whether it ends with the test's result, a panic, a deadlock or the time limit. At the
+//! end, it drops the tasks of all processes, because madsim does not free running tasks.
 //!
 //! Each run has its own thread. Thread-local state such as `RandomState` and `thread_rng` would
 //! otherwise carry over to the next run.

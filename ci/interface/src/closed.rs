@@ -1,7 +1,8 @@
-//! Keeps the list of accepted differences closed, and protects the types that it names against the latest release.
+//! Checks that the list of accepted API differences is unchanged, and selects the hidden types in it that must still
+//! match the latest release.
 //!
-//! An accepted difference breaks programs that were written for an older release. The list records the breaks up to
-//! release 0.6.0, and must never grow.
+//! An accepted difference breaks programs that were written for an older release. The list records the breaking changes
+//! up to release 0.6.0, and must never grow.
 
 use std::collections::BTreeSet;
 

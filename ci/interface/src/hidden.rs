@@ -1,4 +1,4 @@
-//! The paths and members that the documentation does not show. New ones are never promised.
+//! Filters out the paths and members that rustdoc does not show. New hidden items are never part of the stable API.
 
 use std::collections::BTreeSet;
 

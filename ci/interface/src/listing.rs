@@ -1,8 +1,8 @@
-//! A list of public items, and its text.
+//! A listing of public items, and its text format.
 //!
-//! An item begins with a line that has all of its paths. Indented lines follow: the declaration, and one for each
-//! field, variant, method and implemented trait. In them, `@` stands for the item, and other types have their first
-//! path.
+//! Each item starts with a line that lists all of its paths. Indented lines follow: the declaration, and one line for
+//! each field, variant, method and implemented trait. In these lines, `@` stands for the item itself, and other types
+//! are named by their first path.
 //!
 //! ```text
 //! seeds::Seed harness::Seed

@@ -1,23 +1,23 @@
-//! Compares the public items of all libraries with those of the releases, so that programs of users go on compiling
-//! and nothing becomes public by accident.
+//! Compares the public API of all libraries with that of each release, so that users' programs keep compiling and
+//! nothing becomes public by accident.
 //!
-//! Hidden items count up to release 0.5.0 (57989555). Later listings leave them out, except for the types that
-//! `closed` names. An item is hidden if `cargo doc` does not show it: by its own `#[doc(hidden)]`, or by that of its
-//! type, its module or its crate.
+//! The listings include hidden items up to release 0.5.0 (57989555). Later listings leave them out, except for the
+//! types that `closed` names. An item is hidden if `cargo doc` does not show it, because the item, its type, its module
+//! or its crate is marked `#[doc(hidden)]`.
 //!
 //! | module | job |
 //! |---|---|
-//! | `rustdoc` | lets rustdoc describe each library as JSON |
-//! | `paths` | finds all paths of each item, also through re-exports of other crates |
-//! | `signatures` | describes each item in lines, with the crate `public-api` |
-//! | `python` | does the same for the module of Python clients |
+//! | `rustdoc` | runs rustdoc to describe each library as JSON |
+//! | `paths` | finds all paths of each item, including re-exports from other crates |
+//! | `signatures` | describes each item as lines of text, using the `public-api` crate |
+//! | `python` | lists the public names of the Python client module |
 //! | `hidden` | leaves out what the documentation does not show |
-//! | `listing` | the text of the files in `listings/` |
-//! | `rules` | finds breaks and additions |
-//! | `closed` | keeps `accepted.txt` closed |
+//! | `listing` | the format of the files in `listings/` |
+//! | `rules` | finds breaking changes and additions |
+//! | `closed` | checks that `accepted.txt` does not change |
 //! | `page` | compares the documented items with `docs/stability.md` |
 //!
-//! `cargo-semver-checks` ignores hidden items and additions. Neither it nor `cargo-public-api` follows an item that has
+//! `cargo-semver-checks` ignores hidden items and additions. Neither it nor `cargo-public-api` follows an item that
 //! moved to another crate.
 //!
 //! The check does not see auto traits such as `Send`, the values of constants, the rules of macros, or the methods of a

@@ -1,7 +1,7 @@
-//! Compares the items that rustdoc shows with the table in `docs/stability.md`, so that both promise the same.
+//! Checks that the items that rustdoc shows match the table of stable items in `docs/stability.md`.
 //!
-//! The table has the names at the top of each crate. A module stands for all that its documentation shows, also if
-//! the crate repeats an item at its top.
+//! The table lists the top-level names of each crate. A module name covers everything in that module's documentation,
+//! even if the crate also re-exports an item at its top level.
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,8 @@
-//! Finds all public paths of each item of the workspace.
+//! Finds all public paths of each item in the workspace.
 //!
-//! The JSON of a crate only names the items that it re-exports from another crate. Users need the released path, and do
-//! not care which crate defines the item. So this module follows re-exports from one file into the next.
+//! If a crate re-exports an item from another crate, its rustdoc JSON contains only the item's name. Users depend on
+//! the released path, and do not care which crate defines the item. So this module follows re-exports from one JSON
+//! file into the next.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,7 +1,7 @@
-//! Describes the public names of the module that Python clients import, in the form of a listing.
+//! Lists the public names of the module that Python clients import, in the same format as the Rust listings.
 //!
-//! It reads the text, so that the check needs no Python. The formatter makes that simple: each definition begins a
-//! line. A caller may give a parameter by its name or by its position, so both count.
+//! It parses the source text, so that the check does not need Python. This is simple, because the formatter puts each
+//! definition at the start of a line. Callers can pass an argument by name or by position, so both are part of the API.
 
 use std::collections::BTreeSet;
 

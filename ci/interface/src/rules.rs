@@ -1,7 +1,7 @@
-//! The rules that compare today's items with those of the releases.
+//! The rules that compare the current public items with those of the releases.
 //!
-//! Each released path must still name an item that has all released lines. Each other path and line must be hidden, or
-//! in the list of additions, so that a reviewer sees it.
+//! Each released path must still name an item whose listing contains all of the released lines. Any other path or line
+//! must be hidden, or be in the list of additions, so that a reviewer sees it.
 
 #[cfg(test)]
 mod tests;

@@ -1,7 +1,8 @@
-//! Lets rustdoc describe the libraries of a tree as JSON.
+//! Runs rustdoc to describe the libraries of a source tree as JSON.
 //!
-//! The JSON is unstable, so rustdoc needs `RUSTC_BOOTSTRAP`. Build scripts watch this variable, and would run again in
-//! the next ordinary build. So cargo never gets it: cargo starts this program in place of rustdoc.
+//! The JSON output is unstable, so rustdoc needs `RUSTC_BOOTSTRAP`. Build scripts watch this variable, and would rerun
+//! in the next ordinary build. To hide it from cargo, this program acts as a rustdoc wrapper, and sets it only for
+//! rustdoc.
 
 use std::{
     env, fs,

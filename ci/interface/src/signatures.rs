@@ -1,7 +1,7 @@
-//! Describes each public item in lines of text, which `public-api` renders.
+//! Describes each public item as lines of text, rendered by `public-api`.
 //!
-//! The lines leave out differences that break no program: names of parameters, private modules, and the implementations
-//! that the compiler or a blanket gives. Further lines say which members a user may have to name in full.
+//! The lines omit details that can change without breaking a program: parameter names, private modules, and auto or
+//! blanket trait implementations. Extra lines list the members that a user may have to name exhaustively.
 
 #[cfg(test)]
 mod tests;

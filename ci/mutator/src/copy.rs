@@ -1,4 +1,4 @@
-//! Copies the repository. Files that are the same keep their times, so that cargo compiles only what is new.
+//! Copies the repository. Unchanged files keep their modification times, so that cargo recompiles only what changed.
 
 use std::{
     fs, io,

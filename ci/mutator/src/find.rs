@@ -1,7 +1,7 @@
-//! Finds the places in a source file where a small change is possible.
+//! Finds the places in a source file that can be mutated.
 //!
-//! Each mutation is text that is put around an expression or a statement. So a build can contain many of them,
-//! and all lines keep their numbers.
+//! Each mutation wraps an expression or a statement in extra text. One build can therefore contain many mutations, and
+//! line numbers do not change.
 
 use std::ops::Range;
 

@@ -1,8 +1,7 @@
-//! Builds the store with *mutations*: small wrong changes that a program has chosen, and that can be switched on
-//! one at a time.
+//! Builds the store with *mutations*: small, automatically chosen bugs that can be switched on one at a time.
 //!
-//! The program copies the repository, puts the mutations into the copy of the store, and compiles it. Mutations
-//! that do not compile are left out. `cargo reenact defects --mutations` calls this program.
+//! This program copies the repository, inserts the mutations into the copy of the store, and compiles it. It drops
+//! mutations that do not compile. `cargo reenact defects --mutations` calls it.
 
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a program")]
 

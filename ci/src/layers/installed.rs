@@ -1,7 +1,8 @@
-//! The layers within the crate `installed`.
+//! Enforces the layers within the `installed` crate.
 //!
-//! The compiler allows circles between the modules of one crate, and methods of a type in any file. These rules keep
-//! imports pointing downwards, the workloads apart, and the state of the world and of each part private.
+//! The compiler allows import cycles between the modules of a crate, and lets any file add methods to a type. These
+//! rules ensure that imports point downwards, that no workload imports another, and that the state of the world and of
+//! each part stays private.
 
 use crate::finding::Finding;
 use crate::tokens::{Kind, Token, tokens};

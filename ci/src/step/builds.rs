@@ -1,4 +1,4 @@
-//! The steps that need a further build, besides that of `cargo reenact` and its tests.
+//! The steps that need an additional build, besides that of `cargo reenact` and its tests.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};

@@ -1,4 +1,4 @@
-//! The steps that run the program of `cargo reenact`.
+//! The steps that run the binary that `cargo reenact` builds.
 
 use std::path::Path;
 use std::process::Command;

@@ -1,9 +1,9 @@
-//! Runs the system files of this crate with a few seeds, and repeats its findings. The programs must be
-//! installed; `ci/install-packages` does it.
+//! Runs this crate's system files with a few seeds, and replays its findings. The servers must be installed;
+//! `ci/install-packages` installs them.
 //!
-//! A system with known bugs runs in its configurations of `systems/safe`, so its main checks stay on. A broken server
-//! must fail in the same configuration. CI has one configuration of each server, and the finding that the README shows.
-//! The night has the others.
+//! A system with known bugs runs in its configurations from `systems/safe`, so that its main checks stay enabled. A
+//! deliberately broken server must fail in the same configuration. CI runs one configuration per server, and the
+//! finding that the README shows. The nightly workflow runs the rest.
 
 #[path = "programs/tested.rs"]
 mod tested;

@@ -1,4 +1,4 @@
-//! The program `reenact`.
+//! The entry point of the `reenact` binary.
 
 use std::process::ExitCode;
 

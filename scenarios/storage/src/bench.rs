@@ -1,4 +1,4 @@
-//! `bench`: measures how fast the machine runs a library, next to the same work on the real file
+//! The `bench` command, which compares a library's speed on the simulated machine with the same work on the real file
 //! system.
 
 use anyhow::Context as _;

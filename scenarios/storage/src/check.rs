@@ -1,4 +1,4 @@
-//! The checker of storage libraries.
+//! Checks that a storage library keeps every acknowledged batch, and applies each batch atomically.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! A store behind three commands of the shell, for programs in any language.
+//! A store that is driven by three shell commands, for testing programs in any language.
 
 use std::{
     io::{self, Write as _},

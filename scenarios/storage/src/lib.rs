@@ -1,19 +1,19 @@
-//! Puts storage libraries through power losses on a simulated Linux machine.
+//! Tests storage libraries against power losses on a simulated Linux machine.
 //!
-//! To test a storage library, implement [`Storage`], and call [`main`] or use [`test!`]. To test a
-//! program of any language, name three commands; see [`Commands`].
+//! To test a storage library, implement [`Storage`], and call [`main`] or use [`test!`]. To test a program in any
+//! language, provide three shell commands; see [`Commands`].
 //!
 //! | module | contents |
 //! |---|---|
-//! | [`library`] | the interface of a storage library, and the batches that it gets |
-//! | `commands` | a store behind three commands of the shell |
-//! | [`log`] | batches as entries of a log |
-//! | `worker` | the program on the machine: it carries out steps and reports |
+//! | [`library`] | the interface that an adapter implements, and the batches that it commits |
+//! | `commands` | a store that is driven by three shell commands |
+//! | [`log`] | encodes batches as log entries |
+//! | `worker` | the program on the machine: it executes steps and reports their results |
 //! | `system` | steps, facts and scenarios for the harness |
 //! | `cli` | the commands that only storage libraries have |
 //! | `bench` | measures the speed |
-//! | `open` | opens the store of a failure on the real file system |
-//! | `check` | the checker: each batch is durable, and there as a whole or not at all |
+//! | `open` | opens a failed run's store on the real file system |
+//! | `check` | the checker: each batch is durable and atomic |
 //! | `run` | runs a plan: boot, power loss, boot and so on |
 
 mod bench;

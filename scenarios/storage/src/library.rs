@@ -1,4 +1,4 @@
-//! The interface of a storage library under test, and the batches that it gets.
+//! The interface that an adapter implements for a storage library, and the generated batches that it commits.
 
 use std::{collections::BTreeMap, path::Path};
 

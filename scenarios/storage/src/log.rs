@@ -1,4 +1,4 @@
-//! Batches as entries of a log, for libraries that store no map but a log or a queue.
+//! Encodes batches as log entries, for libraries that store a log or a queue instead of a map.
 
 use crate::library::{Batch, Contents, Error};
 

@@ -1,7 +1,7 @@
-//! `open`: opens the store of a failure on the real file system, without the simulated machine.
+//! The `open` command, which opens a failed run's store on the real file system, without the simulated machine.
 //!
-//! The files are those that a power loss left. If the library fails here, too, the simulated machine
-//! is not the cause, and the folder is a reproduction for the maintainers of the library.
+//! It writes out the files that the power loss left. If the library fails on them here too, the simulated machine is
+//! not the cause, and the library's maintainers can use the directory to reproduce the bug.
 
 use std::path::{Path, PathBuf};
 

@@ -1,7 +1,7 @@
-//! The program on the machine: it opens the store, carries out steps and reports each of them.
+//! The program that runs on the simulated machine. It opens the store, executes the steps and reports each one.
 //!
-//! Reports are lines of a file that the shim knows. They are part of the record, so the harness knows
-//! which disk operations came before a commit was acknowledged.
+//! It writes its reports as lines to a special file, which the shim records along with the disk operations. The harness
+//! therefore knows which operations happened before a commit was acknowledged.
 
 use std::{
     fmt,

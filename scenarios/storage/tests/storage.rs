@@ -1,4 +1,4 @@
-//! A tiny store as a test of `cargo test`, and a defect that the same test finds.
+//! Tests a tiny store under `cargo test`, and checks that the same test finds a defect in it.
 
 use std::{fs, path::Path};
 

@@ -1,11 +1,11 @@
-//! Compares the model `ext4` with a real ext4.
+//! Compares the `ext4` disk model with a real ext4.
 //!
-//! It carries out random sequences of operations on a file system in a loop device, copies the device at
-//! random moments, and mounts the copies, as after a power loss. The model must allow every state that it
-//! finds. It needs root, and `mkfs.ext4` and `mkfs.xfs`.
+//! It runs random sequences of operations on a file system in a loop device. At random times it copies the device, and
+//! it mounts each copy as if after a power loss. The model must allow every state that it finds. It needs root,
+//! `mkfs.ext4` and `mkfs.xfs`.
 //!
-//! The image of the device lies on XFS, which copies a file at one moment. The copies have everything that was
-//! written until then.
+//! The device's image is stored on XFS, which can copy a file atomically. Each copy contains everything that was
+//! written to the device until then.
 
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "an example")]
 

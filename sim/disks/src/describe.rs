@@ -1,4 +1,4 @@
-//! Descriptions of files and pending changes for people.
+//! Describes files and pending changes in human-readable form.
 
 use super::{Change, Disk, Inode, Item, Name, NameChange, Part};
 

@@ -1,4 +1,4 @@
-//! Finds the changes that must have survived for a state to appear.
+//! Works out which pending changes must have survived a power loss to produce a given disk state.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
-//! Disks whose changes a simulator has followed by itself, because programs read them all the time.
+//! Lets a simulator that tracks file changes itself use the disk model. Such a simulator keeps its own files, because
+//! programs read them all the time.
 //!
-//! At a power loss, the simulator tells the model about the durable state and the changes since then, with
-//! numbers of its own.
+//! At a power loss, it gives the model the durable state and the changes since then, with its own sequence numbers.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Disks as trees of real files.
+//! Converts a disk into an image that can be saved, or into a tree of real files.
 
 mod block;
 

@@ -1,28 +1,28 @@
-//! Decides which changes of a disk survive a power loss.
+//! Decides which changes to a disk survive a power loss.
 //!
-//! A [`Disk`] follows the operations of programs. It knows which changes are durable, and which are
-//! pending: a power loss may keep or lose each of those. [`DiskModel`] limits the combinations.
+//! A [`Disk`] tracks the file operations of programs. It knows which changes are durable and which are *pending*. A
+//! power loss may keep or lose each pending change, and [`DiskModel`] limits the combinations.
 //!
-//! The model `ext4` is that of Linux with the default mount options:
+//! The `ext4` model follows Linux with the default mount options:
 //!
-//! * Changes of names, and lengths that a program sets, go through the journal at once. It reaches the disk
-//!   in order. A sync of a file commits the journal up to the last change of this file.
-//! * Written bytes go to the disk page by page, at any time. A page has the contents of some moment.
-//! * A file that grows by new blocks gets its length when the blocks are allocated. Its new pages contain
-//!   zeros until their bytes have arrived. So the length can survive alone.
-//! * A file that grows within a block gets its length through the journal, also without its bytes.
-//! * A file that replaces another has all its blocks before that, but not all their bytes.
+//! * Name changes, and lengths that a program sets explicitly, enter the journal immediately. The journal reaches the
+//!   disk in order. Syncing a file commits the journal up to that file's last change.
+//! * Written bytes reach the disk page by page, at any time. Each page on disk is a snapshot from some point in time.
+//! * If a file grows into new blocks, its length is updated when the blocks are allocated. The new pages contain zeros
+//!   until their data arrives, so the length can survive without the data.
+//! * If a file grows within a block, its length goes through the journal, and can also survive without the data.
+//! * Before a file replaces another, all of its blocks are allocated, but their data may not be written yet.
 //!
-//! The example `real-ext4` compares the model with a real file system.
+//! The `real-ext4` example compares the model with a real file system.
 //!
 //! | module | contents |
 //! |---|---|
 //! | `choose` | chooses which pending changes survive |
-//! | `other` | other choices, for the explanation of a failure |
-//! | `explain` | finds the changes that must have survived for a state to appear |
-//! | `describe` | pending changes in words |
-//! | `followed` | disks whose changes a simulator has followed by itself |
-//! | `image` | disks as files that can be saved, and as real files |
+//! | `other` | alternative outcomes of a power loss, for explaining a failure |
+//! | `explain` | finds the changes that must have survived to produce a given state |
+//! | `describe` | describes pending changes in words |
+//! | `followed` | the interface for simulators that track file changes themselves |
+//! | `image` | converts a disk into a saved image, or into real files |
 
 #![doc(hidden)]
 

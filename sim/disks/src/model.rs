@@ -1,8 +1,7 @@
 //! Decides which unsynced changes survive a power loss. All simulated disks use this rule.
 //!
-//! Synced changes always survive. Of the others a real disk may have written any part: none, all up
-//! to some moment, or any combination. The disks themselves say which combinations their file
-//! system can leave behind.
+//! Synced changes always survive. A real disk may have written any part of the rest: none, everything up to some point,
+//! or an arbitrary subset. Each disk then restricts this to the combinations that its file system can leave behind.
 
 use std::fmt;
 

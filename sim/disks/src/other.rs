@@ -1,4 +1,5 @@
-//! Other choices for a power loss than the first one. An explanation of a failure repeats the run with them.
+//! Overrides which changes a power loss discards. To explain a failure, Reenact repeats the run with these alternative
+//! outcomes.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,7 +1,7 @@
 //! Events: what a process reports about itself.
 //!
-//! The event type belongs to the system that emits it. An event sink decides what happens to the
-//! events: the real environment writes them to a file, a simulation hands them to its checks.
+//! The system that emits the events defines their type. An event sink decides what happens to them: the real
+//! environment writes them to a file, and a simulation passes them to its checkers.
 
 use std::sync::Arc;
 

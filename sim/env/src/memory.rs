@@ -1,7 +1,6 @@
-//! A network in memory, for unit tests.
+//! An in-memory network for unit tests.
 //!
-//! Frames arrive at once and in order. With [`env`], the files are real. With [`TestEnv`], they are in
-//! memory, too.
+//! Frames arrive immediately and in order. [`env`] combines it with real files, and [`TestEnv`] with in-memory ones.
 
 mod test_env;
 

@@ -1,7 +1,6 @@
 //! The real environment: tokio's clock and tasks, files below one directory, TCP.
 //!
-//! A panic in any task ends the process with status 101. In the simulation a panic ends the
-//! simulated process in the same way.
+//! A panic in any task makes the process exit with status 101, just as a panic ends a simulated process.
 
 mod disk;
 mod event_file;

@@ -1,4 +1,4 @@
-//! The contract tests, run on the real disk, on TCP and on the network in memory.
+//! Runs the contract tests on the real disk, on TCP and on the in-memory network.
 
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
-//! The types of the fields of facts.
+//! The types that a fact's fields can have.
 //!
-//! Each type defines its value in plans and its hash. [`Text`] is static or shared, so that
-//! emitting a fact formats no text.
+//! Each type defines how plans compare it, and how it is hashed. [`Text`] is static or shared, so that emitting a fact
+//! formats no text.
 
 use std::{borrow::Cow, fmt, sync::Arc};
 

@@ -1,18 +1,17 @@
-//! The vocabulary of events: what processes report about themselves, and how event files begin.
+//! The event vocabulary: the facts that processes report about themselves, and the header of event files.
 //!
-//! A *fact* is an event that a process reports. Each component of a system has an enum of its facts,
-//! which [`facts!`] defines. Facts have names, so that plans can wait for them, and event files can
-//! be read back. They hash to the same value on every machine. A fact says what happened, or what is
-//! about to happen. It does not say whether that is right.
+//! A *fact* is an event that a process reports. Each component of a system defines an enum of its facts with
+//! [`facts!`]. Facts have names, so that plans can wait for them and event files can be read back. They hash to the
+//! same value on every host. A fact says what happened or is about to happen, not whether that is correct.
 //!
 //! | module | contents |
 //! |---|---|
-//! | [`field`] | the types of fields, their values in plans, and their hashes |
-//! | [`spec`] | the description of a fact, for lists and for the parser of plans |
+//! | [`field`] | field types, their values in plans, and their hashes |
+//! | [`spec`] | the description of a fact, for `list facts` and the plan parser |
 //! | [`read`] | reads facts from JSON |
 //! | [`header`] | the first line of an event file |
 //! | [`wildcard`] | patterns with `*` |
-//! | `message` | the fate of a message |
+//! | `message` | what a simulated network did with a message |
 
 #![doc(hidden)]
 

@@ -1,4 +1,4 @@
-//! The fate of a message, which both simulated networks report.
+//! Describes what happened to a message, such as delivery or loss. Both simulated networks report this.
 
 /// Reports what a network has done with a message. Traces hash the numbers of the variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! Reads facts from JSON.
 //!
-//! Many programs and tests read event files. The code that serde derives for two hundred facts would
-//! be compiled for each of them, and take half of their build time. This code is compiled once.
+//! Many programs and tests read event files. If serde derived the code for two hundred facts, it would be compiled
+//! again for each of them, and take half of their build time. This code is compiled once.
 
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};

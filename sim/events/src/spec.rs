@@ -1,4 +1,4 @@
-//! The descriptions of facts, for lists and for the parser of plans.
+//! Describes each kind of fact and its fields, for `list facts` and the plan parser.
 
 /// The type of one field of a fact.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

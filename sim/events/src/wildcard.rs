@@ -1,4 +1,5 @@
-//! Patterns in which `*` stands for any text, for paths, log lines, fingerprints and the names of functions.
+//! Matches patterns in which `*` stands for any text. They are used for paths, log lines, fingerprints and function
+//! names.
 //!
 //! No other character is special, because these texts are full of `?`, `[` and `\`. Matching takes linear time.
 

@@ -1,6 +1,6 @@
-//! The code of the functions in which threads stall, and the source line of an instruction.
+//! Finds the address ranges of the functions in which threads can stall, and maps an instruction to its source line.
 //!
-//! Each run asks for the functions, so this module reads only what it needs, and makes no name readable.
+//! Every run asks for these ranges, so this module reads only what it needs, and does not demangle names to find them.
 
 use std::{convert::Infallible, ops::Range};
 

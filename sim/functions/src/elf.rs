@@ -1,4 +1,4 @@
-//! The code of an ELF file, and the entries that its unwind tables and symbols show.
+//! Parses an ELF file for its code, and for the function entry points in its unwind tables and symbols.
 
 use std::{borrow::Cow, collections::BTreeMap};
 

@@ -1,6 +1,6 @@
-//! Reads the table `pclntab`, which the runtime of Go needs, so that a stripped program has it, too.
+//! Reads Go's function table, `pclntab`. The Go runtime needs this table, so even stripped programs contain it.
 //!
-//! No well-kept crate reads it. `runtime/symtab.go` and `debug/gosym` of Go describe its four layouts.
+//! No well-maintained crate reads it. Go's `runtime/symtab.go` and `debug/gosym` describe its four layouts.
 
 mod bodies;
 mod modules;

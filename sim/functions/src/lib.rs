@@ -1,17 +1,17 @@
-//! Finds the functions of an ELF file for x86-64, also of a stripped one.
+//! Finds the functions in an x86-64 ELF file, even if it is stripped.
 //!
-//! Unwind tables and Go's own table have the entries. Symbols have the names. A damaged table gives fewer functions,
-//! never an error: the kernel runs such a file, too.
+//! Entry points come from the unwind tables and from Go's function table, and names come from symbols. A damaged table
+//! yields fewer functions instead of an error, because the kernel still runs such a file.
 //!
 //! | module | contents |
 //! |---|---|
-//! | `elf` | the code of a file, and its entries by unwind tables and symbols |
-//! | `names` | readable names, their packages, and the owners of functions |
-//! | `go` | Go's table of functions |
-//! | `dwarf` | source lines and inlined functions of C, C++ and Rust |
-//! | `pattern` | patterns of names, and advice for one that matches nothing |
-//! | `bodies` | the code of the functions in which threads stall, and the source line of an instruction |
-//! | `stack` | the function at a place of the code, and its caller |
+//! | `elf` | a file's code, and the entry points in its unwind tables and symbols |
+//! | `names` | demangled names, their packages, and the owners of functions |
+//! | `go` | Go's function table |
+//! | `dwarf` | source lines and inlined functions for C, C++ and Rust |
+//! | `pattern` | name patterns, and suggestions for a pattern that matches nothing |
+//! | `bodies` | the address ranges in which threads can stall, and the source line of an instruction |
+//! | `stack` | the function at a code offset, and its caller |
 
 #![doc(hidden)]
 

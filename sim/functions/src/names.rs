@@ -1,7 +1,7 @@
-//! Makes symbols readable, and finds the owner of a function by its name.
+//! Demangles symbols, and uses a function's name to find its owner: the program, a dependency or the standard library.
 //!
-//! A *name* is what the author has written, so it has no generic arguments and no tags of the compiler. A *spelling*
-//! keeps them. It selects one instance of a generic function, and the plans of earlier releases have it.
+//! A *name* is what the author wrote, without generic arguments or compiler tags. A *spelling* keeps them. It selects
+//! one instance of a generic function, and plans from earlier releases use it.
 
 mod rust;
 

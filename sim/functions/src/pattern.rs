@@ -1,4 +1,4 @@
-//! Patterns of names, and suggestions for a pattern without a match.
+//! Matches function names against patterns, and suggests similar names if a pattern matches nothing.
 
 use std::collections::BTreeSet;
 

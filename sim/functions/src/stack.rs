@@ -1,6 +1,7 @@
-//! Walks up the stack of a thread by unwind tables, and names its functions, so that a crash can be told from others.
+//! Unwinds a thread's stack and names its functions, so that different crashes can be told apart.
 //!
-//! Only three registers take part, because compilers find a frame by `rsp` or `rbp`.
+//! It uses the unwind tables, and tracks only `rip`, `rsp` and `rbp`, because compilers address a frame through `rsp`
+//! or `rbp`.
 
 use gimli::{
     BaseAddresses, CfaRule, EhFrame, EhFrameHdr, LittleEndian, RegisterRule, UnwindContext, UnwindSection as _, X86_64,

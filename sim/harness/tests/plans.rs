@@ -1,7 +1,7 @@
-//! The text form of plans, and shrinking, with a system that has a field of every type.
+//! Tests printing, parsing and shrinking plans, with a system that has a field of every type.
 //!
-//! `plans/errors.txt` holds plans with one mistake each, and the error for it. To accept changed
-//! messages, run the tests with `REENACT_REWRITE=1` and review the difference.
+//! `plans/errors.txt` contains plans with one mistake each, and the expected errors. To accept changed messages, run
+//! the tests with `REENACT_REWRITE=1` and review the diff.
 
 use harness::{
     Event, Outcome, Plan, RunOptions, Scenario, Seed, System,

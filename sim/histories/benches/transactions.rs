@@ -1,6 +1,6 @@
-//! Measures how many transactions are judged in a second, beside the crate `adya`: `cargo bench -p histories`.
+//! Measures how many transactions per second this crate and the `adya` crate check: `cargo bench -p histories`.
 //!
-//! Both read the same text of JSON and judge it as strict serializable, on one thread. The history is valid, so
+//! Both read the same JSON text and check it for strict serializability, on one thread. The history is valid, so
 //! neither can stop early.
 
 #![allow(clippy::print_stdout, reason = "a program")]

@@ -1,8 +1,8 @@
-//! The configurations that a search has seen.
+//! The set of configurations that the linearizability search has visited.
 //!
-//! A configuration is a gate, the value, and the set of open operations that have taken effect. The
-//! search never needs the same one twice. It does not need one either that differs from an earlier
-//! one only in that more of the operations without an answer are used up.
+//! A configuration consists of a gate (the completion of an operation), the key's value, and the set of open operations
+//! that took effect. The search never visits one twice. It also skips a configuration that differs from an earlier one
+//! only in having used up more of the operations without a response.
 
 use hashbrown::HashTable;
 

@@ -1,7 +1,7 @@
-//! Reads values in EDN, the notation of Clojure, in which Jepsen writes its histories.
+//! Parses EDN, the Clojure notation in which Jepsen writes its histories.
 //!
-//! Tags are skipped: `#jepsen.history.Op{:process 0}` is the map alone. Outside of quotes, the text
-//! has no other spaces than those of ASCII.
+//! Tags are skipped, so `#jepsen.history.Op{:process 0}` parses as just the map. Outside quotes, the text must use only
+//! ASCII whitespace.
 
 use crate::value::Value;
 

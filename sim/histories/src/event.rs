@@ -1,6 +1,6 @@
-//! An event of a history: a client invokes an operation, or gets its answer.
+//! An event in a history: a client invokes an operation, or receives its response.
 //!
-//! All formats name the same fields, so this file gives them their meaning for all of them.
+//! All file formats use the same field names, so this module interprets the fields for all of them.
 
 use crate::{explain::shortened, value::Value, workload::Kind};
 

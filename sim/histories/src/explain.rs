@@ -1,7 +1,8 @@
-//! Makes sentences of operations and violations.
+//! Describes operations and violations in sentences.
 //!
-//! The search returns its reasons as data. All commands and checkers explain them with these words. Texts of the
-//! history appear in quotes and with escapes, and none begins a line, so no terminal or CI takes one for a command.
+//! The search returns its reasons as data, and all commands and checkers use this module to explain them. Strings from
+//! the history are quoted and escaped, and never start a line, so that no terminal or CI system mistakes one for a
+//! command.
 
 use crate::{
     history::{Action, History, Moment, Operation},

@@ -1,9 +1,8 @@
-//! Fingerprints of the state of a key, which stand for its value during the search.
+//! Fixed-size fingerprints that stand in for a key's value during the search.
 //!
-//! A text that grows by `append` would make each state as long as the history. Its fingerprint is a
-//! polynomial of its characters modulo a prime, so that the fingerprint of a longer text follows
-//! from those of its parts. Two such polynomials have 122 bits together: different values do not
-//! meet in practice.
+//! If a string grows by `append`, each state would otherwise be as long as the history. Its fingerprint is a polynomial
+//! hash of its characters modulo a prime, so the fingerprint of a concatenation can be computed from those of its
+//! parts. Two such hashes together have 122 bits, so different values do not collide in practice.
 
 use crate::value::Value;
 

@@ -1,7 +1,7 @@
-//! Keys whose value grows by `append`.
+//! Determines how each key's value grows under `append`.
 //!
-//! An append adds characters to a text or an element to a list. Which of them a key has follows
-//! from the values that are read and written.
+//! An append adds characters to a string, or an element to a list. The values that are read and written show which of
+//! the two a key holds.
 
 use crate::{
     history::{Action, HistoryError, Operation},

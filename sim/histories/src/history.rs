@@ -1,4 +1,4 @@
-//! Operations of a history, made of its events.
+//! Builds a history's operations by pairing each invocation with its response.
 
 use std::collections::BTreeMap;
 

@@ -1,17 +1,17 @@
-//! Judges recorded histories: whether those of registers are linearizable, and those of other [workloads](workload)
-//! keep their promises.
+//! Checks recorded histories: whether register histories are linearizable, and whether other [workloads](workload) keep
+//! their guarantees.
 //!
-//! A history lists the operations of several clients: when each one began, when it ended, and what
-//! it returned. It is *linearizable* if the operations have an order, in which each one takes
-//! effect at a moment between its beginning and its end, that explains all results.
+//! A history lists the operations of several clients: when each one began, when it ended, and what it returned. It is
+//! *linearizable* if some order of the operations explains all results, with each operation taking effect at a point
+//! between its beginning and its end.
 //!
 //! ```text
 //!  file --lines--> text --maps, log, json--> events --history--> operations
 //!       --problem--> fingerprints and gates --search--> an order, or none --verdict--> violation
 //! ```
 //!
-//! [`reader::read`] makes a history of a file, and [`history::Builder`] of events in memory. [`judge`] decides, and
-//! [`Explainer`] puts the result into words. [`reader::read_any`] takes a file of any kind.
+//! [`reader::read`] reads a history from a file, and [`history::Builder`] builds one from events in memory. [`judge`]
+//! checks it, and [`Explainer`] describes the result. [`reader::read_any`] accepts a file with any kind of history.
 
 #![doc(hidden)]
 

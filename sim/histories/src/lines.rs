@@ -1,7 +1,7 @@
-//! Reads a text line by line, in the encodings in which people save files.
+//! Reads a text file line by line, however an editor saved it.
 //!
-//! UTF-8 and UTF-16, with or without a byte order mark; lines that end with LF or CRLF; and special
-//! spaces, such as those that a web page or a word processor inserts. No file is held in memory.
+//! It accepts UTF-8 and UTF-16, with or without a byte order mark, and both LF and CRLF line endings. It also handles
+//! the special spaces that web pages and word processors insert. It never holds the whole file in memory.
 
 use std::io::{self, BufRead};
 

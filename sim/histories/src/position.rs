@@ -1,4 +1,4 @@
-//! The current configuration of a search, and the steps from one to the next.
+//! The search's current configuration, and the steps that lead from one configuration to the next.
 
 use crate::{
     configurations::Head,

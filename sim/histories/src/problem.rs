@@ -1,9 +1,8 @@
 //! The operations of one key, prepared for the search.
 //!
-//! A *gate* is the end of an operation that took effect: nothing behind it happens before the
-//! operation. At any time, only the operations that are open can be in doubt. Each of them has a
-//! *slot*, a bit that says whether it has taken effect. The next operation reuses the slot, so the
-//! size of a set does not grow with the history.
+//! A *gate* is the completion of an operation that took effect. Nothing that is invoked after the gate can be ordered
+//! before that operation. At any time, only the open operations are in doubt. Each of them has a *slot*: a bit that
+//! says whether it took effect. Later operations reuse the slots, so the bit sets do not grow with the history.
 
 use std::collections::BTreeMap;
 

@@ -1,11 +1,11 @@
-//! Reads the history in a file. The content shows its format.
+//! Reads a history from a file, and detects the format from its content.
 //!
 //! | module | contents |
 //! |---|---|
-//! | `answers` | compares the answer to a write with its `invoke` |
+//! | `answers` | compares the response to a write with its `invoke` |
 //! | `any` | recognises the kind of history |
-//! | `maps` | maps, one a line or in one vector, in EDN or JSON |
-//! | `json` | values in JSON |
+//! | `maps` | maps, one per line or in one vector, in EDN or JSON |
+//! | `json` | JSON values |
 //! | `log` | the lines that Jepsen logs |
 
 pub(crate) mod answers;

@@ -1,7 +1,7 @@
-//! The part that an operation plays in the values that reads return.
+//! Works out how each operation contributed to the values that reads return.
 //!
-//! Most clients write different values. Then a read tells exactly which operations made its value,
-//! and in which order. An operation that no read shows can take effect just before the next write.
+//! Most clients write unique values. A read then shows exactly which operations produced its value, and in which order.
+//! An operation that no read observed can be placed just before the next write.
 
 use std::collections::BTreeMap;
 

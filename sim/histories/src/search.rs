@@ -1,7 +1,8 @@
-//! The search for a valid order of the operations of one key.
+//! Searches for a valid order of one key's operations.
 //!
-//! Wing and Gong's algorithm, with Lowe's memory of configurations. The search goes from gate to
-//! gate. At each one, it tries the open operations in turn, and steps back if none leads further.
+//! This is Wing and Gong's algorithm, with Lowe's memoization of configurations. The search advances from one gate (the
+//! completion of an operation) to the next. At each gate, it tries the open operations in turn, and backtracks if none
+//! leads further.
 
 use crate::{
     configurations::Configurations,

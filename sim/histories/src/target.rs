@@ -1,8 +1,7 @@
-//! The values that reads return, and the operations from which each of them can begin.
+//! The search's *targets*: the values that reads return, each with the operations that can start to build it.
 //!
-//! A read that comes later rules out many orders early. If a key only grows, its value must be the
-//! beginning of what the read returns. Otherwise, an operation must still replace the value by such
-//! a beginning.
+//! Looking ahead to a later read rules out many orders early. If a key only grows, its current value must be a prefix
+//! of what the read returns. Otherwise, some remaining operation must replace the value with such a prefix.
 
 use std::collections::BTreeMap;
 

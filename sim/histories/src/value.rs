@@ -1,7 +1,7 @@
-//! Values of histories: numbers, texts and collections, in the notation of the file.
+//! The values in a history: numbers, strings and collections, as the file wrote them.
 //!
-//! Two values are equal if they were written in the same way, apart from spaces and the order in
-//! sets and maps. The number 3 and the text "3" differ.
+//! Two values are equal if they were written in the same way, apart from whitespace and the order within sets and maps.
+//! The number 3 and the string "3" differ.
 
 use std::{fmt, str::FromStr};
 

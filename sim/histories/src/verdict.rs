@@ -1,4 +1,5 @@
-//! The verdict on a history: every key is judged alone, and a violation gets its shortest prefix.
+//! Computes the verdict on a history. It checks each key separately, and narrows a violation down to the shortest
+//! prefix that has no valid order.
 
 use crate::{
     fingerprint::State,

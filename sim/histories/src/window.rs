@@ -1,7 +1,6 @@
-//! The operations that are open at a gate.
+//! Tracks the operations that are open at the current gate, that is, when a given operation completes.
 //!
-//! The search moves from gate to gate, mostly by a few steps. The window follows it in both
-//! directions.
+//! The search moves between gates, usually only a few at a time. The window follows it in both directions.
 
 use crate::{
     problem::{Effect, Op, Problem},

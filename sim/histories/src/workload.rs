@@ -1,13 +1,14 @@
-//! Judges the workloads other than registers: transactions, logs, queues, sets, counters, banks, leases and jobs.
+//! Checks the workloads other than registers: transactions, logs, queues, sets, counters, banks, leases and jobs.
 //!
-//! A [`Checker`] takes the events one by one, from a file or from a run. It pairs each answer with its operation, and
-//! gives both to the model of the workload. Most models report an anomaly at the answer that shows it. Transactions
-//! are judged at the end, because a later read shows the order of earlier writes.
+//! A [`Checker`] consumes events one at a time, from a file or from a run. It pairs each response with its invocation,
+//! and passes both to the workload's model. Most models report an anomaly as soon as a response reveals it.
+//! Transactions are checked at the end, because later reads reveal the order of earlier writes.
 //!
-//! A restore or a failover may return the system to an older state. [`Checker::allow_loss`] excuses only that, and the
-//! models go on with all that they know.
+//! A restore or a failover may return the system to an older state, which the models call a *loss*. The results of
+//! *kept* reads must survive it. [`Checker::allow_loss`] excuses only that rollback, and the models keep everything
+//! else that they know.
 //!
-//! | kind | `f` | `value` of the operation | `value` of the answer |
+//! | kind | `f` | `value` of the operation | `value` of the response |
 //! |---|---|---|---|
 //! | transactions | `txn` | `[["append", key, 5], ["w", key, 5], ["r", key, null]]` | the same, with the results |
 //! | log | `append`, `follow` | the entry; the last known position | its position; `[[position, entry]]` |

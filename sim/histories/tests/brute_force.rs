@@ -1,6 +1,7 @@
-//! Compares the search with one that tries every order of small random histories.
+//! Compares the search with a brute-force search that tries every order, on small random histories.
 //!
-//! Some histories begin with many operations that decide nothing. They move the others into later words of the sets.
+//! Some histories start with many irrelevant operations, which push the others into later words of the search's bit
+//! sets.
 
 use std::cell::Cell;
 

@@ -1,4 +1,4 @@
-//! The search ends with every budget.
+//! Checks that the search terminates, whatever its budget.
 
 use histories::{
     Value,

@@ -1,4 +1,4 @@
-//! Reads the same history in every format, and as people save files.
+//! Checks that a history reads the same in every format, and however an editor saved it.
 
 use histories::{
     History,

@@ -1,7 +1,7 @@
 //! Compares the verdicts with the known answers of public histories.
 //!
-//! The histories are not part of the project. `ci/fetch-histories` fetches them, and `ci/answers` says where they
-//! come from. The check `histories` runs this test.
+//! The histories are not in this repository. `ci/fetch-histories` downloads them, and `ci/answers` says where they come
+//! from. The `histories` CI step runs this test.
 
 use std::{
     fs::File,

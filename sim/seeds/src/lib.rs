@@ -1,8 +1,8 @@
-//! Seeds and the random streams that they start.
+//! Seeds, and the random streams derived from them.
 //!
-//! A seed is split by name, for example `seed.split("disk").split(3u64)`. So a new draw in one
-//! stream changes no other stream. Draws return integers and ratios only, because floating-point
-//! results may depend on the build.
+//! A seed is split by name, for example `seed.split("disk").split(3u64)`, so that drawing another number from one
+//! stream does not affect any other. Streams return only integers and ratios, because floating-point results may depend
+//! on the build.
 
 mod redraw;
 

@@ -1,7 +1,7 @@
-//! Gives all random streams of a run other numbers from a moment on.
+//! Makes all random streams of a run produce different numbers from a given point on.
 //!
-//! Streams are values in all parts of a run, so they look up here which numbers to give. A run has a
-//! thread of its own, and thus no run affects another.
+//! Streams are plain values that are spread over all parts of a run, so each one consults the thread-local state here.
+//! Each run has its own thread, so runs do not affect each other.
 
 use std::cell::Cell;
 

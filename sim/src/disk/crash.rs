@@ -1,4 +1,4 @@
-//! Power losses. The crate `disks` decides which unsynced changes survive.
+//! Simulates a power loss. The `disks` crate decides which unsynced changes survive.
 
 use std::{
     collections::{BTreeMap, VecDeque},

@@ -1,8 +1,8 @@
 //! The content of one file, with an undo log of all changes since the last sync.
 //!
-//! The bytes are always the newest ones. Each unsynced change stores the bytes that it replaced. So
-//! a write costs one copy, and a sync only drops the log. A crash undoes all unsynced changes,
-//! newest first, and the crate `disks` decides which of them survive.
+//! The stored bytes are always the newest ones, and each unsynced change saves the bytes that it replaced. A write
+//! therefore costs one copy, and a sync only drops the log. A crash undoes all unsynced changes, newest first, and the
+//! `disks` crate decides which of them survive.
 
 use disks::{DiskModel, Synced};
 

@@ -1,8 +1,8 @@
-//! The names on a disk: those that exist now and those that a crash keeps.
+//! The names on a disk: those that currently exist, and those that survive a crash.
 //!
-//! A sync of a directory makes its names durable. After a rename between two directories, a sync of
-//! either one makes both ends durable, as in a file system with a journal. All other changes of
-//! names are in a list. A crash applies some of them, in order.
+//! Syncing a directory makes its names durable. After a rename between two directories, syncing either one makes both
+//! sides of the rename durable, as in a journaling file system. All other name changes stay in a pending list. A crash
+//! applies some of them, in order.
 //!
 //! Not modelled: hard links, symbolic links, permissions, renames of directories.
 

@@ -1,9 +1,9 @@
-//! The ends of connections.
+//! Closes and breaks connections.
 //!
-//! A connection ends when a side closes it, when the process at a side ends, or when a fault breaks
-//! it. A firewall can also *forget* a connection: nothing passes on it any more, and no side gets an
-//! error before its keepalives have found this out, after [`SILENCE_MAX`]. A forgotten connection
-//! stays dead when all faults end. A new one works at once.
+//! A connection ends when one side closes it, when either process exits, or when a fault breaks it. A firewall can also
+//! *forget* a connection. Nothing then passes over it, and neither side gets an error until its keepalives detect this,
+//! after [`SILENCE_MAX`]. A forgotten connection stays dead after all faults end, but a new connection works
+//! immediately.
 
 use std::sync::Arc;
 

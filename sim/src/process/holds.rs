@@ -1,7 +1,7 @@
-//! Holds of single tasks.
+//! Suspends individual tasks.
 //!
-//! A held task is not polled, as if its thread got no CPU time. All other tasks of its process go on. Its timers,
-//! frames and disk calls still complete, and it sees them when the hold ends.
+//! A held task is not polled, as if its thread got no CPU time. All other tasks in its process keep running. Its
+//! timers, frames and disk calls still complete, and it sees the results when the hold ends.
 
 use std::{
     sync::{

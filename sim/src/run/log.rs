@@ -1,8 +1,7 @@
 //! Prints the logs of the processes on standard error, with the simulated time.
 //!
-//! The subscriber is made before the run, on another thread, so that it draws nothing from the
-//! run's random streams. It belongs to the run's thread, so that runs do not log each other's
-//! lines.
+//! The subscriber is created before the run, on another thread, so that it draws nothing from the run's random streams.
+//! It is installed only on the run's thread, so that runs do not log each other's lines.
 
 use std::{
     fmt,

@@ -1,7 +1,7 @@
-//! Lets chance decide anew from a moment of a run on.
+//! Changes all random decisions of a run from a given time on.
 //!
-//! Until then, the run is the same as without. A report runs a plan many times in this way, to find
-//! the moment from which on it always fails.
+//! Until that time, the run is unchanged. A report reruns a plan many times in this way, to find the point after which
+//! it always fails.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

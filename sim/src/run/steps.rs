@@ -1,5 +1,4 @@
-//! Carries out the steps of a plan, each at its time, after another step, or when a fact is
-//! reported.
+//! Executes the steps of a plan. Each step starts at a given time, after another step, or when a fact is reported.
 //!
 //! A step that waits for a fact takes effect before the call that reported the fact returns.
 

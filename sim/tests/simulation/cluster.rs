@@ -1,5 +1,4 @@
-//! Tests of a system with several processes that writes no code for its steps, and of processes that
-//! fail a run.
+//! Tests a multi-process system that uses the ready-made steps, and checks that misbehaving processes fail a run.
 
 #![expect(clippy::disallowed_methods, reason = "some processes of the test call the host")]
 

@@ -1,5 +1,5 @@
-//! Tries each row of the table in the documentation of `sim`: calls to the host inside a
-//! simulation.
+//! Tests calls to the host from inside a simulation, following the rows of the table in the crate documentation of
+//! `sim`.
 
 #![expect(clippy::disallowed_methods, clippy::disallowed_types, reason = "these calls are what the tests are about")]
 

@@ -1,6 +1,6 @@
 //! Tests of the simulated disk, network, clocks and processes.
 //!
-//! They are one program, because each further one takes as long to compile as all of its tests.
+//! They share one test binary, because each additional binary takes as long to compile as all of its tests.
 
 mod cluster;
 mod disk_model;

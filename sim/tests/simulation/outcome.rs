@@ -1,4 +1,4 @@
-//! Tests of what an outcome reports: failed processes, and the words of the system under test.
+//! Tests what an outcome reports: failed processes, and the system's own descriptions of its frames and files.
 
 use std::{collections::BTreeSet, time::Duration};
 

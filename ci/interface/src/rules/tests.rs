@@ -1,4 +1,4 @@
-//! Each rule, with a small release and a change of it.
+//! Tests each compatibility rule by changing the listing of a small release.
 
 use super::*;
 

@@ -1,4 +1,5 @@
-//! Describes small crates with the real rustdoc, so that a change of its JSON fails here first.
+//! Runs the real rustdoc on small crates and checks their listings, so that a change in its JSON format fails here
+//! first.
 
 use std::process::Command;
 

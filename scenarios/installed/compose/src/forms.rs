@@ -1,7 +1,7 @@
-//! The forms in which a key of a service can be written, and the one that Compose keeps.
+//! Normalizes the service keys that can be written in several forms, such as a list or a map, to the form that Compose
+//! uses internally.
 //!
-//! The form decides what a later file can change. For example, `!reset` removes an entry of a map, but no item of a
-//! list.
+//! The form determines what a later file can change. For example, `!reset` removes a map entry, but not a list item.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,8 @@
-//! Joins files and services: override files, `include` and `extends`.
+//! Combines files and services through override files, `include` and `extends`.
 //!
-//! The order of the steps is that of Compose's loader, because it decides which value wins. Each document first gets
-//! its included files, then its services get those that they extend, and then it changes the documents before it.
+//! The steps run in the same order as in Compose's loader, because the order decides which value wins. For each
+//! document, this module first adds its included files, then resolves `extends` in its services, and finally merges it
+//! over the earlier documents.
 
 use std::{
     collections::BTreeSet,

@@ -1,4 +1,4 @@
-//! All keys of a service, and what becomes of each.
+//! Lists all service keys, and says whether Reenact supports, ignores or refuses each one.
 
 /// The remedy for things that only Compose can read.
 pub const FLATTEN: &str = "`docker compose config > whole.yaml` writes a file without it";

@@ -1,18 +1,18 @@
 //! Reads compose files as Docker Compose does.
 //!
-//! The result has the keys that matter on simulated machines, in one form each. The test `oracle` compares it with
-//! `docker compose config`.
+//! The result contains the keys that matter on simulated machines, each in one normalized form. The `oracle` test
+//! compares it with the output of `docker compose config`.
 //!
 //! | module | contents |
 //! |---|---|
-//! | `yaml` | the text as a tree, with anchors, merges and places |
-//! | `variables` | `${VARIABLE}`, and files of variables |
-//! | `scope` | the variables of a file, and the references that keep their values out of plans |
+//! | `yaml` | parses YAML into a tree, with anchors, merge keys and source locations |
+//! | `variables` | `${VARIABLE}` interpolation, and env files |
+//! | `scope` | the variables that a file can use, and the references that keep their values out of plans |
 //! | `join` | override files, `include` and `extends` |
 //! | `merge` | how a later value changes an earlier one; `!reset` and `!override` |
-//! | `forms` | the lists and maps in which a key can be written |
-//! | `paths` | the relative paths of included and extended files |
-//! | `keys` | all keys of a service: read, ignored or refused |
+//! | `forms` | normalizes keys that can be written in several forms |
+//! | `paths` | rewrites relative paths in included and extended files |
+//! | `keys` | all service keys: supported, ignored or refused |
 //! | `service` | reads a service |
 //! | `mounts` | volumes, bind mounts, secrets and configs |
 //! | `words` | splits a command into arguments |

@@ -1,4 +1,5 @@
-//! The rules by which a later value changes an earlier one, and the tags `!reset` and `!override` that suspend them.
+//! Merges a value from a later file into the earlier one. The tags `!reset` and `!override` discard the earlier value
+//! instead.
 
 use crate::{EXTENSION, Node, Value, forms, yaml::Tag};
 

@@ -1,6 +1,6 @@
-//! Rewrites the relative paths of a file that another one includes or extends.
+//! Rewrites the relative paths in an included or extended file.
 //!
-//! Afterwards all paths begin at one folder, so a later file can change any of them.
+//! Afterwards, all paths are relative to the same directory, so a later file can override any of them.
 
 use std::path::Path;
 

@@ -1,8 +1,8 @@
-//! The variables that a file can use, and the references that stand for their values in plans.
+//! The variables that a compose file can use, and the references that replace their values in plans.
 //!
-//! Values from the environment and from files of variables may be passwords. A *reference* has only the name, the file
-//! and four digits of a hash, as in `${env:PASSWORD:3f2a:.env}`. These digits show a changed value.
-//! They also rule out most wrong guesses, so a password that can be guessed is not safe in a plan.
+//! Values from the environment and from env files may be passwords. A *reference* contains only the variable's name,
+//! its file and four digits of a hash, as in `${env:PASSWORD:3f2a:.env}`. The digits reveal that a value changed. They
+//! also rule out most wrong guesses, so a guessable password is not safe in a plan.
 
 use std::{
     collections::BTreeSet,

@@ -1,4 +1,4 @@
-//! Reads a service, and connects the services of a file.
+//! Reads a service definition, and checks the references between the services of a file.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,4 +1,4 @@
-//! `${VARIABLE}` in values, and files of variables such as `.env`.
+//! Interpolates `${VARIABLE}` in values, and parses env files such as `.env`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,5 +1,5 @@
-//! Splits a command into arguments, as Compose does. No shell runs, so `#` and `$` mean nothing. But `$(…)` and a text
-//! in backticks stay in one piece.
+//! Splits a command into arguments, as Compose does. No shell runs, so `#` and `$` are ordinary characters. However,
+//! `$(…)` and text in backticks are not split.
 
 /// The arguments of a command.
 pub fn split(command: &str) -> Result<Vec<String>, String> {

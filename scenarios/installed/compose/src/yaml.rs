@@ -1,7 +1,7 @@
-//! The text of a compose file as a tree, with anchors, merges and places.
+//! Parses a compose file into a tree. It resolves anchors and merge keys, and records the location of each value.
 //!
-//! The parser is a port of libyaml, as that of Compose is. Parsers that follow YAML 1.2 strictly refuse the
-//! indentation of many public files.
+//! Like Compose, it uses a port of libyaml. Strict YAML 1.2 parsers reject the indentation of many public compose
+//! files.
 
 use std::{collections::BTreeMap, path::Path, sync::Arc};
 

@@ -1,4 +1,4 @@
-//! Compose files as people save them, and with mistakes.
+//! Tests reading compose files, including ones with editor artifacts such as byte order marks, and ones with mistakes.
 
 use std::{fs, path::Path};
 

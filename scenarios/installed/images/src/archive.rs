@@ -1,4 +1,4 @@
-//! Reads files of `docker save` and OCI folders. Both forms can be a tar file or a folder.
+//! Reads images in the `docker save` and OCI layouts. Either layout can be a tar file or a directory.
 
 use std::{
     collections::BTreeMap,

@@ -1,7 +1,8 @@
-//! Keeps unpacked images by digest, and notices damage.
+//! Caches unpacked images by digest, and detects damaged entries.
 //!
-//! An image is unpacked in the folder `work` under a lock, and then renamed. So no process sees half of one. Each use
-//! compares the length, the mode and the time of all files with their list. Hashes would take longer than a run.
+//! An image is unpacked into the `work` directory under a lock, and then renamed, so no process sees a partial image.
+//! On each use, the cache compares the length, mode and modification time of every file with the saved file list.
+//! Hashing the files would take longer than a run.
 
 use std::{
     fs::{self, DirBuilder, File},

@@ -1,4 +1,5 @@
-//! Asks the local Docker for an image, through its command. That command knows the user's contexts and sockets.
+//! Gets an image from the local Docker. It runs the `docker` command, which already knows the user's contexts and
+//! sockets.
 
 use std::{
     ffi::OsStr,

@@ -1,7 +1,8 @@
 //! Applies the layers of an image, and writes its files.
 //!
-//! Layers change only a list in memory, and the contents of files wait under numbers. The real tree is made at the end,
-//! from paths without links. So no entry of an archive can lead out of the folder.
+//! Layers only update an in-memory file list, while the file contents are stored under numeric names. The real tree is
+//! created at the end, from paths whose links are already resolved. An archive entry therefore cannot escape from the
+//! target directory.
 
 use std::{
     borrow::Cow,

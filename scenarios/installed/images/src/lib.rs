@@ -1,17 +1,17 @@
-//! Container images: finds them on this computer, and unpacks them into a cache.
+//! Finds container images on the host, and unpacks them into a cache.
 //!
-//! An image comes from the local Docker, from a file of `docker save`, or from an OCI folder. Nothing is pulled. Its
-//! *digest* is the hash of its configuration, which has the hash of each layer. So the digest pins every byte, and is
-//! the same in all three forms.
+//! An image comes from the local Docker, a `docker save` file or an OCI directory. Nothing is pulled. An image's
+//! *digest* is the hash of its configuration, which contains the hash of each layer. The digest therefore pins every
+//! byte, and is the same for all three sources.
 //!
 //! | module | contents |
 //! |---|---|
 //! | `store` | finds an image by name or by digest |
-//! | `docker` | asks the local Docker |
-//! | `archive` | reads files of `docker save` and OCI folders |
+//! | `docker` | gets images from the local Docker |
+//! | `archive` | reads `docker save` files and OCI directories |
 //! | `layers` | applies layers, and writes the files |
-//! | `cache` | keeps unpacked images, and notices damage |
-//! | `tree` | the list of the files of an image |
+//! | `cache` | caches unpacked images, and detects damage |
+//! | `tree` | an image's file list |
 
 #![doc(hidden)]
 

@@ -1,4 +1,4 @@
-//! The list of the files of an image. An ordinary user cannot give files to other owners, so the list keeps them.
+//! An image's file list. It records each file's owner, because an unprivileged user cannot `chown` the unpacked files.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Images that the tests write themselves, in each form, whole and damaged.
+//! Tests the image store with generated images in each format, both intact and damaged.
 
 use std::{
     fs,

@@ -1,4 +1,4 @@
-//! How the scripts of the GitHub action read their inputs. A mock of Reenact prints the arguments that it gets.
+//! Tests how the scripts of the GitHub action handle their inputs, using a mock Reenact that prints its arguments.
 
 use std::{fs, path::Path, process::Command};
 

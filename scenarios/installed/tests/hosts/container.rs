@@ -1,4 +1,5 @@
-//! A program sees the same container in the real Docker and on a simulated machine. Both read one compose file.
+//! Checks that a program sees the same container under real Docker as on a simulated machine. Both use the same compose
+//! file.
 
 use std::process::Command;
 

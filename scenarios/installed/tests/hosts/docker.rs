@@ -1,4 +1,5 @@
-//! Runs in real containers. The engine of Docker must run. The images come from local files, and need no registry.
+//! Tests Reenact with real Docker containers, so the Docker engine must be running. The images are built from local
+//! files, and need no registry.
 
 use std::{fs, path::Path, process::Command};
 

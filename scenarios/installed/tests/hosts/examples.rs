@@ -1,4 +1,4 @@
-//! The scripts for GitHub and Slurm, with the variables that these servers set.
+//! Tests the scripts for GitHub and Slurm, with the environment variables that those systems set.
 
 use std::{fs, path::Path, process::Command};
 

@@ -1,4 +1,5 @@
-//! The findings of this repository fail with the same trace on disguised computers, and in a container.
+//! Checks that this repository's findings fail with the same trace on hosts disguised by `disguise.sh`, and in a
+//! container.
 
 use std::{collections::BTreeSet, path::Path, process::Command};
 

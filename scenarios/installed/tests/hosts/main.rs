@@ -1,4 +1,5 @@
-//! The same run on every computer: machines see nothing of it, and a computer that refuses a run names the remedy.
+//! Checks that a run is the same on every host. Simulated machines must see nothing of the host, and if a host cannot
+//! run them, Reenact must say how to fix that.
 
 mod action;
 mod container;

@@ -1,4 +1,4 @@
-//! `open`: the real program on the disk of a failure, in a network of its own.
+//! Tests the `open` command, which runs the real program on a failure's disk, in a private network.
 
 use std::{
     fs::{self, File},

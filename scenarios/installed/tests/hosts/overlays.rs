@@ -1,4 +1,5 @@
-//! Overlays on a host whose tmpfs seems to have no `user.*` attributes. `ci/jobs/old-kernel` tests a real one.
+//! Tests overlays on a host whose tmpfs appears not to support `user.*` attributes. `ci/jobs/old-kernel` tests a host
+//! that really lacks them.
 
 use std::{fs, path::Path, process::Command};
 

@@ -1,4 +1,5 @@
-//! A folder with the program and its files, which every user may use, and the computers that a test pretends to be.
+//! The fixture for these tests: a directory with the program and its files, which every user can access, and the
+//! disguises that make the host look like a different one.
 
 use std::{
     fs::{self, Permissions},

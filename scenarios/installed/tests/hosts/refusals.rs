@@ -1,4 +1,4 @@
-//! Computers that refuse something that a run needs.
+//! Tests `doctor` and `run` on hosts that deny something that a run needs.
 
 use std::process::Command;
 

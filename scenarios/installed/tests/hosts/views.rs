@@ -1,4 +1,4 @@
-//! The things that programs learn about their machine.
+//! Tests what programs can find out about their simulated machine. It must not depend on the host.
 
 use crate::place::{DISGUISES, Place, assert_contains, succeed, trace};
 

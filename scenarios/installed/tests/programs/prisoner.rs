@@ -1,10 +1,10 @@
-//! Tries to reach the real computer from a simulated machine. It prints each thing that it has reached.
+//! Tries to reach the host from a simulated machine, and prints everything that it reached.
 //!
-//! `prisoner TCP-PORT FOLDER [user]`: the test listens on this port of the loopback interface and on the Unix
-//! socket `socket` in the folder, and has a file `file` there.
+//! With `prisoner TCP-PORT FOLDER [user]`, the test listens on that loopback port and on the Unix socket
+//! `FOLDER/socket`, and provides the file `FOLDER/file`.
 //!
-//! `prisoner knock PATH...` only tries these sockets, FIFOs and files. `@NAME` is an abstract socket. It fails if a
-//! socket of its own does not work.
+//! `prisoner knock PATH...` tries only the given sockets, FIFOs and files. `@NAME` is an abstract socket. It fails if a
+//! socket that it creates itself does not work.
 
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a program")]
 

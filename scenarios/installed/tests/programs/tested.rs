@@ -1,4 +1,4 @@
-//! The program that the tests start.
+//! Chooses the Reenact binary that the tests run.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! Assertions inside of programs, and test templates.
+//! Tests the assertions that programs make through an SDK, and test templates.
 
 use serde_json::json;
 

@@ -1,4 +1,5 @@
-//! The blame for a failure: the system, or its system file. An experiment decides, and no words of a program.
+//! Tests whether a failure is blamed on the system or on its system file. A control run must decide that, never the
+//! text that a program prints.
 
 use serde_json::json;
 

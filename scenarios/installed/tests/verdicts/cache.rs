@@ -1,6 +1,6 @@
-//! The disks of `once` and recording runs are made once, and again if one of their inputs changes.
+//! Checks that the disks prepared by `once`, and recording runs, are cached until one of their inputs changes.
 //!
-//! A new entry has a new inode, so the inodes show whether a command has computed anything.
+//! A new cache entry has a new inode, so the inodes show whether a command recomputed anything.
 
 use std::{
     collections::BTreeMap,

@@ -1,4 +1,4 @@
-//! Calls that fail, and what a program may do about them.
+//! Tests injected system call failures, and which reactions to them count as correct.
 
 use crate::{
     folder::Folder,

@@ -1,4 +1,5 @@
-//! The cases of a test: their causes, the baseline, `known`, hangs, and what counts as a fix. The runner prints TAP.
+//! Tests how Reenact handles the cases of a user's test: failure causes, the baseline, `known`, hangs, and what counts
+//! as a fix. The test runner prints TAP.
 
 use std::fs;
 

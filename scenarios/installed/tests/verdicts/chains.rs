@@ -1,4 +1,4 @@
-//! The steps that order and check a plan, and the knobs of its load.
+//! Tests the steps that order a plan or check the system mid-run, and the knobs that shape the client load.
 
 use crate::{
     folder::{Folder, SERVER},

@@ -1,4 +1,4 @@
-//! An end is judged by what follows it, and a crash is one in every language.
+//! Checks that a program's exit is judged by what happens after it, and that crashes are recognised in every language.
 
 use crate::{
     folder::Folder,

@@ -1,4 +1,4 @@
-//! The command line with system files: how it finds them, known failures, and the lists.
+//! Tests the command line with system files: how it finds them, how it reports known failures, and what it lists.
 
 use std::{fs, os::unix::fs::symlink, process::Command};
 

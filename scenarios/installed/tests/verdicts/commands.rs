@@ -1,4 +1,4 @@
-//! The commands, the isolation of programs, and that runs repeat.
+//! Tests the basic commands, the isolation of programs, and that runs are deterministic.
 
 use std::{
     fs,

@@ -1,4 +1,5 @@
-//! The names and the owners of functions in what the compilers of C, C++, Rust and Go make of them.
+//! Checks function names and owners (program, dependency or standard library) in binaries compiled from C, C++, Rust
+//! and Go.
 
 use std::{fs, path::Path};
 

@@ -1,4 +1,4 @@
-//! Machines with an image, and compose files.
+//! Tests machines that run container images, and compose files.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! Shards that lose a copy, and a `cas` that says no without a reason.
+//! Tests shards that lose a replica, and a `cas` that is rejected although the value matched.
 
 use crate::{
     folder::{Folder, SERVER},

@@ -1,4 +1,5 @@
-//! The plans that go through crash points and pairs, and what a campaign says about them.
+//! Tests the plans that enumerate crash points and pairs (an activity that starts while the system is in a given
+//! condition), and how a campaign reports on them.
 
 use std::fs;
 

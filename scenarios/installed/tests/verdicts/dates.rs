@@ -1,4 +1,4 @@
-//! The key `date`.
+//! Tests the `date` key, which sets the date at which simulated clocks start.
 
 use crate::{
     folder::{CLIENT, Folder, SERVER},

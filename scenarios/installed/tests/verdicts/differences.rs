@@ -1,4 +1,4 @@
-//! If two runs of one plan differ, the commands say why.
+//! Checks that the commands explain why two runs of the same plan differ.
 
 use std::{
     fs,

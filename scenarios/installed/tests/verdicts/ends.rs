@@ -1,4 +1,4 @@
-//! The ends of programs: each process counts, and different causes stay apart.
+//! Tests how exits and crashes are reported: every process counts, and different causes get different fingerprints.
 
 use std::fs;
 

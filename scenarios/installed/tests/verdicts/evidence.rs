@@ -1,5 +1,5 @@
-//! Evidence is about the thing itself: the server of a release, a function after the faults, a test under faults, the
-//! recording of each situation, and the files of a build.
+//! Checks that a pass needs direct evidence of what it claims: a release's server ran, a client function worked after
+//! the faults, a test overlapped a fault, each situation was recorded, and a plan covers the files of its build.
 
 use std::{
     fs,

@@ -1,4 +1,5 @@
-//! Excuses. Each one relaxes a checker only as far as its cause requires, and the summary counts it.
+//! Tests excuses, the events that relax a checker's rule. Each must relax it only as far as its cause requires, and the
+//! summary must count it.
 
 use crate::{
     folder::{Folder, SERVER},

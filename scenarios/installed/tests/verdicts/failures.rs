@@ -1,4 +1,4 @@
-//! The data of failures: their subjects, machines, exit statuses and steps, in `--json` and in saved plans.
+//! Tests the structured fields of a failure (subject, machine, exit status and step), in `--json` and in saved plans.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! From a kept failure to its fix: `replay --present`, `confirm`, and the causes in a corpus.
+//! Tests the path from a saved failure to its fix: `replay --present`, `confirm`, and the causes in a corpus.
 
 use std::{fs, os::unix::fs::PermissionsExt as _};
 

@@ -1,4 +1,4 @@
-//! `--focus` and `--until`, and the failing round that `run` keeps.
+//! Tests `--focus` and `--until`, and that `run` saves the failing round.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! A folder with a system file and the programs of the tests.
+//! The fixture for these tests: a temporary directory with a system file and the test programs.
 
 use std::{
     fs,

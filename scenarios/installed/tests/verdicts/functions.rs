@@ -1,4 +1,4 @@
-//! Steps that wait for a function, the list of functions, and their coverage.
+//! Tests the steps that wait for a function, the function list, and function coverage.
 
 use std::{fs, process::Command};
 

@@ -1,13 +1,14 @@
-//! Tests the tester where features meet, with system files that a seed draws for several machines of `keeper`.
+//! Checks Reenact's verdicts on combinations of features, using random system files for a cluster of `keeper` machines.
 //!
-//! Without a switch, each file must pass. With one, it must fail, or its summary must name this very promise as not
-//! tested. Most wrong verdicts have needed two features, and tests by hand do not cover all pairs.
+//! Without a switch that enables a bug, each file must pass. With one, it must fail, or its summary must name the
+//! violated property as not tested. Most wrong verdicts needed two features together, and handwritten tests do not
+//! cover all pairs.
 //!
 //! | variable of the slow test | meaning |
 //! |---|---|
 //! | `REENACT_FIRST_FILE` | the first seed |
 //! | `REENACT_FILES` | the number of seeds; each gives one file without a switch, and one with |
-//! | `REENACT_KEEP_FILES` | a directory that gets each file with its output |
+//! | `REENACT_KEEP_FILES` | a directory in which to save each file and its output |
 
 #![allow(clippy::print_stdout, reason = "the counts are the result")]
 

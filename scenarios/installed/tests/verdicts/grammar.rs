@@ -1,4 +1,4 @@
-//! The plans of the grammar, and the turns of scenarios and seeds.
+//! Tests the plans that the search grammar generates, and how scenarios and seeds take turns.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! Long holds: what ends them, what happens during them, and the watchdogs that they trip.
+//! Tests long holds, which suspend one thread: what ends them, what happens during them, and the watchdogs that they
+//! trip.
 
 use crate::{
     calls::{system, with_saver},

@@ -1,4 +1,4 @@
-//! Writes images as `docker save` does, from a few programs of this computer. So the tests need no Docker.
+//! Builds images in the `docker save` format from a few programs on the host, so that the tests do not need Docker.
 
 use std::{collections::BTreeSet, fs, process::Command};
 

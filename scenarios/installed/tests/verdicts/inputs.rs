@@ -1,4 +1,5 @@
-//! Each input of a workload is accounted for: its files, its secrets, and a state without lines.
+//! Checks that Reenact accounts for each input of a workload: its operation files, its secrets, and a state with no
+//! lines to compare.
 
 use crate::{
     folder::Folder,

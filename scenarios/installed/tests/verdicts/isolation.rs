@@ -1,6 +1,7 @@
-//! Nothing that Reenact runs changes the user's files or reaches their servers: no run, no control and no build.
+//! Checks that nothing that Reenact starts can change the user's files or reach their servers. This covers runs,
+//! control runs and builds.
 //!
-//! The servers are mocks of these tests, and `prisoner knock` tries to reach them.
+//! The tests set up mock servers, and `prisoner knock` tries to reach them.
 
 use std::{
     fs::{self, File},

@@ -1,4 +1,4 @@
-//! The workload `jobs`: each accepted job is done exactly once, in any order.
+//! Tests the `jobs` workload, in which each accepted job must be done exactly once, in any order.
 
 use crate::{
     folder::Folder,

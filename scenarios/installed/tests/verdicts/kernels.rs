@@ -1,4 +1,4 @@
-//! The version of the kernel in plans.
+//! Tests how a plan selects the version of the simulated kernel.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! The checks at the end of a run, and the obligations for what the operations of a run may have missed.
+//! Tests the final checks of a run, and the obligations that report what its operations may have failed to exercise.
 
 use crate::{
     folder::Folder,

@@ -1,4 +1,4 @@
-//! Waits that end on Linux: loops that make no system call, and `epoll_wait`.
+//! Checks that waits that end on real Linux also end in the simulation: loops without system calls, and `epoll_wait`.
 
 use crate::{
     compilers::TOOLS,

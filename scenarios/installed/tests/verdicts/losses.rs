@@ -1,4 +1,5 @@
-//! Procedures that may lose writes, together with workloads. Each broken procedure has a sound twin.
+//! Tests procedures that may lose writes, such as restores and failovers, together with workloads. Each broken
+//! procedure has a correct counterpart.
 
 use crate::{
     folder::Folder,

@@ -1,4 +1,5 @@
-//! A case that failed is a failure even if the command exits with 0, unless a retry passed or the runner expected it.
+//! Checks that a failed test case counts even if the command exits with status 0, unless a retry passed or the runner
+//! expected the failure.
 
 use std::{fs, os::unix::fs::PermissionsExt as _};
 

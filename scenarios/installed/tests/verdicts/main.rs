@@ -1,7 +1,7 @@
-//! The commands on small systems of installed programs. Their program is `keeper`.
+//! Tests the commands and their verdicts on small systems of installed programs, which run the `keeper` test server.
 //!
-//! The test command runs the tests that `ci/src/quick.rs` names. Of the slow tests, those in `python` and `races`
-//! belong to the step `systems`, and the others to `slow-tests`.
+//! The README's test command runs the tests that `ci/src/quick.rs` lists. The slow tests in `python` and `races` belong
+//! to the `systems` step, and the other slow tests to `slow-tests`.
 
 mod assertions;
 mod blame;

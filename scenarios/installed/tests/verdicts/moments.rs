@@ -1,4 +1,4 @@
-//! Looks into a replay: `enter`, filters of the log, and long commands that say where they are.
+//! Tests the ways to inspect a replay: `enter`, log filters, and the progress reports of long commands.
 
 use std::{
     io::{BufRead as _, BufReader, Read as _},

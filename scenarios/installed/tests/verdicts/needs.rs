@@ -1,4 +1,5 @@
-//! A pass counts only if it has had what the failure of its plan needed, in `replay`, `confirm` and a corpus.
+//! Checks that a pass counts only if it met the conditions of the plan's original failure, in `replay`, `confirm` and a
+//! corpus.
 
 use std::fs;
 

@@ -1,4 +1,5 @@
-//! The name server, the variables with addresses, writes that arrive in pieces, and datagrams that arrive twice.
+//! Tests the name server, the environment variables that hold addresses, writes that arrive in pieces, and duplicated
+//! datagrams.
 
 use crate::{
     folder::{Folder, SERVER},

@@ -1,4 +1,4 @@
-//! Things that a system file declares. A command names each one that no run has tested.
+//! Tests obligations: a command must report everything that the system file declares but no run exercised.
 
 use std::{fs, os::unix::fs::PermissionsExt as _};
 

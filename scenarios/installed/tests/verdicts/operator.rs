@@ -1,4 +1,5 @@
-//! Admin commands, procedures, roles and invariants. Each passes on a sound system, and fails on a broken one.
+//! Tests admin commands, procedures, roles and invariants. Each must pass on a correct system, and fail on a broken
+//! one.
 
 use crate::{
     folder::{Folder, SERVER},

@@ -1,6 +1,7 @@
-//! The result of a command as data, and the signs that a test can demand of it.
+//! Parses a command's result, and defines the conditions (`Sign`) that a test can assert on it.
 //!
-//! Tests read `--json`, so that a reworded message breaks none of them. Reenact's own words belong in `wording.rs`.
+//! Tests read `--json`, so that rewording a message breaks none of them. Assertions on Reenact's message text belong in
+//! `wording.rs`.
 
 use std::{fmt, ops::Range, process::Output};
 

@@ -1,4 +1,4 @@
-//! The command `test`, and the table `test`.
+//! Tests the `test` command and the `[test]` table, which run a user's own tests.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! The first verdict comes early, and a signal ends a long run.
+//! Checks that the first verdict appears early, and that a signal interrupts a long run.
 
 use std::{
     fs,

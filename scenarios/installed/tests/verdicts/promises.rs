@@ -1,4 +1,4 @@
-//! Tests the tester: each switch of `keeper` breaks a promise, and each form of client must notice it.
+//! Tests the checkers for keys: each switch of `keeper` violates a property, and each kind of client must detect that.
 
 use crate::{
     folder::{Folder, SERVER},

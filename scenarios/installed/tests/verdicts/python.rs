@@ -1,4 +1,4 @@
-//! The module for Python, and ordinary projects in Python.
+//! Tests the Python client module, and ordinary Python projects.
 
 use std::process::Command;
 

@@ -1,4 +1,4 @@
-//! The search finds races between two system calls, in each language. `ci/install-tools` installs Go.
+//! Checks that the search finds races between two system calls, in each language. `ci/install-tools` installs Go.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! A failure names its cause: the fatal error, the missing file, or the stack.
+//! Checks that a failure report names the cause: the fatal error, the missing file, or the stack trace.
 
 use crate::{
     folder::Folder,

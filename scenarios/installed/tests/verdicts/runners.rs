@@ -1,5 +1,5 @@
-//! Real test runners. Each gets a project with a case that passes, one that fails and one that is skipped, and then one
-//! that hangs.
+//! Tests real test runners. Each runs a project with a passing, a failing and a skipped case, and then with a case that
+//! hangs.
 
 use std::{fs, process::Command};
 

@@ -1,4 +1,4 @@
-//! The ways in which SDKs and scripts send their messages, and the keys of compose files that their services need.
+//! Tests the ways in which SDKs and scripts send their messages, and the compose keys that their services need.
 
 use std::process::Command;
 

@@ -1,4 +1,5 @@
-//! The scenarios of a system file, and the bugs that need aimed faults, slow disks or a drawn value.
+//! Tests the scenarios of a system file, and bugs that appear only with aimed faults, slow disks or a randomly chosen
+//! value.
 
 use std::{fs, os::unix::fs::PermissionsExt as _};
 

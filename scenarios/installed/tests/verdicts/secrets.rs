@@ -1,4 +1,4 @@
-//! The values of inherited variables reach no file: no plan, no report, and no record of a build.
+//! Checks that the values of inherited environment variables are never written to a plan, a report or a build record.
 
 use std::{
     ffi::OsStr,

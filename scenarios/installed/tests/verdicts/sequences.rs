@@ -1,9 +1,9 @@
-//! Tests the commands around a run, with sequences that a seed draws.
+//! Tests whole workflows, using random sequences of edits and commands.
 //!
-//! A sequence begins with a project that has a bug. It then edits the project, fixes it rightly or wrongly, and gives
-//! commands. The sequence knows whether the bug is there, so it can judge each answer.
+//! A sequence starts with a project that has a bug. It then edits the project, applies correct or incorrect fixes, and
+//! runs commands. It tracks whether the bug is still present, so it can check each command's result.
 //!
-//! `project` and `commands` do that for a system under faults, and `own_test` for a team's own test.
+//! `project` and `commands` do this for a system under faults, and `own_test` for a user's own test.
 //!
 //! | variable of the slow tests | meaning |
 //! |---|---|

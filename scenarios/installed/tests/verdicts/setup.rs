@@ -1,4 +1,4 @@
-//! Mistakes of the set-up give status 3 and name their cause. Ordinary projects just work.
+//! Checks that a setup mistake gives exit status 3 and a message with its cause, and that ordinary projects just work.
 
 use std::os::unix::fs::symlink;
 

@@ -1,4 +1,5 @@
-//! `survives` compares the parts of a sharded system as one state, and accepts other random values after a crash.
+//! Checks that `survives` compares the shards of a system as one state, and lets an operation that a crash interrupted
+//! finish with different random values.
 
 use crate::{
     folder::Folder,

@@ -1,4 +1,4 @@
-//! `shrink` takes short cuts, and keeps a plan that fails often.
+//! Checks that `shrink` takes its shortcuts, and keeps a plan that fails with many seeds.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! Threads stall in front of instructions, and outlast the waits of others.
+//! Tests stalls, in which a thread pauses just before an instruction, possibly for longer than other threads wait.
 
 use crate::{
     folder::Folder,

@@ -1,4 +1,5 @@
-//! The steps and the events that the grammar needs: waits that end, messages, writes, and single processes.
+//! Tests the steps and events that the search grammar relies on: waits with a timeout, messages, writes, and faults of
+//! single processes.
 
 use crate::{
     folder::{CLIENT, Folder, SERVER},

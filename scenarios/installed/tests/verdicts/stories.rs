@@ -1,4 +1,5 @@
-//! The report follows the subject of a failure to the fault that caused it, and `shrink` begins with that fault.
+//! Checks that a report traces a failure's subject back to the fault that caused it, and that `shrink` tries that fault
+//! first.
 
 use std::fs;
 

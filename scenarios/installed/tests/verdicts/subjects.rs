@@ -1,4 +1,5 @@
-//! A pass must have checked the subject of the failure, with settings that cannot hide it.
+//! Checks that a pass counts only if it checked the original failure's subject, such as a kind of state line, with
+//! settings that cannot hide the failure.
 
 use std::fs;
 

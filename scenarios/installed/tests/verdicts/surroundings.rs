@@ -1,4 +1,5 @@
-//! The things that a test sees under `test`: those of the user's shell, also on another host.
+//! Checks that the `test` command gives a test the environment of the user's shell, even when it is replayed on another
+//! host.
 
 use std::{
     fs,

@@ -1,4 +1,5 @@
-//! Invariants with `survives`, and operations without a model, on the server `records` of `keeper`.
+//! Tests invariants with `survives`, and operations that Reenact has no model for, using the `records` server of
+//! `keeper`.
 
 use std::process::Command;
 

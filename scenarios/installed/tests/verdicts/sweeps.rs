@@ -1,4 +1,4 @@
-//! The step `sweep`: many power losses after one run.
+//! Tests the `sweep` step, which tries a power loss at many earlier points of one run.
 
 use std::fs;
 

@@ -1,4 +1,5 @@
-//! The functions of the vDSO accept the same callers as those of Linux.
+//! Checks that the simulated vDSO functions accept the same callers as those of Linux, including ones with an unaligned
+//! stack.
 
 use crate::{
     compilers::built,

@@ -1,6 +1,7 @@
-//! All that these tests know about Reenact's own words. A reworded message changes this module, and no other one.
+//! Contains everything in these tests that depends on Reenact's message text, so that rewording a message changes only
+//! this module.
 //!
-//! This file tests the output for people: its layout, its hints, and the remedies in its errors.
+//! This file tests the human-readable output: its layout, its hints, and the fixes that its errors suggest.
 
 mod phrases;
 

@@ -1,4 +1,5 @@
-//! Tests the tester: each switch of the services of `keeper` breaks a promise of a workload, which must notice it.
+//! Tests the workload checkers: each switch of `keeper services` violates a property, and its workload must detect
+//! that.
 
 use crate::{
     folder::Folder,

@@ -1,4 +1,4 @@
-//! A campaign compares its facts with a baseline.
+//! Checks that a campaign fails if a kind of fact in `facts-baseline.toml` stops occurring.
 
 use crate::{documents::repository, read, reenact, stdout, write};
 

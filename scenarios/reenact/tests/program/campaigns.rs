@@ -1,4 +1,4 @@
-//! Known failures and the focus in campaigns of the store.
+//! Tests known failures and `--focus` in campaigns of the store.
 
 use std::{fs, path::Path};
 

@@ -1,4 +1,4 @@
-//! Documents that repeat what the program prints.
+//! Checks that the documents agree with the program's output, and that the paths in them exist.
 
 use std::{collections::BTreeMap, path::Path};
 

@@ -1,4 +1,4 @@
-//! Steps that wait for a value of a fact's field: `forbid`, and values that the field can never have.
+//! Tests steps that match a value in a fact's field: `forbid`, and values that the field can never have.
 
 use std::collections::BTreeSet;
 

@@ -1,8 +1,9 @@
-//! Follows the pages of the manual as a reader does, and compares the output with them.
+//! Follows the manual's pages as a reader would, and checks that the commands print what the pages show.
 //!
-//! A block `console` has commands after `$ `, and their output. The paragraph before a block `diff` names the file that
-//! it changes, and one that says "save this" names a new file. With `REENACT_WRITE_GUIDES=1`, the tests write the
-//! output into the pages. If it has changed by more than its numbers, they write all of it, and you can cut it again.
+//! A `console` block contains commands, prefixed with `$ `, and their output. The paragraph before a `diff` block names
+//! the file to change, and a paragraph that says "save this" names a new file. With `REENACT_WRITE_GUIDES=1`, the tests
+//! write the actual output into the pages. If more than its numbers changed, they write the full output, which you can
+//! then trim again.
 
 mod output;
 

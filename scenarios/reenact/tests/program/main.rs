@@ -1,7 +1,6 @@
-//! The program `reenact` with the store: traces, logs, recorded failures, shrinking and campaigns.
+//! Tests the `reenact` binary with the store: traces, logs, recorded failures, shrinking and campaigns.
 //!
-//! The tests of the crate `harness` cover the command line itself, with a system that needs no
-//! time.
+//! The tests in `harness` cover the command line itself, with a system that runs instantly.
 
 #![allow(clippy::disallowed_methods, reason = "the tests start a program and read its files")]
 

@@ -1,4 +1,5 @@
-//! Plans that earlier releases saved still run on the kernel of their release. All other tests use the newest kernel.
+//! Checks that plans saved by earlier releases still run on their release's version of the simulated kernel. All other
+//! tests use the newest version.
 
 use crate::{read, reenact, released::files_of, stdout, write};
 

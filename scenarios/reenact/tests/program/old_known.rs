@@ -1,4 +1,5 @@
-//! Entries of `known` that were written for release 0.5.0 still match, and newer files keep matching whole names.
+//! Checks that `known` entries written for release 0.5.0 still match, while entries in newer files match only whole
+//! names.
 
 use std::process::Output;
 

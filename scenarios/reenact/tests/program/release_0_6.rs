@@ -1,4 +1,5 @@
-//! The files that release 0.6.0 wrote still open. `released` compares its help and its JSON.
+//! Checks that files written by release 0.6.0 are still readable. The `released` module compares that release's help
+//! and JSON output.
 
 use std::{path::Path, process::Command};
 

@@ -1,4 +1,4 @@
-//! Files of earlier versions stay readable. `tests/released/README.md` says what wrote them.
+//! Checks that files from earlier versions stay readable. `tests/released/README.md` says what wrote them.
 
 use std::{
     collections::BTreeSet,

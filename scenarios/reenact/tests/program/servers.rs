@@ -1,4 +1,4 @@
-//! Files of earlier versions run with the servers that they name.
+//! Checks that files from earlier versions still run against the real servers that they name.
 
 use crate::{
     read, reenact,

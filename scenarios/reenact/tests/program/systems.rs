@@ -1,4 +1,4 @@
-//! One command line serves the store and installed programs.
+//! Checks that one command line serves both the store and installed programs.
 
 use crate::{QUIET, read, reenact, stdout, write};
 

@@ -1,5 +1,5 @@
-//! SQLite and LMDB are the controls: they lose nothing that they acknowledge. If the simulated disk lost too much, they
-//! would fail first.
+//! Tests SQLite and LMDB as controls, because they never lose an acknowledged write. If the simulated disk lost more
+//! than a real one can, these tests would fail first.
 
 #[path = "adapter/command.rs"]
 mod command;

@@ -1,4 +1,4 @@
-//! The storage libraries fail as docs/library-findings.md says. The night runs these tests.
+//! Checks that the storage libraries fail as docs/library-findings.md describes. These tests run nightly.
 
 #[path = "adapter/command.rs"]
 mod command;

@@ -1,4 +1,4 @@
-//! The kernel model, with the items of release 0.2.0 that the machine does not use.
+//! Re-exports the kernel model, and keeps the items from release 0.2.0 that `machine` does not use.
 
 pub mod proc;
 

@@ -1,4 +1,4 @@
-//! The paths that release 0.2.0 had for the crates `machine` and `storage`. New code uses those crates.
+//! Keeps the import paths of release 0.2.0 working. New code should use the `machine` and `storage` crates directly.
 
 #![doc(hidden)]
 

@@ -1,8 +1,7 @@
-//! Finds the least that a power loss has to lose for a failure to appear, and the safest disk
-//! model that shows the failure.
+//! Finds the smallest set of unsynced changes whose loss reproduces a failure, and the safest disk model that does.
 //!
-//! The search starts the incarnation after the power loss again and again, each time from another
-//! disk. This makes a report readable: most of what a random power loss loses does not matter.
+//! The search repeats the boot after the power loss many times, each time with a different disk. This keeps reports
+//! readable, because most of what a random power loss discards is irrelevant.
 
 use harness::Seed;
 

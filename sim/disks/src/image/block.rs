@@ -1,7 +1,8 @@
-//! A block of a saved file.
+//! One block of a file in a saved disk image.
 //!
-//! Each failing run sends its disks through two processes as JSON. As an array of numbers, the disk of a database costs
-//! more CPU time than its run. So JSON has each block as LZ4 in Base64. Releases up to 0.3.0 wrote arrays.
+//! Each failing run sends its disks through two processes as JSON. Encoding a database's disk as an array of numbers
+//! costs more CPU time than the run itself, so each block is compressed with LZ4 and encoded as Base64. Releases up to
+//! 0.3.0 wrote arrays.
 
 use std::fmt;
 

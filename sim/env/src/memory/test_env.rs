@@ -1,7 +1,6 @@
-//! An environment for unit tests: a disk in memory that can crash, a network in memory, and real time.
+//! An environment for unit tests: an in-memory disk that can crash, an in-memory network, and real time.
 //!
-//! It is much simpler than the simulator in `sim`. It has no seeds, and a test injects the few
-//! faults by name.
+//! It is much simpler than the simulator in `sim`. It has no seeds, and a test injects its few faults explicitly.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

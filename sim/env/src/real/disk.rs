@@ -1,7 +1,7 @@
 //! The real disk: one directory of the file system. Calls run on tokio's blocking threads.
 //!
-//! Paths that lead out of the directory are refused. An append takes a lock of its file handle, so
-//! that two appends never write to the same offset.
+//! Paths that escape from the directory are refused. An append locks its file handle, so that two appends never write
+//! to the same offset.
 
 use std::{
     fs,

@@ -1,14 +1,13 @@
-//! A file of events that several processes share.
+//! An event file that several real processes share.
 //!
-//! Each process appends one line per event under a lock of the file, before the code that emitted
-//! the event continues. So the order of the lines is a possible order of the events, and a killed
-//! process has written every event that it emitted.
+//! Each process appends one line per event while it holds a file lock, before the code that emitted the event
+//! continues. The line order is therefore a possible order of the events, and a killed process has written every event
+//! that it emitted.
 //!
-//! The first line names the processes. The number of an event is the offset of its line, and its
-//! time is the wall time of the machine. The format is that of a recorded simulation, so
-//! `reenact check` can check the file. The header names the processes as the only source, because
-//! nothing observes a real cluster from outside. Checkers that need another source then judge
-//! nothing.
+//! The first line is a header that names the processes. An event's number is the offset of its line, and its time is
+//! the host's wall time. The format is the same as for a recorded simulation, so `reenact check` can check the file.
+//! The header lists the processes as the only event source, because nothing observes a real cluster from outside.
+//! Checkers that need another source then check nothing.
 
 use std::{
     fs,

@@ -1,11 +1,10 @@
 //! The real network: length-delimited frames over TCP.
 //!
-//! Each connection has a queue and a task that writes it, several frames per flush. TCP loses
-//! nothing while a connection lives, so a lossy connection differs in one thing: it drops frames
-//! when its queue is full.
+//! Each connection has a send queue, and a task that writes out several frames per flush. TCP loses nothing while a
+//! connection is open, so a lossy connection differs in only one way: it drops frames when its queue is full.
 //!
-//! The kernel resets a connection that is closed with unread data, and the other side can then lose
-//! the last frames. So a task reads and discards what arrives after the receiver was dropped.
+//! If a connection is closed with unread data, the kernel resets it, and the other side can lose the last frames. So a
+//! task reads and discards whatever arrives after the receiver is dropped.
 
 use std::{
     io::{self, ErrorKind},

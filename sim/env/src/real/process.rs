@@ -1,4 +1,4 @@
-//! Reads the count of disk traffic and random bytes from files of the Linux kernel.
+//! Reads the process's disk I/O counters, and random bytes, from files that the Linux kernel provides.
 
 use std::io::{self, Read};
 

@@ -1,4 +1,4 @@
-//! The code of the functions of Go outside of its standard library, and the source lines of their instructions.
+//! Finds the address ranges of Go functions outside the standard library, and the source lines of their instructions.
 
 use std::ops::Range;
 

@@ -1,6 +1,7 @@
-//! Finds the owner of a function of Go, by the modules that the linker has listed and by the place of its source.
+//! Decides whether a Go function belongs to the program, a dependency or the standard library. It uses the module list
+//! that the linker embeds, and the path of the function's source file.
 //!
-//! The import path alone does not tell: `shop/store` of a module `shop` looks like `net/http`.
+//! The import path alone is not enough: `shop/store` in a module named `shop` looks just like `net/http`.
 
 use super::{Table, number, package};
 use crate::Owner;

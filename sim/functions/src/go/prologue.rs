@@ -1,4 +1,4 @@
-//! Recognises the check of the stack with which a function of Go begins.
+//! Recognises the stack check in the prologue of a Go function.
 
 use crate::StackCheck;
 

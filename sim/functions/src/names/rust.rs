@@ -1,4 +1,4 @@
-//! Gives a function of Rust one name in both schemes of symbols, and finds the crate that defines it.
+//! Gives a Rust function the same name under both symbol mangling schemes, and finds the crate that defines it.
 //!
 //! | source | legacy | v0, the default since Rust 1.97 | name |
 //! |---|---|---|---|

@@ -1,4 +1,4 @@
-//! The pages of `report` and `explain`, in a real browser.
+//! Tests the HTML pages from `report` and `explain` in a real browser.
 
 use std::{path::Path, process::Command};
 

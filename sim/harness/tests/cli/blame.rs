@@ -1,4 +1,4 @@
-//! The run without faults that follows a violation.
+//! Tests the control run that follows a violation: the same plan without its faults.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! Campaigns: the command `fuzz`, and an end of the program at any moment.
+//! Tests campaigns: the `fuzz` command, and its recovery from being killed or interrupted at any point.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

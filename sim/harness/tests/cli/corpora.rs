@@ -1,4 +1,4 @@
-//! Corpora: damaged, unreadable and foreign files, and merging.
+//! Tests corpora: damaged, unreadable and foreign files, and merging.
 
 use std::{
     collections::BTreeSet,

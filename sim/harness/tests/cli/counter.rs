@@ -1,4 +1,4 @@
-//! The program of the tests: the command line of the harness with a tiny system.
+//! The binary that these tests run: the harness's command line with a tiny counter system.
 
 fn main() -> std::process::ExitCode {
     harness::counter::main()

@@ -1,4 +1,4 @@
-//! The command `check` with histories of operations.
+//! Tests the `check` command on operation histories.
 
 use crate::program::{assert_contains, folder, output, read, write};
 

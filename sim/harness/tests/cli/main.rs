@@ -1,4 +1,4 @@
-//! The command line as a real program, with a tiny system and real worker processes.
+//! Tests the command line as a real binary, with a tiny system and real worker processes.
 
 mod blame;
 mod campaigns;

@@ -1,4 +1,4 @@
-//! Obligations in the output and the status of commands.
+//! Tests how unmet obligations affect a command's output and exit status.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! Starts the program in a temporary folder with small plans, and reads its output.
+//! Runs the test binary in a temporary directory with small plans, and reads its output.
 
 use std::{
     io::{BufRead, BufReader},

@@ -1,4 +1,4 @@
-//! The commands `run`, `replay`, `shrink`, `determinism`, `compare`, `check` and `defects`.
+//! Tests the commands `run`, `replay`, `shrink`, `determinism`, `compare`, `check` and `defects`.
 
 use std::{
     os::unix::fs::PermissionsExt,

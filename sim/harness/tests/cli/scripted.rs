@@ -1,7 +1,7 @@
-//! A program of the tests: the command line with a system that needs a system file, and simulates nothing.
+//! A test binary: the harness's command line with a fake system that needs a system file but simulates nothing.
 //!
-//! The file is a list of words that say how runs end. Each run appends its seed and the number of its steps to the file
-//! `runs`, so that a test can count them.
+//! The system file is a list of words that determine how runs end. Each run appends its seed and its step count to the
+//! file `runs`, so that a test can count the runs.
 
 use std::{fs::OpenOptions, io::Write, path::Path, process::ExitCode};
 

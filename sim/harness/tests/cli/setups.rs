@@ -1,4 +1,4 @@
-//! Set-ups and surveys that fail.
+//! Tests what happens when a run's setup or a recording run fails.
 
 use crate::program::{Script, assert_contains, report, seeds};
 

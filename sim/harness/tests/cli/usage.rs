@@ -1,4 +1,4 @@
-//! Arguments and files that the program refuses, and lists and help texts.
+//! Tests invalid arguments and files, the lists, and the help texts.
 
 use crate::program::{PASSES, assert_contains, folder, output, read, run, write};
 

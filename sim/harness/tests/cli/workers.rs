@@ -1,4 +1,4 @@
-//! The lifetime of worker processes.
+//! Checks that worker processes do not outlive their parent.
 
 use std::{process::Stdio, sync::mpsc, thread, time::Duration};
 

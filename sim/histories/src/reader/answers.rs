@@ -1,7 +1,7 @@
-//! Compares the answer to a write with its `invoke`.
+//! Checks that the response to a write agrees with its `invoke`.
 //!
-//! The checkers take the value of a write from one of the two. If the other one differs, the history has a form that
-//! they do not know, such as that of a register whose answers add a version. Any verdict on it would be a guess.
+//! The checkers take a write's value from only one of the two. If the other differs, the history is in a form that they
+//! do not understand, such as a register whose responses add a version. Any verdict on it would be a guess.
 
 use crate::{event::EventError, explain::shortened, value::Value};
 

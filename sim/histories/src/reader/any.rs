@@ -1,7 +1,7 @@
-//! Reads a history of any kind. Its operations show the kind.
+//! Reads a history of any kind, and detects the kind from its operations.
 //!
-//! Histories of registers and of transactions can be very long, so their events are passed on as soon as one has
-//! shown the kind. The others are read to the end first: only all reads together tell a set from a counter.
+//! Register and transaction histories can be very long, so their events are streamed as soon as one reveals the kind.
+//! Other histories are read to the end first, because it takes all reads together to tell a set from a counter.
 
 use std::{collections::BTreeSet, io::BufRead};
 

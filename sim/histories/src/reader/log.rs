@@ -1,7 +1,7 @@
 //! Reads the lines that Jepsen logs, such as `INFO  jepsen.util - 0 :invoke :write 3`.
 //!
-//! The text before the process differs between versions of Jepsen, and may be missing. Jepsen also
-//! logs lines that are no events.
+//! The text before the process differs between Jepsen versions, and may be missing. Jepsen also logs lines that are not
+//! events.
 
 use crate::{
     edn::{Edn, EdnError},

@@ -1,4 +1,4 @@
-//! Reads events that are maps: one a line, over several lines, or all in one vector.
+//! Reads events that are written as maps: one per line, spread over several lines, or all in one vector.
 //!
 //! EDN and JSON differ only in how they write a value.
 

@@ -1,7 +1,7 @@
-//! The result of a checker: anomalies, each with the operations that contradict each other.
+//! A checker's result: a list of anomalies, each with the operations that contradict each other.
 //!
-//! Models write the sentences, and name operations by their position. Commands and runs add the places in their own
-//! terms: lines of a file, or events of a run.
+//! Models write the descriptions, and refer to operations by index. Commands and runs then add their own kind of
+//! location: lines in a file, or events in a run.
 
 use crate::{history::Moment, value::Value};
 

@@ -1,11 +1,13 @@
-//! Transfers move money between accounts, so every read has the accounts and the sum of the first one. A final read has
-//! all confirmed transfers, and some of those without an answer.
+//! Checks a bank. Transfers move money between accounts, so every read must have the same accounts and total as the
+//! first read. A final read must reflect all acknowledged transfers, and may reflect those without a response.
 //!
-//! Other reads may be stale. If the promise allows it, one without any account is that of a copy that lacks the set-up.
-//! One with only some accounts is always an anomaly: it looks the same as a bank that has lost the others.
+//! Other reads may be stale. If the guarantee allows lag, a read with no accounts is assumed to come from a replica
+//! that has not seen the setup yet. A read with only some accounts is always an anomaly, because it looks the same as a
+//! bank that lost the others.
 //!
-//! Balances do not name their transfers, so a kept read does not show which ones it has. After a loss, every earlier
-//! transfer counts as one without an answer, and a final read must follow both from the first and the kept balances.
+//! Balances do not identify their transfers, so a kept read (one that must survive an allowed loss) does not show which
+//! transfers it includes. After a loss, every earlier transfer counts as having no response, and a final read must be
+//! reachable from both the first and the kept balances.
 
 mod transfers;
 

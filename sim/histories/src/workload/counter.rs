@@ -1,10 +1,10 @@
-//! A counter is the sum of all confirmed additions, and of some of those without an answer.
+//! Checks a counter. Its value must be the sum of all acknowledged additions, and of some of those without a response.
 //!
-//! Each read has a lower and an upper bound. An addition that is refused later widens them while it is open, so the
-//! end of the history judges all reads again without the refused ones.
+//! Each read has a lower and an upper bound. An open addition widens these bounds even if it is refused later. So at
+//! the end of the history, all reads are checked again without the refused additions.
 //!
-//! A read of `n` shows additions of that sign whose sum is at least `n`. After a loss, those of the kept reads take the
-//! place of the confirmed ones.
+//! A read of `n` proves that additions with the same sign add up to at least `n`. After an allowed loss, the sums
+//! proved by the reads that must survive it replace the acknowledged sums.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,12 +1,12 @@
-//! A lease has one holder at a time, lasts as long as promised, and its fencing tokens rise.
+//! Checks a lease. It must have one holder at a time, last as long as guaranteed, and issue increasing fencing tokens.
 //!
-//! Each attempt to acquire it names a new holder. A holder can rely on the lease from the answer that grants it,
-//! until the promised time has passed since its last successful request began, or until it asks for the release.
-//! The system starts its own timer later than that, so a correct one never ends the lease earlier. The times of the
-//! events must come from one true clock.
+//! Each attempt to acquire it names a new holder. A holder can rely on the lease from the response that grants it. That
+//! ends when the lease duration has passed since its last successful request began, or when it asks to release the
+//! lease. The system starts its own timer after the request began, so a correct system never ends the lease earlier.
+//! All event times must come from one accurate clock.
 //!
-//! A loss may undo grants, renewals and releases. So no earlier holder can rely on the lease until it renews it, and
-//! the tokens may fall back once.
+//! An allowed loss may undo grants, renewals and releases. So an earlier holder cannot rely on the lease until it
+//! renews it, and the tokens may go backwards once.
 
 use std::collections::BTreeMap;
 

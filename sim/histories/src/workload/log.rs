@@ -1,10 +1,10 @@
-//! A log has each entry at one position, and every follower gets all entries in the order of their positions.
+//! Checks a log. Each entry must have one position, and every follower must receive all entries in position order.
 //!
-//! Positions need not be consecutive: revisions and time stamps have gaps. So the model remembers the gaps that
-//! followers have passed, and no entry may turn up inside of one.
+//! Positions need not be consecutive, because revisions and timestamps have gaps. So the model remembers the gaps that
+//! followers skipped, and no entry may appear in one of them.
 //!
-//! A loss may cut the log anywhere after the last entry of the kept reads, and new entries may take the free positions.
-//! An entry that survives has its old position, and all entries before it survive, too.
+//! An allowed loss may truncate the log anywhere after the last entry that a kept read returned, and new entries may
+//! reuse the freed positions. A surviving entry keeps its position, and all entries before it must survive too.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! The kinds of workloads, and what a system can promise for them.
+//! The kinds of workloads, and the guarantees that a system can claim for each.
 
 use std::{fmt, str::FromStr};
 

@@ -1,9 +1,10 @@
-//! A queue delivers each confirmed message, and no other. The order is free.
+//! Checks a queue. It must deliver every message that it accepted, and must not invent any. The order does not matter.
 //!
-//! With acknowledgements, the queue owes a message until a client has tried to acknowledge it. Without them, a
-//! delivery settles it, and each take without an answer may have removed one message.
+//! If consumers acknowledge messages, the queue owes a message until a client tries to acknowledge it. Otherwise, one
+//! delivery is enough, and each dequeue without a response may have removed one message.
 //!
-//! A loss may undo puts, takes and acknowledgements. So each earlier message may vanish, or come as if it were new.
+//! An allowed loss may undo enqueues, dequeues and acknowledgements. So each earlier message may disappear, or be
+//! delivered as if it were new.
 
 use std::collections::BTreeMap;
 

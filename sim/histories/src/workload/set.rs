@@ -1,9 +1,10 @@
-//! A set has every element that was confirmed or read, and none that no client added.
+//! Checks a set. It must contain every element that was acknowledged or read, and none that no client added.
 //!
-//! Background jobs have the same rules in other words: the set is the list of the jobs that were done.
+//! Background jobs follow the same rules with different wording: the set is the list of completed jobs.
 //!
-//! After a loss, only the elements of the kept reads surely exist. A fresh read shows which others have survived. A
-//! read that may be stale does not, because its copy may still have the state from before the loss.
+//! After an allowed loss, only the elements that kept reads returned are certain to exist. A fresh read shows which
+//! others survived. A read that may be stale does not, because its replica may still have the state from before the
+//! loss.
 
 use std::collections::{BTreeMap, BTreeSet};
 

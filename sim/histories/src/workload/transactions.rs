@@ -1,18 +1,18 @@
-//! Transactions keep the promises of an isolation level.
+//! Checks that transactions meet the guarantees of an isolation level.
 //!
-//! Each value is written once, so a read names its writer. The reads of a key also show the order of its writes:
-//! all of it for a list, and a part for a register. That gives a graph of dependencies between transactions, in
-//! which each level forbids some cycles (Adya, "Weak Consistency", 1999; Kingsbury and Alvaro, "Elle", 2020).
+//! Each value is written only once, so a read identifies its writer. A key's reads also reveal the order of its writes:
+//! fully for a list, and partly for a register. This gives a dependency graph between transactions, in which each level
+//! forbids certain cycles (Adya, "Weak Consistency", 1999; Kingsbury and Alvaro, "Elle", 2020).
 //!
 //! | module | contents |
 //! |---|---|
 //! | `table` | the transactions and their steps, as numbers |
 //! | `own` | compares the steps of each transaction with each other; finds lost updates |
 //! | `lists`, `registers` | compare reads with writes, and infer the dependencies |
-//! | `graph` | the dependencies, with the orders of clients and of real time |
+//! | `graph` | the dependencies, including per-client and real-time order |
 //! | `cycle` | finds a shortest forbidden cycle |
-//! | `losses` | the transactions that have survived a loss |
-//! | `words` | the sentences |
+//! | `losses` | the transactions that survived an allowed loss |
+//! | `words` | describes transactions and cycles in sentences |
 
 mod cycle;
 mod graph;

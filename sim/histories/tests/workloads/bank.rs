@@ -1,4 +1,4 @@
-//! The bank notices lost transfers, allows a copy to lag, and says when it cannot tell.
+//! Checks that the bank model detects lost transfers, allows a replica to lag, and reports when it cannot decide.
 
 use histories::workload::{Kind, Promise};
 

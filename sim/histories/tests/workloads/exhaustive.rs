@@ -1,4 +1,4 @@
-//! Compares the verdicts on small random histories of transactions with those of a search through all orders.
+//! Compares the verdicts on small random transaction histories with an exhaustive search through all orders.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! The operations in a file show the kind of its history.
+//! Tests how the kind of a history is detected from the operations in its file, and which files are refused.
 
 use histories::{
     reader::{Any, ReadError, read_any},

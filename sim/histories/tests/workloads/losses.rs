@@ -1,4 +1,4 @@
-//! A loss excuses what an older state explains, and nothing else.
+//! Checks that an allowed loss excuses only the results that a return to an older state explains.
 
 use histories::{
     Value,

@@ -1,4 +1,4 @@
-//! The checkers of transactions, logs, queues, sets, counters, banks and leases.
+//! Tests the checkers for transactions, logs, queues, sets, counters, banks and leases.
 
 mod bank;
 mod exhaustive;

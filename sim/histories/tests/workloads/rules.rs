@@ -1,4 +1,4 @@
-//! Each rule of each workload finds its anomaly, and accepts the nearest history that is right.
+//! Checks that each rule of each workload detects its anomaly, and accepts the most similar valid history.
 
 use histories::{
     Value,

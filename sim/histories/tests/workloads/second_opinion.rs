@@ -1,4 +1,4 @@
-//! Compares the verdicts on transactions with those of the crate `adya`, on histories of its simulated databases.
+//! Compares the verdicts on transactions with those of the `adya` crate, on histories from its simulated databases.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Rules of the machine that have no equal on the real kernel.
+//! Tests behaviour of the simulated machine that cannot be compared with the real kernel, such as isolation, power
+//! losses and replays.
 
 use std::os::unix::net::UnixListener;
 

@@ -1,7 +1,7 @@
-//! The program `linked.c`, linked statically and dynamically.
+//! Runs `linked.c`, linked both statically and dynamically.
 //!
-//! The other programs are in Rust, and the loader starts them. Nothing helps the machine to get into a static
-//! one.
+//! The other test programs are in Rust, and the dynamic loader starts them. A static program has no loader, so the
+//! machine must inject the shim without its help.
 
 use std::{
     path::{Path, PathBuf},

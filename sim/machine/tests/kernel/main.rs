@@ -1,8 +1,8 @@
 //! Compares the simulated machine with the real kernel.
 //!
-//! Each small program uses one family of system calls and prints the answers. It runs on the real
-//! kernel and, with several seeds, on the simulated machine. All answers must be equal. A new call in
-//! the shim brings a line here.
+//! Each small program uses one family of system calls, and prints the results. It runs on the real kernel, and with
+//! several seeds on the simulated machine. All outputs must be equal. When you add a system call to the shim, add a
+//! line for it here.
 
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "the programs print their answers")]
 

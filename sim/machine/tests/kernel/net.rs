@@ -1,5 +1,5 @@
-//! Programs that use sockets. Each runs on the real kernel, in a network with only the loopback
-//! interface, and on a host of a simulated cluster.
+//! Test programs that use sockets. Each runs on the real kernel, in a network with only the loopback interface, and on
+//! a machine in a simulated cluster.
 
 mod details;
 mod files;

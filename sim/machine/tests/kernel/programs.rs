@@ -1,4 +1,4 @@
-//! The programs. Each prints answers that the real kernel gives every time.
+//! The test programs. Each prints results that are the same in every run on the real kernel.
 
 mod arguments;
 mod c;

@@ -1,4 +1,4 @@
-//! The links of a cluster: cuts, loss, slow links, resets, clocks and the log.
+//! Tests a simulated cluster: cut, lossy and slow links, connection resets, clocks and the log.
 
 mod abandoned;
 mod large;

@@ -1,8 +1,8 @@
-//! Compares the meaning of compose files with `docker compose config`.
+//! Checks that Reenact interprets compose files in the same way as `docker compose config`.
 //!
-//! The variable `REENACT_COMPOSE_FILES` can name further files, with `:` between them. `REENACT_COMPOSE` can name the
-//! program of Compose, if it is no plugin of Docker. The nightly test takes its first seed and its count from
-//! `REENACT_FIRST_PROJECT` and `REENACT_PROJECTS`.
+//! `REENACT_COMPOSE_FILES` can list more files, separated by `:`. `REENACT_COMPOSE` names the Compose binary, if it is
+//! not a Docker plugin. The nightly test reads its first seed from `REENACT_FIRST_PROJECT`, and the number of projects
+//! from `REENACT_PROJECTS`.
 
 #![allow(clippy::print_stdout, reason = "the test reports each file")]
 

@@ -1,7 +1,7 @@
-//! Writes random projects, in which `extends`, `include`, override files, tags and files of variables meet.
+//! Generates random compose projects that combine `extends`, `include`, override files, tags and env files.
 //!
-//! All files draw from the same few names, targets and variables, so that they often change each other. Each value has
-//! a number of its own, which shows the file that has won.
+//! All files pick from the same few names, targets and variables, so that they often override each other. Each value
+//! contains a unique number, which shows which file won.
 
 use std::{fs, path::Path};
 

@@ -1,4 +1,4 @@
-//! A small store and its client. Tests put it through faults as an installed program.
+//! A small key-value store and its client. Tests run it as an installed program, and inject faults.
 //!
 //! ```text
 //! keeper serve FILE [--SWITCH]   # a switch breaks one promise; see `server`

@@ -1,27 +1,29 @@
-//! One of several machines, with the keys and all services. Without a [switch], it is correct under all faults.
+//! One member of a replicated cluster that serves keys and all services. Without a [switch], it is correct under all
+//! faults.
 //!
 //! The *primary* syncs each change to its log before it acknowledges it. A *replica* copies that log, and may lag. It
-//! answers reads itself, and forwards all other requests. A machine has on its disk all that its answers have shown.
+//! serves reads itself, and forwards all other requests. Everything that a member's responses have shown is on its
+//! disk.
 //!
-//! The first member is the first primary. Only an operator changes that, with `promote` or `restore`, and must first
-//! empty all other machines. So each log is always a prefix of that of the primary.
+//! The first member starts as the primary. Only an operator changes that, with `promote` or `restore`, and must first
+//! wipe all other machines. Each log is therefore always a prefix of the primary's log.
 //!
 //! | variable | effect |
 //! |---|---|
 //! | `FRESH` | a replica catches up before each read, so reads are linearizable |
-//! | `STALE` | a replica also answers transactions that only read |
-//! | `TTL` | the seconds that the lease lasts |
-//! | `PROMOTE` | the machine becomes the primary at its start |
+//! | `STALE` | a replica also serves read-only transactions |
+//! | `TTL` | the duration of the lease, in seconds |
+//! | `PROMOTE` | the machine becomes the primary when it starts |
 //! | `QUITS` | the program exits once with this status, soon after a restart |
 //! | `STAYS` | with a damaged log, the program refuses all requests; otherwise it exits |
 //!
-//! | request of an operator | effect or answer |
+//! | operator request | effect or response |
 //! |---|---|
 //! | `open` | opens the accounts of the bank |
-//! | `backup`, `restore LOG`, `promote` | the log; the machine becomes the primary, with that log or with its own |
-//! | `catch-up` | copies the log of the primary |
-//! | `compact`, `checkpoint` | writes the log anew; only the primary accepts `checkpoint` |
-//! | `note TEXT`, `state` | adds a line to the state; those lines, the keys, and the name of the machine |
+//! | `backup`, `restore LOG`, `promote` | returns the log; becomes the primary, with `LOG` or with its own log |
+//! | `catch-up` | copies the primary's log |
+//! | `compact`, `checkpoint` | rewrites the log; only the primary accepts `checkpoint` |
+//! | `note TEXT`, `state` | adds a line to the state; returns those lines, the keys, and the name of the machine |
 //! | `leader` | the name of the primary |
 //! | `position`, `claim`, `health`, `ready` | the length of the log; `leads` on the primary; nothing; nothing |
 

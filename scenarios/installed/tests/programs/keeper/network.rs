@@ -1,9 +1,9 @@
-//! Programs that trust the network too much, and a client of the name server.
+//! A sender, receivers that trust the network too much, and a DNS client.
 //!
-//! | receiver | what it expects |
+//! | receiver | what it assumes |
 //! |---|---|
 //! | `one-read` | one `read` returns a whole message |
-//! | `to-the-end` | a message is whole when its connection ends, even with an error |
+//! | `to-the-end` | a message is complete when its connection ends, even with an error |
 //! | `sound` | nothing; it only compares the bytes that it gets |
 //! | `once` | no datagram arrives twice |
 

@@ -1,19 +1,20 @@
-//! A server of records with fields, for operations without a model. Each line of its file is one atomic change.
+//! A server that stores records with fields, for testing operations that Reenact has no model for. Each line in its
+//! file is one atomic change.
 //!
-//! | request | effect or answer |
+//! | request | effect or response |
 //! |---|---|
 //! | `put NAME FIELD=VALUE…` | sets fields; the value `?` becomes a random number |
-//! | `expire NAME SECONDS` | the record vanishes after this time |
+//! | `expire NAME SECONDS` | the record expires after this time |
 //! | `fields` | all fields, as lines `FIELD NAME VALUE` |
-//! | `compact` | writes the file anew |
+//! | `compact` | rewrites the file |
 //!
-//! | switch | broken promise |
+//! | switch | violated property |
 //! |---|---|
 //! | `restart` | a start loses the field `colour` |
 //! | `compact` | a compaction loses the field `size` |
-//! | `rollback` | a start with `RELEASE` gives the field `size` another name in the file, which only that release knows |
+//! | `rollback` | a start with `RELEASE` renames the field `size` in the file, to a name that only that release knows |
 //! | `halves` | each field of a `put` has its own line in the file |
-//! | `lazy` | it answers before a change is on the disk |
+//! | `lazy` | it responds before a change is on the disk |
 
 use std::{
     collections::BTreeMap,

@@ -1,20 +1,20 @@
-//! The server. It answers one request for each connection, and its file has one change a line.
+//! The key-value server. It handles one request per connection, and stores one change per line in its file.
 //!
-//! | switch | broken promise |
+//! | switch | violated property |
 //! |---|---|
-//! | `lazy` | it answers before a change is on the disk |
+//! | `lazy` | it responds before a change is on the disk |
 //! | `loses` | a start loses the last five writes |
 //! | `brings-back` | a start undoes removals |
 //! | `invents` | after a restart, missing keys have a value |
 //! | `stale` | in its first four seconds, every third read returns the value before the last write |
 //! | `careless` | a compare-and-set does not compare |
-//! | `late` | after a restart, each answer takes ten seconds |
-//! | `differs` | some writes get no answer, and the relay never shows them |
+//! | `late` | after a restart, each response takes ten seconds |
+//! | `differs` | some writes get no response, and the relay never shows them |
 //! | `refuses` | after a restart, it refuses writes |
-//! | `forgets` | after a restart, it confirms writes and drops them |
+//! | `forgets` | after a restart, it acknowledges writes but drops them |
 //! | `busy` | after a restart, it refuses all requests for five seconds |
 //! | `child-crashes` | after a restart, a child dies of SIGSEGV |
-//! | `ends` | after a restart, it ends at the first read |
+//! | `ends` | after a restart, it exits at the first read |
 //! | `complains` | after a restart, it prints a long line that ends with `corrupt` |
 
 use std::{

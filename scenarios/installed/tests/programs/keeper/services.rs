@@ -1,20 +1,20 @@
-//! A server for the other workloads: transactions, a log, a queue, a set, a counter, a bank and a lease.
+//! A server for the workloads other than keys: transactions, a log, a queue, a set, a counter, a bank and a lease.
 //!
-//! Its file has the requests that have changed something. Most switches affect every fifth request of their kind.
+//! Its file records the requests that changed something. Most switches affect every fifth request of their kind.
 //!
-//! | switch | broken promise |
+//! | switch | violated property |
 //! |---|---|
-//! | `forgets` | it confirms a change, and drops it |
-//! | `dirty` | it refuses a change, and makes it |
-//! | `doubles` | it makes a change twice |
-//! | `stale` | a request is answered from the state some changes ago |
+//! | `forgets` | it acknowledges a change, but drops it |
+//! | `dirty` | it refuses a change, but applies it |
+//! | `doubles` | it applies a change twice |
+//! | `stale` | a request is served from a state that is several changes old |
 //! | `loses` | a start loses the last twenty changes |
 //! | `refuses` | after a restart, it refuses changes |
 //! | `rewinds`, `skips` | a follower gets the log from its beginning, or misses an entry |
 //! | `ignores` | an acknowledgement has no effect |
-//! | `hides` | a message that was taken never comes again |
-//! | `burns` | a transfer only takes the money away |
-//! | `shares`, `hasty`, `same-token` | the lease has two holders, ends early, or its token stays the same |
+//! | `hides` | a message that was taken is never redelivered |
+//! | `burns` | a transfer debits one account without crediting the other |
+//! | `shares`, `hasty`, `same-token` | the lease has two holders, expires early, or its token stays the same |
 
 use std::{
     collections::{BTreeMap, VecDeque},

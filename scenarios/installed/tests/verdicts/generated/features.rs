@@ -1,4 +1,4 @@
-//! The features of a generated file. Each is drawn alone, so that all pairs meet.
+//! The features of a generated system file. Each is chosen independently, so that all pairs occur.
 
 use harness::Stream;
 

@@ -1,4 +1,4 @@
-//! Draws a sharded system with `survives`, whose procedures add shards and drain them.
+//! Generates a sharded system with a `survives` invariant, and with procedures that add and drain shards.
 
 use harness::Stream;
 

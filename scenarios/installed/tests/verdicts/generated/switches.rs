@@ -1,6 +1,7 @@
-//! Draws a broken promise, gives the file the features that it needs, and knows the lines that name it as not tested.
+//! Picks a property for `keeper` to violate, and adds the features that this needs to the system file. It also
+//! recognises the summary lines that report the property as not tested.
 //!
-//! `member/switch.rs` of `keeper` explains the defects and their triggers.
+//! `member/switch.rs` in `keeper` explains the defects and their triggers.
 
 use harness::Stream;
 

@@ -1,4 +1,4 @@
-//! Writes the system file for some features, and draws the details of each table.
+//! Writes the system file for a set of features, and picks the details of each table at random.
 
 use harness::Stream;
 

@@ -1,4 +1,4 @@
-//! Gives the commands of a sequence, and judges their answers.
+//! Runs the commands of a sequence, and checks their results.
 
 use std::{
     fs,

@@ -1,4 +1,4 @@
-//! A sequence around a team's own test, which has one flaky case.
+//! A sequence of edits and commands for a user's own test, which has one flaky case.
 
 use std::fs;
 

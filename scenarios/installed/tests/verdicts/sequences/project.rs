@@ -1,4 +1,4 @@
-//! The project of a sequence: a small system with one bug, and the edits that people make to it.
+//! The project that a sequence works on: a small system with one bug, and the edits that people make to it.
 
 use harness::Stream;
 use serde_json::json;

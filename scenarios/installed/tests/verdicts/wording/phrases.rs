@@ -1,4 +1,4 @@
-//! The phrases that other tests need, because no field of `--json` tells their cause from a similar one.
+//! The message fragments that other tests match, where no `--json` field distinguishes a cause from a similar one.
 
 // For `assertions`.
 pub const NEVER_HELD: &str = "NEVER held";

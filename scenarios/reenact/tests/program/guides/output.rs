@@ -1,8 +1,8 @@
-//! Compares the output of a command with what a page shows of it.
+//! Compares a command's output with the excerpt that a page shows.
 //!
-//! A line `…` on the page stands for any number of whole lines. All other lines must come in their order, and nothing
-//! may come between them. Numbers and hashes may differ, because they follow the host's programs. The count of runs and
-//! their verdicts may not. A number of another length moves the line breaks of a report, so those may differ, too.
+//! A `…` line on the page matches any number of whole lines. All other lines must appear in order, with nothing between
+//! them. Numbers and hashes may differ, because they depend on the host's programs, but the number of runs and their
+//! verdicts must match. Line breaks may differ too, because a longer or shorter number rewraps a report.
 
 use std::ops::Range;
 

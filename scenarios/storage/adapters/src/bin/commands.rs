@@ -1,4 +1,4 @@
-//! Any program: three commands of the shell in environment variables. See `storage::Commands`.
+//! An adapter for any program, driven by three shell commands from environment variables. See `storage::Commands`.
 
 use std::process::ExitCode;
 

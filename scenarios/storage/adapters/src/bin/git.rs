@@ -1,6 +1,6 @@
 //! git: each batch is a commit, and each key a file.
 //!
-//! `REENACT_GIT_FSYNC` is the value of git's setting `core.fsync`, such as `all`.
+//! `REENACT_GIT_FSYNC` sets git's `core.fsync` option, for example to `all`.
 
 use std::{
     fs::{self, DirEntry},

@@ -1,4 +1,4 @@
-//! jammdb, a copy-on-write B-tree that reads its file through memory.
+//! jammdb, a memory-mapped copy-on-write B-tree.
 
 use std::{path::Path, process::ExitCode};
 

@@ -1,4 +1,4 @@
-//! LMDB, a copy-on-write B-tree that reads its file through memory.
+//! LMDB, a memory-mapped copy-on-write B-tree.
 
 use std::{path::Path, process::ExitCode};
 

@@ -1,4 +1,4 @@
-//! marble, an object store that collects its garbage.
+//! marble, a garbage-collecting object store.
 
 use std::{path::Path, process::ExitCode};
 

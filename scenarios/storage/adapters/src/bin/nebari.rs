@@ -1,4 +1,4 @@
-//! nebari, B-trees in files that only grow.
+//! nebari, B-trees in append-only files.
 
 use std::{path::Path, process::ExitCode};
 

@@ -1,8 +1,8 @@
 //! raft-engine, used as TiKV uses it: for the Raft logs of several regions.
 //!
-//! Each key belongs to one region, and each change of a key is an entry in the log of that region. A commit may first
-//! overwrite the tail of a log, compact its head or clean the region. The same write then appends the values that this
-//! has removed, so the entries always add up to the contents that the harness expects.
+//! Each key belongs to one region, and each change to a key is an entry in that region's log. A commit may first
+//! overwrite the log's tail, compact its head or clean the region. The same write then appends the removed values
+//! again, so the entries always add up to the contents that the harness expects.
 //!
 //! The harness sees only those contents. So each write also stores a [`State`] that describes the region's log, as TiKV
 //! stores its `RaftLocalState`, and reading a log that differs from its state is an error.

@@ -1,4 +1,4 @@
-//! yaque, a queue in a folder.
+//! yaque, a queue in a directory.
 
 use std::{path::Path, process::ExitCode};
 

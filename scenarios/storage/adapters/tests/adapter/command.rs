@@ -1,4 +1,4 @@
-//! Runs the program of an adapter in a temporary directory.
+//! Runs an adapter's binary in a temporary directory.
 
 use std::{path::Path, process::Command};
 

@@ -1,4 +1,5 @@
-//! The files that a machine of release 0.2.0 had in `/proc`. Today, `root` of the crate `machine` makes that folder.
+//! The `/proc` files of a machine in release 0.2.0, kept for compatibility. Current machines get that directory from
+//! `root` in the `machine` crate.
 
 use core::ffi::CStr;
 

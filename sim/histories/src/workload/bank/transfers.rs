@@ -1,6 +1,7 @@
-//! Decides whether some of the transfers explain a change of the balances.
+//! Decides whether some subset of the transfers explains a change in the balances.
 //!
-//! That is a subset sum, which is NP-complete. So the bounds of each account decide first, and the search has a budget.
+//! This is a subset sum problem, which is NP-complete. So it first checks each account's bounds, and the search that
+//! follows has a budget.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 

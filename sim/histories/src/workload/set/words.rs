@@ -1,4 +1,5 @@
-//! The sentences about a set, in the terms of a database or in those of an application with background jobs.
+//! The messages that describe a set's anomalies, worded either for a database or for an application with background
+//! jobs.
 
 /// The terms that messages use.
 #[derive(Clone, Copy, Default)]

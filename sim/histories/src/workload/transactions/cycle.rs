@@ -1,11 +1,11 @@
 //! Finds a forbidden cycle with the fewest transactions.
 //!
-//! The strongly connected components decide whether there is one, in linear time. Only the search for the shortest
-//! one has a budget, so the verdict never depends on it.
+//! The strongly connected components show in linear time whether such a cycle exists. Only the search for the shortest
+//! one has a budget, so the verdict never depends on that budget.
 //!
-//! Snapshot isolation allows a cycle only if it has two read-write edges in a row (Cerone and Gotsman, 2016). To find
-//! the others, each node has two *places*: one after a read-write edge, which no such edge leaves, and one after the
-//! other edges.
+//! Snapshot isolation allows a cycle only if it has two consecutive read-write edges (Cerone and Gotsman, 2016). To
+//! find the other cycles, the search splits each node into two *places*. Read-write edges lead to one of them, which no
+//! read-write edge may leave. All other edges lead to the other.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -1,8 +1,8 @@
-//! The dependencies between transactions.
+//! The dependency graph between transactions.
 //!
-//! Some relations link many transactions to many others, such as "ended before the other began". They pass through
-//! *hubs*: nodes that are no transactions. So the graph grows no faster than the history. The edge into a hub has
-//! the kind of the relation, and the edges out of it have none.
+//! Some relations, such as "ended before the other began", link many transactions to many others. These edges pass
+//! through *hubs*, which are nodes that are not transactions, so that the graph grows no faster than the history. An
+//! edge into a hub carries the relation's kind, and the edges out of it carry none.
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,7 @@
-//! Compares the reads of lists with the appends, and infers the dependencies.
+//! Compares list reads with the appends, and infers the dependencies between transactions.
 //!
-//! The longest read of a key is the order of its appends, and every other read must be a prefix of it. The appends
-//! that no read shows come later, in an unknown order.
+//! A key's longest read gives the order of its appends, and every other read must be a prefix of it. Appends that no
+//! read observed come later, in an unknown order.
 
 use std::collections::BTreeSet;
 

@@ -1,8 +1,8 @@
-//! Finds the transactions that have survived a loss.
+//! Finds the transactions that survived an allowed loss, such as restoring a backup.
 //!
-//! An older state has whole transactions, and with each one all that it has read. So an earlier transaction has
-//! survived if a kept read, a later transaction or another survivor shows one of its writes. It then counts as if there
-//! had been no loss. The others count as if they had no answer, so lists may fork behind the survivors.
+//! An older state contains whole transactions, along with everything that they read. So an earlier transaction survived
+//! if a kept read, a later transaction or another survivor observed one of its writes. It then counts as if there had
+//! been no loss. The other transactions count as having no response, so lists may fork after the survivors' appends.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Compares the steps of each committed transaction with each other, and finds lost updates.
+//! Checks that the steps within each committed transaction are consistent with each other, and finds lost updates.
 
 use super::{
     Analysis, Flaw,

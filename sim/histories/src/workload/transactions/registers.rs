@@ -1,9 +1,9 @@
-//! Compares the reads of registers with the writes, and infers the dependencies.
+//! Compares register reads with the writes, and infers the dependencies between transactions.
 //!
-//! A read shows one version, so the order of versions is known only in part. Three rules give it: the absent key
-//! comes first; a transaction writes a later version than it has read; and, if the level keeps real time, a write
-//! comes after those that had ended when it began. The general problem is NP-complete.
-//! So each anomaly that is found is real, but some may stay hidden.
+//! A read shows only one version, so the version order is only partly known. It follows from three rules. The absent
+//! key comes first. A transaction writes a later version than the one that it read. And if the isolation level respects
+//! real time, a write comes after those that ended before it began. The general problem is NP-complete, so this module
+//! may miss anomalies, but every one that it reports is real.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,6 @@
-//! The transactions of a history and their steps, as numbers in flat lists.
+//! Stores a history's transactions and their steps as numbers in flat arrays.
 //!
-//! The reads of lists make up most of a history. An element takes four bytes here, and two reads compare as slices.
+//! List reads make up most of a history. Here, each element takes four bytes, and two reads can be compared as slices.
 
 use std::{
     collections::BTreeMap,

@@ -1,4 +1,4 @@
-//! Programs about families of addresses, options and interfaces.
+//! Test programs for address families, socket options and network interfaces.
 
 use std::{
     io::{self, Read as _},

@@ -1,4 +1,4 @@
-//! Programs without sockets that need the newest version of the kernel.
+//! Test programs that use no sockets, but need the newest version of the simulated kernel.
 
 use std::{io, process::Command};
 

@@ -1,4 +1,5 @@
-//! Sockets within one host: what has arrived when a call returns, and what a socket does after a refusal or a shutdown.
+//! Test programs for sockets within one machine: which data has arrived when a call returns, and how a socket behaves
+//! after a refused connection or a shutdown.
 
 use std::{
     io::{self, Read as _, Write as _},

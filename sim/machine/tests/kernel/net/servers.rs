@@ -1,4 +1,5 @@
-//! Programs about what large servers expect of sockets: free ports, ends, buffers, groups and lists.
+//! Test programs for the socket behaviour that large servers rely on: free ports, closed connections, buffer sizes,
+//! multicast groups and socket lists.
 
 use std::{
     fs,

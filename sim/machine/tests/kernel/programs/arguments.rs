@@ -1,4 +1,4 @@
-//! Calls that the programs make by their numbers: rare ones, flags, and arguments that are wrong.
+//! Test programs that make raw system calls, to cover rare calls, flags and invalid arguments.
 
 use std::{
     fs::{self, File},

@@ -1,4 +1,4 @@
-//! Safe forms of the calls that std lacks.
+//! Safe wrappers for the libc calls that std lacks.
 
 use std::{io, mem, ptr};
 

@@ -1,4 +1,4 @@
-//! Devices, and the files that describe the machine.
+//! Test programs for devices, and for the files that describe the machine, such as those in `/proc`.
 
 use std::{
     collections::BTreeSet,

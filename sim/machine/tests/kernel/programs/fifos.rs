@@ -1,4 +1,4 @@
-//! Named pipes.
+//! A test program for named pipes.
 
 use std::{
     fs::{self, File, OpenOptions},

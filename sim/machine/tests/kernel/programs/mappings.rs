@@ -1,4 +1,4 @@
-//! Writable shared mappings of files, whose changes the shim finds by comparing them with a copy.
+//! Test programs for writable shared file mappings. The shim detects changes to these by comparing them with a copy.
 
 use std::{
     fs::{self, File},

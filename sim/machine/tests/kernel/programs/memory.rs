@@ -1,4 +1,4 @@
-//! Memory that processes share, and the locks in it.
+//! Test programs for memory that processes share, and the locks in it.
 
 use std::{
     fs::{self, File},

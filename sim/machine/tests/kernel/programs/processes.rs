@@ -1,4 +1,4 @@
-//! Processes: their children, groups and users.
+//! Test programs for processes: their children, groups and users.
 
 use std::{
     fs::{self, File},

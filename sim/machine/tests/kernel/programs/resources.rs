@@ -1,4 +1,4 @@
-//! The resources that a process uses, and its limits.
+//! A test program for a process's resource usage and limits.
 
 use std::{fs::File, io, process::Command, time::Duration};
 

@@ -1,4 +1,4 @@
-//! Signals.
+//! Test programs for signals: handlers, fatal signals and interrupted calls.
 
 use std::{
     io::{self, Read as _, Write as _},

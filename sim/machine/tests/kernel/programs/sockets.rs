@@ -1,4 +1,4 @@
-//! Sockets between processes of one machine.
+//! A test program for Unix sockets between processes on one machine.
 
 use std::{
     io::{self, Read as _, Write as _},

@@ -1,4 +1,4 @@
-//! Calls that databases make on their files: reservations, copies, asynchronous operations and attributes.
+//! Test programs for the file calls that databases use: space reservation, copying, asynchronous I/O and attributes.
 
 use std::{
     ffi::CStr,

@@ -1,4 +1,4 @@
-//! Timers that send signals or have a descriptor.
+//! Test programs for timers that send signals or have a file descriptor.
 
 use std::{
     io, mem, ptr,

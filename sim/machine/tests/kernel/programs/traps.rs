@@ -1,4 +1,5 @@
-//! SIGTRAP. The shim uses this signal for its breakpoints and single steps, and must tell those of the program apart.
+//! Test programs for SIGTRAP. The shim uses this signal for its breakpoints and single steps, so it must distinguish
+//! the program's own traps from those.
 
 use std::{
     arch::naked_asm,

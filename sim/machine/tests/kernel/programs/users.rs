@@ -1,4 +1,4 @@
-//! Users other than root, and their rights.
+//! Test programs for users other than root, and their permissions.
 
 use std::{
     fs::{self, File, OpenOptions},

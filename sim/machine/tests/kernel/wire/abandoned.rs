@@ -1,4 +1,4 @@
-//! Clients that close their socket before the connection is established.
+//! Tests clients that close their socket before the connection is established.
 
 use std::{
     io::{self, Read as _},

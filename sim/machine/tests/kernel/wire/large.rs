@@ -1,4 +1,5 @@
-//! Large systems: many threads and files, high limits, reserved space, groups across hosts, and attributes.
+//! Tests what large systems need: many threads and files, high limits, reserved space, multicast between machines, and
+//! extended attributes.
 
 use std::{
     fs::{self, File},

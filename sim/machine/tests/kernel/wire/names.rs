@@ -1,4 +1,4 @@
-//! The name server: long answers, EDNS and TCP.
+//! Tests the name server: long responses, EDNS and TCP.
 
 use std::{
     io::{self, Read as _, Write as _},

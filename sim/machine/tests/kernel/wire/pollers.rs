@@ -1,4 +1,4 @@
-//! Processes that poll: wake-ups in vain cost no switch, and no needed wake-up is lost.
+//! Tests polling processes: a needless wake-up must not cost a context switch, and a necessary one must not be lost.
 
 use std::{
     fs::File,

@@ -1,4 +1,4 @@
-//! The reports of a cluster about its programs: their output, their traps, and why they cannot go on.
+//! Tests what a cluster reports about its programs: their output, their traps, and why they cannot continue.
 
 use std::{io, time::Duration};
 

@@ -1,4 +1,4 @@
-//! A full disk. The expected answers are those of ext4, which a test cannot mount.
+//! Tests a full disk. The expected results are those of ext4, and are hard-coded because a test cannot mount one.
 
 use std::{
     fs::{self, File},

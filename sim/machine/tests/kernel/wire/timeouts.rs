@@ -1,6 +1,6 @@
-//! Connections that get no answers: when hosts give them up, and how programs learn of it.
+//! Tests connections whose peer goes silent: when a machine gives up on them, and how programs find out.
 //!
-//! The times are those of the real kernel. There, a socket filter that accepts nothing has swallowed all segments.
+//! The expected times are those of the real kernel, measured with a socket filter that dropped all segments.
 
 use std::{
     io::{self, Read as _, Write as _},

@@ -1,7 +1,8 @@
-//! The file `log`: one record a line, each after its checksum.
+//! A member's `log` file. Each line contains a checksum and one record.
 //!
 //! Only the primary appends, one record at a time, so only its last line can be torn. A replica replaces the whole
-//! file, so there each wrong line shows damage. An error of the disk ends the program: the file is then unknown.
+//! file, so any bad line there means damage. After a disk error, the program exits, because the file's contents are
+//! unknown.
 
 use std::{
     fs::{self, File},

@@ -1,6 +1,6 @@
-//! The log of a member, and the keys and services that follow from it.
+//! A member's state: its log, and the keys and services that result from replaying it.
 //!
-//! A record is a request that has changed something. The last record `lead NAME` names the primary.
+//! Each record is a request that changed something. The last `lead NAME` record names the primary.
 
 use std::{io, time::Duration};
 

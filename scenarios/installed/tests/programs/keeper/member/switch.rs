@@ -1,24 +1,25 @@
-//! The switches of a member. The variable `SWITCH` has three words: a defect, the request that it hits, its trigger.
+//! The switches that enable a bug in a member. `SWITCH` contains three words: a defect, the request that it affects,
+//! and its trigger.
 //!
-//! A trigger puts the record `break` into the log, and from there on the defect shows on each machine, each time. So
-//! a run that has reached the trigger cannot miss it by chance.
+//! The trigger appends a `break` record to the log. From then on, the defect appears every time, on every machine. A
+//! run that reached the trigger therefore cannot miss the defect by chance.
 //!
 //! | trigger | the defect begins |
 //! |---|---|
-//! | `trial` | after the first such request, which the trial makes |
-//! | `restart`, `upgrade` | when a machine starts again; when one starts with `RELEASE` |
+//! | `trial` | after the first such request, which the run sends in its trial phase |
+//! | `restart`, `upgrade` | when a machine restarts; when one starts with `RELEASE` |
 //! | any other | when an operator sends `break` |
 //!
-//! | defect | broken promise |
+//! | defect | violated property |
 //! |---|---|
 //! | `drops` | the earlier changes are lost |
-//! | `forgets` | later changes are acknowledged, and lost |
+//! | `forgets` | later changes are acknowledged but lost |
 //! | `invents` | a value appears that no client wrote, or the bank gains money |
 //! | `careless` | a compare-and-set does not compare |
 //! | `shares`, `same-token` | the lease has two holders, or its token stays the same |
 //! | `falls`, `differs` | `position` is 0, or differs between the machines |
 //! | `usurps`, `ails` | each machine claims to lead; `health` fails |
-//! | `exits`, `aborts` | the start that is the trigger fails |
+//! | `exits`, `aborts` | the start that triggers the defect fails |
 //! | `trusts` | a machine with a damaged log returns wrong keys |
 
 use std::{fs, io, path::Path, process};
