@@ -1,46 +1,51 @@
-//! The scenarios of a system file, and their random plans.
+//! Generates the random plans for a system file.
 //!
-//! Each admin table has a scenario that aims faults into it, and so has an upgrade. The scenario `faults` mixes these
-//! with all other situations. `search/README.md` describes each family of plans.
+//! [`Planner`] turns a scenario name and a seed into a plan. Each admin table has a scenario that injects faults while
+//! the table runs, and the upgrade has one too. That table or upgrade is the scenario's *subject*. The `faults`
+//! scenario has no subject, and mixes them with everything else that the system does.
+//!
+//! The seed selects a *family* of plans, such as long rounds or sweeps, and that family generates the steps.
+//! `search/README.md` describes each family. A plan depends only on the system file, the focus and the seed. Adding,
+//! removing or reordering a use of a random stream changes the plans of existing seeds.
 //!
 //! | module | contents |
 //! |---|---|
-//! | `families`, `turns` | the table of the families of plans, and the one that a seed gets |
-//! | `settings`, `loads` | the knobs of a plan, and those for hot keys and full logs |
-//! | `delivery` | the knobs for writes in pieces and for duplicates |
-//! | `situation` | the situations of a system, and the steps that bring them about |
-//! | `recording`, `recordings` | a run that records file operations and log lines, and all such runs of a system |
-//! | `points` | the crash points and the calls in a recording run |
-//! | `places` | the functions in a recording run at which threads can be held |
-//! | `draw`, `single` | a plan in the making, and single steps |
-//! | `chain`, `marks` | steps that follow each other, and the removal of those that only order others |
-//! | `focus` | the things on which a user wants the search to concentrate |
-//! | `letters`, `covering` | the letters of the grammar, and the order in which rounds get them |
-//! | `rounds`, `short` | the long and the short rounds of the grammar |
-//! | `rotation`, `sweeps` | the other families |
-//! | `survival`, `operations` | the plans for the states that survive, and their operations without a model |
-//! | `delays` | the delays of threads, and the plans of a test without a system |
+//! | `families`, `turns` | the table of plan families, and the order in which seeds select them |
+//! | `settings`, `loads` | a plan's knobs, including those for hot keys and full logs |
+//! | `delivery` | the knobs for split TCP writes and duplicate datagrams |
+//! | `delays` | the knobs for thread delays, which take the place of steps in a test without servers |
+//! | `situation` | what a system can be doing when a fault is injected, and the steps that get it there |
+//! | `recording`, `recordings` | one run that records file operations, calls and log lines; all such runs of a system |
+//! | `points` | extracts crash points and failable calls from a recording run |
+//! | `recorded_functions` | extracts the functions at which plans can suspend a thread |
+//! | `builder`, `fault_actions` | the state of a plan under construction; random parameters for one fault |
+//! | `chain`, `marks` | builds a sequence of steps; removes the `mark` steps that only served to order it |
+//! | `focus` | the words that tell the search where to look |
+//! | `round_options`, `covering` | the options that make up a long round, and the order in which rounds combine them |
+//! | `long_rounds`, `short_rounds` | the two main families |
+//! | `rotation`, `sweeps` | the families for repeated leader changes and for power loss sweeps |
+//! | `survival`, `operations` | plans that compare the state before and after a fault, and the operations that they apply |
 
+mod builder;
 mod chain;
 mod covering;
 mod delays;
 mod delivery;
-mod draw;
 mod families;
+mod fault_actions;
 mod focus;
-mod letters;
 mod loads;
+mod long_rounds;
 mod marks;
 mod operations;
-mod places;
 mod points;
+mod recorded_functions;
 pub mod recording;
 mod recordings;
 mod rotation;
-mod rounds;
+mod round_options;
 mod settings;
-mod short;
-mod single;
+mod short_rounds;
 mod situation;
 mod survival;
 mod sweeps;
@@ -53,15 +58,16 @@ use harness::{
 };
 
 use self::{
-    delivery::draw_delivery,
-    draw::Draw,
-    families::{Choices, Family, Turn},
+    builder::PlanBuilder,
+    delivery::generate_delivery_knobs,
+    families::{ChoicePolicy, Family, Turn},
     focus::Focus,
-    operations::Operations,
-    recordings::Recordings,
-    rounds::Pace,
-    settings::{draw_knobs, draw_knobs_of_admin, draw_knobs_of_survival},
+    long_rounds::Pace,
+    operations::OperationLoader,
+    recordings::{Recordings, RecordingsView},
+    settings::{generate_admin_knobs, generate_general_knobs, generate_survival_knobs},
     situation::Situation,
+    survival::PlanKind,
 };
 use crate::spec::{
     Installed, SystemFile,
@@ -73,40 +79,54 @@ use crate::spec::{
     steps::Kind,
 };
 
-/// Random faults for the system that the command names.
+/// The default scenario, which injects random faults into the system that the user names.
+///
+/// Commands generate its plans with a [`Planner`]. The `generate` function here has no system file, so it can only
+/// return plans for a placeholder system.
 pub const FAULTS: Scenario<Installed> = Scenario {
     name: "faults",
     doc: "Random faults, then time to recover, and questions to every machine.",
     histories: &[],
     generate: |seed, options| {
-        let system = SystemFile::parse(IDLE, ".").expect("the text is valid");
-        Planner { recordings: Recordings::default(), ..Planner::new(&system) }.plan("faults", seed, options)
+        let system = SystemFile::parse(PLACEHOLDER_SYSTEM, ".").expect("the text is valid");
+        let planner = Planner { recordings: Recordings::default(), ..Planner::new(&system) };
+        planner.plan("faults", seed, options)
     },
 };
 
-/// A result that a failed recording run prevents.
-type OrUnplanned<T> = Result<T, Box<Unplanned<Installed>>>;
+/// The result of generating a plan. An error means that the setup of a recording run failed, or that the plan's
+/// operations could not be loaded.
+type PlanningResult<T> = Result<T, Box<Unplanned<Installed>>>;
 
-/// A plan, with the evidence of the recording runs that it has needed.
-type Drawn = (Plan<Installed>, OrUnplanned<Vec<Row>>);
+/// A generated plan, and what the planner found out while generating it.
+struct GeneratedPlan {
+    plan: Plan<Installed>,
+    /// The evidence to add to the result of the plan's run, such as the crash points that the plan targets. If this is
+    /// an error, `plan` is incomplete.
+    evidence: PlanningResult<Vec<Row>>,
+}
 
-/// The system of a program that asks for a plan without a system file. No command does.
-const IDLE: &str = "node.server.command = 'sleep infinity'";
+/// The system file that [`FAULTS`] uses if a library user generates a plan without one. No command does that.
+const PLACEHOLDER_SYSTEM: &str = "node.server.command = 'sleep infinity'";
 
-/// The parts that plans for costs lack. Their steps would depend on the costs, or be unknown to an earlier release.
-const NOT_OF_COSTS: [SearchPart; 3] = [SearchPart::HotLoads, SearchPart::Checks, SearchPart::FailedCalls];
+/// Search features that `compare` turns off, so that both builds run the same steps. Their steps would depend on how
+/// fast the system is, or be unknown to an earlier release.
+const DISABLED_FOR_COMPARE: [SearchPart; 3] = [SearchPart::HotLoads, SearchPart::Checks, SearchPart::FailedCalls];
 
-/// Steps that follow each other may outlast the `time` of the system file by this multiple of it.
-const OVERTIMES: u64 = 5;
+/// Steps that wait for the system may outlast the system file's `time` by this multiple of it.
+const OVERTIME_FACTOR: u64 = 5;
+
+/// The upper limit for the `overtime` knob, which is how long a plan's steps may outlast the system file's `time`.
 const OVERTIME_MAX: Nanos = Nanos::secs(3600);
 
-/// The knobs that a large campaign need not reach.
+/// Returns the names of the knobs that random plans for this system are not expected to set, even in a large campaign.
 pub fn knobs_left_out(system: &SystemFile) -> Vec<&'static str> {
     let is_expected = |knob: &knobs::Usage| knob.expected_for.iter().any(|kind| has_configuration(system, *kind));
     knobs::USAGES.iter().filter(|knob| !is_expected(knob)).map(|knob| knob.name).collect()
 }
 
-/// Whether a system file is of this kind.
+/// Whether a system file matches `configuration`, one of the conditions under which the knob table expects random plans
+/// to set a knob.
 fn has_configuration(system: &SystemFile, configuration: Configuration) -> bool {
     if let Some(test) = system.lone_test() {
         return match configuration {
@@ -126,233 +146,306 @@ fn has_configuration(system: &SystemFile, configuration: Configuration) -> bool 
         Configuration::SeveralWorkloads => system.workload_tables.len() > 1,
         Configuration::Faults => system.has_faults,
         Configuration::Feature(part) => system.has_faults && system.searches_with(part),
-        Configuration::NodeDelays => system.has_faults && has_delays(system),
+        Configuration::NodeDelays => system.has_faults && allows_node_delays(system),
         Configuration::LongValues => system.has_faults && system.client.value_size.0 > 0,
         Configuration::Admin => system.has_faults && has_admin,
         Configuration::AdminAndWorkloads => system.has_faults && has_admin && !system.workload_tables.is_empty(),
     }
 }
 
-/// Whether plans may delay the threads of nodes. A delay is a short hold.
-fn has_delays(system: &SystemFile) -> bool {
+/// Whether plans may delay the threads of the servers. A delay suspends a thread just as a short `hold` step does, so
+/// the system file must allow that fault.
+fn allows_node_delays(system: &SystemFile) -> bool {
     system.searches_with(SearchPart::Delays) && suitable(system).contains(&Kind::Hold)
 }
 
-/// Makes the plans of one system file.
+/// Generates the plans for one system file, and keeps the results of its recording runs for later plans.
 pub struct Planner {
     system: SystemFile,
     recordings: Recordings,
-    operations: Operations,
-    is_of_costs: bool,
-    /// The focus that the user has given.
+    operations: OperationLoader,
+    /// Whether the plans are for the `compare` command. See [`Planner::for_compare`].
+    is_for_compare: bool,
+    /// The words that the user passed to `--focus`.
     focus: Option<Focus>,
 }
 
 impl Planner {
     pub fn new(system: &SystemFile) -> Self {
-        let operations = Operations::default();
-        let recordings = Recordings::of(system);
-        Self { system: system.clone(), recordings, operations, is_of_costs: false, focus: None }
+        Self {
+            system: system.clone(),
+            recordings: Recordings::new(system),
+            operations: OperationLoader::default(),
+            is_for_compare: false,
+            focus: None,
+        }
     }
 
-    /// Returns a planner that concentrates on the things that these words name.
+    /// Returns a planner that concentrates on the situations, faults, files and functions that the `--focus` words
+    /// name.
     pub fn with_focus(self, words: &[String]) -> Self {
         Self { focus: Some(Focus::new(&self.system, words)), ..self }
     }
 
-    /// Returns a planner for the measurement of costs. It draws only plans that need no recording run, without hot
-    /// loads and checks, because steps that wait for the system would change with its costs.
+    // RENAME of_costs -> for_compare
+    /// Returns a planner for `compare`, which measures the costs of two builds or setups. Its plans need no recording
+    /// run and contain no hot loads or checks, because steps that wait for the system would depend on its speed.
     pub fn of_costs(self) -> Self {
-        Self { is_of_costs: true, ..self }
+        Self { is_for_compare: true, ..self }
     }
 
-    /// Returns the position of the first of these scenarios and seeds whose plan needs no recording run.
-    pub fn first_at_hand(self, wanted: &[(&str, u64)], options: &GenerateOptions) -> Option<usize> {
-        // A plan with operations needs no recording run, but it may wait for `learn`.
+    // RENAME first_at_hand -> first_without_recording
+    /// Returns the index of the first `(scenario, seed)` candidate whose plan can be generated without a recording run.
+    /// This performs no recording run itself.
+    pub fn first_at_hand(self, candidates: &[(&str, u64)], options: &GenerateOptions) -> Option<usize> {
+        // A plan with `[workload.operations]` needs no recording run, but it may have to wait for the `learn` command.
         if self.system.operator.operations.is_some() {
             return None;
         }
-        let planner = Self { recordings: self.recordings.withheld(), ..self };
-        wanted.iter().position(|(scenario, seed)| {
+
+        let planner = Self { recordings: self.recordings.into_dry_run(), ..self };
+        candidates.iter().position(|(scenario, seed)| {
             planner.plan(scenario, *seed, options);
-            !planner.recordings.take_asked()
+            !planner.recordings.take_was_requested()
         })
     }
 
-    /// Makes the recording runs, up to the first one with a violation that is not known. Returns its plan.
+    /// Performs the recording runs until one ends in a violation that is not listed in `known`, and returns that run's
+    /// plan.
     pub fn failed_recording(&self) -> Option<Plan<Installed>> {
-        self.recordings.first_violated().cloned()
+        self.recordings.first_violating_plan().cloned()
     }
 
-    /// The plan of a scenario and a seed, unless the set-up of a recording run that it needs has failed.
-    pub fn try_plan(&self, scenario: &str, seed: u64, options: &GenerateOptions) -> OrUnplanned<Plan<Installed>> {
+    /// Returns the plan for a scenario and a seed. Fails if a recording run that it needs cannot be set up, or if its
+    /// operations cannot be loaded.
+    pub fn try_plan(&self, scenario: &str, seed: u64, options: &GenerateOptions) -> PlanningResult<Plan<Installed>> {
         self.plan_with_evidence(scenario, seed, options).map(|(plan, _)| plan)
     }
 
-    /// The plan of a scenario and a seed, with the evidence of the recording runs that it has needed.
+    /// Returns the plan for a scenario and a seed, and the evidence to add to its run: the points that the plan
+    /// targets, and any failures of the recording runs that it needed. Fails in the same cases as [`Self::try_plan`].
     pub fn plan_with_evidence(
         &self,
         scenario: &str,
         seed: u64,
         options: &GenerateOptions,
-    ) -> OrUnplanned<(Plan<Installed>, Vec<Row>)> {
-        let (plan, evidence) = self.draw(scenario, seed, options);
+    ) -> PlanningResult<(Plan<Installed>, Vec<Row>)> {
+        let GeneratedPlan { plan, evidence } = self.generate(scenario, seed, options);
         Ok((plan, evidence?))
     }
 
-    /// The plan of a scenario and a seed, for callers that cannot fail. After a failed recording run, the plan lacks
-    /// the aimed steps.
+    /// Returns the plan for a scenario and a seed, for callers that cannot fail. If a recording run cannot be set up,
+    /// the plan lacks the faults that would have targeted its events.
     pub fn plan(&self, scenario: &str, seed: u64, options: &GenerateOptions) -> Plan<Installed> {
-        self.draw(scenario, seed, options).0
+        self.generate(scenario, seed, options).plan
     }
 
-    fn draw(&self, scenario: &str, seed: u64, options: &GenerateOptions) -> Drawn {
+    /// Generates the plan for a scenario and a seed: thread delays for a test without servers, a plan that compares
+    /// states if the seed selects one, and otherwise a plan from one of the families, such as long rounds.
+    fn generate(&self, scenario: &str, seed: u64, options: &GenerateOptions) -> GeneratedPlan {
         let root = Seed::new(seed).split(scenario);
         if let Some(test) = self.system.lone_test() {
-            let mut plan = Plan::new(scenario, seed, self.choose(root, None));
-            delays::draw(&mut plan, test, &mut root.split("delays").stream());
-            return (plan, Ok(Vec::new()));
+            let mut plan = Plan::new(scenario, seed, self.pick_choices(root, None));
+            delays::generate_test_knobs(&mut plan, test, &mut root.split("delays").stream());
+            return GeneratedPlan { plan, evidence: Ok(Vec::new()) };
         }
+
         let admin = self.system.operator.admins.iter().position(|admin| admin.name == scenario);
-        let subject = admin.map(Situation::Admin).or((scenario == UPGRADE).then_some(Situation::Upgrade));
-        let focus = self.focus.clone().unwrap_or_else(|| Focus::of_subject(subject));
-        let request = Request { scenario, seed, root, admin, subject, focus, options };
-        match survival::turn(&self.system, seed) {
-            None => self.of_family(&request, seed),
-            Some((survival::Turn::Other, number)) => self.of_family(&request, number.wrapping_add(1)),
-            Some((survival::Turn::Clients, _)) if self.is_of_costs => self.of_family(&request, seed),
-            Some((turn, number)) => self.of_survival(&request, turn, number),
+        let subject = match admin {
+            Some(admin) => Some(Situation::Admin(admin)),
+            None if scenario == UPGRADE => Some(Situation::Upgrade),
+            None => None,
+        };
+        let focus = self.focus.clone().unwrap_or_else(|| Focus::for_subject(subject));
+        let request = PlanRequest { scenario, seed, root, admin, subject, focus, options };
+
+        match survival::plan_kind(&self.system, seed) {
+            None => self.generate_family_plan(&request, seed),
+            Some((PlanKind::Family, number)) => self.generate_family_plan(&request, number.wrapping_add(1)),
+            Some((PlanKind::Clients, _)) if self.is_for_compare => self.generate_family_plan(&request, seed),
+            Some((kind, number)) => self.generate_survival_plan(&request, kind, number),
         }
     }
 
-    /// Draws a plan of the family whose turn it is. `position` counts the seeds that the families get, from 1.
-    fn of_family(&self, request: &Request<'_>, position: u64) -> Drawn {
-        let recordings = self.recordings.reader();
-        let turn = self.turn(request, position, &recordings);
-        let row = turn.family.row();
-        let stream = &mut request.root.split("choices").stream();
-        let mut system = match (row.choices)(&turn) {
-            Choices::Any => self.choose(request.root, request.admin),
-            Choices::MostMachines => self.with_machines(true, stream),
-            Choices::FewestMachines => self.with_machines(false, stream),
-            Choices::Recorded { variant, varies } => variant.drawn(&self.system, varies, stream),
-        };
-        system.without.extend(NOT_OF_COSTS.into_iter().filter(|_| self.is_of_costs));
+    /// Generates a plan from the family whose turn it is, such as long rounds or a sweep. `position` counts the seeds
+    /// that go to the families, from 1. It equals the seed unless some seeds go to plans that compare states.
+    fn generate_family_plan(&self, request: &PlanRequest<'_>, position: u64) -> GeneratedPlan {
+        let recordings = self.recordings.view();
+        let turn = self.turn_at(request, position, &recordings);
+        let system = self.system_for_turn(request, &turn);
+
         let mut plan = request.empty_plan(&system);
-        self.draw_knobs_before_steps(&mut plan, &system, request.root, &turn);
-        let time = system.limits.time.min(plan.knobs.get(knobs::TIME));
-        let mut draw = Draw::new(&system, time, recordings, request.root.stream());
-        (row.draw)(&mut draw, &mut plan, &turn);
-        draw_knobs_after_steps(&mut plan, &draw, request.root, &turn);
+        self.generate_early_knobs(&mut plan, &system, request.root, &turn);
+        let fault_phase = system.limits.time.min(plan.knobs.get(knobs::TIME));
+        let mut builder = PlanBuilder::new(&system, fault_phase, recordings, request.root.stream());
+        (turn.family.definition().add_steps)(&mut builder, &mut plan, &turn);
+        generate_late_knobs(&mut plan, &builder, request.root, &turn);
         set_workload(&mut plan, position, request.admin);
-        let own = turn.batch.as_ref().map(|batch| batch.variant).or(draw.recordings.variants().first());
-        let mut evidence = own.map_or_else(Vec::new, |own| short::unknown_words(&draw.recordings, own, turn.focus));
-        evidence.extend(draw.recordings.evidence());
-        let failure = draw.recordings.failure();
-        let aims = std::mem::take(&mut draw.aims);
-        let numbers;
-        (plan.steps, numbers) = marks::remove(draw.finish());
-        plan.trigger.extend(request.subject.map(trigger));
-        evidence.extend(turn.batch.into_iter().flat_map(|batch| batch.totals));
-        evidence.extend(aims.into_iter().map(|mut aim| {
-            aim.steps = aim.steps.map(|it| Steps { begin: numbers[it.begin - 1], fault: numbers[it.fault - 1] });
-            Row::Aim(aim)
-        }));
-        (plan, failure.map_or(Ok(evidence), |failure| Err(Box::new(failure))))
-    }
 
-    /// Draws a plan that tests the states that survive. `number` is that of the plan among those of its kind.
-    fn of_survival(&self, request: &Request<'_>, turn: survival::Turn, number: u64) -> Drawn {
-        let system = self.choose(request.root, request.admin);
-        let mut plan = request.empty_plan(&system);
-        let table = system.operator.operations.as_ref().filter(|_| turn == survival::Turn::Operations);
-        let operations = table.map(|table| self.operations.of(table, &self.system, &system, request.root, number));
-        let (operations, mut evidence) = match operations.transpose() {
-            Ok(operations) => operations.unwrap_or_default(),
-            Err(error) => return (plan.clone(), Err(Box::new(Unplanned::new(plan, error.to_string())))),
+        // Looking for the focus words may perform further recording runs, so it comes before their results are read.
+        let mut evidence = match turn.variant(&builder.recordings) {
+            Some(variant) => short_rounds::unmatched_word_rows(&builder.recordings, variant, turn.focus),
+            None => Vec::new(),
         };
-        draw_knobs_of_survival(&mut plan, &system, &mut request.root.split("knobs").stream());
-        set_workload(&mut plan, number.wrapping_add(1), request.admin);
-        let mut draw = Draw::new(&system, system.limits.time, self.recordings.reader(), request.root.stream());
-        draw.survival(request.subject, operations);
-        plan.steps = marks::remove(draw.finish()).0;
+        evidence.extend(builder.recordings.evidence());
+        let setup_failure = builder.recordings.setup_failure();
+
+        let aims = std::mem::take(&mut builder.aims);
+        let (steps, new_numbers) = marks::remove_redundant(builder.into_steps());
+        plan.steps = steps;
         plan.trigger.extend(request.subject.map(trigger));
-        // These plans follow no focus, and such a system has no others.
-        let ignored = self.focus.iter().filter(|_| system.has_only_operations()).flat_map(|focus| &focus.words);
-        evidence.extend(ignored.map(focus::Word::unknown));
-        (plan, Ok(evidence))
+
+        if let Some(batch) = turn.batch {
+            evidence.extend(batch.totals);
+        }
+        let renumber = |old: Steps| Steps { begin: new_numbers[old.begin - 1], fault: new_numbers[old.fault - 1] };
+        for mut aim in aims {
+            aim.steps = aim.steps.map(renumber);
+            evidence.push(Row::Aim(aim));
+        }
+
+        match setup_failure {
+            Some(failure) => GeneratedPlan { plan, evidence: Err(Box::new(failure)) },
+            None => GeneratedPlan { plan, evidence: Ok(evidence) },
+        }
     }
 
-    /// Returns the turn at a position. The largest system decides which families take part.
-    fn turn<'a>(&'a self, request: &'a Request<'_>, position: u64, recordings: &recordings::Reader<'a>) -> Turn<'a> {
-        if self.is_of_costs {
-            return Turn::aimed(Family::Blind, position, request.subject, &request.focus, recordings);
+    /// Generates a plan that checks that the state printed by a `survives` invariant is the same after a fault.
+    /// `number` counts the earlier plans of the same `kind`.
+    fn generate_survival_plan(&self, request: &PlanRequest<'_>, kind: PlanKind, number: u64) -> GeneratedPlan {
+        let system = self.pick_choices(request.root, request.admin);
+        let mut plan = request.empty_plan(&system);
+
+        let loaded = match &system.operator.operations {
+            Some(table) if kind == PlanKind::Operations => {
+                self.operations.load(table, &self.system, &system, request.root, number)
+            }
+            _ => Ok((Vec::new(), Vec::new())),
+        };
+        let (operations, mut evidence) = match loaded {
+            Ok(loaded) => loaded,
+            Err(error) => {
+                let failure = Unplanned::new(plan.clone(), error.to_string());
+                return GeneratedPlan { plan, evidence: Err(Box::new(failure)) };
+            }
+        };
+
+        generate_survival_knobs(&mut plan, &system, &mut request.root.split("knobs").stream());
+        set_workload(&mut plan, number.wrapping_add(1), request.admin);
+        let mut builder = PlanBuilder::new(&system, system.limits.time, self.recordings.view(), request.root.stream());
+        builder.add_survival_rounds(request.subject, operations);
+        let (steps, _) = marks::remove_redundant(builder.into_steps());
+        plan.steps = steps;
+        plan.trigger.extend(request.subject.map(trigger));
+
+        // These plans ignore the focus. If the system has no other plans, none of its words can be targeted.
+        if let Some(focus) = &self.focus
+            && system.has_only_operations()
+        {
+            evidence.extend(focus.words.iter().map(focus::Word::unmatched_row));
         }
+        GeneratedPlan { plan, evidence: Ok(evidence) }
+    }
+
+    /// Selects the family for the plan at `position`, and for short rounds also their targets. The system with the most
+    /// machines decides which families are available.
+    fn turn_at<'a>(&'a self, request: &'a PlanRequest<'_>, position: u64, recordings: &RecordingsView<'a>) -> Turn<'a> {
+        if self.is_for_compare {
+            return Turn::new(Family::UnaimedRounds, position, request.subject, &request.focus, recordings);
+        }
+
         let largest = self.system.chosen(|choice| choice.extreme(true));
-        let draw = Draw::new(&largest, largest.limits.time, self.recordings.reader(), request.root.stream());
-        let (family, number) = draw.turn(request.subject, &request.focus, position);
-        let turn = Turn::aimed(family, number, request.subject, &request.focus, recordings);
-        // The search for aims has looked at several variants.
-        turn.batch
-            .as_ref()
-            .map(|batch| batch.variant)
-            .or(recordings.variants().first())
-            .inspect(|it| recordings.settle_on(it));
+        let builder = PlanBuilder::new(&largest, largest.limits.time, self.recordings.view(), request.root.stream());
+        let (family, number) = builder.select_family(request.subject, &request.focus, position);
+        let turn = Turn::new(family, number, request.subject, &request.focus, recordings);
+
+        // Looking for targets may have left another variant of the system selected.
+        if let Some(variant) = turn.variant(recordings) {
+            recordings.select_variant(variant);
+        }
         turn
     }
 
-    fn draw_knobs_before_steps(&self, plan: &mut Plan<Installed>, system: &SystemFile, root: Seed, turn: &Turn<'_>) {
+    /// Returns the system that a family's plan runs, with one value picked from each list in the system file.
+    fn system_for_turn(&self, request: &PlanRequest<'_>, turn: &Turn<'_>) -> SystemFile {
+        let stream = &mut request.root.split("choices").stream();
+        let mut system = match (turn.family.definition().choices)(turn) {
+            ChoicePolicy::Any => self.pick_choices(request.root, request.admin),
+            ChoicePolicy::MostMachines => self.pick_choices_with_extreme_size(true, stream),
+            ChoicePolicy::FewestMachines => self.pick_choices_with_extreme_size(false, stream),
+            ChoicePolicy::AsRecorded { variant, may_vary } => variant.system_for_plan(&self.system, may_vary, stream),
+        };
+        if self.is_for_compare {
+            system.without.extend(DISABLED_FOR_COMPARE);
+        }
+        system
+    }
+
+    /// Sets the knobs that are chosen before a plan's steps: the run length, the client load, network delivery and
+    /// thread delays. A system without faults keeps their defaults.
+    fn generate_early_knobs(&self, plan: &mut Plan<Installed>, system: &SystemFile, root: Seed, turn: &Turn<'_>) {
         if !system.has_faults {
             return;
         }
-        draw_knobs(plan, system, &mut root.split("knobs").stream(), turn);
-        // The other families aim at the times of a recording run, which pieces and delays would move.
-        if turn.family.is_of_grammar() && !self.is_of_costs {
-            draw_delivery(plan, system, &mut root.split("delivery").stream());
-            if has_delays(system) {
-                delays::draw_for_nodes(plan, &mut root.split("delays").stream());
+        generate_general_knobs(plan, system, &mut root.split("knobs").stream(), turn);
+        if self.is_for_compare {
+            return;
+        }
+
+        // The other families rely on the timing of a recording run, which split writes and delays would change.
+        if turn.family.has_long_rounds() {
+            generate_delivery_knobs(plan, system, &mut root.split("delivery").stream());
+            if allows_node_delays(system) {
+                delays::generate_node_delays(plan, &mut root.split("delays").stream());
             }
         }
-        if has_delays(system) && !self.is_of_costs && !matches!(turn.family, Family::Sweep | Family::Rotation) {
-            delays::draw_stalls_for_nodes(plan, &mut root.split("stalls").stream(), !turn.family.is_of_grammar());
+        if allows_node_delays(system) && !matches!(turn.family, Family::Sweep | Family::Rotation) {
+            let follows_recording = !turn.family.has_long_rounds();
+            delays::generate_node_stalls(plan, &mut root.split("stalls").stream(), follows_recording);
         }
     }
 
-    /// Draws the choices of the system file, with its most or its fewest machines.
-    fn with_machines(&self, has_most: bool, stream: &mut Stream) -> SystemFile {
+    /// Picks a value from each list in the system file. Machine counts take their largest value if `has_most_machines`
+    /// is set, and otherwise their smallest. All other values are random.
+    fn pick_choices_with_extreme_size(&self, has_most_machines: bool, stream: &mut Stream) -> SystemFile {
         self.system.chosen(|choice| match choice.of {
-            Of::Count => choice.extreme(has_most),
+            Of::Count => choice.extreme(has_most_machines),
             Of::Variable | Of::Disk => stream.below(choice.values.len() as u64) as usize,
         })
     }
 
-    /// Draws the choices of the system file, with enough machines for an admin table if the file allows that.
-    fn choose(&self, seed: Seed, admin: Option<usize>) -> SystemFile {
+    /// Picks a random value from each list in the system file. Retries a few times until the system has enough machines
+    /// for the admin table with the index `admin`, and falls back to the first attempt.
+    fn pick_choices(&self, seed: Seed, admin: Option<usize>) -> SystemFile {
         const ATTEMPTS: u64 = 16;
-        let machines = admin.map_or(1, |admin| self.system.operator.admins[admin].machines);
+
+        let machines_min = admin.map_or(1, |admin| self.system.operator.admins[admin].machines);
         let attempt = |number: u64| {
             let stream = &mut seed.split("choices").split(number).stream();
             self.system.chosen(|choice| stream.below(choice.values.len() as u64) as usize)
         };
-        let mut all = (0..ATTEMPTS).map(attempt);
-        all.find(|system| system.members().count() as u64 >= machines).unwrap_or_else(|| attempt(0))
+        let is_large_enough = |system: &SystemFile| system.members().count() as u64 >= machines_min;
+        (0..ATTEMPTS).map(attempt).find(is_large_enough).unwrap_or_else(|| attempt(0))
     }
 }
 
-/// The plan that a caller has asked for.
-struct Request<'a> {
+/// The scenario and seed for which a caller wants a plan, and the values that the planner derives from them.
+struct PlanRequest<'a> {
     scenario: &'a str,
     seed: u64,
-    /// The root of the plan's random streams.
+    /// The seed from which all of the plan's random streams are split.
     root: Seed,
-    /// The position of the scenario's admin table.
+    /// The index of the admin table that the scenario is named after, if any.
     admin: Option<usize>,
+    /// The admin table or upgrade that the scenario tests. `None` for the `faults` scenario.
     subject: Option<Situation>,
+    /// The user's `--focus` words, or else a focus on `subject`.
     focus: Focus,
     options: &'a GenerateOptions,
 }
 
-impl Request<'_> {
+impl PlanRequest<'_> {
+    /// Returns a plan for this scenario and seed, without steps and with default knobs.
     fn empty_plan(&self, system: &SystemFile) -> Plan<Installed> {
         let mut plan = Plan::<Installed>::new(self.scenario, self.seed, system.clone());
         plan.defects.clone_from(&self.options.defects);
@@ -360,61 +453,74 @@ impl Request<'_> {
     }
 }
 
-fn draw_knobs_after_steps(plan: &mut Plan<Installed>, draw: &Draw<'_>, root: Seed, turn: &Turn<'_>) {
-    let system = draw.system;
-    let runs_tables = turn.family.is_of_grammar() || turn.family == Family::Short;
-    if system.has_faults && runs_tables && !system.operator.admins.is_empty() {
-        draw_knobs_of_admin(plan, system, &mut root.split("admin").stream(), turn.family);
+/// Sets the knobs that are chosen after a plan's steps: those for admin tables and forked scripts, and the extra time
+/// that the steps need.
+fn generate_late_knobs(plan: &mut Plan<Installed>, builder: &PlanBuilder<'_>, root: Seed, turn: &Turn<'_>) {
+    let system = builder.system;
+    let has_rounds = turn.family.has_long_rounds() || turn.family == Family::ShortRounds;
+    if system.has_faults && has_rounds && !system.operator.admins.is_empty() {
+        generate_admin_knobs(plan, system, &mut root.split("admin").stream(), turn.family);
     }
     plan.knobs.set(knobs::FORKS, system.searches_with(SearchPart::Forks));
+
     if turn.pace == Pace::Waiting {
-        let overtime = Nanos(draw.time.0.saturating_mul(OVERTIMES) + draw.overtime.0);
+        let overtime = Nanos(builder.fault_phase.0.saturating_mul(OVERTIME_FACTOR) + builder.extra_overtime.0);
         plan.knobs.set(knobs::OVERTIME, overtime.min(OVERTIME_MAX));
-        // After a failed call, the operator also insists on single commands.
-        if system.operator.admins.iter().any(|admin| !admin.is_command || draw.allows(Kind::FailedCall)) {
+        // The operator retries the steps of a procedure. After a failed call, it retries single commands too.
+        if system.operator.admins.iter().any(|admin| !admin.is_command || builder.allows(Kind::FailedCall)) {
             plan.knobs.set(knobs::PATIENCE, Nanos(system.limits.recovery.0 / 2));
         }
     }
 }
 
-/// Gives a plan its workload, if the system has several.
+/// Selects which `[workload.KIND]` table a plan runs, if the system file has several.
 fn set_workload(plan: &mut Plan<Installed>, position: u64, admin: Option<usize>) {
-    if let count @ 2.. = plan.setup.workload_tables.len() as u64 {
-        plan.knobs.set(knobs::WORKLOAD, workload_in_turn(position, admin, count));
+    let count = plan.setup.workload_tables.len() as u64;
+    if count > 1 {
+        plan.knobs.set(knobs::WORKLOAD, select_workload(position, admin, count));
     }
 }
 
-/// The fact that shows that a run has reached the subject of its scenario.
+/// Returns the name of the event that a run must reach to show that it exercised its scenario's admin table or upgrade.
 fn trigger(subject: Situation) -> String {
-    if subject == Situation::Upgrade { "upgraded" } else { "admin-ended" }.to_owned()
+    let fact = if subject == Situation::Upgrade { "upgraded" } else { "admin-ended" };
+    fact.to_owned()
 }
 
-/// Returns the number of a plan's workload, from 1 to `count`. `admin` is the position of the scenario's admin table.
+/// Returns the workload for the plan at `position`, as a number from 1 to `count`. `admin` is the index of the
+/// scenario's admin table.
 ///
-/// The workloads take turns, so that few seeds or few scenarios reach them all. The families of plans take turns, too.
-/// So the order shifts by one after each round, and each workload meets every family.
-fn workload_in_turn(seed: u64, admin: Option<usize>, count: u64) -> u64 {
-    /// The longest cycle of the families.
-    const ROUND_MIN: u64 = 12;
-    /// The fewest turns of each workload in a round.
-    const TURNS_MIN: u64 = 3;
-    let turn = turns::place(seed);
-    let round = turn / ROUND_MIN.max(count * TURNS_MIN);
-    let scenario = admin.map_or(0, |admin| admin as u64 + 1);
-    1 + (turn % count + round + scenario) % count
+/// The workloads take turns, so that a few seeds or a few scenarios reach them all. The plan families take turns as
+/// well, so the order shifts by one after each block of plans. That way, each workload is combined with every family.
+fn select_workload(position: u64, admin: Option<usize>, count: u64) -> u64 {
+    /// The minimum number of plans in a block: the length of the longest cycle in which plan families take turns.
+    const BLOCK_LENGTH_MIN: u64 = 12;
+    /// The minimum number of plans that run each workload before the order shifts.
+    const TURNS_PER_BLOCK_MIN: u64 = 3;
+
+    let turn = turns::turn_index(position);
+    let block = turn / BLOCK_LENGTH_MIN.max(count * TURNS_PER_BLOCK_MIN);
+    let scenario_offset = admin.map_or(0, |admin| admin as u64 + 1);
+    1 + (turn % count + block + scenario_offset) % count
 }
 
-/// Draws a time between `least` and `most`, with two significant digits. Each time is about as likely as its half.
-fn spread(stream: &mut Stream, least: Nanos, most: Nanos) -> Nanos {
-    Nanos(log_uniform(stream, least.0..=most.0))
+/// Picks a random duration from `range`, with a roughly log-uniform distribution, and rounds it down to two significant
+/// digits.
+fn log_uniform_time(stream: &mut Stream, range: RangeInclusive<Nanos>) -> Nanos {
+    Nanos(log_uniform(stream, range.start().0..=range.end().0))
 }
 
-/// Draws a number above 0, with two significant digits. Each number is about as likely as its half.
+/// Picks a random positive number from `range`, and rounds it down to two significant digits. The distribution is
+/// roughly log-uniform: a number between 10 and 20 is about as likely as one between 100 and 200.
 fn log_uniform(stream: &mut Stream, range: RangeInclusive<u64>) -> u64 {
-    let most = (*range.end()).max(1);
-    let least = (*range.start()).clamp(1, most);
-    let low = least << stream.below(u64::from((most / least).ilog2()).max(1));
-    let number = stream.range(low..=most.min(low.saturating_mul(3)));
-    let unit = 10_u64.pow(number.ilog10().saturating_sub(1));
-    number / unit * unit
+    let max = (*range.end()).max(1);
+    let min = (*range.start()).clamp(1, max);
+
+    // Pick the order of magnitude first, and then a number of that size.
+    let doublings = u64::from((max / min).ilog2()).max(1);
+    let low = min << stream.below(doublings);
+    let number = stream.range(low..=max.min(low.saturating_mul(3)));
+
+    let precision = 10_u64.pow(number.ilog10().saturating_sub(1));
+    number / precision * precision
 }

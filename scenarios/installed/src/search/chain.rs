@@ -1,190 +1,213 @@
-//! Plans whose steps follow each other. Each step waits for the system, so none needs to know how fast that recovers.
+//! [`Chain`] builds a sequence of steps in which each one starts after the previous one.
+//!
+//! Steps such as `work` and `check` wait for the system, so a plan does not need to know how fast the system recovers.
+//! Steps can also branch off the chain, for example a fault that waits for an event while the chain continues.
 
 use harness::plan::{Nanos, On, Step, When};
 
-use super::draw::{Draw, ENDS};
+use super::builder::{CRASHES, HARD_CRASHES, PlanBuilder};
 use crate::spec::{
     operator::{BY_TRAFFIC, Property},
     settings::SearchPart,
     steps::{Action, Kind, Target},
 };
 
-/// The time of a fault that a later step `heal` ends.
+/// The duration for a fault that should last until a later `heal` step ends it.
 pub const UNTIL_HEALED: Nanos = Nanos::secs(3600);
 
-/// The time that the answer to an invariant gets before a crash.
-pub const ANSWER: Nanos = Nanos::millis(50);
+/// The delay between querying the invariants on a machine and crashing it, so that the responses can arrive.
+pub const INVARIANT_RESPONSE_TIME: Nanos = Nanos::millis(50);
 
-/// Builds a chain: a sequence of steps, each of which follows the one before it.
-pub struct Chain<'d, 'a> {
-    pub draw: &'d mut Draw<'a>,
+/// Builds a sequence of plan steps in which each one starts after the previous one. Steps are numbered from 1.
+pub struct Chain<'b, 'a> {
+    pub builder: &'b mut PlanBuilder<'a>,
     steps: Vec<Step<Action>>,
-    /// The number of the step that the next one follows, and the time between the two.
-    last: u64,
-    wait: Nanos,
-    /// Whether the chain has a power loss that waits for no event.
+    /// The number of the step that the next step in the sequence will follow.
+    tail: u64,
+    /// The delay between the `tail` step and the next step in the sequence.
+    next_delay: Nanos,
+    /// Whether [`Chain::crash`] added a power loss. Power losses that wait for an event do not count.
     has_power_loss: bool,
 }
 
-impl<'d, 'a> Chain<'d, 'a> {
-    pub fn new(draw: &'d mut Draw<'a>) -> Self {
+impl<'b, 'a> Chain<'b, 'a> {
+    /// Starts a chain with a `mark` step at time zero.
+    pub fn new(builder: &'b mut PlanBuilder<'a>) -> Self {
         let steps = vec![Step { when: When::At(Nanos::ZERO), action: Action::Mark {} }];
-        Self { draw, steps, last: 1, wait: Nanos::ZERO, has_power_loss: false }
+        Self { builder, steps, tail: 1, next_delay: Nanos::ZERO, has_power_loss: false }
     }
 
-    /// Gives the steps to the plan.
+    /// Adds the chain's steps to the plan. Dropping a chain discards them.
     pub fn finish(self) {
-        self.draw.add(Nanos::ZERO, self.steps);
+        self.builder.add_group(Nanos::ZERO, self.steps);
     }
 
-    /// Adds a step for which the chain does not wait. Returns its number.
-    pub fn beside(&mut self, when: When, action: Action) -> u64 {
+    /// Adds a step outside the sequence, which means that the next step does not follow it. Returns its number.
+    pub fn branch(&mut self, when: When, action: Action) -> u64 {
         self.steps.push(Step { when, action });
         self.steps.len() as u64
     }
 
-    /// Adds a step that follows the step with the number `step` at once. The chain does not wait for it. Returns its
-    /// number.
-    pub fn follow(&mut self, step: u64, action: Action) -> u64 {
-        self.beside(When::After { step, wait: Nanos::ZERO }, action)
+    /// Adds a step outside the sequence that runs immediately after the step numbered `step`. Returns its number.
+    pub fn branch_after(&mut self, step: u64, action: Action) -> u64 {
+        self.branch(When::After { step, wait: Nanos::ZERO }, action)
     }
 
-    /// Adds the next step of the chain. Returns its number.
+    /// Appends a step to the sequence, and returns its number.
     pub fn then(&mut self, action: Action) -> u64 {
-        let when = When::After { step: self.last, wait: std::mem::take(&mut self.wait) };
-        self.last = self.beside(when, action);
-        self.last
+        let wait = std::mem::take(&mut self.next_delay);
+        self.tail = self.branch(When::After { step: self.tail, wait }, action);
+        self.tail
     }
 
-    /// The next step of the chain waits for an event, but at most for the event's time.
+    /// Makes the sequence wait until the event `on` occurs, or until its `within` time expires.
     pub fn wait_for(&mut self, on: On) {
-        let began = self.then(Action::Mark {});
-        self.wait_after(began, on);
+        let start = self.then(Action::Mark {});
+        self.wait_for_since(start, on);
     }
 
-    /// The next step of the chain waits for an event that follows the step with the number `step`.
-    pub fn wait_after(&mut self, step: u64, on: On) {
-        self.last = self.beside(When::On(on.after(step)), Action::Await {});
+    /// Makes the sequence wait until the event `on` occurs after the step numbered `step`, or until its `within` time
+    /// expires.
+    pub fn wait_for_since(&mut self, step: u64, on: On) {
+        self.tail = self.branch(When::On(on.after(step)), Action::Await {});
     }
 
-    /// Whether all steps so far only order others.
+    /// Whether the chain contains no fault and no admin step so far.
     pub fn is_passive(&self) -> bool {
         self.steps.iter().all(|step| step.action.sort().is_passive())
     }
 
-    /// The next step comes later.
-    pub fn pause(&mut self, time: Nanos) {
-        self.wait = Nanos(self.wait.0 + time.0);
+    /// Adds `time` to the delay before the next step in the sequence.
+    pub fn delay(&mut self, time: Nanos) {
+        self.next_delay = Nanos(self.next_delay.0 + time.0);
     }
 
-    /// Adds a step `work`, which waits for all that has begun, and then for `writes` writes. Returns its number.
+    /// Appends a `work` step, and returns its number. That step runs the clients until all pending steps and admin
+    /// commands are done, and then until `writes` more writes succeed. `work(0)` therefore only waits.
     pub fn work(&mut self, writes: u64) -> u64 {
         self.then(Action::Work { writes, lasting: Nanos::secs(15) })
     }
 
-    /// Adds a step `work`, which waits for all that has begun, and then for a few writes.
-    pub fn live(&mut self) {
-        let writes = 1 << self.draw.stream.below(5);
+    /// Appends a `work` step that waits for all pending steps, and then for 1, 2, 4, 8 or 16 client writes.
+    pub fn work_briefly(&mut self) {
+        let writes = 1 << self.builder.stream.below(5);
         self.work(writes);
     }
 
-    /// Adds a check, if one has passed in the recording run. An invariant may hold only once the clients have ended.
+    /// Appends a `check` step, but only if such a step passed in the recording run. In some systems, an invariant holds
+    /// only after the clients have finished.
     pub fn check(&mut self) {
-        if self.draw.recordings.can_check() {
+        if self.builder.recordings.can_check() {
             self.then(Action::Check { lasting: None });
         }
     }
 
-    /// Injects a kill, a power loss or a clean stop, as `kind` says, into all `nodes` at the same time. Returns the
-    /// last step.
+    /// Crashes all `nodes` at the same time, and returns the number of the last step. `kind` is a kill, a power loss or
+    /// a clean stop. If none of the `nodes` may be crashed, this crashes the first machine that may.
     pub fn crash(&mut self, kind: Kind, nodes: &[String]) -> u64 {
-        let mut members = self.draw.members();
-        members.retain(|member| nodes.contains(member));
-        // No fault reaches a machine with `keep-up`, and a spare one may not have started.
-        let nodes = &if members.is_empty() { vec![self.draw.members().swap_remove(0)] } else { members };
-        if self.draw.asks_before(kind) {
-            for node in nodes {
+        // Machines with `keep-up` must not crash, and a spare machine may not have started.
+        let mut targets = self.builder.faultable_nodes();
+        targets.retain(|node| nodes.contains(node));
+        if targets.is_empty() {
+            targets.push(self.builder.faultable_nodes().swap_remove(0));
+        }
+
+        if self.builder.queries_invariants_before(kind) {
+            for node in &targets {
                 self.then(Action::Ask { node: Target::new(node) });
             }
-            self.pause(ANSWER);
+            self.delay(INVARIANT_RESPONSE_TIME);
         }
+
         self.has_power_loss |= kind == Kind::PowerLoss;
-        let down = self.draw.short();
-        for node in nodes {
-            let action = self.draw.action(kind, Target::new(node), down);
+        let down = self.builder.short_outage();
+        for node in &targets {
+            let action = self.builder.fault_action(kind, Target::new(node), down);
             self.then(action);
         }
-        self.last
+        self.tail
     }
 
-    /// Crashes `nodes` at the same time, with a kind of fault that the system file allows. Returns the last step. A
-    /// clean stop repairs too much to be the first choice.
-    pub fn crash_somehow(&mut self, nodes: &[String]) -> u64 {
-        let hard = Some(self.draw.allowed_of(&[Kind::Kill, Kind::PowerLoss])).filter(|kinds| !kinds.is_empty());
-        match self.draw.stream.pick(&hard.unwrap_or_else(|| self.draw.allowed_of(&ENDS))).copied() {
+    /// Crashes `nodes` at the same time with a kill or a power loss, and returns the number of the last step.
+    ///
+    /// A clean stop repairs too much, so it is used only if the system file allows neither. If the file allows no
+    /// crashes at all, this appends a `mark` step instead.
+    pub fn crash_with_any_kind(&mut self, nodes: &[String]) -> u64 {
+        let mut kinds = self.builder.allowed_among(&HARD_CRASHES);
+        if kinds.is_empty() {
+            kinds = self.builder.allowed_among(&CRASHES);
+        }
+        match self.builder.stream.pick(&kinds).copied() {
             Some(kind) => self.crash(kind, nodes),
             None => self.then(Action::Mark {}),
         }
     }
 
-    /// Runs an admin table to its end, on this machine if it allows that.
-    pub fn admin(&mut self, admin: usize, node: &str) {
-        let action = self.draw.admin_on(admin, node);
+    /// Starts the admin table with the index `admin`, on `preferred_node` if possible, and waits until it finishes.
+    pub fn run_admin(&mut self, admin: usize, preferred_node: &str) {
+        let action = self.builder.admin_action(admin, preferred_node);
         self.then(action);
         self.work(0);
     }
 
-    /// Runs at most `most` admin commands in a random order, except the one at the position `but`.
-    pub fn commands(&mut self, node: &str, but: Option<usize>, most: usize) {
-        let mut all = self.draw.commands();
-        all.retain(|admin| Some(*admin) != but);
-        self.draw.stream.shuffle(&mut all);
-        all.into_iter().take(most).for_each(|admin| self.admin(admin, node));
+    /// Runs up to `count_max` different admin commands, one after another in random order. `except` is the index of an
+    /// admin table to leave out.
+    pub fn run_commands(&mut self, preferred_node: &str, except: Option<usize>, count_max: usize) {
+        let mut commands = self.builder.runnable_commands();
+        commands.retain(|admin| Some(*admin) != except);
+        self.builder.stream.shuffle(&mut commands);
+        for admin in commands.into_iter().take(count_max) {
+            self.run_admin(admin, preferred_node);
+        }
     }
 
-    /// Ends the chain with a last crash, of `nodes` or of all machines. The last checks then get the data from the
-    /// disks. Each plan has a power loss, if the system file allows one.
-    pub fn end(mut self, nodes: &[String]) {
-        let can_cut = self.draw.allows(Kind::PowerLoss);
-        if can_cut && self.draw.stream.ratio(1, 3) {
-            self.live();
-            self.crash(Kind::PowerLoss, &self.draw.members());
-        } else if can_cut && !self.has_power_loss {
+    /// Appends a last crash, of `nodes` or of all machines, and adds the chain's steps to the plan.
+    ///
+    /// The final checks then have to get the data from the disks. This also ensures that the plan contains a power loss
+    /// if the system file allows one.
+    pub fn finish_with_crash(mut self, nodes: &[String]) {
+        let allows_power_loss = self.builder.allows(Kind::PowerLoss);
+        if allows_power_loss && self.builder.stream.ratio(1, 3) {
+            self.work_briefly();
+            self.crash(Kind::PowerLoss, &self.builder.faultable_nodes());
+        } else if allows_power_loss && !self.has_power_loss {
             self.crash(Kind::PowerLoss, nodes);
         } else {
-            self.crash_somehow(nodes);
+            self.crash_with_any_kind(nodes);
         }
         self.finish();
     }
 
-    /// Adds a step `idle` of some minutes, in which the timers of the programs expire.
-    pub fn idle(&mut self) {
-        let lasting = Nanos::secs(*self.draw.stream.pick(&[70, 70, 130, 310]).expect("the list is not empty"));
-        self.draw.overtime = Nanos(self.draw.overtime.0 + lasting.0);
+    /// Appends an `idle` step, during which no client runs, and extends the plan's overtime to make room for it.
+    pub fn idle_in_overtime(&mut self, lasting: Nanos) {
+        self.builder.add_overtime(lasting);
         self.then(Action::Idle { lasting });
     }
 }
 
-impl Draw<'_> {
-    /// Whether plans ask the invariants just before a fault of this kind, so that a `never-falls` invariant can see its
-    /// number fall.
-    pub fn asks_before(&self, kind: Kind) -> bool {
-        let has_number = self.system.operator.invariants.iter().any(|it| it.holds.contains(&Property::NeverFalls));
-        has_number && [Kind::Kill, Kind::PowerLoss].contains(&kind) && self.system.searches_with(SearchPart::Checks)
+impl PlanBuilder<'_> {
+    /// Whether plans query the invariants just before a fault of this kind. They do so before a kill or a power loss,
+    /// so that a `never-falls` invariant notices if its number is lower afterwards.
+    pub fn queries_invariants_before(&self, kind: Kind) -> bool {
+        let invariants = &self.system.operator.invariants;
+        let has_never_falls = invariants.iter().any(|invariant| invariant.holds.contains(&Property::NeverFalls));
+        has_never_falls && HARD_CRASHES.contains(&kind) && self.system.searches_with(SearchPart::Checks)
     }
 
-    /// The machine that the others follow, as well as the plan can know it.
-    pub fn leader(&mut self) -> Target {
-        let roles = self.system.operator.roles.iter().map(|(name, _)| &name[..]);
-        let names: Vec<&str> = roles.chain([BY_TRAFFIC[0]]).collect();
+    /// Picks a target that is likely to be the cluster's leader: one of the system file's roles, or `busiest`.
+    pub fn pick_leader(&mut self) -> Target {
+        let [busiest, _] = BY_TRAFFIC;
+        let roles = self.system.operator.roles.iter().map(|(name, _)| name.as_str());
+        let names: Vec<&str> = roles.chain([busiest]).collect();
         Target::new(self.pick(&names))
     }
 
-    /// A fault that takes a machine away from the others, if the system file allows one.
-    pub fn away(&mut self, node: Target, lasting: Nanos) -> Option<Action> {
-        let kinds =
-            self.allowed_of(&[[Kind::Isolate; 9].as_slice(), &[Kind::Kill, Kind::PowerLoss, Kind::Pause]].concat());
+    /// Picks a fault that makes `node` unavailable to its peers: usually an isolation, and otherwise a kill, a power
+    /// loss or a pause. Returns `None` if the system file allows none of them.
+    pub fn pick_outage(&mut self, node: Target, lasting: Nanos) -> Option<Action> {
+        let weighted = [[Kind::Isolate; 9].as_slice(), &[Kind::Kill, Kind::PowerLoss, Kind::Pause]].concat();
+        let kinds = self.allowed_among(&weighted);
         let kind = *self.stream.pick(&kinds)?;
-        Some(self.action(kind, node, lasting))
+        Some(self.fault_action(kind, node, lasting))
     }
 }

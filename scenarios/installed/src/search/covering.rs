@@ -1,41 +1,51 @@
-//! Rows of letters that cover all pairs first, and then all triples.
+//! A covering array: an order for combinations of options that tries every option first, then every pair of options,
+//! and then every triple. Long rounds take their options from it.
 //!
-//! A greedy choice would need all earlier rows. These rows form an orthogonal array, so each follows from its number.
-//! With a prime `p`, the row `(a, b, c)` has the symbol `a + b·j + c·j²` in column `j`. A polynomial of degree two is
-//! fixed by three values. So `p` rows in a row have each letter, `p²` have each pair, and `p³` have each triple.
+//! A greedy construction would need all earlier rows. These rows form an orthogonal array instead, so each one can be
+//! computed from its number alone. For a prime `p`, the row `(a, b, c)` has the symbol `a + b·j + c·j²` (mod `p`) in
+//! column `j`. Any three values determine a polynomial of degree two. So the first `p` rows contain every option, the
+//! first `p²` every pair, and the first `p³` every triple. A new *pass* then starts with different permutations.
 
 use harness::Seed;
 
-/// The row with this number. It has the position of a letter for each column. `sizes` are the numbers of letters.
+/// Returns row `number` of the covering array: for each column, the index of an option. `sizes` gives the number of
+/// options in each column, and `seed` determines the order of the rows and options.
 pub fn row<const COLUMNS: usize>(sizes: [usize; COLUMNS], seed: Seed, number: u64) -> [usize; COLUMNS] {
-    let prime = prime_from(sizes.into_iter().fold(COLUMNS, usize::max) as u64);
+    let prime = odd_prime_at_least(sizes.into_iter().fold(COLUMNS, usize::max) as u64);
     let group = number / prime;
-    let place = number % prime;
-    let lap = seed.split(group / prime / prime);
-    // Without this shuffle, each letter would always follow the same one.
-    let a = shuffled(prime, lap.split("rows").split(group))[place as usize];
+    let index_in_group = number % prime;
+    let pass_seed = seed.split(group / prime / prime);
+
+    // Without this permutation, each option would always come after the same other option.
+    let a = permutation(prime, pass_seed.split("rows").split(group))[index_in_group as usize];
     let b = group % prime;
     let c = group / prime % prime;
-    let spare = &mut lap.split("spare").split(number).stream();
+
+    let spare_stream = &mut pass_seed.split("spare").split(number).stream();
     std::array::from_fn(|column| {
         let j = column as u64;
         let size = sizes[column].max(1) as u64;
-        let symbol = shuffled(prime, lap.split("column").split(j))[((a + b * j + c * j * j) % prime) as usize];
-        // All letters get equally many symbols. The remaining symbols stand for any letter.
-        (if symbol < prime / size * size { symbol % size } else { spare.below(size) }) as usize
+        let symbols = permutation(prime, pass_seed.split("column").split(j));
+        let symbol = symbols[((a + b * j + c * j * j) % prime) as usize];
+
+        // The same number of symbols maps to each option. The symbols that are left over pick a random option.
+        let mapped_symbols = prime / size * size;
+        let option = if symbol < mapped_symbols { symbol % size } else { spare_stream.below(size) };
+        option as usize
     })
 }
 
-fn prime_from(least: u64) -> u64 {
+/// Returns the smallest prime that is at least `min`, and at least 3.
+fn odd_prime_at_least(min: u64) -> u64 {
     let is_prime = |number: &u64| (2..=number.isqrt()).all(|divisor| !number.is_multiple_of(divisor));
-    (least.max(3)..).find(is_prime).expect("there is no greatest prime")
+    (min.max(3)..).find(is_prime).expect("there is no greatest prime")
 }
 
-/// The numbers below `count`, in an order that the seed draws.
-pub fn shuffled(count: u64, seed: Seed) -> Vec<u64> {
-    let mut all: Vec<u64> = (0..count).collect();
-    seed.stream().shuffle(&mut all);
-    all
+/// Returns the numbers below `count`, in a random order that depends only on `seed`.
+pub fn permutation(count: u64, seed: Seed) -> Vec<u64> {
+    let mut numbers: Vec<u64> = (0..count).collect();
+    seed.stream().shuffle(&mut numbers);
+    numbers
 }
 
 #[cfg(test)]
@@ -44,24 +54,27 @@ mod tests {
 
     use super::*;
 
+    /// The number of options in each column of the test array. Its prime is 7.
     const SIZES: [usize; 4] = [7, 6, 3, 7];
 
-    /// The number of different combinations that some rows have in these columns.
-    fn combinations(numbers: std::ops::Range<u64>, columns: &[usize]) -> usize {
+    /// Counts the distinct combinations of options that the rows with these numbers have in `columns`.
+    fn count_combinations(numbers: std::ops::Range<u64>, columns: &[usize]) -> usize {
         let rows = numbers.map(|number| row(SIZES, Seed::new(1), number));
-        rows.map(|row| columns.iter().map(|column| row[*column]).collect::<Vec<_>>()).collect::<BTreeSet<_>>().len()
+        let combinations: BTreeSet<Vec<usize>> =
+            rows.map(|row| columns.iter().map(|column| row[*column]).collect()).collect();
+        combinations.len()
     }
 
     #[test]
-    fn the_rows_cover_letters_then_pairs_then_triples_in_each_lap() {
+    fn each_pass_covers_options_then_pairs_then_triples() {
         for first in [0, 343 * 1_000_000] {
-            for (one, size) in SIZES.into_iter().enumerate() {
-                assert_eq!(combinations(first..first + 7, &[one]), size);
-                for (other, its_size) in SIZES.into_iter().enumerate().take(one) {
-                    assert_eq!(combinations(first + 49..first + 98, &[one, other]), size * its_size);
+            for (column, size) in SIZES.into_iter().enumerate() {
+                assert_eq!(count_combinations(first..first + 7, &[column]), size);
+                for (other, other_size) in SIZES.into_iter().enumerate().take(column) {
+                    assert_eq!(count_combinations(first + 49..first + 98, &[column, other]), size * other_size);
                 }
             }
-            assert_eq!(combinations(first..first + 343, &[0, 1, 3]), 7 * 6 * 7);
+            assert_eq!(count_combinations(first..first + 343, &[0, 1, 3]), 7 * 6 * 7);
         }
     }
 }

@@ -1,98 +1,120 @@
-//! The delays of threads. The plans of a test without a system have no steps, and differ only in these.
+//! Generates the knobs that delay threads, as a busy host would.
+//!
+//! A *delay* suspends a thread after a system call, and a *stall* suspends it just before an instruction. The plans for
+//! a test without servers have no steps, so these knobs are how they differ. Some plans for clusters use them too.
 
 use harness::{Plan, Stream, plan::Nanos};
 
 use crate::spec::{Installed, knobs, test::Test};
 
-/// The disturbances of a seed. Times are divisors of `--delay`.
+/// How one seed of `reenact test` delays threads. Durations are given as divisors of the `--delay` option.
 #[derive(Clone, Copy)]
-struct Host {
-    /// The longest delay after a call, which is also the longest wait that threads outlast.
-    delay: Option<u64>,
-    /// The chance of a delay after a call.
-    percent: u64,
-    /// The longest stall.
-    stall: u64,
+struct DelayProfile {
+    /// `--delay` divided by this is the longest delay after a system call. It is also the longest sleep or timeout of
+    /// another thread that a stalled thread outlasts. `None` disables both.
+    delay_divisor: Option<u64>,
+    /// The probability that a thread is delayed after a system call, in percent.
+    delay_percent: u64,
+    /// `--delay` divided by this is the longest stall before an instruction.
+    stall_divisor: u64,
 }
 
-/// With the default of `--delay`, these stalls are so short that a failure counts as a race.
-const SHORT: u64 = 300;
+/// In most seeds of a test, a thread stalls for at most `--delay` divided by this. With the default `--delay`, these
+/// stalls are so short that a failure counts as a race.
+const SHORT_STALL_DIVISOR: u64 = 300;
 
-const RACING: Host = Host { delay: None, percent: 0, stall: SHORT };
+/// The profile that looks for plain races: threads stall briefly before instructions, and are not otherwise delayed.
+const SHORT_STALLS_ONLY: DelayProfile =
+    DelayProfile { delay_divisor: None, delay_percent: 0, stall_divisor: SHORT_STALL_DIVISOR };
 
-const fn outlasting(stall: u64) -> Host {
-    Host { delay: Some(1), percent: 0, stall }
+/// Returns a profile in which a stalled thread may outlast another thread's sleep or timeout of up to `--delay`. It has
+/// no delays after system calls.
+const fn outlasting_waits(stall_divisor: u64) -> DelayProfile {
+    DelayProfile { delay_divisor: Some(1), delay_percent: 0, stall_divisor }
 }
 
-const fn busy(delay: u64, percent: u64) -> Host {
-    Host { delay: Some(delay), percent, stall: SHORT }
+/// Returns a profile that imitates a busy host: threads are delayed after system calls, and also stall briefly.
+const fn busy_host(delay_divisor: u64, delay_percent: u64) -> DelayProfile {
+    DelayProfile { delay_divisor: Some(delay_divisor), delay_percent, stall_divisor: SHORT_STALL_DIVISOR }
 }
 
-/// The hosts that seeds take in turn. Longer delays are rarer, so that a test with generous timeouts passes. Delays
-/// after calls keep threads apart, which hides races, so most hosts have none.
-const HOSTS: [Host; 12] = [
-    RACING,
-    busy(3, 30),
-    busy(30, 60),
-    outlasting(100),
-    busy(10, 50),
-    outlasting(SHORT),
-    RACING,
-    busy(1, 12),
-    outlasting(30),
-    busy(300, 100),
-    RACING,
-    outlasting(SHORT),
+/// The ways of delaying threads that consecutive seeds of `reenact test` cycle through.
+///
+/// Longer delays are less likely, so that a test with generous timeouts passes. Delays after system calls keep threads
+/// apart, which hides races, so most profiles have none.
+const TEST_PROFILES: [DelayProfile; 12] = [
+    SHORT_STALLS_ONLY,
+    busy_host(3, 30),
+    busy_host(30, 60),
+    outlasting_waits(100),
+    busy_host(10, 50),
+    outlasting_waits(SHORT_STALL_DIVISOR),
+    SHORT_STALLS_ONLY,
+    busy_host(1, 12),
+    outlasting_waits(30),
+    busy_host(300, 100),
+    SHORT_STALLS_ONLY,
+    outlasting_waits(SHORT_STALL_DIVISOR),
 ];
 
-/// The divisors of the longest delay that give the mean time of a sync.
-const SYNCS: [u64; 3] = [100, 20, 3];
+/// In a test that runs as on a busy host, the mean duration of a file sync is `--delay` divided by one of these.
+const SYNC_TIME_DIVISORS: [u64; 3] = [100, 20, 3];
 
-/// The longest delays of the threads of nodes. A host with a quota for its CPU stops a thread for up to 100 ms.
-const OF_NODES: [Nanos; 3] = [Nanos::millis(2), Nanos::millis(20), Nanos::millis(100)];
+/// The values that plans choose from for the longest delay of a server thread. A host with a CPU quota suspends a
+/// thread for up to 100 ms.
+const NODE_DELAYS: [Nanos; 3] = [Nanos::millis(2), Nanos::millis(20), Nanos::millis(100)];
 
-/// Their longest stalls. These outlast a request, so that another client's can come in between.
-const STALLS_OF_NODES: [Nanos; 3] = [Nanos::millis(2), Nanos::millis(5), Nanos::millis(20)];
+/// The values that plans choose from for the longest stall of a server thread before an instruction. They are longer
+/// than a request takes, so that another client's request can run during the stall.
+const NODE_STALLS: [Nanos; 3] = [Nanos::millis(2), Nanos::millis(5), Nanos::millis(20)];
 
-/// The threads that Go and tokio get on nodes with stalls. With one, a stall would stop all their tasks.
-const THREADS_OF_NODES: u64 = 4;
+/// The number of worker threads that Go and tokio use in servers whose threads stall. With a single thread, a stall
+/// would stop all of their tasks.
+const NODE_WORKER_THREADS: u64 = 4;
 
-/// Draws the delays of a busy host for the nodes, in one of three plans.
-pub fn draw_for_nodes(plan: &mut Plan<Installed>, stream: &mut Stream) {
+/// In one out of three plans, sets the knobs that delay server threads after system calls, as on a busy host.
+pub fn generate_node_delays(plan: &mut Plan<Installed>, stream: &mut Stream) {
     if stream.ratio(1, 3) {
-        plan.knobs.set(knobs::DELAY, *stream.pick(&OF_NODES).expect("the list is not empty"));
+        plan.knobs.set(knobs::DELAY, *stream.pick(&NODE_DELAYS).expect("the list is not empty"));
         plan.knobs.set(knobs::DELAY_PERCENT, *stream.pick(&[30, 100]).expect("the list is not empty"));
     }
 }
 
-/// Draws stalls for the nodes, if the plan has delays, or clients that use the same keys at the same time. Without
-/// these, a stall hardly ever meets another request. A plan that follows a recording run is disturbed less.
-pub fn draw_stalls_for_nodes(plan: &mut Plan<Installed>, stream: &mut Stream, follows_recording: bool) {
+/// Sets the knobs that stall server threads before instructions, if the plan already has delays, or clients that use
+/// the same keys concurrently. Without those, a stall hardly ever overlaps with another request.
+///
+/// If the plan relies on the timing of a recording run (`follows_recording`), it uses the shortest stalls and keeps the
+/// number of threads.
+pub fn generate_node_stalls(plan: &mut Plan<Installed>, stream: &mut Stream, follows_recording: bool) {
     if plan.knobs.get(knobs::DELAY) == Nanos::ZERO && plan.knobs.get(knobs::HOT_KEYS) == 0 {
         return;
     }
-    let stalls = &STALLS_OF_NODES[..if follows_recording { 1 } else { STALLS_OF_NODES.len() }];
+
+    let stalls = if follows_recording { &NODE_STALLS[..1] } else { &NODE_STALLS[..] };
     plan.knobs.set(knobs::STALL, *stream.pick(stalls).expect("the list is not empty"));
     if !follows_recording {
-        plan.knobs.set(knobs::TEST_THREADS, THREADS_OF_NODES);
+        plan.knobs.set(knobs::TEST_THREADS, NODE_WORKER_THREADS);
     }
 }
 
-/// Draws the knobs of a plan.
-pub fn draw(plan: &mut Plan<Installed>, test: &Test, stream: &mut Stream) {
-    let host = HOSTS[(plan.seed.wrapping_sub(1) % HOSTS.len() as u64) as usize];
-    // With one thread, a stall of Go would stop all goroutines.
-    let threads: &[u64] = if host.percent == 0 { &[4, 8] } else { &[1, 2, 4] };
-    plan.knobs.set(knobs::TEST_THREADS, *stream.pick(threads).expect("the list is not empty"));
+/// Sets the knobs of a plan for a test without servers: its number of threads, and the delays and stalls for its seed.
+pub fn generate_test_knobs(plan: &mut Plan<Installed>, test: &Test, stream: &mut Stream) {
+    let profile = TEST_PROFILES[(plan.seed.wrapping_sub(1) % TEST_PROFILES.len() as u64) as usize];
+
+    // Profiles that rely on stalls need several threads. With one, a stall in a Go program would stop all goroutines.
+    let thread_counts: &[u64] = if profile.delay_percent == 0 { &[4, 8] } else { &[1, 2, 4] };
+    plan.knobs.set(knobs::TEST_THREADS, *stream.pick(thread_counts).expect("the list is not empty"));
     if test.delay == Nanos::ZERO {
         return;
     }
-    plan.knobs.set(knobs::STALL, Nanos(test.delay.0 / host.stall));
-    if let Some(divisor) = host.delay {
+
+    plan.knobs.set(knobs::STALL, Nanos(test.delay.0 / profile.stall_divisor));
+    if let Some(divisor) = profile.delay_divisor {
         plan.knobs.set(knobs::DELAY, Nanos(test.delay.0 / divisor));
     }
-    if host.percent > 0 {
-        plan.knobs.set(knobs::DELAY_PERCENT, host.percent);
-        plan.knobs.set(knobs::SYNC_TIME, Nanos(test.delay.0 / stream.pick(&SYNCS).expect("the list is not empty")));
+    if profile.delay_percent > 0 {
+        plan.knobs.set(knobs::DELAY_PERCENT, profile.delay_percent);
+        let sync_divisor = stream.pick(&SYNC_TIME_DIVISORS).expect("the list is not empty");
+        plan.knobs.set(knobs::SYNC_TIME, Nanos(test.delay.0 / sync_divisor));
     }
 }

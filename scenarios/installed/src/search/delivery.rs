@@ -1,4 +1,4 @@
-//! Draws how the network of a random plan delivers: long writes in pieces, and datagrams twice.
+//! Generates the knobs that make the network deliver long TCP writes in pieces, and some UDP datagrams twice.
 
 use harness::{
     Plan, Stream,
@@ -7,22 +7,26 @@ use harness::{
 
 use crate::spec::{Installed, SystemFile, faults, knobs, settings::SearchPart, steps::Kind};
 
-/// The bytes of a segment with an MTU of 1500, and those that every host must accept. Real networks hardly ever cut a
-/// shorter write, so a failure with one would be no finding.
-const SEGMENTS: [Size; 3] = [Size(1448), Size(1448), Size(536)];
+/// The sizes at which plans split TCP writes: the segment size for an MTU of 1500, listed twice to make it more likely,
+/// and the size that every host must accept. Real networks hardly ever split a shorter write, so a failure that needs
+/// such a split would be a false positive.
+const TCP_SEGMENT_SIZES: [Size; 3] = [Size(1448), Size(1448), Size(536)];
 
-pub fn draw_delivery(plan: &mut Plan<Installed>, system: &SystemFile, stream: &mut Stream) {
-    let segment = *stream.pick(&SEGMENTS).expect("the list is not empty");
-    let has_pieces = stream.ratio(1, 4);
-    let has_breaks = stream.ratio(2, 3);
-    let has_duplicates = stream.ratio(1, 4);
-    if has_pieces && system.searches_with(SearchPart::SplitWrites) {
-        plan.knobs.set(knobs::TCP_SEGMENT, segment);
-        if has_breaks && faults::suitable(&plan.setup).contains(&Kind::Reset) {
+/// Makes one in four plans split long TCP writes, and often also break connections between the pieces. Independently,
+/// makes one in four plans duplicate some UDP datagrams.
+pub fn generate_delivery_knobs(plan: &mut Plan<Installed>, system: &SystemFile, stream: &mut Stream) {
+    let segment_size = *stream.pick(&TCP_SEGMENT_SIZES).expect("the list is not empty");
+    let splits_writes = stream.ratio(1, 4);
+    let breaks_connections = stream.ratio(2, 3);
+    let duplicates_datagrams = stream.ratio(1, 4);
+
+    if splits_writes && system.searches_with(SearchPart::SplitWrites) {
+        plan.knobs.set(knobs::TCP_SEGMENT, segment_size);
+        if breaks_connections && faults::suitable(&plan.setup).contains(&Kind::Reset) {
             plan.knobs.set(knobs::TCP_BREAKS, Ratio::percent(20));
         }
     }
-    if has_duplicates && system.searches_with(SearchPart::Duplicates) {
+    if duplicates_datagrams && system.searches_with(SearchPart::Duplicates) {
         plan.knobs.set(knobs::UDP_DUPLICATES, Ratio::percent(5));
     }
 }

@@ -1,194 +1,223 @@
-//! The table of the families of plans. A row has the share of a family, its precondition, and its functions.
+//! The table of plan families.
+//!
+//! A family is one strategy for generating a plan, such as long rounds or a sweep. Its row in [`FAMILIES`] defines
+//! which seeds it gets, which systems it applies to, and how it generates a plan. `turns` uses the table to map a seed
+//! to a family.
 
 use harness::{Plan, Seed};
 
 use super::{
-    draw::{Draw, ENDS},
+    builder::PlanBuilder,
     focus::Focus,
+    long_rounds::Pace,
     recordings::Variant,
-    rounds::Pace,
-    short::{self, Batch},
+    short_rounds::{self, Batch},
     situation::Situation,
 };
 use crate::spec::{Installed, settings::SearchPart, steps::Kind};
 
-/// A family of plans.
+/// A strategy for generating the steps of a plan. Seeds take turns among the families.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Family {
-    /// The long rounds of the grammar. `Blind` has those that need no recording run.
-    Rounds,
-    Blind,
-    /// Its short rounds.
-    Short,
+    /// A few rounds that each combine a cluster condition, an activity and a fault. The faults can target events that a
+    /// recording run found.
+    LongRounds,
+    /// Long rounds that need no recording run. Their faults wait for a time or for a generic event, such as any write.
+    UnaimedRounds,
+    /// Dozens of rounds that each inject one fault at one recorded crash point, system call or function.
+    ShortRounds,
+    /// Takes one machine after another, usually the leader, out of the cluster.
     Rotation,
+    /// Runs the clients and admin commands, and then tests a power loss at many of their file operations.
     Sweep,
+    /// Corrupts a file on one machine.
     Damage,
-    Fill,
+    /// Writes enough data to make the system's logs roll over, and then crashes it.
+    FullLogs,
 }
 
-pub struct Row {
+/// One row of [`FAMILIES`]: when a plan family is used, and how it generates a plan.
+pub struct FamilyDefinition {
     pub family: Family,
-    pub share: Share,
-    /// Whether the system file allows the family, in the scenario with this subject.
-    pub is_allowed: fn(&Draw<'_>, Option<Situation>) -> bool,
-    pub choices: for<'a> fn(&Turn<'a>) -> Choices<'a>,
-    /// Draws the steps of a plan.
-    pub draw: fn(&mut Draw<'_>, &mut Plan<Installed>, &Turn<'_>),
+    pub slots: Slots,
+    /// Whether the family can generate plans for this system. The second argument is the admin table or upgrade that
+    /// the scenario tests, if any.
+    pub is_available: fn(&PlanBuilder<'_>, Option<Situation>) -> bool,
+    /// Decides how a plan picks values from the lists in the system file, such as the number of machines.
+    pub choices: for<'a> fn(&Turn<'a>) -> ChoicePolicy<'a>,
+    /// Adds a plan's steps to the builder. It may also set knobs in the plan.
+    pub add_steps: fn(&mut PlanBuilder<'_>, &mut Plan<Installed>, &Turn<'_>),
 }
 
-/// The positions that a family has in each cycle of turns. A system follows the first of the six cycles that applies.
+/// A plan family's share of the seeds, given as the slots that it occupies in each cycle.
 ///
-/// A position that no family has is open, and goes to the next family of the cycle `open`.
-pub struct Share {
-    /// Of 8, if the user has given a focus.
-    pub focus: &'static [usize],
-    /// Of 5, in the scenario of an admin table or of the upgrade.
-    pub subject: &'static [usize],
-    /// Of 12, for a system with many admin tables. Each table adds its own places, but a long round has room for any.
-    pub many_tables: &'static [usize],
-    /// Of 12, for a system with admin tables.
-    pub tables: &'static [usize],
-    /// Of 7, for a system whose machines can be taken from their peers.
-    pub peers: &'static [usize],
-    /// Of 3, for all other systems.
-    pub single: &'static [usize],
-    /// Of 24 open turns.
+/// Consecutive seeds step through the slots of a cycle. A system uses the first of the six cycles below that applies to
+/// it. A slot that no family occupies is *open*, and goes to the next family in the `open` cycle.
+pub struct Slots {
+    /// The family's slots in the cycle of 8 seeds that is used with `--focus`.
+    pub with_focus: &'static [usize],
+    /// The family's slots in the cycle of 5 seeds for the scenario of an admin table or of the upgrade.
+    pub with_subject: &'static [usize],
+    /// The family's slots in the cycle of 12 seeds for a system with many admin tables. This cycle has more short
+    /// rounds, because each table adds its own crash points, whereas a long round can include any table.
+    pub with_many_admins: &'static [usize],
+    /// The family's slots in the cycle of 12 seeds for a system with a few admin tables.
+    pub with_admins: &'static [usize],
+    /// The family's slots in the cycle of 7 seeds for a cluster in which faults can take a machine away from its peers.
+    pub with_peers: &'static [usize],
+    /// The family's slots in the cycle of 3 seeds for all other systems, such as a single server.
+    pub otherwise: &'static [usize],
+    /// The family's slots in the cycle of 24 that fills the open slots of the other cycles.
     pub open: &'static [usize],
 }
 
-const NONE: Share =
-    Share { focus: &[], subject: &[], many_tables: &[], tables: &[], peers: &[], single: &[], open: &[] };
+/// A share of no seeds at all. The rows of [`FAMILIES`] use this for the cycles that they do not mention.
+const NO_SLOTS: Slots = Slots {
+    with_focus: &[],
+    with_subject: &[],
+    with_many_admins: &[],
+    with_admins: &[],
+    with_peers: &[],
+    otherwise: &[],
+    open: &[],
+};
 
-/// The place of one plan in its family.
+/// The plan family that a seed selected, and everything that the family needs to know to generate that seed's plan.
 pub struct Turn<'a> {
     pub family: Family,
-    /// The number of the plan among those of its family.
+    /// The plan's number within its family. It selects which combinations or crash points the plan tries.
     pub number: u64,
-    /// The subject of the scenario.
+    /// The admin table or upgrade that the scenario tests. `None` for the `faults` scenario.
     pub subject: Option<Situation>,
     pub focus: &'a Focus,
     pub pace: Pace,
-    /// The rounds of a plan of the family `Short`.
+    /// The faults that the plan injects, if its family is [`Family::ShortRounds`].
     pub batch: Option<Batch<'a>>,
 }
 
-/// The way in which a plan draws the choices of the system file.
-pub enum Choices<'a> {
-    /// Any values, with enough machines for the subject.
+/// How a plan picks a value from each list in the system file: the `[choices]`, the machine counts and the disk model.
+pub enum ChoicePolicy<'a> {
+    /// Random values, with enough machines for the scenario's admin table if possible.
     Any,
+    /// The largest machine counts, and random values otherwise.
     MostMachines,
+    /// The smallest machine counts, and random values otherwise.
     FewestMachines,
-    /// The values of a recording run. With `varies`, the plan draws some of them again.
-    Recorded {
-        variant: &'a Variant,
-        varies: bool,
-    },
+    /// The values that the recording run of `variant` used, except for a random disk model. With `may_vary`, some of
+    /// the `[choices]` may be random too.
+    AsRecorded { variant: &'a Variant, may_vary: bool },
 }
 
-pub const TABLE: [Row; 7] = [
-    Row {
-        family: Family::Rounds,
-        share: Share {
-            focus: &[3],
-            subject: &[2],
-            tables: &[2],
-            peers: &[3, 6],
+/// The definitions of all plan families.
+pub const FAMILIES: [FamilyDefinition; 7] = [
+    FamilyDefinition {
+        family: Family::LongRounds,
+        slots: Slots {
+            with_focus: &[3],
+            with_subject: &[2],
+            with_admins: &[2],
+            with_peers: &[3, 6],
             open: &[1, 4, 6, 9, 12, 13, 14, 17, 20, 21, 22],
-            ..NONE
+            ..NO_SLOTS
         },
-        is_allowed: |draw, subject| can_aim(draw, subject) && searches_with(draw, SearchPart::Rounds),
-        choices: |_| Choices::Any,
-        draw: grammar,
+        is_available: |builder, subject| can_record(builder, subject) && is_enabled(builder, SearchPart::Rounds),
+        choices: |_| ChoicePolicy::Any,
+        add_steps: add_long_round_steps,
     },
-    Row {
-        family: Family::Blind,
-        share: Share { open: &[0, 8, 16], ..NONE },
-        is_allowed: |_, _| true,
-        choices: |_| Choices::Any,
-        draw: grammar,
+    FamilyDefinition {
+        family: Family::UnaimedRounds,
+        slots: Slots { open: &[0, 8, 16], ..NO_SLOTS },
+        is_available: |_, _| true,
+        choices: |_| ChoicePolicy::Any,
+        add_steps: add_long_round_steps,
     },
-    Row {
-        family: Family::Short,
-        share: Share {
-            focus: &[0, 1, 2, 4, 5, 6, 7],
-            subject: &[1, 3],
-            many_tables: &[1, 2, 3, 5, 7, 9, 10],
-            tables: &[1, 3, 8, 10],
-            peers: &[2],
-            single: &[1],
+    FamilyDefinition {
+        family: Family::ShortRounds,
+        slots: Slots {
+            with_focus: &[0, 1, 2, 4, 5, 6, 7],
+            with_subject: &[1, 3],
+            with_many_admins: &[1, 2, 3, 5, 7, 9, 10],
+            with_admins: &[1, 3, 8, 10],
+            with_peers: &[2],
+            otherwise: &[1],
             open: &[3, 7, 11, 15, 19],
         },
-        is_allowed: |draw, subject| {
-            draw.system.has_faults
-                && can_aim(draw, subject)
-                && !short::themes(draw.system, &Focus::default()).is_empty()
+        is_available: |builder, subject| {
+            builder.system.has_faults
+                && can_record(builder, subject)
+                && !short_rounds::weighted_themes(builder.system, &Focus::default()).is_empty()
         },
-        choices: |turn| Choices::Recorded { variant: batch(turn).variant, varies: batch(turn).may_vary },
-        draw: |draw, plan, turn| draw.short_rounds(plan, batch(turn), turn.focus),
+        choices: |turn| {
+            let batch = expect_batch(turn);
+            ChoicePolicy::AsRecorded { variant: batch.variant, may_vary: batch.may_vary }
+        },
+        add_steps: |builder, plan, turn| builder.add_short_rounds(plan, expect_batch(turn), turn.focus),
     },
-    Row {
+    FamilyDefinition {
         family: Family::Rotation,
-        share: Share { many_tables: &[6], tables: &[6], peers: &[1, 5], ..NONE },
-        is_allowed: |draw, _| draw.can_rotate() && searches_with(draw, SearchPart::Rotations),
-        choices: |_| Choices::MostMachines,
-        draw: |draw, plan, turn| draw.rotation(plan, turn.number),
+        slots: Slots { with_many_admins: &[6], with_admins: &[6], with_peers: &[1, 5], ..NO_SLOTS },
+        is_available: |builder, _| builder.can_rotate() && is_enabled(builder, SearchPart::Rotations),
+        choices: |_| ChoicePolicy::MostMachines,
+        add_steps: |builder, plan, turn| builder.add_rotation_steps(plan, turn.number),
     },
-    Row {
+    FamilyDefinition {
         family: Family::Sweep,
-        share: Share { open: &[2, 10, 18], ..NONE },
-        is_allowed: |draw, subject| {
-            subject.is_none() && draw.allows(Kind::Sweep) && searches_with(draw, SearchPart::Sweeps)
+        slots: Slots { open: &[2, 10, 18], ..NO_SLOTS },
+        is_available: |builder, subject| {
+            subject.is_none() && builder.allows(Kind::Sweep) && is_enabled(builder, SearchPart::Sweeps)
         },
-        // Replicas hide bugs, and each machine adds to the cost of a state.
-        choices: |turn| if turn.number % 3 == 2 { Choices::MostMachines } else { Choices::FewestMachines },
-        draw: |draw, plan, turn| draw.sweep(plan, turn.number),
+        // Replicas hide bugs, and each machine makes every tested power loss more expensive.
+        choices: |turn| if turn.number % 3 == 2 { ChoicePolicy::MostMachines } else { ChoicePolicy::FewestMachines },
+        add_steps: |builder, plan, turn| builder.add_sweep_steps(plan, turn.number),
     },
-    Row {
+    FamilyDefinition {
         family: Family::Damage,
-        share: Share { open: &[5], ..NONE },
-        is_allowed: |draw, subject| subject.is_none() && draw.allows(Kind::Damage),
-        choices: |_| Choices::MostMachines,
-        draw: |draw, _, _| draw.damage(),
+        slots: Slots { open: &[5], ..NO_SLOTS },
+        is_available: |builder, subject| subject.is_none() && builder.allows(Kind::Damage),
+        choices: |_| ChoicePolicy::MostMachines,
+        add_steps: |builder, _, _| builder.add_damage_steps(),
     },
-    Row {
-        family: Family::Fill,
-        share: Share { open: &[23], ..NONE },
-        is_allowed: |draw, subject| {
-            let has_keys = draw.system.client.has_program();
-            subject.is_none() && can_end(draw) && has_keys && searches_with(draw, SearchPart::HotLoads)
+    FamilyDefinition {
+        family: Family::FullLogs,
+        slots: Slots { open: &[23], ..NO_SLOTS },
+        is_available: |builder, subject| {
+            let has_keys = builder.system.client.has_program();
+            subject.is_none() && builder.allows_crashes() && has_keys && is_enabled(builder, SearchPart::HotLoads)
         },
-        choices: |_| Choices::FewestMachines,
-        draw: |draw, plan, _| draw.fill(plan),
+        choices: |_| ChoicePolicy::FewestMachines,
+        add_steps: |builder, plan, _| builder.add_full_log_steps(plan),
     },
 ];
 
 impl Family {
-    pub fn row(self) -> &'static Row {
-        TABLE.iter().find(|row| row.family == self).expect("each family has a row")
+    /// Returns this family's row in [`FAMILIES`].
+    pub fn definition(self) -> &'static FamilyDefinition {
+        FAMILIES.iter().find(|definition| definition.family == self).expect("each family has a row")
     }
 
-    pub fn is_of_grammar(self) -> bool {
-        matches!(self, Self::Rounds | Self::Blind)
+    /// Whether this family's plans consist of long rounds, with or without a recording run.
+    pub fn has_long_rounds(self) -> bool {
+        matches!(self, Self::LongRounds | Self::UnaimedRounds)
     }
 }
 
-fn grammar(draw: &mut Draw<'_>, plan: &mut Plan<Installed>, turn: &Turn<'_>) {
-    draw.long_rounds(turn, Seed::new(0).split(&*plan.scenario));
+/// Adds the steps of a plan with long rounds. All plans of a scenario share one seed for the order of their round
+/// options, so that together they cover all combinations.
+fn add_long_round_steps(builder: &mut PlanBuilder<'_>, plan: &mut Plan<Installed>, turn: &Turn<'_>) {
+    builder.add_long_rounds(turn, Seed::new(0).split(&*plan.scenario));
 }
 
-fn batch<'t, 'a>(turn: &'t Turn<'a>) -> &'t Batch<'a> {
+/// Returns the faults that were selected for a plan with short rounds. Panics for a turn of any other family.
+fn expect_batch<'t, 'a>(turn: &'t Turn<'a>) -> &'t Batch<'a> {
     turn.batch.as_ref().expect("without aims, the long rounds get the turn")
 }
 
-fn searches_with(draw: &Draw<'_>, part: SearchPart) -> bool {
-    draw.system.has_faults && draw.system.searches_with(part)
+/// Whether the system file allows faults at all, and does not list `part` in `without`.
+fn is_enabled(builder: &PlanBuilder<'_>, part: SearchPart) -> bool {
+    builder.system.has_faults && builder.system.searches_with(part)
 }
 
-/// Whether a recording run can show the subject.
-fn can_aim(draw: &Draw<'_>, subject: Option<Situation>) -> bool {
-    !draw.recordings.variants().is_empty() && subject.is_none_or(|subject| draw.situations().contains(&subject))
-}
-
-fn can_end(draw: &Draw<'_>) -> bool {
-    !draw.allowed_of(&ENDS).is_empty()
+/// Whether recording runs are enabled, and can include the admin table or upgrade that the scenario tests.
+fn can_record(builder: &PlanBuilder<'_>, subject: Option<Situation>) -> bool {
+    !builder.recordings.variants().is_empty() && subject.is_none_or(|subject| builder.situations().contains(&subject))
 }

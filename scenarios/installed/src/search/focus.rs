@@ -1,4 +1,8 @@
-//! The words with which a user says where the search should look. The scenario of an admin table has a focus, too.
+//! The focus: words that tell the search where to look.
+//!
+//! The user passes them with `--focus`. Each word names a situation, a kind of fault, or part of a file, function or
+//! admin table name. Without `--focus`, the scenario of an admin table or of the upgrade has an implicit focus on that
+//! subject. The plan families ask the focus which words a candidate matches, and prefer candidates that match more.
 
 use harness::{Plan, event::path_matches, evidence::Row};
 use machine::DISK;
@@ -10,8 +14,9 @@ use crate::spec::{
     terms::{Sort, Why},
 };
 
-/// Words that reports or `without` use for kinds of faults, beside the names of the steps.
-const SYNONYMS: [(&str, &[Kind]); 7] = [
+/// The `--focus` words that are not step names, or that select more than one kind of fault, each with the faults that
+/// it selects. Reports and the `without` key use these words.
+const FAULT_SYNONYMS: [(&str, &[Kind]); 7] = [
     ("crash", &[Kind::Kill, Kind::PowerLoss]),
     ("race", &[Kind::Hold]),
     ("thread-holds", &[Kind::Hold]),
@@ -21,97 +26,128 @@ const SYNONYMS: [(&str, &[Kind]); 7] = [
     ("partition", &[Kind::Partition, Kind::Isolate]),
 ];
 
-/// The things on which the search concentrates.
+/// The situations, faults, files and functions on which the search concentrates. Without words, it searches everything.
 #[derive(Clone, Default)]
 pub struct Focus {
     pub words: Vec<Word>,
-    /// Whether the user has given the words. Otherwise they come from the scenario.
-    pub is_asked: bool,
+    /// Whether the words come from `--focus`. Otherwise the only word, if any, is the scenario's admin table or
+    /// upgrade.
+    pub is_from_user: bool,
 }
 
+/// One `--focus` argument, and what it refers to.
 #[derive(Clone)]
 pub struct Word {
+    /// The word as the user typed it. Empty for the implicit focus of a scenario.
     pub text: String,
     pub meaning: Meaning,
 }
 
+/// The part of the search that a `--focus` word refers to.
 #[derive(Clone)]
 pub enum Meaning {
+    /// Something that the system does, such as starting or running an admin table.
     Situation(Situation),
+    /// Any of these kinds of faults.
     Faults(Vec<Kind>),
-    /// Patterns in lower case, for the names of files, functions and admin tables. One must match.
+    /// Any file, function or admin table whose name matches one of these lower-case patterns.
     Names(Vec<String>),
 }
 
-/// Some words of a focus, with one bit for each.
-pub type Words = u64;
+/// A set of focus words as a bit mask. Bit `n` stands for `Focus::words[n]`; beyond 64 words, the bits are reused.
+pub type WordSet = u64;
 
 impl Word {
-    /// The evidence that the search cannot aim at this word.
-    pub fn unknown(&self) -> Row {
+    /// Returns the evidence row that reports that this `--focus` word matches nothing that the search can target.
+    pub fn unmatched_row(&self) -> Row {
         Row::Against(Sort::Focus.with(&[&self.text]), Why::NothingToFocus.into())
     }
 }
 
 impl Focus {
+    /// Interprets the user's `--focus` arguments, ignoring case.
     pub fn new(system: &SystemFile, texts: &[String]) -> Self {
-        let word = |text: &String| Word { text: text.clone(), meaning: meaning(system, &text.to_lowercase()) };
-        Self { words: texts.iter().map(word).collect(), is_asked: true }
+        let to_word = |text: &String| Word { text: text.clone(), meaning: interpret(system, &text.to_lowercase()) };
+        Self { words: texts.iter().map(to_word).collect(), is_from_user: true }
     }
 
-    /// The focus of a scenario with this subject.
-    pub fn of_subject(subject: Option<Situation>) -> Self {
-        let word = |subject| Word { text: String::new(), meaning: Meaning::Situation(subject) };
-        Self { words: subject.map(word).into_iter().collect(), is_asked: false }
+    /// Returns the implicit focus of a scenario that tests an admin table or the upgrade. For `None`, it is empty.
+    pub fn for_subject(subject: Option<Situation>) -> Self {
+        let words = match subject {
+            Some(subject) => vec![Word { text: String::new(), meaning: Meaning::Situation(subject) }],
+            None => Vec::new(),
+        };
+        Self { words, is_from_user: false }
     }
 
-    fn those(&self, is_meant: impl Fn(&Meaning) -> bool) -> Words {
-        let bits = (0..Words::BITS).cycle().zip(&self.words).filter(|(_, word)| is_meant(&word.meaning));
-        bits.fold(0, |all, (bit, _)| all | 1 << bit)
+    /// Returns the set of focus words whose meaning satisfies `predicate`.
+    fn words_where(&self, predicate: impl Fn(&Meaning) -> bool) -> WordSet {
+        let mut set = 0;
+        for (bit, word) in (0..WordSet::BITS).cycle().zip(&self.words) {
+            if predicate(&word.meaning) {
+                set |= 1 << bit;
+            }
+        }
+        set
     }
 
-    /// The words that name a situation.
-    pub fn of_situation(&self, system: &SystemFile, situation: Situation) -> Words {
-        match (self.those(|meaning| matches!(meaning, Meaning::Situation(own) if *own == situation)), situation) {
-            (0, Situation::Admin(admin)) => self.of_name(&system.operator.admins[admin].name),
-            (exact, _) => exact,
+    /// Returns the focus words that name `situation`. For an admin table that no word names exactly, this returns the
+    /// words that match part of its name.
+    pub fn words_for_situation(&self, system: &SystemFile, situation: Situation) -> WordSet {
+        let exact = self.words_where(|meaning| matches!(meaning, Meaning::Situation(named) if *named == situation));
+        match situation {
+            Situation::Admin(admin) if exact == 0 => self.words_for_name(&system.operator.admins[admin].name),
+            _ => exact,
         }
     }
 
-    /// The words that name a kind of fault.
-    pub fn of_fault(&self, kind: Kind) -> Words {
-        self.those(|meaning| matches!(meaning, Meaning::Faults(kinds) if kinds.contains(&kind)))
+    /// Returns the focus words that name this kind of fault.
+    pub fn words_for_fault(&self, kind: Kind) -> WordSet {
+        self.words_where(|meaning| matches!(meaning, Meaning::Faults(kinds) if kinds.contains(&kind)))
     }
 
-    /// The words that match the name of a file or of a function.
-    pub fn of_name(&self, name: &str) -> Words {
-        let is_named = |pattern: &String| path_matches(pattern, &name.to_lowercase());
-        self.those(|meaning| matches!(meaning, Meaning::Names(patterns) if patterns.iter().any(is_named)))
+    /// Returns the focus words that match part of `name`, which is a file operation, a function or an admin table.
+    pub fn words_for_name(&self, name: &str) -> WordSet {
+        let matches_name = |pattern: &String| path_matches(pattern, &name.to_lowercase());
+        self.words_where(|meaning| matches!(meaning, Meaning::Names(patterns) if patterns.iter().any(matches_name)))
     }
 
-    /// The words that say where to look, and not with which fault.
-    pub fn of_places(&self) -> Words {
-        self.those(|meaning| !matches!(meaning, Meaning::Faults(_)))
+    /// Returns the focus words that say where to inject faults, as opposed to which faults to inject.
+    pub fn location_words(&self) -> WordSet {
+        self.words_where(|meaning| !matches!(meaning, Meaning::Faults(_)))
     }
 
-    pub fn has_names(&self) -> bool {
-        self.those(|meaning| matches!(meaning, Meaning::Names(_))) != 0
+    /// Whether any focus word is a pattern for the names of files, functions or admin tables.
+    pub fn has_name_patterns(&self) -> bool {
+        self.words_where(|meaning| matches!(meaning, Meaning::Names(_))) != 0
     }
 
-    /// Those of some situations that the focus names.
-    pub fn situations(&self, system: &SystemFile, among: &[Situation]) -> Vec<Situation> {
-        among.iter().copied().filter(|situation| self.of_situation(system, *situation) != 0).collect()
+    /// Whether any focus word refers to `situation`.
+    pub fn names_situation(&self, system: &SystemFile, situation: Situation) -> bool {
+        self.words_for_situation(system, situation) != 0
     }
 
-    /// Those of some kinds of faults that the focus names.
-    pub fn faults(&self, among: &[Kind]) -> Vec<Kind> {
-        among.iter().copied().filter(|kind| self.of_fault(*kind) != 0).collect()
+    /// Whether any focus word refers to this kind of fault.
+    pub fn names_fault(&self, kind: Kind) -> bool {
+        self.words_for_fault(kind) != 0
+    }
+
+    /// Returns the `candidates` that a focus word refers to.
+    pub fn named_situations(&self, system: &SystemFile, candidates: &[Situation]) -> Vec<Situation> {
+        candidates.iter().copied().filter(|situation| self.names_situation(system, *situation)).collect()
+    }
+
+    /// Returns the kinds of faults among `candidates` that a focus word refers to.
+    pub fn named_faults(&self, candidates: &[Kind]) -> Vec<Kind> {
+        candidates.iter().copied().filter(|kind| self.names_fault(*kind)).collect()
     }
 }
 
-fn meaning(system: &SystemFile, word: &str) -> Meaning {
+/// Decides what a lower-case `--focus` word refers to. It tries admin tables and the other situations first, and then
+/// kinds of faults. Any other word is taken to be part of a name.
+fn interpret(system: &SystemFile, word: &str) -> Meaning {
     let admins = system.operator.admins.iter().enumerate().filter(|(_, admin)| admin.is_drawn);
-    let mut situations = admins.map(|(position, _)| Situation::Admin(position)).chain(Situation::OWN);
+    let mut situations = admins.map(|(index, _)| Situation::Admin(index)).chain(Situation::BUILT_IN);
     let is_named = |situation: &Situation| {
         let is_admin_name =
             matches!(situation, Situation::Admin(admin) if system.operator.admins[*admin].name.to_lowercase() == word);
@@ -120,37 +156,49 @@ fn meaning(system: &SystemFile, word: &str) -> Meaning {
     if let Some(situation) = situations.find(is_named) {
         return Meaning::Situation(situation);
     }
-    let step = Plan::<Installed>::step_name(word);
-    if let Some((_, kinds)) = SYNONYMS.iter().find(|(name, _)| *name == step) {
+
+    let step_name = Plan::<Installed>::step_name(word);
+    if let Some((_, kinds)) = FAULT_SYNONYMS.iter().find(|(synonym, _)| *synonym == step_name) {
         return Meaning::Faults(kinds.to_vec());
     }
-    match Kind::ALL.iter().find(|kind| kind.as_str() == step && !kind.is_passive() && **kind != Kind::Admin) {
-        Some(kind) => Meaning::Faults(vec![*kind]),
+    let is_fault = |kind: Kind| !kind.is_passive() && kind != Kind::Admin;
+    match Kind::ALL.iter().copied().find(|kind| kind.as_str() == step_name && is_fault(*kind)) {
+        Some(kind) => Meaning::Faults(vec![kind]),
         None => Meaning::Names(name_patterns(word)),
     }
 }
 
-/// Returns the patterns for a part of a name. Recordings keep a path relative to the disk and without its numbers, so a
-/// path as a program or a report shows it also matches in that form.
+/// Returns the patterns that match any name that contains the `--focus` word `word`.
+///
+/// Recording runs store paths relative to the disk, with `*` in place of numbers. If `word` is a path as a program or a
+/// report prints it, a second pattern matches that recorded form.
 fn name_patterns(word: &str) -> Vec<String> {
-    let on_disk = format!("{DISK}/");
-    let relative = [&on_disk[..], "./", "/"].into_iter().find_map(|start| word.strip_prefix(start));
-    let recorded = relative.map(|path| path_pattern(path.trim_end_matches('/')));
-    let recorded = recorded.filter(|pattern| pattern.contains(char::is_alphabetic));
-    [word.to_owned()].into_iter().chain(recorded).map(|part| format!("*{part}*")).collect()
+    let mut parts = vec![word.to_owned()];
+
+    let disk_prefix = format!("{DISK}/");
+    let relative_path = [disk_prefix.as_str(), "./", "/"].into_iter().find_map(|prefix| word.strip_prefix(prefix));
+    if let Some(path) = relative_path {
+        let recorded_form = path_pattern(path.trim_end_matches('/'));
+        // A pattern without letters would match almost every name.
+        if recorded_form.contains(char::is_alphabetic) {
+            parts.push(recorded_form);
+        }
+    }
+    parts.into_iter().map(|part| format!("*{part}*")).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn focus(word: &str) -> Focus {
+    /// Returns the focus for a single `--focus` word, in a system with one node.
+    fn focus_on(word: &str) -> Focus {
         let system = SystemFile::parse("node.db.command = 'x'", ".").expect("the file is valid");
         Focus::new(&system, &[word.to_owned()])
     }
 
     #[test]
-    fn each_name_of_a_fault_selects_it() {
+    fn each_alias_of_a_fault_selects_it() {
         for (word, kind) in [
             ("restart", Kind::Restart),
             ("clean-restart", Kind::Restart),
@@ -159,16 +207,16 @@ mod tests {
             ("reset-connections", Kind::Reset),
             ("thread-holds", Kind::Hold),
         ] {
-            assert_eq!(focus(word).faults(Kind::ALL), [kind], "{word}");
+            assert_eq!(focus_on(word).named_faults(Kind::ALL), [kind], "{word}");
         }
     }
 
     #[test]
     fn an_absolute_path_selects_its_file() {
         for word in ["wal/log", "/disk/wal/log", "/wal/log", "./wal/log", "/disk/wal/", "/disk/wal/log-0017"] {
-            assert_ne!(focus(word).of_name("file-synced wal/log-*"), 0, "{word}");
-            assert_eq!(focus(word).of_name("file-synced journal"), 0, "{word}");
+            assert_ne!(focus_on(word).words_for_name("file-synced wal/log-*"), 0, "{word}");
+            assert_eq!(focus_on(word).words_for_name("file-synced journal"), 0, "{word}");
         }
-        assert_eq!(focus("/disk/").of_name("file-synced journal"), 0);
+        assert_eq!(focus_on("/disk/").words_for_name("file-synced journal"), 0);
     }
 }

@@ -1,4 +1,7 @@
-//! Gets the operations of a plan from the generator of the system file, or from its files.
+//! Loads the operations for a plan, if the system file has a `[workload.operations]` table.
+//!
+//! An operation is a line of text, such as `SET a 1`, that the run passes to the table's `apply` command. The lines
+//! come from the table's `generate` command or from its `files`. `survival` turns them into steps.
 
 use std::{
     fs,
@@ -19,24 +22,28 @@ use crate::{
     },
 };
 
-/// The most operations of a plan, and the most bytes of them. Each copy of the plan has them all.
+/// The maximum number of `[workload.operations]` lines in one plan. They are part of its steps, so every copy of the
+/// plan contains them.
 const COUNT_MAX: usize = 20_000;
+
+/// The maximum size of the file or command output from which one plan takes its `[workload.operations]` lines.
 const BYTES_MAX: usize = 4 << 20;
 
-/// The reason why a plan has no operations. `origin` is the name of a file, or stands for the output of `generate`.
+/// The reason why the operations for a plan could not be loaded. `origin` is the path of a file, or a phrase that
+/// refers to the output of the `generate` command.
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
-    /// The isolated process of `learn` or `generate` has answered with this message.
+pub enum LoadError {
+    /// Running the `learn` or `generate` command in its isolated process failed.
     #[error("{0}")]
-    Command(RunError),
+    Command(#[source] RunError),
     #[error("`{pattern}` in `files` matches no file; it begins at the folder of the system file")]
-    NoFile { pattern: String },
+    NoMatchingFile { pattern: String },
     #[error("cannot read {origin}: {source}")]
     Unreadable { origin: String, source: io::Error },
     #[error("{origin} has more than {COUNT_MAX} operations or {} MiB; give each plan fewer", BYTES_MAX >> 20)]
-    TooMany { origin: String },
+    TooLarge { origin: String },
     #[error("{origin}:{line}: the file is not valid UTF-8; save it as UTF-8")]
-    NotText { origin: String, line: usize },
+    InvalidUtf8 { origin: String, line: usize },
     #[error("{origin}:{line}: the line has a zero byte; write operations as text in UTF-8")]
     ZeroByte { origin: String, line: usize },
     #[error("{origin} has no operation; write one a line")]
@@ -44,89 +51,127 @@ pub enum Error {
     #[error("{origin} has only operations that `avoid` names")]
     AllAvoided { origin: String },
     #[error("{origin} contains a secret that is not a variable, and plans would show it; let `apply` add it")]
-    Secret { origin: String },
+    ContainsSecret { origin: String },
 }
 
-/// The source of the operations of one system file.
+/// Loads the `[workload.operations]` lines for the plans of one system file.
 #[derive(Default)]
-pub struct Operations {
-    /// The output of `learn`.
+pub struct OperationLoader {
+    /// The cached output of the `learn` command, which runs only once and is the input for every `generate` command.
     learned: OnceLock<generator::Output>,
 }
 
-impl Operations {
-    /// Returns the operations of the plan with this number. `file` is the system file, and `drawn` has the choices of
-    /// the plan. Also returns the evidence for the files of operations.
-    pub fn of(
+impl OperationLoader {
+    /// Returns the operations for one plan, and evidence rows that say which of the table's `files` it uses.
+    ///
+    /// `system_file` is the file as the user wrote it, and `plan_system` has the values that the plan picked from its
+    /// lists. `root` seeds the `generate` command, and `plan_number` cycles through the files.
+    pub fn load(
         &self,
         table: &Table,
-        file: &SystemFile,
-        drawn: &SystemFile,
+        system_file: &SystemFile,
+        plan_system: &SystemFile,
         root: Seed,
-        number: u64,
-    ) -> Result<(Vec<Line>, Vec<Row>), Error> {
+        plan_number: u64,
+    ) -> Result<(Vec<Line>, Vec<Row>), LoadError> {
         let mut evidence = Vec::new();
         let (origin, text) = match &table.source {
             Source::Generator { learn, .. } => {
-                let learn = || match learn {
-                    Some(_) => generator::learn(&Plan::<Installed>::new(HAND_WRITTEN, 0, file.chosen(|_| 0))),
-                    None => Ok(String::new()),
-                };
-                let learned = self.learned.get_or_init(learn).as_ref().map_err(|why| Error::Command(why.clone()))?;
-                // A shell can compute with a seed of 31 bits.
-                let plan = Plan::<Installed>::new(HAND_WRITTEN, root.split("operations").value() >> 33, drawn.clone());
-                ("the output of `generate`".to_owned(), generator::generate(&plan, learned).map_err(Error::Command)?)
+                let text = self.run_generator(learn.is_some(), system_file, plan_system, root)?;
+                ("the output of `generate`".to_owned(), text)
             }
             Source::Files(_) => {
-                let folder = Path::new(&file.folder);
-                let all = table.files(folder).map_err(|pattern| Error::NoFile { pattern: pattern.to_owned() })?;
-                let own = &all[(number % all.len() as u64) as usize];
-                // The obligation of the workload stands for a single file.
-                for name in all.iter().filter(|_| all.len() > 1) {
-                    let term = Sort::Input.with(&[&name.to_string_lossy()]);
-                    evidence.push(if name == own { Row::Met(term) } else { Row::Lacking(term, Why::NotDrawn.into()) });
+                let directory = Path::new(&system_file.folder);
+                let no_match = |pattern: &str| LoadError::NoMatchingFile { pattern: pattern.to_owned() };
+                let files = table.files(directory).map_err(no_match)?;
+                let selected = &files[(plan_number % files.len() as u64) as usize];
+
+                // Some run must use each file. For a single file, the workload's own obligation already ensures that.
+                if files.len() > 1 {
+                    evidence.extend(files.iter().map(|file| file_usage_row(file, file == selected)));
                 }
-                let path = folder.join(own);
-                (path.display().to_string(), read(&path)?)
+
+                let path = directory.join(selected);
+                (path.display().to_string(), read_text_file(&path)?)
             }
         };
-        let mask = Mask::of(file);
+
+        let mask = Mask::of(system_file);
         let text = mask.with_references(&text);
         if mask.has_secret(&text) {
-            return Err(Error::Secret { origin });
+            return Err(LoadError::ContainsSecret { origin });
         }
-        Ok((lines(origin, &text, table)?, evidence))
+        Ok((parse_operations(origin, &text, table)?, evidence))
+    }
+
+    /// Runs the `generate` command for one plan, and returns its output. The first call also runs the `learn` command,
+    /// if there is one, with the first value of each list in the system file.
+    fn run_generator(
+        &self,
+        has_learn_command: bool,
+        system_file: &SystemFile,
+        plan_system: &SystemFile,
+        root: Seed,
+    ) -> Result<String, LoadError> {
+        let learned = self.learned.get_or_init(|| {
+            if has_learn_command {
+                generator::learn(&Plan::<Installed>::new(HAND_WRITTEN, 0, system_file.chosen(|_| 0)))
+            } else {
+                Ok(String::new())
+            }
+        });
+        let learned = learned.as_ref().map_err(|error| LoadError::Command(error.clone()))?;
+
+        // The seed has only 31 bits, so that a shell script can do arithmetic with it.
+        let seed = root.split("operations").value() >> 33;
+        let plan = Plan::<Installed>::new(HAND_WRITTEN, seed, plan_system.clone());
+        generator::generate(&plan, learned).map_err(LoadError::Command)
     }
 }
 
-fn read(path: &Path) -> Result<String, Error> {
+/// Returns the evidence row that says whether a plan takes its operations from `file`. Across all runs, these rows show
+/// which files were never used.
+fn file_usage_row(file: &Path, is_used: bool) -> Row {
+    let term = Sort::Input.with(&[&file.to_string_lossy()]);
+    if is_used { Row::Met(term) } else { Row::Lacking(term, Why::NotDrawn.into()) }
+}
+
+/// Reads a file of operations. Fails if it is not valid UTF-8, or larger than [`BYTES_MAX`].
+fn read_text_file(path: &Path) -> Result<String, LoadError> {
     let origin = path.display().to_string();
     let mut bytes = Vec::new();
     match fs::File::open(path).and_then(|file| file.take(BYTES_MAX as u64 + 1).read_to_end(&mut bytes)) {
-        Err(source) => Err(Error::Unreadable { origin, source }),
-        Ok(length) if length > BYTES_MAX => Err(Error::TooMany { origin }),
+        Err(source) => Err(LoadError::Unreadable { origin, source }),
+        Ok(length) if length > BYTES_MAX => Err(LoadError::TooLarge { origin }),
         Ok(_) => String::from_utf8(bytes).map_err(|error| {
-            let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
-            Error::NotText { origin, line: 1 + valid.iter().filter(|byte| **byte == b'\n').count() }
+            let valid_prefix = &error.as_bytes()[..error.utf8_error().valid_up_to()];
+            let line = 1 + valid_prefix.iter().filter(|byte| **byte == b'\n').count();
+            LoadError::InvalidUtf8 { origin, line }
         }),
     }
 }
 
-/// Returns the operations in a text, without comments and empty lines.
-fn lines(origin: String, text: &str, table: &Table) -> Result<Vec<Line>, Error> {
+/// Splits `text` into operations, one per line. It skips empty lines, `#` comments, and the operations that match the
+/// table's `avoid` patterns. Fails if none are left. `origin` names the text in errors.
+fn parse_operations(origin: String, text: &str, table: &Table) -> Result<Vec<Line>, LoadError> {
     let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
-    let all = (1..).zip(text.split(['\n', '\r']).map(str::trim));
-    let all: Vec<(usize, &str)> = all.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')).collect();
-    if all.len() > COUNT_MAX || text.len() > BYTES_MAX {
-        return Err(Error::TooMany { origin });
+    let numbered = (1..).zip(text.split(['\n', '\r']).map(str::trim));
+    let lines: Vec<(usize, &str)> = numbered.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')).collect();
+
+    if lines.len() > COUNT_MAX || text.len() > BYTES_MAX {
+        return Err(LoadError::TooLarge { origin });
     }
-    if let Some((line, _)) = all.iter().find(|(_, line)| line.contains('\0')) {
-        return Err(Error::ZeroByte { origin, line: *line });
+    if let Some((number, _)) = lines.iter().find(|(_, line)| line.contains('\0')) {
+        return Err(LoadError::ZeroByte { origin, line: *number });
     }
-    let kept = all.iter().filter(|(_, line)| !table.is_avoided(line)).map(|(_, line)| Line((*line).to_owned()));
-    match kept.collect::<Vec<_>>() {
-        _ if all.is_empty() => Err(Error::Empty { origin }),
-        kept if kept.is_empty() => Err(Error::AllAvoided { origin }),
-        kept => Ok(kept),
+    if lines.is_empty() {
+        return Err(LoadError::Empty { origin });
     }
+
+    let allowed = lines.into_iter().filter(|(_, line)| !table.is_avoided(line));
+    let operations: Vec<Line> = allowed.map(|(_, line)| Line(line.to_owned())).collect();
+    if operations.is_empty() {
+        return Err(LoadError::AllAvoided { origin });
+    }
+    Ok(operations)
 }

@@ -1,5 +1,8 @@
-//! Finds the crash points in a recording run, and the calls that can fail. A point is a kind of file operation or of
-//! call, of one kind of machine, in one situation.
+//! Extracts crash points and failable system calls from a recording run.
+//!
+//! Both are a [`FaultPoint`]: one kind of file operation or system call, on one kind of machine, in one situation. For
+//! example, `etcd: file-renamed data/member/snap/db` during `rejoin`. Plans crash a machine right after such a file
+//! operation, or make such a call fail.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,249 +14,413 @@ use machine::kernel::failable::Failable;
 
 use super::{
     chain::Chain,
-    recording::{Moment, Recording, Seen},
+    recording::{EventPattern, RecordedEvent, Recording},
     situation::Situation,
 };
 use crate::spec::{SystemFile, steps::Action};
 
-/// The mean time of a sync in a recording run. A sync that takes far less had nothing to write, and makes no new state.
-pub const SYNC_TIME: Nanos = Nanos::millis(2);
+/// The mean duration of a file sync in a recording run. A sync that is much faster had nothing to write, so it creates
+/// no new state on disk and is not a crash point.
+pub const RECORDING_SYNC_TIME: Nanos = Nanos::millis(2);
 
-/// The fewest kinds of files in one directory whose crash points are merged into one for the whole directory.
-const LIKE_FILES: usize = 6;
+/// If the same operation occurs on at least this many differently named files in one directory, their crash points are
+/// merged into one point for the whole directory.
+const MERGED_FILES_MIN: usize = 6;
 
-/// A situation in the plan of a recording run.
+/// The range of steps in a recording run's plan during which the system is in one situation, such as starting up.
 pub struct Span {
     pub situation: Situation,
-    pub center: String,
-    /// The numbers of the steps between which the situation lasts.
-    pub first: u64,
-    pub last: u64,
+    /// The machine on which the situation takes place, such as the one that an admin command works on.
+    pub main_node: String,
+    /// The number of the step that starts the situation.
+    pub first_step: u64,
+    /// The number of the step that marks the end of the situation.
+    pub last_step: u64,
 }
 
-/// All that a recording run has seen of a situation.
+/// The crash points, system calls and other events that a recording run saw in one situation, such as startup or an
+/// admin command.
 #[derive(Default)]
-pub struct Recorded {
-    /// The crash points of the situation. The rare ones come first.
-    pub points: Vec<Point>,
-    /// The calls that can fail.
-    pub calls: Vec<Point>,
-    /// All kinds of events that a step can wait for, including log lines, and how often each came.
-    pub moments: BTreeMap<Moment, u64>,
-    pub took: Nanos,
+pub struct SituationRecord {
+    /// The file operations after which plans can crash a machine. The rarest and most promising ones come first.
+    pub crash_points: Vec<FaultPoint>,
+    /// The system calls that plans can make fail.
+    pub calls: Vec<FaultPoint>,
+    /// How often each kind of event that a step can wait for occurred, including log lines, summed over all machines.
+    pub event_counts: BTreeMap<EventPattern, u64>,
+    /// How long the situation lasted. If it was recorded several times, the longest duration.
+    pub duration: Nanos,
 }
 
-/// A crash point.
+/// A kind of file operation or system call that a recording run saw on one kind of machine, and at which plans can
+/// inject a fault.
 #[derive(Clone)]
-pub struct Point {
-    /// The name of the crash point in summaries.
+pub struct FaultPoint {
+    /// The name in coverage summaries, such as `etcd: file-renamed data/member/snap/db`.
     pub name: String,
-    pub moment: Moment,
-    /// The rename after which the crash point comes, if that tells it from the same operation in normal work.
-    pub anchor: Option<Moment>,
-    /// Whether a file is replaced here, or is missing for a while. Those are the classic places of bugs.
-    pub is_critical: bool,
-    /// The machine on which the situation was centered in the recording run.
-    pub center: String,
-    /// The machines that had the crash point. `peers` are all members of their kind.
+    /// The file operation or call that a step waits for.
+    pub event: EventPattern,
+    /// A rename that a step must wait for before it waits for `event`. This distinguishes the operation that follows a
+    /// rename from the same operation during normal client work.
+    pub after_rename: Option<EventPattern>,
+    /// Whether the point is part of replacing a file: a rename, the operation after it, or the removal of a file that
+    /// is later recreated. Crash bugs are most common there.
+    pub replaces_file: bool,
+    /// The machine on which the situation took place in the recording run, such as the one that was upgraded.
+    pub main_node: String,
+    /// The machines on which the event occurred. `main_node` comes first if it is one of them.
     pub nodes: Vec<String>,
+    /// All non-spare machines of the same kind as `nodes`, whether or not the event occurred on them.
     pub peers: Vec<String>,
-    /// How often the crash point came on the first machine of `nodes`.
+    /// How often the event occurred on the first machine in `nodes`.
     pub count: u64,
-    /// Whether normal work has this crash point, too.
-    pub is_usual: bool,
-    /// The longest time for which a step waits for the crash point.
-    pub within: Nanos,
+    /// Whether the point also occurs during normal client work. This is false for the points of the `work` situation
+    /// itself.
+    pub is_also_in_work: bool,
+    /// How long a step waits for the event before it gives up.
+    pub timeout: Nanos,
 }
 
 impl Chain<'_, '_> {
-    /// Returns the condition that waits for the `nth` occurrence of a crash point on `node`, or on any machine, from
-    /// `step` on.
-    pub fn at_point(&mut self, point: &Point, (step, node, nth): (u64, Option<&str>, u64)) -> When {
-        let on = |moment: &Moment, step, nth| {
-            When::On(On { nth, node: node.map(Node::new), ..moment.on(point.within).after(step) })
+    /// Returns the timing for a step that waits for the `nth` occurrence of `point` after the step numbered `start`, on
+    /// `node` or on any machine. If the point follows a rename, this also adds a `mark` step that waits for the rename.
+    pub fn when_point_occurs(&mut self, point: &FaultPoint, start: u64, node: Option<&str>, nth: u64) -> When {
+        let when_event_occurs = |event: &EventPattern, after, nth| {
+            When::On(On { nth, node: node.map(Node::new), ..event.to_on(point.timeout).after(after) })
         };
-        let step = point.anchor.as_ref().map_or(step, |anchor| self.beside(on(anchor, step, 1), Action::Mark {}));
-        on(&point.moment, step, nth)
+        let after = match &point.after_rename {
+            Some(rename) => self.branch(when_event_occurs(rename, start, 1), Action::Mark {}),
+            None => start,
+        };
+        when_event_occurs(&point.event, after, nth)
     }
 }
 
-impl Point {
-    /// Whether all machines of a cluster have the point.
-    pub fn is_common(&self) -> bool {
+impl FaultPoint {
+    /// Whether the point occurred on every machine of its kind, and there are at least three of them.
+    pub fn is_on_all_peers(&self) -> bool {
         self.peers.len() > 2 && self.nodes.len() == self.peers.len()
     }
+
+    /// Records that this point also occurred `count` times on the machine named `node`, and raises its timeout to at
+    /// least `timeout`.
+    fn merge(&mut self, node: &String, count: u64, timeout: Nanos) {
+        self.timeout = self.timeout.max(timeout);
+        if self.nodes.contains(node) {
+            return;
+        }
+        if *node == self.main_node {
+            self.nodes.insert(0, node.clone());
+            self.count = count;
+        } else {
+            self.nodes.push(node.clone());
+        }
+    }
 }
 
-impl Recorded {
-    /// The share of the plans that this situation gets. A situation with only the crash points of normal work needs
-    /// few.
-    pub fn weight(&self) -> usize {
-        let own = || self.points.iter().filter(|point| !point.is_usual);
-        1 + usize::from(own().next().is_some()) + usize::from(own().any(|point| point.is_critical))
+impl SituationRecord {
+    /// Returns this situation's relative share of the crashes, from 1 to 3. It is higher if the situation has crash
+    /// points that normal client work lacks, and highest if one of those replaces a file.
+    pub fn crash_weight(&self) -> usize {
+        let specific_points = || self.crash_points.iter().filter(|point| !point.is_also_in_work);
+        let has_specific_point = specific_points().next().is_some();
+        let replaces_file = specific_points().any(|point| point.replaces_file);
+        1 + usize::from(has_specific_point) + usize::from(replaces_file)
     }
 
-    /// The files that get several writes. A crash between two of them can cut a record short.
-    pub fn torn_writes(&self) -> impl Iterator<Item = &Point> {
-        self.calls.iter().filter(|call| call.count > 1 && call.moment.is_call_of(&[Failable::Write]))
+    /// Returns the `write` calls to files that were written several times. A crash between two of those writes can
+    /// leave a partial record.
+    pub fn repeated_writes(&self) -> impl Iterator<Item = &FaultPoint> {
+        self.calls.iter().filter(|call| call.count > 1 && call.event.is_call_among(&[Failable::Write]))
     }
 
-    /// The place of a point among the crashes. The operation after a rename comes right behind that rename, because
-    /// programs often make the two changes in the wrong order.
-    pub fn rank(&self, point: &Point) -> (Option<usize>, bool) {
-        let is_first = |other: &Point| match &point.anchor {
-            Some(rename) => other.anchor.is_none() && other.moment == *rename,
+    /// Returns a sort key for the order in which plans try crash points. It follows the order of `crash_points`, except
+    /// that the operation after a rename comes right after that rename. Programs often do those two in the wrong order.
+    pub fn crash_order(&self, point: &FaultPoint) -> (Option<usize>, bool) {
+        let determines_position = |other: &FaultPoint| match &point.after_rename {
+            Some(rename) => other.after_rename.is_none() && other.event == *rename,
             None => other.name == point.name,
         };
-        (self.points.iter().position(is_first), point.anchor.is_some())
+        (self.crash_points.iter().position(determines_position), point.after_rename.is_some())
     }
 }
 
-/// The records of the situations in a recording run.
-pub fn of(recording: &Recording, spans: &[Span], system: &SystemFile) -> BTreeMap<Situation, Recorded> {
-    let mut all = BTreeMap::<Situation, Recorded>::new();
+/// Returns the crash points, failable calls and other events of each situation that a recording run started.
+pub fn by_situation(
+    recording: &Recording,
+    spans: &[Span],
+    system: &SystemFile,
+) -> BTreeMap<Situation, SituationRecord> {
+    let mut records = BTreeMap::<Situation, SituationRecord>::new();
     for span in spans {
-        let Some((began_ns, first)) = recording.steps.get(&(span.first as usize - 1)).copied() else { continue };
-        let end = recording.events.last().map(|last| (last.at_ns.max(began_ns), recording.events.len()));
-        let (ended_ns, last) =
-            recording.steps.get(&(span.last as usize - 1)).copied().or(end).unwrap_or((began_ns, first));
-        let mut exited = BTreeSet::new();
-        let is_inside = |seen: &Seen| {
-            exited.extend((seen.moment.is_none() && span.situation == Situation::Stop).then_some(seen.host));
-            !exited.contains(&seen.host)
-        };
-        let events: Vec<Seen> = recording.events[first..last].iter().copied().filter(is_inside).collect();
-        let recorded = all.entry(span.situation).or_default();
-        recorded.took = recorded.took.max(Nanos(ended_ns - began_ns));
-        for moment in events.iter().filter_map(|seen| seen.moment) {
-            *recorded.moments.entry(recording.moments[moment].clone()).or_default() += 1;
+        let Some(span_events) = SpanEvents::new(recording, span) else { continue };
+        let record = records.entry(span.situation).or_default();
+        record.duration = record.duration.max(span_events.duration);
+
+        for index in span_events.events.iter().filter_map(|event| event.pattern_index) {
+            *record.event_counts.entry(recording.patterns[index].clone()).or_default() += 1;
         }
-        for point in points(&recording.moments, (&events, began_ns), &span.center, system) {
-            let known = if point.moment.is_call() { &mut recorded.calls } else { &mut recorded.points };
-            if known.iter().all(|known| known.name != point.name) {
-                known.push(point);
+        for point in span_events.find_points(&span.main_node, system) {
+            let points = if point.event.is_call() { &mut record.calls } else { &mut record.crash_points };
+            if points.iter().all(|known| known.name != point.name) {
+                points.push(point);
             }
         }
     }
-    let mut situations = BTreeMap::<String, Vec<Situation>>::new();
-    for (situation, own) in &all {
-        for point in own.points.iter().chain(&own.calls) {
-            situations.entry(point.name.clone()).or_default().push(*situation);
+
+    let mut situations_by_point = BTreeMap::<String, Vec<Situation>>::new();
+    for (situation, record) in &records {
+        for point in record.crash_points.iter().chain(&record.calls) {
+            situations_by_point.entry(point.name.clone()).or_default().push(*situation);
         }
     }
-    for (situation, Recorded { points, calls, .. }) in &mut all {
-        let slack = match situation {
-            // TCP takes some seconds to notice that a link works again, and an election needs luck.
-            _ if situation.is_return() || situation.is_final(system) => Nanos::secs(5),
-            Situation::Start | Situation::Work => Nanos::secs(2),
-            _ => Nanos::millis(300),
-        };
-        for point in points.iter_mut().chain(calls) {
-            point.within = Nanos(point.within.0 + slack.0);
-            point.is_usual = *situation != Situation::Work && situations[&point.name].contains(&Situation::Work);
+
+    for (situation, SituationRecord { crash_points, calls, .. }) in &mut records {
+        let margin = timeout_margin(*situation, system);
+        for point in crash_points.iter_mut().chain(calls) {
+            point.timeout = Nanos(point.timeout.0 + margin.0);
+            point.is_also_in_work =
+                *situation != Situation::Work && situations_by_point[&point.name].contains(&Situation::Work);
         }
-        let usual: Vec<Moment> = points.iter().filter(|it| it.is_usual).map(|it| it.moment.clone()).collect();
-        let is_new = |point: &Point, anchor: &Moment| usual.contains(&point.moment) && !usual.contains(anchor);
-        points.retain(|point| point.anchor.as_ref().is_none_or(|anchor| is_new(point, anchor)));
-        points.sort_by_key(|point| {
-            let kind = (point.moment.fact != "file-synced", point.moment.fact == "file-removed");
-            (
-                point.is_usual,
-                !point.is_critical,
-                point.anchor.is_some(),
-                situations[&point.name].len(),
-                kind,
-                point.count,
-            )
-        });
+        remove_redundant_rename_successors(crash_points);
+        sort_most_promising_first(crash_points, &situations_by_point);
     }
-    all
+    records
 }
 
-/// The points among the events of a span that has begun at `began_ns`.
-fn points(moments: &[Moment], (events, began_ns): (&[Seen], u64), center: &str, system: &SystemFile) -> Vec<Point> {
-    // For each node and kind of event: its count, and the time of its last occurrence that has changed something.
-    let mut counts = BTreeMap::<(usize, &Moment), (u64, Option<u64>)>::new();
-    let mut last_ns = BTreeMap::new();
-    for Seen { at_ns, host, moment } in events {
-        let is_struck = system.nodes.get(*host).is_some_and(|node| !node.is_kept_up);
-        let moment = moment.map(|at| &moments[at]).filter(|_| is_struck);
-        if let Some(call) = moment.filter(|moment| moment.is_call()) {
-            let (count, changed_ns) = counts.entry((*host, call)).or_default();
-            (*count, *changed_ns) = (*count + 1, Some(at_ns - began_ns));
-        } else if let Some(moment) = moment.filter(|moment| moment.is_of_file()) {
-            let waited_ns = at_ns - last_ns.insert(*host, *at_ns).unwrap_or(began_ns);
-            let (count, changed_ns) = counts.entry((*host, moment)).or_default();
-            *count += 1;
-            *changed_ns =
-                (!moment.is_sync() || waited_ns > SYNC_TIME.0 / 10).then_some(at_ns - began_ns).or(*changed_ns);
-        }
+/// Returns the extra time that a step waits for a crash point in `situation`, because a run can be slower than the
+/// recording run was.
+fn timeout_margin(situation: Situation, system: &SystemFile) -> Nanos {
+    match situation {
+        // TCP takes a few seconds to notice that a link works again, and an election can take several attempts.
+        _ if situation.is_return() || situation.is_one_off(system) => Nanos::secs(5),
+        Situation::Start | Situation::Work => Nanos::secs(2),
+        _ => Nanos::millis(300),
     }
-    let changes =
-        || counts.iter().filter_map(|((node, moment), (_, changed_ns))| Some((*node, *moment, (*changed_ns)?)));
-    let directory = |moment: &Moment| {
-        let path = moment.pattern.rsplit_once('/').map_or("*".to_owned(), |(directory, _)| format!("{directory}/*"));
-        Moment { pattern: path, ..moment.clone() }
-    };
-    let mut alike = BTreeMap::<Moment, BTreeSet<&Moment>>::new();
-    changes().for_each(|(_, moment, _)| alike.entry(directory(moment)).or_default().extend([moment]));
-    let turns = |node: usize| -> Vec<&Moment> {
-        let own = events.iter().filter(|seen| seen.host == node).filter_map(|seen| seen.moment);
-        own.map(|at| &moments[at]).filter(|moment| moment.is_of_file()).collect()
-    };
-    let mut points: Vec<Point> = Vec::new();
-    for (node, moment, changed_ns) in changes() {
-        let is_one_of_many = |all: &Moment| moment.has_path() && alike[all].len() >= LIKE_FILES;
-        let moment = Some(directory(moment)).filter(is_one_of_many).unwrap_or_else(|| moment.clone());
-        let own = &system.nodes[node].name;
-        let kind = &system.nodes[node].kind;
-        let peers = system.members().filter(|peer| system.nodes[*peer].kind == *kind);
-        let peers: Vec<String> = peers.map(|peer| system.nodes[peer].name.clone()).collect();
-        // Two machines of a kind are mostly a primary and its standby.
-        let name = format!("{}: {}", if peers.len() == 2 { own } else { kind }, moment.label());
-        let matches = |other: &Moment| {
-            (&other.fact, &other.call) == (&moment.fact, &moment.call) && path_matches(&moment.pattern, &other.pattern)
-        };
-        let count =
-            counts.iter().filter(|((host, other), _)| *host == node && matches(other)).map(|(_, it)| it.0).sum();
-        let within = Nanos::millis(changed_ns / 500_000 + 1);
-        match points.iter_mut().find(|known| known.name == name) {
-            Some(known) if known.nodes.contains(own) => known.within = known.within.max(within),
-            Some(known) => {
-                known.nodes.insert(if own == center { 0 } else { known.nodes.len() }, own.clone());
-                (known.count, known.within) =
-                    (if own == center { count } else { known.count }, known.within.max(within));
-            }
-            None => {
-                let center = center.to_owned();
-                let nodes = vec![own.clone()];
-                let is_critical =
-                    moment.fact == "file-renamed" || !moment.is_call() && is_missing(&turns(node), &moment);
-                let anchor = None;
-                let is_usual = false;
-                points.push(Point { name, moment, anchor, is_critical, center, nodes, peers, count, is_usual, within });
-            }
-        }
-    }
-    let mut followers = Vec::new();
-    for rename in points.iter().filter(|point| point.moment.fact == "file-renamed") {
-        let node = system.nodes.iter().position(|node| node.name == rename.nodes[0]).unwrap_or_default();
-        let later = turns(node).into_iter().skip_while(|moment| **moment != rename.moment).skip(1);
-        for moment in later.filter(|moment| moment.fact != "dir-synced").take(1) {
-            let name = format!("{}, then {}", rename.name, moment.label());
-            let moment = moment.clone();
-            let anchor = Some(rename.moment.clone());
-            followers.push(Point { name, moment, anchor, count: 1, ..rename.clone() });
-        }
-    }
-    [points, followers].concat()
 }
 
-/// Whether these operations of a node remove a file that was there before, and make it again.
-fn is_missing(all: &[&Moment], removal: &Moment) -> bool {
-    let is_made = |other: &&Moment| {
-        ["file-created", "file-renamed"].contains(&&other.fact[..]) && other.pattern == removal.pattern
+/// Removes the crash points of the form "the operation after a rename" that gain nothing from waiting for the rename.
+/// Such a point is kept only if normal client work also performs the operation, but not the rename.
+fn remove_redundant_rename_successors(crash_points: &mut Vec<FaultPoint>) {
+    let work_events: Vec<EventPattern> =
+        crash_points.iter().filter(|point| point.is_also_in_work).map(|point| point.event.clone()).collect();
+    crash_points.retain(|point| match &point.after_rename {
+        Some(rename) => work_events.contains(&point.event) && !work_events.contains(rename),
+        None => true,
+    });
+}
+
+/// Sorts the crash points of one situation so that those most likely to reveal a bug come first. In order of priority,
+/// it prefers points that normal client work lacks, that replace a file, and that occur in few situations.
+fn sort_most_promising_first(crash_points: &mut [FaultPoint], situations_by_point: &BTreeMap<String, Vec<Situation>>) {
+    crash_points.sort_by_key(|point| {
+        let situation_count = situations_by_point[&point.name].len();
+        // Syncs come first, and removals last.
+        let operation_order = (point.event.fact != "file-synced", point.event.fact == "file-removed");
+        (
+            point.is_also_in_work,
+            !point.replaces_file,
+            point.after_rename.is_some(),
+            situation_count,
+            operation_order,
+            point.count,
+        )
+    });
+}
+
+/// The events that a recording run saw between the first and the last step of one situation.
+struct SpanEvents<'a> {
+    /// The recording run's table of event patterns, which `events` refer to by index.
+    patterns: &'a [EventPattern],
+    events: Vec<RecordedEvent>,
+    start_ns: u64,
+    duration: Nanos,
+}
+
+/// How often one kind of file operation or system call occurred on one machine during a recorded situation.
+#[derive(Default)]
+struct Occurrences {
+    count: u64,
+    /// The time from the start of the situation to the last occurrence, ignoring syncs that had nothing to write.
+    /// `None` if there were only such syncs.
+    last_effective_ns: Option<u64>,
+}
+
+/// Maps a machine's index and a kind of file operation or system call to its occurrences on that machine.
+type OccurrenceMap<'a> = BTreeMap<(usize, &'a EventPattern), Occurrences>;
+
+impl<'a> SpanEvents<'a> {
+    /// Selects the events of `span`, or returns `None` if its first step never took effect. If its last step did not,
+    /// the span extends to the end of the recording.
+    fn new(recording: &'a Recording, span: &Span) -> Option<Self> {
+        let (start_ns, start_index) = recording.step(span.first_step)?;
+        let (end_ns, end_index) = match (recording.step(span.last_step), recording.events.last()) {
+            (Some(last_step), _) => last_step,
+            (None, Some(last_event)) => (last_event.at_ns.max(start_ns), recording.events.len()),
+            (None, None) => (start_ns, start_index),
+        };
+
+        // A clean stop is over when the program exits. The machine's later events belong to the restart.
+        let mut stopped_machines = BTreeSet::new();
+        let mut events = Vec::new();
+        for event in &recording.events[start_index..end_index] {
+            let is_exit = event.pattern_index.is_none();
+            if is_exit && span.situation == Situation::Stop {
+                stopped_machines.insert(event.host);
+            }
+            if !stopped_machines.contains(&event.host) {
+                events.push(*event);
+            }
+        }
+        Some(Self { patterns: &recording.patterns, events, start_ns, duration: Nanos(end_ns - start_ns) })
+    }
+
+    /// Returns the crash points and failable calls among the events. `main_node` is the machine on which the situation
+    /// took place.
+    fn find_points(&self, main_node: &str, system: &SystemFile) -> Vec<FaultPoint> {
+        let occurrences = self.count_occurrences(system);
+        let events_by_directory = group_by_directory(&occurrences);
+
+        let mut points: Vec<FaultPoint> = Vec::new();
+        for (&(node, event), Occurrences { last_effective_ns, .. }) in &occurrences {
+            let Some(last_effective_ns) = last_effective_ns else { continue };
+
+            let whole_directory = event.for_whole_directory();
+            let is_one_of_many = event.has_path() && events_by_directory[&whole_directory].len() >= MERGED_FILES_MIN;
+            let event = if is_one_of_many { whole_directory } else { event.clone() };
+
+            let node_name = &system.nodes[node].name;
+            let peers = peer_names(system, node);
+            // Two machines of one kind are usually a primary and its standby, so each has its own points.
+            let owner = if peers.len() == 2 { node_name } else { &system.nodes[node].kind };
+            let name = format!("{}: {}", owner, event.label());
+            let count = count_matches(&occurrences, node, &event);
+            // Twice the recorded time, in whole milliseconds.
+            let timeout = Nanos::millis(last_effective_ns / 500_000 + 1);
+
+            if let Some(known) = points.iter_mut().find(|known| known.name == name) {
+                known.merge(node_name, count, timeout);
+                continue;
+            }
+            let replaces_file = event.fact == "file-renamed"
+                || !event.is_call() && is_removed_and_recreated(&self.file_operations(node), &event);
+            points.push(FaultPoint {
+                name,
+                event,
+                after_rename: None,
+                replaces_file,
+                main_node: main_node.to_owned(),
+                nodes: vec![node_name.clone()],
+                peers,
+                count,
+                is_also_in_work: false,
+                timeout,
+            });
+        }
+
+        let successors = self.rename_successors(&points, system);
+        points.extend(successors);
+        points
+    }
+
+    /// Counts each kind of file operation and system call on each node. It ignores machines with `keep-up`, because
+    /// plans inject no such faults there.
+    fn count_occurrences(&self, system: &SystemFile) -> OccurrenceMap<'a> {
+        let mut by_event = OccurrenceMap::new();
+        let mut last_file_operation_ns = BTreeMap::new();
+        for &RecordedEvent { at_ns, host, pattern_index } in &self.events {
+            let Some(index) = pattern_index else { continue };
+            let event = &self.patterns[index];
+            let is_faultable = system.nodes.get(host).is_some_and(|node| !node.is_kept_up);
+            if !is_faultable {
+                continue;
+            }
+
+            let is_effective = if event.is_call() {
+                true
+            } else if event.is_file_operation() {
+                // A sync that follows the machine's previous file operation almost immediately had nothing to write.
+                let previous_ns = last_file_operation_ns.insert(host, at_ns).unwrap_or(self.start_ns);
+                let elapsed_ns = at_ns - previous_ns;
+                !event.is_sync() || elapsed_ns > RECORDING_SYNC_TIME.0 / 10
+            } else {
+                continue;
+            };
+
+            let occurrences = by_event.entry((host, event)).or_default();
+            occurrences.count += 1;
+            if is_effective {
+                occurrences.last_effective_ns = Some(at_ns - self.start_ns);
+            }
+        }
+        by_event
+    }
+
+    /// Returns the file operations on the machine with the index `node`, in the order in which they occurred.
+    fn file_operations(&self, node: usize) -> Vec<&'a EventPattern> {
+        let indices = self.events.iter().filter(|event| event.host == node).filter_map(|event| event.pattern_index);
+        indices.map(|index| &self.patterns[index]).filter(|event| event.is_file_operation()).collect()
+    }
+
+    /// Returns an additional crash point for each rename in `points`: the next file operation on the same machine,
+    /// other than a directory sync.
+    fn rename_successors(&self, points: &[FaultPoint], system: &SystemFile) -> Vec<FaultPoint> {
+        let mut successors = Vec::new();
+        for rename in points.iter().filter(|point| point.event.fact == "file-renamed") {
+            let node = system.nodes.iter().position(|node| node.name == rename.nodes[0]).unwrap_or_default();
+            let mut later = self.file_operations(node).into_iter().skip_while(|event| **event != rename.event).skip(1);
+            if let Some(next) = later.find(|event| event.fact != "dir-synced") {
+                successors.push(FaultPoint {
+                    name: format!("{}, then {}", rename.name, next.label()),
+                    event: next.clone(),
+                    after_rename: Some(rename.event.clone()),
+                    count: 1,
+                    ..rename.clone()
+                });
+            }
+        }
+        successors
+    }
+}
+
+/// Groups file operations and calls that differ only in the file name. Each key is a pattern for a whole directory.
+/// Syncs that never had anything to write are left out.
+fn group_by_directory<'a>(occurrences: &OccurrenceMap<'a>) -> BTreeMap<EventPattern, BTreeSet<&'a EventPattern>> {
+    let mut by_directory = BTreeMap::<EventPattern, BTreeSet<&EventPattern>>::new();
+    for (&(_, event), Occurrences { last_effective_ns, .. }) in occurrences {
+        if last_effective_ns.is_some() {
+            by_directory.entry(event.for_whole_directory()).or_default().insert(event);
+        }
+    }
+    by_directory
+}
+
+/// Counts the events on the machine with the index `node` that a step waiting for `awaited` would match. Because of its
+/// wildcards, `awaited` can match several recorded patterns.
+fn count_matches(occurrences: &OccurrenceMap<'_>, node: usize, awaited: &EventPattern) -> u64 {
+    let is_match = |event: &EventPattern| {
+        event.fact == awaited.fact && event.call == awaited.call && path_matches(&awaited.pattern, &event.pattern)
     };
-    let at = all.iter().position(|moment| *moment == removal && moment.fact == "file-removed");
-    at.is_some_and(|at| !all[..at].iter().any(is_made) && all[at..].iter().any(is_made))
+    let matching = occurrences.iter().filter(|((machine, event), _)| *machine == node && is_match(event));
+    matching.map(|(_, occurrences)| occurrences.count).sum()
+}
+
+/// Returns the names of all non-spare machines that are defined by the same `[node.NAME]` table as the machine with the
+/// index `node`.
+fn peer_names(system: &SystemFile, node: usize) -> Vec<String> {
+    let members = system.members().map(|member| &system.nodes[member]);
+    members.filter(|member| member.kind == system.nodes[node].kind).map(|member| member.name.clone()).collect()
+}
+
+/// Whether `removal` removes a file that already existed before `operations`, and a later operation recreates it. The
+/// file is then missing for a while. `operations` are one machine's file operations, in order.
+fn is_removed_and_recreated(operations: &[&EventPattern], removal: &EventPattern) -> bool {
+    let is_the_removal = |event: &&EventPattern| *event == removal && event.fact == "file-removed";
+    let Some(index) = operations.iter().position(is_the_removal) else { return false };
+
+    let creates_the_file = |event: &&EventPattern| {
+        ["file-created", "file-renamed"].contains(&event.fact.as_str()) && event.pattern == removal.pattern
+    };
+    let (before, after) = operations.split_at(index);
+    !before.iter().any(creates_the_file) && after.iter().any(creates_the_file)
 }

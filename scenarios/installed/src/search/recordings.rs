@@ -1,9 +1,11 @@
-//! The recording runs of a system: one for each variant and each group of situations.
+//! Manages the recording runs of a system, which find the crash points, calls and functions that plans target.
 //!
-//! A recording run has a fixed seed, so the plan of a seed stays the same. Each is made when a plan first needs it.
+//! There is one recording run for each [`Variant`] of the system and each [`SituationGroup`]. It is performed when a
+//! plan first needs it. It has a fixed seed, so that the plan for a seed is always the same.
 //!
-//! A failure ends a recording run. The situations after it then get a further one, so that one bug does not hide their
-//! crash points. The runs of the plans report the failure, and each situation that is still incomplete.
+//! A failure ends a recording run. The remaining situations are then recorded in another run, so that one bug does not
+//! hide their crash points. Each plan that uses the recording carries evidence of that failure, and of each situation
+//! that is still incomplete.
 
 use std::{
     cell::{Cell, RefCell},
@@ -17,17 +19,17 @@ use std::{
 use harness::{
     Plan, Seed, Stream,
     evidence::Row,
-    plan::{Nanos, vocabulary::HAND_WRITTEN},
+    plan::{Nanos, Step, vocabulary::HAND_WRITTEN},
     system::{Unplanned, may_accept},
 };
 
 use super::{
+    builder::PlanBuilder,
     chain::Chain,
-    draw::Draw,
-    places::{self, Places},
-    points::{self, Recorded, SYNC_TIME, Span},
+    points::{self, RECORDING_SYNC_TIME, SituationRecord, Span},
+    recorded_functions::{self, SituationFunctions},
     recording,
-    situation::{Group, Situation},
+    situation::{Situation, SituationGroup},
 };
 use crate::{
     run::{Observed, Purpose},
@@ -41,329 +43,454 @@ use crate::{
     },
 };
 
-/// The time for which a recording run may outlast that of the system file.
-const OVERTIME: Nanos = Nanos::secs(240);
+/// How long the steps of a recording run may outlast the system file's `time`.
+const RECORDING_OVERTIME: Nanos = Nanos::secs(240);
 
-/// The effects of an admin command may come up to this time after its end.
-const AFTERMATH: Nanos = Nanos::millis(400);
+/// How long a recording run keeps recording a situation after its steps are done. For example, some effects of an admin
+/// command occur after the command exits.
+const LATE_EFFECTS_TIME: Nanos = Nanos::millis(400);
 
-/// The most values of a choice that have a recording run.
-const VALUES_MAX: usize = 8;
+/// The maximum number of values in a `[choices]` list that get their own recording runs.
+const RECORDED_VALUES_MAX: usize = 8;
 
-/// The variants of a system. The first one has the most machines, and the first value of each choice. The others have
-/// the fewest machines, and each value of each choice.
+/// All recording runs of one system file. They are performed on demand, and shared by all of its plans.
 #[derive(Default)]
 pub struct Recordings {
+    /// The configurations in which the system is recorded. The first has the most machines, and the first value of each
+    /// `[choices]` list. The others have the fewest machines, and step through the values of those lists. Empty if the
+    /// system file turns off `aimed-faults`.
     variants: Vec<Variant>,
-    /// If no recording run may be made: whether a plan has asked for one.
-    asked: Option<AtomicBool>,
+    /// `Some` in a dry run, which performs no recording runs. The flag says whether a plan asked for one.
+    dry_run_request: Option<AtomicBool>,
 }
 
-/// A system with one value for each choice.
+/// One configuration of a system, with a fixed value from each list in its file, and the recording runs for it.
 pub struct Variant {
     pub system: SystemFile,
-    /// The position of the variant's values among the distinct values of each choice.
-    pub position: usize,
-    has_most: bool,
+    /// The index of this variant's value among the distinct values in each `[choices]` list. Lists that are too short
+    /// use their first value.
+    pub value_index: usize,
+    /// Whether each list of machine counts takes its largest value. Otherwise it takes its smallest.
+    has_most_machines: bool,
+    /// The situations, such as startup or an admin command, that plans can put this variant into.
     situations: Vec<Situation>,
-    made: BTreeMap<Group, OnceLock<Made>>,
-    /// The recording runs that also count the entries of functions, with the keys of `made`. They cost more, and only
-    /// plans with holds need them.
-    counted: BTreeMap<Group, OnceLock<Made>>,
+    /// The recording of file operations, calls and log lines for each group of situations, once a plan has needed it.
+    event_records: BTreeMap<SituationGroup, OnceLock<GroupRecord>>,
+    /// The recording of function entries for each group of situations, once a plan has needed it. These runs are
+    /// separate because they cost more, and only plans that wait for functions need them.
+    function_records: BTreeMap<SituationGroup, OnceLock<GroupRecord>>,
 }
 
-/// The results of one recording run.
-struct Made {
+/// The result of recording one group of situations. If a failure ended the first run, this includes the results of the
+/// further runs that recorded the remaining situations.
+struct GroupRecord {
+    /// The plan of the first run.
     plan: Plan<Installed>,
-    situations: BTreeMap<Situation, Recorded>,
-    places: BTreeMap<Situation, Places>,
+    /// The crash points, failable calls and other events of each situation that was reached.
+    situations: BTreeMap<Situation, SituationRecord>,
+    /// The functions that ran in each situation. Empty unless the run counted function entries.
+    functions: BTreeMap<Situation, SituationFunctions>,
+    /// Whether a `check` step passed in the middle of the run. Only the `Main` group tries one.
     can_check: bool,
+    /// How the first run ended.
     observed: Observed,
-    /// The situations whose end the recording run has not seen, in their order.
+    /// The situations whose end the run did not reach, in the order of its plan. [`Variant::record_group`] takes them
+    /// to decide what to record next.
     unfinished: Vec<Situation>,
-    /// The failures of the recording run, and the situations that they have cut short.
+    /// The evidence rows that report the failures of the runs, and the situations that those failures cut short.
     evidence: Vec<Row>,
-    /// The plan of the first failure in `evidence` that is a violation, and not known.
-    violated: Option<Plan<Installed>>,
+    /// The plan of the first run that ended in a violation that is not listed in `known`.
+    violating_plan: Option<Plan<Installed>>,
 }
 
-/// The recording runs as one plan sees them. A plan must not depend on the runs that only other plans have needed.
-pub struct Reader<'a> {
+/// One plan's access to the shared recording runs.
+///
+/// It collects failures and evidence only from the runs that this plan uses. A plan must not depend on which runs other
+/// plans happened to need before it.
+pub struct RecordingsView<'a> {
     recordings: &'a Recordings,
-    /// The first recording run that the plan has needed, and that has failed.
-    failed: Cell<Option<&'a Made>>,
+    /// The first of the recording runs used by this plan whose setup failed.
+    broken_record: Cell<Option<&'a GroupRecord>>,
+    /// The evidence rows of all recording runs that the plan used.
     evidence: RefCell<BTreeSet<&'a Row>>,
-    /// The variant that the plan runs, if it has the choices of one.
-    own: Cell<Option<&'a Variant>>,
+    /// The variant of the system that lookups refer to by default. `None` means the first one.
+    selected_variant: Cell<Option<&'a Variant>>,
 }
 
 impl Recordings {
-    pub fn of(system: &SystemFile) -> Self {
+    /// Lists the variants of `system` that can be recorded. This does not perform any run yet.
+    pub fn new(system: &SystemFile) -> Self {
         if !system.searches_with(SearchPart::AimedFaults) {
             return Self::default();
         }
+
         let variables = choices::all(&system.text).into_iter().filter(|choice| choice.of == Of::Variable);
-        let values = variables.map(|choice| different(&choice).len()).max().unwrap_or(1).min(VALUES_MAX);
-        let mut all: Vec<Variant> = Vec::new();
-        for (has_most, position) in [(true, 0)].into_iter().chain((0..values).map(|position| (false, position))) {
-            let system = system.chosen(|choice| value(choice, has_most, position));
-            if all.iter().all(|known| known.system.text != system.text) {
-                let none = Self::default();
-                let situations = Draw::new(&system, system.limits.time, none.reader(), fixed()).situations();
-                let runs = || situations.iter().map(|situation| (situation.group(&system), OnceLock::new())).collect();
-                let (made, counted) = (runs(), runs());
-                all.push(Variant { system, position, has_most, situations, made, counted });
+        let longest_list = variables.map(|choice| distinct_value_positions(&choice).len()).max().unwrap_or(1);
+        let largest = (true, 0);
+        let smallest = (0..longest_list.min(RECORDED_VALUES_MAX)).map(|value_index| (false, value_index));
+
+        let mut variants: Vec<Variant> = Vec::new();
+        for (has_most_machines, value_index) in [largest].into_iter().chain(smallest) {
+            let system = system.chosen(|choice| variant_value_position(choice, has_most_machines, value_index));
+            if variants.iter().all(|known| known.system.text != system.text) {
+                variants.push(Variant::new(system, has_most_machines, value_index));
             }
         }
-        Self { variants: all, asked: None }
+        Self { variants, dry_run_request: None }
     }
 
-    /// Returns these variants with their recording runs withheld: none is made. A plan that asks for one then differs
-    /// from the real plan of its seed.
-    pub fn withheld(self) -> Self {
-        Self { asked: Some(AtomicBool::new(false)), ..self }
+    /// Switches to a dry run, which only notes that a plan asked for a recording run instead of performing it. Such a
+    /// plan differs from the real plan for its seed.
+    pub fn into_dry_run(self) -> Self {
+        Self { dry_run_request: Some(AtomicBool::new(false)), ..self }
     }
 
-    /// Whether a plan has asked for a withheld run since the last call.
-    pub fn take_asked(&self) -> bool {
-        self.asked.as_ref().is_some_and(|asked| asked.swap(false, Ordering::Relaxed))
+    /// In a dry run, returns whether a plan asked for a recording run since the last call, and resets that flag.
+    pub fn take_was_requested(&self) -> bool {
+        self.dry_run_request.as_ref().is_some_and(|requested| requested.swap(false, Ordering::Relaxed))
     }
 
-    /// Notes that a plan asks for a recording run. Returns `None` if the runs are withheld.
-    fn ask(&self) -> Option<()> {
-        self.asked.as_ref().inspect(|asked| asked.store(true, Ordering::Relaxed)).is_none().then_some(())
+    /// Returns whether a recording run may be performed. In a dry run, this notes the request and returns false.
+    fn request_run(&self) -> bool {
+        let Some(requested) = &self.dry_run_request else { return true };
+        requested.store(true, Ordering::Relaxed);
+        false
     }
 
-    /// The plan of the first recording run with a violation that is not known.
-    pub fn first_violated(&self) -> Option<&Plan<Installed>> {
-        self.variants.iter().find_map(|variant| {
-            variant.made.iter().find_map(|(group, made)| {
-                made.get_or_init(|| variant.recording(*group, Purpose::Recording)).violated.as_ref()
-            })
-        })
+    /// Performs the recording runs until one ends in a violation that is not listed in `known`, and returns that run's
+    /// plan. Runs that count function entries are skipped.
+    pub fn first_violating_plan(&self) -> Option<&Plan<Installed>> {
+        for variant in &self.variants {
+            for (group, record) in &variant.event_records {
+                let record = record.get_or_init(|| variant.record_group(*group, Purpose::Recording));
+                if let Some(plan) = &record.violating_plan {
+                    return Some(plan);
+                }
+            }
+        }
+        None
     }
 
-    pub fn reader(&self) -> Reader<'_> {
-        Reader { recordings: self, failed: Cell::new(None), evidence: RefCell::default(), own: Cell::new(None) }
+    /// Returns a view for one plan, which tracks the recording runs that this plan uses.
+    pub fn view(&self) -> RecordingsView<'_> {
+        RecordingsView {
+            recordings: self,
+            broken_record: Cell::new(None),
+            evidence: RefCell::default(),
+            selected_variant: Cell::new(None),
+        }
     }
 }
 
-fn fixed() -> Stream {
+/// Returns the random stream from which the steps of a recording run are generated. It is the same every time.
+fn fixed_stream() -> Stream {
     Seed::new(0).split("survey").stream()
 }
 
-/// The positions of the values of a choice that no earlier one equals.
-fn different(choice: &Choice) -> Vec<usize> {
-    (0..choice.values.len()).filter(|at| !choice.values[..*at].contains(&choice.values[*at])).collect()
+/// Returns the positions of the values in a system file's list, without those that repeat an earlier value.
+fn distinct_value_positions(choice: &Choice) -> Vec<usize> {
+    let is_first_occurrence = |position: &usize| !choice.values[..*position].contains(&choice.values[*position]);
+    (0..choice.values.len()).filter(is_first_occurrence).collect()
 }
 
-/// The position of the value of a choice in a variant.
-fn value(choice: &Choice, has_most: bool, position: usize) -> usize {
+/// Returns the position of the value that a [`Variant`] takes from one list in the system file: the largest or smallest
+/// machine count, the distinct value of a variable at `value_index`, or the first disk model.
+fn variant_value_position(choice: &Choice, has_most_machines: bool, value_index: usize) -> usize {
     match choice.of {
-        Of::Count => choice.extreme(has_most),
-        Of::Variable => different(choice).get(position).copied().unwrap_or(0),
+        Of::Count => choice.extreme(has_most_machines),
+        Of::Variable => distinct_value_positions(choice).get(value_index).copied().unwrap_or(0),
         Of::Disk => 0,
     }
 }
 
 impl Variant {
+    /// Determines which situations can be recorded for `system`. This does not perform any run yet.
+    fn new(system: SystemFile, has_most_machines: bool, value_index: usize) -> Self {
+        let no_recordings = Recordings::default();
+        let builder = PlanBuilder::new(&system, system.limits.time, no_recordings.view(), fixed_stream());
+        let situations = builder.situations();
+
+        let empty_records = || situations.iter().map(|situation| (situation.group(&system), OnceLock::new())).collect();
+        let event_records = empty_records();
+        let function_records = empty_records();
+        Self { system, value_index, has_most_machines, situations, event_records, function_records }
+    }
+
+    /// Returns the situations, such as startup or an admin command, that plans can put this variant into.
     pub fn situations(&self) -> &[Situation] {
         &self.situations
     }
 
-    /// This variant of a system for a plan, which draws its disk. With `varies`, it also draws some variables.
-    pub fn drawn(&self, system: &SystemFile, varies: bool, stream: &mut Stream) -> SystemFile {
-        system.chosen(|choice| match choice.of {
+    /// Returns the system for a plan that targets this variant's recorded points. It has the variant's values, except
+    /// for a random disk model.
+    ///
+    /// With `may_vary`, a variant that uses the first values of the `[choices]` lists replaces about half of them with
+    /// random ones.
+    pub fn system_for_plan(&self, system_file: &SystemFile, may_vary: bool, stream: &mut Stream) -> SystemFile {
+        system_file.chosen(|choice| match choice.of {
             Of::Disk => stream.below(choice.values.len() as u64) as usize,
-            Of::Variable if varies && self.position == 0 && stream.ratio(1, 2) => {
+            Of::Variable if may_vary && self.value_index == 0 && stream.ratio(1, 2) => {
                 stream.below(choice.values.len() as u64) as usize
             }
-            Of::Count | Of::Variable => value(choice, self.has_most, self.position),
+            Of::Count | Of::Variable => variant_value_position(choice, self.has_most_machines, self.value_index),
         })
     }
 
-    /// The situations of a group.
-    pub fn situations_of(&self, group: Group) -> Vec<Situation> {
+    /// Returns this variant's situations that belong to `group`, and thus share a recording run.
+    pub fn situations_in(&self, group: SituationGroup) -> Vec<Situation> {
         self.situations.iter().copied().filter(|situation| situation.group(&self.system) == group).collect()
     }
 
-    /// Makes the recording run of a group.
-    fn recording(&self, group: Group, purpose: Purpose) -> Made {
-        let mut wanted = self.situations_of(group);
-        wanted.extend((group == Group::Returns).then_some(Situation::Work));
+    /// Records all situations in `group`. This takes one run, and a further one after each failure that leaves
+    /// situations unrecorded.
+    fn record_group(&self, group: SituationGroup, purpose: Purpose) -> GroupRecord {
+        let mut wanted = self.situations_in(group);
+        if group == SituationGroup::Returns {
+            wanted.push(Situation::Work);
+        }
         // A bug ends the recording run, so the situations without faults come first.
         wanted.sort_by_key(|situation| (*situation != Situation::Work, situation.is_return(), *situation));
-        let mut all = self.record_all(&wanted, group, purpose);
-        let mut observed = all.observed.clone();
-        let mut left = std::mem::take(&mut all.unfinished);
-        let mut plan = all.plan.clone();
-        // Normal work tells the points of the other situations from the usual ones.
-        let mut usual = Vec::from_iter(wanted.first().copied().filter(|first| *first == Situation::Work));
-        while let Observed::Violated(why) | Observed::Stopped(why) = &observed {
-            let failure = self.failure(&observed, why, purpose);
+
+        // Each further run repeats normal client work, to tell which points are specific to the other situations.
+        let mut baseline = Vec::new();
+        if wanted.first() == Some(&Situation::Work) {
+            baseline.push(Situation::Work);
+        }
+
+        let mut record = self.record_in_one_run(&wanted, group, purpose);
+        // These three always describe the latest run.
+        let mut plan = record.plan.clone();
+        let mut observed = record.observed.clone();
+        let mut unfinished = std::mem::take(&mut record.unfinished);
+
+        while let Observed::Violated(reason) | Observed::Stopped(reason) = &observed {
+            let failure = self.failure_row(&observed, reason, purpose);
             if matches!(failure, Row::Against(..)) {
-                all.violated.get_or_insert(plan);
+                record.violating_plan.get_or_insert(plan);
             }
-            all.evidence.push(failure);
-            // The failure may be a late effect of an earlier situation, so only the first one is given up.
-            let first = wanted.iter().find(|situation| !usual.contains(situation));
-            if let Some(cut) = left.first().copied().filter(|cut| first == Some(cut) || usual.contains(cut)) {
-                let situation = Sort::Situation.with(&[&cut.name(&self.system)]);
-                all.evidence.push(Row::Lacking(situation, Why::RecordingCut.with(&[why])));
-                left.remove(0);
-                usual.retain(|situation| *situation != cut);
+            record.evidence.push(failure);
+
+            // The failure may be a late effect of an earlier situation. So give up on the interrupted situation only if
+            // nothing but the baseline came before it.
+            let first_after_baseline = wanted.iter().find(|situation| !baseline.contains(situation)).copied();
+            if let Some(interrupted) = unfinished.first().copied()
+                && (first_after_baseline == Some(interrupted) || baseline.contains(&interrupted))
+            {
+                let term = Sort::Situation.with(&[&interrupted.name(&self.system)]);
+                record.evidence.push(Row::Lacking(term, Why::RecordingCut.with(&[reason])));
+                unfinished.remove(0);
+                baseline.retain(|situation| *situation != interrupted);
             }
-            wanted = left.iter().copied().filter(|situation| !usual.contains(situation)).collect();
+
+            wanted = unfinished.iter().copied().filter(|situation| !baseline.contains(situation)).collect();
             if wanted.is_empty() {
                 break;
             }
-            let next = self.record_all(&[&usual[..], &wanted].concat(), group, purpose);
+            let next = self.record_in_one_run(&[&baseline[..], &wanted].concat(), group, purpose);
             if matches!(next.observed, Observed::Broken(_)) {
                 return next;
             }
-            all.situations.extend(next.situations.into_iter().filter(|(situation, _)| wanted.contains(situation)));
-            all.places.extend(next.places.into_iter().filter(|(situation, _)| wanted.contains(situation)));
-            (plan, observed, left) = (next.plan, next.observed, next.unfinished);
+            record.situations.extend(next.situations.into_iter().filter(|(situation, _)| wanted.contains(situation)));
+            record.functions.extend(next.functions.into_iter().filter(|(situation, _)| wanted.contains(situation)));
+            plan = next.plan;
+            observed = next.observed;
+            unfinished = next.unfinished;
         }
-        all
+        record
     }
 
-    /// The evidence for the failure of a recording run. A violation that is not known must not end in status 0.
-    fn failure(&self, observed: &Observed, why: &str, purpose: Purpose) -> Row {
-        // A program may notice the breakpoints that count its functions.
+    /// Returns the evidence row that reports why a recording run ended early. For a violation that is not listed in
+    /// `known`, the row prevents exit status 0. Any other failure is only reported as a gap in what was checked.
+    fn failure_row(&self, observed: &Observed, reason: &str, purpose: Purpose) -> Row {
+        // A violation does not count if the run counted function entries, because a program may notice the breakpoints.
         let is_violation = matches!((observed, purpose), (Observed::Violated(_), Purpose::Recording));
-        if is_violation && !may_accept(&self.system.known, why) {
-            return Row::Against(Sort::Recording.into(), Why::RecordingFails.with(&[why]));
+        if is_violation && !may_accept(&self.system.known, reason) {
+            return Row::Against(Sort::Recording.into(), Why::RecordingFails.with(&[reason]));
         }
-        Row::Gap(Gap::Recording.with(&[why]))
+        Row::Gap(Gap::Recording.with(&[reason]))
     }
 
-    /// Makes one run with these situations of a group.
-    fn record_all(&self, situations: &[Situation], group: Group, purpose: Purpose) -> Made {
-        let is_own = matches!(group, Group::Final(_));
-        let system = &self.system;
-        let none = Recordings::default();
-        let mut draw = Draw::new(system, system.limits.time, none.reader(), fixed());
-        let mut chain = Chain::new(&mut draw);
+    /// Performs a single recording run that goes through `situations` in order, and analyses its events.
+    fn record_in_one_run(&self, situations: &[Situation], group: SituationGroup, purpose: Purpose) -> GroupRecord {
+        let RecordingPlan { plan, spans, check_step } = RecordingPlan::new(&self.system, situations, group);
+        let recording = recording::record(&plan, purpose);
+
+        let unfinished_spans = spans.iter().filter(|span| !recording.took_effect(span.last_step));
+        let mut unfinished: Vec<Situation> = unfinished_spans.map(|span| span.situation).collect();
+        unfinished.dedup();
+
+        GroupRecord {
+            plan,
+            situations: points::by_situation(&recording, &spans, &self.system),
+            functions: recorded_functions::by_situation(&recording, &spans),
+            can_check: check_step.is_some_and(|step| recording.took_effect(step)),
+            observed: recording.observed,
+            unfinished,
+            evidence: Vec::new(),
+            violating_plan: None,
+        }
+    }
+}
+
+/// The plan of a recording run, and which of its steps belong to which situation.
+struct RecordingPlan {
+    plan: Plan<Installed>,
+    spans: Vec<Span>,
+    /// The number of the `check` step that tests whether plans can check the data mid-run, if there is one.
+    check_step: Option<u64>,
+}
+
+impl RecordingPlan {
+    /// Generates a plan that puts the system into each of `situations` in order, to record them for `group`.
+    fn new(system: &SystemFile, situations: &[Situation], group: SituationGroup) -> Self {
+        let is_one_off = matches!(group, SituationGroup::OneOff(_));
+        let tries_check = group == SituationGroup::Main && system.searches_with(SearchPart::Checks);
+        let no_recordings = Recordings::default();
+        let mut builder = PlanBuilder::new(system, system.limits.time, no_recordings.view(), fixed_stream());
+        let mut chain = Chain::new(&mut builder);
         let mut spans = Vec::new();
-        let mut check = None;
-        chain.work(if is_own { 10 } else { 1 });
+        let mut check_step = None;
+
+        chain.work(if is_one_off { 10 } else { 1 });
         for situation in situations.iter().copied() {
-            // A command may do different things from time to time, and from machine to machine.
-            let turns = if matches!(situation, Situation::Admin(_)) && !is_own { 2 } else { 1 };
-            for center in chain.draw.centers(situation).into_iter().cycle().take(turns) {
-                let (first, last) = record(&mut chain, situation, &center);
-                spans.push(Span { situation, center, first, last });
+            // A command may do different things from one time to the next, and on different machines.
+            let repetitions = if matches!(situation, Situation::Admin(_)) && !is_one_off { 2 } else { 1 };
+            for main_node in chain.builder.main_node_candidates(situation).into_iter().cycle().take(repetitions) {
+                spans.push(add_recorded_situation(&mut chain, situation, main_node));
             }
-            if situation == Situation::Work && group == Group::Main && system.searches_with(SearchPart::Checks) {
-                check = Some(chain.then(Action::Check { lasting: Some(Nanos::secs(10)) }));
+            if situation == Situation::Work && tries_check {
+                check_step = Some(chain.then(Action::Check { lasting: Some(Nanos::secs(10)) }));
             }
         }
         chain.finish();
-        let mut plan = Plan::<Installed>::new(HAND_WRITTEN, 0, system.clone());
-        plan.steps = draw.finish();
-        plan.knobs.set(knobs::SETTLED, true);
-        plan.knobs.set(knobs::FORKS, system.searches_with(SearchPart::Forks));
-        plan.knobs.set(knobs::THROTTLE, true);
-        plan.knobs.set(knobs::IMPATIENT, true);
-        plan.knobs.set(knobs::ONLY_KEYS, true);
-        plan.knobs.set(knobs::SYNC_TIME, SYNC_TIME);
-        plan.knobs.set(knobs::OVERTIME, OVERTIME);
-        plan.knobs.set(knobs::REST, Nanos::ZERO);
-        plan.knobs.set(knobs::BURST, 2);
-        plan.knobs.set(knobs::INVARIANTS_EVERY, 1);
-        let recording = recording::of(&plan, purpose);
-        let can_check = check.is_some_and(|step| recording.steps.contains_key(&(step as usize - 1)));
-        let situations = points::of(&recording, &spans, system);
-        let places = places::of(&recording, &spans);
-        let unfinished = spans.iter().filter(|span| !recording.steps.contains_key(&(span.last as usize - 1)));
-        let mut unfinished: Vec<Situation> = unfinished.map(|span| span.situation).collect();
-        unfinished.dedup();
-        let observed = recording.observed;
-        Made { plan, situations, places, can_check, observed, unfinished, evidence: Vec::new(), violated: None }
+
+        Self { plan: plan_with_recording_knobs(system, builder.into_steps()), spans, check_step }
     }
 }
 
-/// Adds a situation to a recording run. Returns the steps between which it lasts.
-fn record(chain: &mut Chain<'_, '_>, situation: Situation, center: &str) -> (u64, u64) {
-    let members = chain.draw.members();
-    let first = chain.begin(situation, center, &members);
-    match situation {
-        Situation::Work => drop(chain.work(50)),
-        Situation::Admin(_) => drop(chain.work(0)),
+/// Returns a plan with these steps, and with the fixed seed and knobs that all recording runs use.
+fn plan_with_recording_knobs(system: &SystemFile, steps: Vec<Step<Action>>) -> Plan<Installed> {
+    let mut plan = Plan::<Installed>::new(HAND_WRITTEN, 0, system.clone());
+    plan.steps = steps;
+    plan.knobs.set(knobs::SETTLED, true);
+    plan.knobs.set(knobs::FORKS, system.searches_with(SearchPart::Forks));
+    plan.knobs.set(knobs::THROTTLE, true);
+    plan.knobs.set(knobs::IMPATIENT, true);
+    plan.knobs.set(knobs::ONLY_KEYS, true);
+    plan.knobs.set(knobs::SYNC_TIME, RECORDING_SYNC_TIME);
+    plan.knobs.set(knobs::OVERTIME, RECORDING_OVERTIME);
+    plan.knobs.set(knobs::REST, Nanos::ZERO);
+    plan.knobs.set(knobs::BURST, 2);
+    plan.knobs.set(knobs::INVARIANTS_EVERY, 1);
+    plan
+}
+
+/// Adds steps to a recording run that start `situation` on `main_node` and wait until it is over. Returns the range of
+/// steps whose events belong to the situation.
+fn add_recorded_situation(chain: &mut Chain<'_, '_>, situation: Situation, main_node: String) -> Span {
+    let nodes = chain.builder.faultable_nodes();
+    let first_step = chain.start_situation(situation, &main_node, &nodes);
+
+    let writes = match situation {
+        Situation::Work => 50,
+        Situation::Admin(_) => 0,
         _ => {
-            chain.pause(Nanos::secs(2));
-            chain.work(2);
+            chain.delay(Nanos::secs(2));
+            2
         }
-    }
-    chain.pause(AFTERMATH);
-    (first, chain.then(Action::Mark {}))
+    };
+    chain.work(writes);
+
+    chain.delay(LATE_EFFECTS_TIME);
+    let last_step = chain.then(Action::Mark {});
+    Span { situation, main_node, first_step, last_step }
 }
 
-impl<'a> Reader<'a> {
-    /// The first recording run that the plan has needed, and that has failed.
-    pub fn failure(&self) -> Option<Unplanned<Installed>> {
-        let Made { plan, observed: Observed::Broken(why), .. } = self.failed.get()? else { return None };
-        Some(Unplanned::new(plan.clone(), why))
+impl<'a> RecordingsView<'a> {
+    /// Returns the error to report if the setup failed in one of the recording runs that this plan used.
+    pub fn setup_failure(&self) -> Option<Unplanned<Installed>> {
+        let record = self.broken_record.get()?;
+        let Observed::Broken(reason) = &record.observed else { return None };
+        Some(Unplanned::new(record.plan.clone(), reason))
     }
 
-    /// The evidence of the recording runs that the plan has needed.
+    /// Returns the evidence rows that report failures in the recording runs that this plan used.
     pub fn evidence(&self) -> Vec<Row> {
         self.evidence.borrow().iter().copied().cloned().collect()
     }
 
-    /// The variants of the system. There are none if the system file leaves out aimed faults.
+    /// Returns the configurations in which the system can be recorded. The one with the most machines comes first.
+    /// There are none if the system file turns off `aimed-faults`.
     pub fn variants(&self) -> &'a [Variant] {
         &self.recordings.variants
     }
 
-    fn made(&self, variant: &'a Variant, group: Group) -> Option<&'a Made> {
-        self.recordings.ask()?;
-        Some(self.noted(variant.made.get(&group)?.get_or_init(|| variant.recording(group, Purpose::Recording))))
-    }
-
-    fn noted(&self, made: &'a Made) -> &'a Made {
-        if matches!(made.observed, Observed::Broken(_)) {
-            self.failed.set(self.failed.get().or(Some(made)));
+    /// Returns the recorded file operations, calls and log lines for a group of situations, and performs the recording
+    /// run if necessary. Returns `None` in a dry run, or if the variant has no situations in that group.
+    fn event_record(&self, variant: &'a Variant, group: SituationGroup) -> Option<&'a GroupRecord> {
+        if !self.recordings.request_run() {
+            return None;
         }
-        self.evidence.borrow_mut().extend(&made.evidence);
-        made
+        let record = variant.event_records.get(&group)?.get_or_init(|| variant.record_group(group, Purpose::Recording));
+        self.note_use(record);
+        Some(record)
     }
 
-    /// From now on, questions without a variant are about this one, and not about the first.
-    pub fn settle_on(&self, variant: &'a Variant) {
-        self.own.set(Some(variant));
+    /// Notes that this plan depends on `record`, so that the plan reports the record's evidence and any setup failure.
+    fn note_use(&self, record: &'a GroupRecord) {
+        if matches!(record.observed, Observed::Broken(_)) && self.broken_record.get().is_none() {
+            self.broken_record.set(Some(record));
+        }
+        self.evidence.borrow_mut().extend(&record.evidence);
     }
 
-    fn own(&self) -> Option<&'a Variant> {
-        self.own.get().or(self.variants().first())
+    /// Makes `variant` the configuration of the system that [`Self::functions`], [`Self::record`] and
+    /// [`Self::can_check`] refer to.
+    pub fn select_variant(&self, variant: &'a Variant) {
+        self.selected_variant.set(Some(variant));
     }
 
-    /// The functions at which threads can be held in a situation of a variant, if it has any.
-    pub fn places_in(&self, variant: &'a Variant, situation: Situation) -> Option<&'a Places> {
+    /// Returns the configuration of the system that was passed to [`Self::select_variant`], or else the one with the
+    /// most machines.
+    fn current_variant(&self) -> Option<&'a Variant> {
+        self.selected_variant.get().or(self.variants().first())
+    }
+
+    /// Returns the functions at which plans can suspend a thread during `situation` in `variant`, if there are any.
+    /// This performs a recording run that counts function entries, if necessary.
+    pub fn functions_in(&self, variant: &'a Variant, situation: Situation) -> Option<&'a SituationFunctions> {
+        if !self.recordings.request_run() {
+            return None;
+        }
         let group = situation.group(&variant.system);
-        self.recordings.ask()?;
-        let made = variant.counted.get(&group)?.get_or_init(|| variant.recording(group, Purpose::RecordingFunctions));
-        self.noted(made).places.get(&situation)
+        let cached = variant.function_records.get(&group)?;
+        let record = cached.get_or_init(|| variant.record_group(group, Purpose::RecordingFunctions));
+        self.note_use(record);
+        record.functions.get(&situation)
     }
 
-    /// The record of a situation in a variant, if its recording run has got so far.
-    pub fn recorded_in(&self, variant: &'a Variant, situation: Situation) -> Option<&'a Recorded> {
-        self.made(variant, situation.group(&variant.system))?.situations.get(&situation)
+    /// Returns the crash points, calls and log lines of `situation` in `variant`, or `None` if no recording run reached
+    /// that situation. This performs the recording run if necessary.
+    pub fn record_in(&self, variant: &'a Variant, situation: Situation) -> Option<&'a SituationRecord> {
+        self.event_record(variant, situation.group(&variant.system))?.situations.get(&situation)
     }
 
-    /// The functions of a situation in the plan's own variant.
-    pub fn places(&self, situation: Situation) -> Option<&'a Places> {
-        self.places_in(self.own()?, situation)
+    /// Returns the functions at which plans can suspend a thread during `situation`, in the selected variant of the
+    /// system. This may perform a recording run.
+    pub fn functions(&self, situation: Situation) -> Option<&'a SituationFunctions> {
+        self.functions_in(self.current_variant()?, situation)
     }
 
-    /// The record of a situation in the plan's own variant.
-    pub fn recorded(&self, situation: Situation) -> Option<&'a Recorded> {
-        self.recorded_in(self.own()?, situation)
+    /// Returns the crash points, calls and log lines of `situation`, in the selected variant of the system. This may
+    /// perform a recording run.
+    pub fn record(&self, situation: Situation) -> Option<&'a SituationRecord> {
+        self.record_in(self.current_variant()?, situation)
     }
 
-    /// Whether a check without faults has passed.
+    /// Whether plans can contain `check` steps, which pause the clients and verify the data. That is the case if such a
+    /// step passed in the selected variant's recording run, before any fault. This may perform that run.
     pub fn can_check(&self) -> bool {
-        self.own().and_then(|variant| self.made(variant, Group::Main)).is_some_and(|made| made.can_check)
+        let record = self.current_variant().and_then(|variant| self.event_record(variant, SituationGroup::Main));
+        record.is_some_and(|record| record.can_check)
     }
 }

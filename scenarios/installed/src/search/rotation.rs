@@ -1,15 +1,15 @@
-//! Plans in which one majority follows the other.
+//! Rotations: plans that take one machine after another out of the cluster, to force several elections in a row.
 //!
-//! In each phase, one machine is away, mostly the leader. The others work for some writes, and the next phase begins as
-//! this one ends. So a leader leaves unacknowledged entries, and the next majority depends on a member
-//! that has just returned or restarted. A check follows each series of a few phases.
+//! In each *phase*, one machine is unavailable, usually the leader. The others process a few writes, and the next phase
+//! starts as soon as the machine is back. So each leader leaves unacknowledged entries behind, and the next majority
+//! depends on a machine that only just returned or restarted. A check follows each series of a few phases.
 
 use harness::{Plan, plan::Nanos};
 
 use super::{
+    builder::{HARD_CRASHES, PlanBuilder},
     chain::{Chain, UNTIL_HEALED},
-    draw::Draw,
-    spread,
+    log_uniform_time,
 };
 use crate::spec::{
     Installed, knobs,
@@ -18,93 +18,137 @@ use crate::spec::{
     steps::{Action, Isolation, Kind, Target},
 };
 
-impl Draw<'_> {
-    /// The steps of the plan with this number.
-    pub fn rotation(&mut self, plan: &mut Plan<Installed>, number: u64) {
-        let members = self.members();
-        let series = (self.time.0 / Nanos::secs(12).0).clamp(1, 2);
+/// A rotation plan has one series of leader changes per this much of the fault phase, but at least one and at most two.
+const TIME_PER_SERIES: Nanos = Nanos::secs(12);
+
+/// The lengths, in seconds, from which a rotation plan picks its final idle period. They let the programs' timers
+/// expire.
+const IDLE_SECONDS: [u64; 4] = [70, 70, 130, 310];
+
+/// A network fault under which a leader still accepts requests but cannot complete them. A rotation plan can inject it
+/// before it isolates the leader completely.
+#[derive(Clone, Copy)]
+struct PartialIsolation {
+    how: Isolation,
+    /// The kind of fault that the system file must allow in addition to `isolate`.
+    required_fault: Kind,
+    duration_max: Nanos,
+}
+
+/// Cuts the leader off from its peers, and leaves the clients on its side.
+const WITH_CLIENTS: PartialIsolation =
+    PartialIsolation { how: Isolation::WithClients, required_fault: Kind::Partition, duration_max: Nanos::secs(12) };
+
+/// Blocks the messages that the leader's peers send to it, but not those that it sends.
+const INBOUND_BLOCKED: PartialIsolation =
+    PartialIsolation { how: Isolation::Deaf, required_fault: Kind::Cut, duration_max: Nanos::secs(4) };
+
+impl PlanBuilder<'_> {
+    /// Adds the steps of a plan in the `Rotation` family, which takes out one leader after another. Plans with an even
+    /// `number` then idle for minutes, and the others keep the leader out for more writes.
+    pub fn add_rotation_steps(&mut self, plan: &mut Plan<Installed>, number: u64) {
+        let nodes = self.faultable_nodes();
+        let series_count = (self.fault_phase.0 / TIME_PER_SERIES.0).clamp(1, 2);
         let mut chain = Chain::new(self);
-        for _ in 0..series {
-            chain.disturb();
-            let phases = chain.draw.pick(&[2, 3, 3, 3, 3, 4]);
-            (1..=phases).for_each(|phase| chain.phase(phase == phases));
+
+        for _ in 0..series_count {
+            chain.work_with_mild_fault();
+            let phase_count = chain.builder.pick(&[2, 3, 3, 3, 3, 4]);
+            for phase in 1..=phase_count {
+                chain.rotation_phase(phase == phase_count);
+            }
             chain.check();
         }
-        if number.is_multiple_of(2) && chain.draw.system.searches_with(SearchPart::Idling) {
-            // A restart would clear the timers that this outage sets.
-            chain.live();
-            let node = Target::new(chain.draw.pick(&members));
-            if let Some(action) = chain.draw.away(node, Nanos::secs(8)) {
-                chain.then(action);
+
+        if number.is_multiple_of(2) && chain.builder.system.searches_with(SearchPart::Idling) {
+            // This outage comes after the series, because a restart would clear the timers that it sets.
+            chain.work_briefly();
+            let node = Target::new(chain.builder.pick(&nodes));
+            if let Some(outage) = chain.builder.pick_outage(node, Nanos::secs(8)) {
+                chain.then(outage);
             }
-            chain.idle();
+            let idle_time = Nanos::secs(chain.builder.pick(&IDLE_SECONDS));
+            chain.idle_in_overtime(idle_time);
         } else {
             // Clients that avoid the old leader would not see its stale reads.
             plan.knobs.set(knobs::IMPATIENT, false);
-            chain.live();
-            chain.without_leader(16);
+            chain.work_briefly();
+            chain.work_without_leader(16);
         }
-        chain.end(&members[..1]);
+        chain.finish_with_crash(&nodes[..1]);
     }
 }
 
 impl Chain<'_, '_> {
-    /// Adds a phase in which one machine is away. The last phase of a series mostly begins with a crash of all
-    /// machines, so only their disks count.
-    pub fn phase(&mut self, is_last: bool) {
-        let kinds = self.draw.allowed_of(&[Kind::Kill, Kind::PowerLoss]);
-        let crashes = self.draw.stream.ratio(if is_last { 7 } else { 0 }, 8);
-        let restart = self.draw.stream.pick(&kinds).copied().filter(|_| crashes);
-        self.depose(restart);
-        if let Some(kind) = restart {
-            self.crash(kind, &self.draw.members());
+    /// Takes one machine, usually the leader, out of the cluster for a few writes, and then heals all faults.
+    ///
+    /// The last phase of a series (`is_last`) usually also crashes all machines before the writes, so that only what is
+    /// on their disks counts.
+    pub fn rotation_phase(&mut self, is_last: bool) {
+        let crash_kinds = self.builder.allowed_among(&HARD_CRASHES);
+        let crashes_all = self.builder.stream.ratio(if is_last { 7 } else { 0 }, 8);
+        let picked_kind = self.builder.stream.pick(&crash_kinds).copied();
+        let crash_kind = if crashes_all { picked_kind } else { None };
+
+        self.take_out_one_machine(crash_kind);
+        if let Some(kind) = crash_kind {
+            self.crash(kind, &self.builder.faultable_nodes());
         }
-        let writes = self.draw.pick(&[1, 1, 1, 2, 4]);
+
+        let writes = self.builder.pick(&[1, 1, 1, 2, 4]);
         self.then(Action::Work { writes, lasting: Nanos::secs(10) });
         self.then(Action::Heal { node: None });
     }
 
-    /// The system goes on without its leader for some writes.
-    pub fn without_leader(&mut self, writes: u64) {
-        let leader = self.draw.leader();
-        if let Some(action) = self.draw.away(leader, UNTIL_HEALED) {
-            self.then(action);
+    /// Takes the leader out of the cluster until the clients complete `writes` writes, and then heals all faults. Adds
+    /// no steps if the system file allows no suitable fault.
+    pub fn work_without_leader(&mut self, writes: u64) {
+        let leader = self.builder.pick_leader();
+        if let Some(outage) = self.builder.pick_outage(leader, UNTIL_HEALED) {
+            self.then(outage);
             self.then(Action::Work { writes, lasting: Nanos::secs(12) });
             self.then(Action::Heal { node: None });
         }
     }
 
-    /// All members work together for a while, maybe with a mild fault.
-    fn disturb(&mut self) {
-        let kinds = self.draw.allowed_of(&[Kind::Clock, Kind::Reset, Kind::Forget, Kind::SlowLink, Kind::Stall]);
-        if let Some(kind) = self.draw.stream.pick(&kinds).copied().filter(|_| self.draw.stream.ratio(1, 2)) {
-            let node = self.draw.victim();
-            let action = self.draw.action(kind, node, Nanos::secs(1));
+    /// Lets the whole cluster process a few writes. Half of the time, this first injects a mild fault, such as a clock
+    /// jump or a connection reset.
+    fn work_with_mild_fault(&mut self) {
+        let kinds = self.builder.allowed_among(&[Kind::Clock, Kind::Reset, Kind::Forget, Kind::SlowLink, Kind::Stall]);
+        if let Some(kind) = self.builder.stream.pick(&kinds).copied()
+            && self.builder.stream.ratio(1, 2)
+        {
+            let node = self.builder.pick_target();
+            let action = self.builder.fault_action(kind, node, Nanos::secs(1));
             self.then(action);
         }
-        self.live();
+        self.work_briefly();
     }
 
-    /// Takes the leader or another member away. Before that, a leader may take requests that it cannot finish.
-    fn depose(&mut self, restart: Option<Kind>) {
-        // Without its follower, the next majority has only the entries that the leader has synced.
-        let is_leader = self.draw.stream.ratio(if restart == Some(Kind::PowerLoss) { 2 } else { 7 }, 8);
-        let mut node = if is_leader { self.draw.leader() } else { Target::new(BY_TRAFFIC[1]) };
-        let (how, kind, most) = self.draw.pick(&[
-            (Isolation::WithClients, Kind::Partition, Nanos::secs(12)),
-            (Isolation::Deaf, Kind::Cut, Nanos::secs(4)),
-            (Isolation::Deaf, Kind::Cut, Nanos::secs(4)),
-            (Isolation::Alone, Kind::Mark, Nanos::ZERO),
-        ]);
-        if restart.is_some() || !is_leader || !self.draw.allows(Kind::Isolate) || !self.draw.allows(kind) {
-            let action = self.draw.away(node, UNTIL_HEALED);
-            self.then(action.unwrap_or(Action::Mark {}));
-            return;
+    /// Makes the leader or the second-busiest machine unavailable until the next `heal` step. A leader may first be
+    /// partially isolated, so that it accepts requests that it cannot complete.
+    ///
+    /// `upcoming_crash` is the kind of crash that the caller injects into all machines next, if any.
+    fn take_out_one_machine(&mut self, upcoming_crash: Option<Kind>) {
+        // Before a power loss, prefer the follower. The next majority then has only the entries that the leader synced.
+        let leader_eighths = if upcoming_crash == Some(Kind::PowerLoss) { 2 } else { 7 };
+        let is_leader = self.builder.stream.ratio(leader_eighths, 8);
+        let [_, second_busiest] = BY_TRAFFIC;
+        let node = if is_leader { self.builder.pick_leader() } else { Target::new(second_busiest) };
+
+        let partial = self.builder.pick(&[Some(WITH_CLIENTS), Some(INBOUND_BLOCKED), Some(INBOUND_BLOCKED), None]);
+        let can_isolate_leader = upcoming_crash.is_none() && is_leader && self.builder.allows(Kind::Isolate);
+        if let Some(PartialIsolation { how, required_fault, duration_max }) = partial
+            && can_isolate_leader
+            && self.builder.allows(required_fault)
+        {
+            let lasting = log_uniform_time(&mut self.builder.stream, Nanos(duration_max.0 / 4)..=duration_max);
+            self.then(Action::Isolate { node, lasting, how });
+            self.delay(lasting);
+            self.then(Action::Isolate { node: Target::new(SAME), lasting: UNTIL_HEALED, how: Isolation::Alone });
+        } else {
+            let outage = self.builder.pick_outage(node, UNTIL_HEALED);
+            self.then(outage.unwrap_or(Action::Mark {}));
         }
-        let lasting = spread(&mut self.draw.stream, Nanos(most.0 / 4), most);
-        self.then(Action::Isolate { node, lasting, how });
-        self.pause(lasting);
-        node = Target::new(SAME);
-        self.then(Action::Isolate { node, lasting: UNTIL_HEALED, how: Isolation::Alone });
     }
 }

@@ -1,4 +1,6 @@
-//! Draws the knobs of a plan.
+//! Generates a plan's knobs: the settings that apply to the whole run, such as its length and the client load.
+//!
+//! `delays`, `delivery` and `loads` generate more specialised knobs, and some plan families override a few.
 
 use harness::{
     Plan, Stream,
@@ -6,103 +8,139 @@ use harness::{
 };
 
 use super::{
-    OVERTIME_MAX, OVERTIMES,
+    OVERTIME_FACTOR, OVERTIME_MAX,
     families::{Family, Turn},
-    loads,
-    short::Theme,
-    spread,
+    loads, log_uniform_time,
+    short_rounds::Theme,
 };
 use crate::spec::{Installed, SystemFile, knobs, settings::SearchPart};
 
-/// The shortest time of a run that is shorter than its system file allows.
-const TIME_MIN: Nanos = Nanos::secs(8);
+/// A plan that shortens the system file's `time` keeps a fault phase of at least this length.
+const SHORTENED_TIME_MIN: Nanos = Nanos::secs(8);
 
-pub fn draw_knobs(plan: &mut Plan<Installed>, system: &SystemFile, stream: &mut Stream, turn: &Turn<'_>) {
+/// Sets the knobs that plans of all families use: the run length, the sync duration, and how the clients behave.
+pub fn generate_general_knobs(plan: &mut Plan<Installed>, system: &SystemFile, stream: &mut Stream, turn: &Turn<'_>) {
     let family = turn.family;
-    let has_holds = turn.batch.as_ref().is_some_and(|batch| batch.theme == Theme::Holds);
-    let time = plan.setup.limits.time;
-    // Short runs have more faults for their cost, and long ones reach the timers of programs.
-    let shorter = Nanos::millis((time.0 / stream.range(1..=3)).max(TIME_MIN.0) / 1_000_000);
-    let is_random = matches!(family, Family::Blind | Family::Damage);
-    if is_random {
-        plan.knobs.set(knobs::TIME, shorter.min(time));
+    // These plans need no recording run, and their steps do not wait for the system.
+    let is_unaimed = matches!(family, Family::UnaimedRounds | Family::Damage);
+    // These plans can use knobs that differ a lot from those of a recording run.
+    let has_loose_timing = is_unaimed || family == Family::LongRounds;
+
+    // Short runs inject more faults for their cost, and long ones let the programs' timers expire.
+    let full_time = plan.setup.limits.time;
+    let divided_ns = (full_time.0 / stream.range(1..=3)).max(SHORTENED_TIME_MIN.0);
+    let shortened_time = Nanos::millis(divided_ns / 1_000_000).min(full_time);
+    if is_unaimed {
+        plan.knobs.set(knobs::TIME, shortened_time);
     }
-    // With slow syncs, a point would come later than in the recording run.
-    let is_free = is_random || family == Family::Rounds;
-    let (least, most) = if is_free && stream.ratio(1, 4) { (20_000, 300_000) } else { (100, 20_000) };
-    let sync_time = spread(stream, Nanos(least * 1000), Nanos(most * 1000));
+
+    // With very slow syncs, a crash point would occur later than it did in the recording run.
+    let sync_times = if has_loose_timing && stream.ratio(1, 4) {
+        Nanos::millis(20)..=Nanos::millis(300)
+    } else {
+        Nanos(100_000)..=Nanos::millis(20)
+    };
+    let sync_time = log_uniform_time(stream, sync_times);
     if system.searches_with(SearchPart::SlowSyncs) {
         plan.knobs.set(knobs::SYNC_TIME, sync_time);
     }
-    // Otherwise, one bug of the first start would hide all others.
-    if !is_random || stream.ratio(7, 8) {
+
+    // Most plans make the first start durable. Otherwise one bug in that start would hide all other bugs.
+    if !is_unaimed || stream.ratio(7, 8) {
         plan.knobs.set(knobs::SETTLED, true);
     }
-    // A pause must stay short enough for several bursts in a run.
-    let burst_max = (shorter.min(time).0 / plan.setup.client.every.0.max(1) / 6).max(1);
-    let bursts: &[_] = match family {
-        _ if is_random => &[None, None, Some(2), Some(32)],
-        Family::Rounds => &[None, Some(2), Some(4)],
-        // A short round needs only a few operations.
-        Family::Short => &[Some(1), Some(2)],
-        _ => &[Some(2), Some(4)],
-    };
-    if let Some(burst) = stream.pick(bursts).copied().flatten() {
-        plan.knobs.set(knobs::BURST, burst_max.min(burst));
-    }
+
+    generate_burst_knob(plan, stream, family, shortened_time);
     if stream.ratio(1, 2) {
         plan.knobs.set(knobs::REMOVALS, Ratio::percent(40));
     }
-    // The recording run has found its places with the longest values.
-    if system.client.value_size.0 > 0 && family == Family::Short {
-        plan.knobs.set(knobs::VALUE_SIZE, system.client.value_size);
-    } else if system.client.value_size.0 > 0 && stream.ratio(1, 2) {
-        plan.knobs.set(knobs::VALUE_SIZE, Size(system.client.value_size.0 >> (2 * stream.below(3))));
+    generate_value_size_knob(plan, system, stream, family);
+
+    if system.searches_with(SearchPart::HotLoads) {
+        let has_holds = turn.batch.as_ref().is_some_and(|batch| batch.theme == Theme::Holds);
+        let hot_load_one_in = if has_loose_timing || has_holds { 2 } else { 4 };
+        // A single client has nothing to race with, and each additional operation takes time away from the faults.
+        let skips_hot_load = family == Family::ShortRounds && system.client.count < 2;
+        if family == Family::Rotation {
+            loads::generate_rotation_load_knobs(plan, stream);
+        } else if !skips_hot_load && stream.ratio(1, hot_load_one_in) {
+            loads::generate_hot_load_knobs(plan, stream);
+        }
     }
-    match family {
-        _ if !system.searches_with(SearchPart::HotLoads) => {}
-        Family::Rotation => loads::draw_pending(plan, stream),
-        // A single client races with no other, and each further operation takes time from the faults.
-        Family::Short if system.client.count < 2 => {}
-        _ if stream.ratio(1, if is_free || has_holds { 2 } else { 4 }) => loads::draw_hot(plan, stream),
-        _ => {}
-    }
+
     plan.knobs.set(knobs::THROTTLE, true);
-    if !is_free || stream.ratio(2, 3) {
+    if !has_loose_timing || stream.ratio(2, 3) {
         plan.knobs.set(knobs::IMPATIENT, true);
     }
-    // Some bugs show only when a timer of the system ends, long after the fault.
-    if (!is_random || stream.ratio(3, 4)) && system.searches_with(SearchPart::EarlyEnds) {
-        plan.knobs.set(knobs::REST, Nanos::secs(if is_random { stream.range(2..=4) } else { 1 }));
+
+    // A few plans do not end early, because some bugs appear only when a timer expires long after the fault.
+    let ends_early = !is_unaimed || stream.ratio(3, 4);
+    if ends_early && system.searches_with(SearchPart::EarlyEnds) {
+        let rest_seconds = if is_unaimed { stream.range(2..=4) } else { 1 };
+        plan.knobs.set(knobs::REST, Nanos::secs(rest_seconds));
     }
 }
 
-/// Draws the knobs for a system with admin tables. Load hides the states that an admin command leaves, and so do the
-/// writes of a workload.
-pub fn draw_knobs_of_admin(plan: &mut Plan<Installed>, system: &SystemFile, stream: &mut Stream, family: Family) {
+/// Picks the mean number of operations that a client runs between two pauses, or leaves that knob at its default.
+fn generate_burst_knob(plan: &mut Plan<Installed>, stream: &mut Stream, family: Family, run_time: Nanos) {
+    let candidates: &[Option<u64>] = match family {
+        Family::UnaimedRounds | Family::Damage => &[None, None, Some(2), Some(32)],
+        Family::LongRounds => &[None, Some(2), Some(4)],
+        // A short round needs only a few operations.
+        Family::ShortRounds => &[Some(1), Some(2)],
+        Family::Rotation | Family::Sweep | Family::FullLogs => &[Some(2), Some(4)],
+    };
+    if let Some(burst) = stream.pick(candidates).copied().flatten() {
+        // Longer bursts mean longer pauses, and those must stay short enough for several bursts to fit into the run.
+        let burst_max = (run_time.0 / plan.setup.client.every.0.max(1) / 6).max(1);
+        plan.knobs.set(knobs::BURST, burst_max.min(burst));
+    }
+}
+
+/// Picks the maximum size of the values that clients write, if the system file sets `value-size`.
+fn generate_value_size_knob(plan: &mut Plan<Installed>, system: &SystemFile, stream: &mut Stream, family: Family) {
+    let size_max = system.client.value_size;
+    if size_max.0 == 0 {
+        return;
+    }
+
+    if family == Family::ShortRounds {
+        // The recording run found its crash points with the largest values.
+        plan.knobs.set(knobs::VALUE_SIZE, size_max);
+    } else if stream.ratio(1, 2) {
+        // The full size, a quarter of it, or a sixteenth.
+        plan.knobs.set(knobs::VALUE_SIZE, Size(size_max.0 >> (2 * stream.below(3))));
+    }
+}
+
+/// Sets the knobs for a plan that runs admin tables. It often pauses the clients when a command starts, or turns off
+/// the `[workload.KIND]` tables, because their writes can hide the state that the command leaves behind.
+pub fn generate_admin_knobs(plan: &mut Plan<Installed>, system: &SystemFile, stream: &mut Stream, family: Family) {
     if stream.ratio(2, 3) {
         plan.knobs.set(knobs::QUIET, Nanos::millis(stream.range(4..=10) * 100));
     }
-    // Only keys are checked between the rounds, but each workload must meet each table.
-    let thirds = if family == Family::Short { 2 } else { 1 };
-    if !system.workload_tables.is_empty() && stream.ratio(thirds, 3) {
+
+    // Only keys are checked between rounds, but each workload must still be combined with each admin table.
+    let only_keys_thirds = if family == Family::ShortRounds { 2 } else { 1 };
+    if !system.workload_tables.is_empty() && stream.ratio(only_keys_thirds, 3) {
         plan.knobs.set(knobs::ONLY_KEYS, true);
     }
 }
 
-/// Draws the knobs of a plan that tests the states that survive.
-pub fn draw_knobs_of_survival(plan: &mut Plan<Installed>, system: &SystemFile, stream: &mut Stream) {
+/// Sets the knobs for a plan that compares the output of a `survives` invariant before and after faults.
+pub fn generate_survival_knobs(plan: &mut Plan<Installed>, system: &SystemFile, stream: &mut Stream) {
     plan.knobs.set(knobs::SETTLED, true);
     plan.knobs.set(knobs::FORKS, system.searches_with(SearchPart::Forks));
-    // A plan may have thousands of operations with a sync each.
+    // Syncs stay fast, because a plan may contain thousands of operations with one sync each.
     if system.searches_with(SearchPart::SlowSyncs) {
-        plan.knobs.set(knobs::SYNC_TIME, spread(stream, Nanos(100_000), Nanos::millis(2)));
+        plan.knobs.set(knobs::SYNC_TIME, log_uniform_time(stream, Nanos(100_000)..=Nanos::millis(2)));
     }
     if plan.setup.has_only_operations() {
         return;
     }
+
     let limits = &plan.setup.limits;
-    let overtime = Nanos(limits.time.0.saturating_add(limits.recovery.0).saturating_mul(OVERTIMES));
+    let overtime = Nanos(limits.time.0.saturating_add(limits.recovery.0).saturating_mul(OVERTIME_FACTOR));
     plan.knobs.set(knobs::OVERTIME, overtime.min(OVERTIME_MAX));
     plan.knobs.set(knobs::BURST, 2);
     if system.searches_with(SearchPart::EarlyEnds) {

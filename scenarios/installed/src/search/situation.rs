@@ -1,64 +1,73 @@
-//! The situations in which a system has crash points, and the steps that bring each about.
+//! Situations: the things that a system can be doing when a plan injects a fault, such as starting up or running an
+//! admin command.
+//!
+//! Recording runs find the crash points of each situation. Plans then get the system into that situation in the same
+//! way, with [`Chain::start_situation`].
 
 use harness::plan::Nanos;
 
 use super::{
+    builder::{CRASHES, PlanBuilder},
     chain::{Chain, UNTIL_HEALED},
-    draw::{Draw, ENDS},
 };
 use crate::spec::{
     SystemFile,
     steps::{Action, Kind, Target},
 };
 
-/// The writes that a member misses in a long absence. Systems with small thresholds then send it a snapshot.
-const MISSED: u64 = 50;
+/// The number of client writes that a machine misses before it rejoins the cluster. Systems with low thresholds then
+/// send it a snapshot.
+const WRITES_MISSED_BEFORE_REJOIN: u64 = 50;
 
-/// Something that a system does.
+/// Something that a system can be doing when a plan injects a fault. Each situation has its own crash points.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Situation {
-    /// The admin table at this position runs.
+    /// The admin table with this index runs.
     Admin(usize),
-    /// A member returns from a long absence, in which the others have run commands and restarted.
+    /// A machine returns from a long outage, during which the others took writes, ran admin commands and restarted.
     Rejoin,
     /// A program starts after a crash.
     Start,
-    /// The system serves its clients.
+    /// Normal client work: the system serves its clients, and nothing else happens.
     Work,
-    /// A member returns from a short outage.
+    /// A machine returns from a short outage, during which it missed a few writes.
     CatchUp,
-    /// A program stops cleanly.
+    /// A program shuts down cleanly.
     Stop,
-    /// A program stops, and the other release starts.
+    /// A program shuts down, and the other release starts on its data.
     Upgrade,
 }
 
-/// The situations that share a recording run.
+/// A set of situations that are recorded in the same recording run. All faults in a plan with short rounds target
+/// situations from one group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Group {
-    /// Normal work, the admin commands, the start and the stop.
+pub enum SituationGroup {
+    /// Normal client work, the admin commands, startup and shutdown.
     Main,
-    /// The returns of a member, which take longest.
+    /// Catching up and rejoining after an outage. These take the longest.
     Returns,
-    /// A situation that changes the system for good.
-    Final(Situation),
+    /// A single situation that changes the system permanently: an admin procedure or the upgrade.
+    OneOff(Situation),
 }
 
 impl Situation {
-    /// The situations other than admin tables.
-    pub const OWN: [Self; 6] = [Self::Rejoin, Self::Start, Self::Work, Self::CatchUp, Self::Stop, Self::Upgrade];
+    /// All situations except for the admin tables, which the system file defines.
+    pub const BUILT_IN: [Self; 6] = [Self::Rejoin, Self::Start, Self::Work, Self::CatchUp, Self::Stop, Self::Upgrade];
 
-    pub fn group(self, system: &SystemFile) -> Group {
-        match self {
-            _ if self.is_final(system) => Group::Final(self),
-            _ if self.is_return() => Group::Returns,
-            _ => Group::Main,
+    /// Returns the group of situations with which this one shares a recording run.
+    pub fn group(self, system: &SystemFile) -> SituationGroup {
+        if self.is_one_off(system) {
+            SituationGroup::OneOff(self)
+        } else if self.is_return() {
+            SituationGroup::Returns
+        } else {
+            SituationGroup::Main
         }
     }
 
-    /// The name of the situation in summaries.
+    /// Returns the name that coverage summaries and `--focus` use, such as `catch-up` or `admin compact`.
     pub fn name(self, system: &SystemFile) -> String {
-        match self {
+        let name = match self {
             Self::Admin(admin) => return format!("admin {}", system.operator.admins[admin].name),
             Self::Rejoin => "rejoin",
             Self::Start => "start",
@@ -66,78 +75,86 @@ impl Situation {
             Self::CatchUp => "catch-up",
             Self::Stop => "stop",
             Self::Upgrade => "upgrade",
-        }
-        .to_owned()
+        };
+        name.to_owned()
     }
 
-    /// Whether the situation changes the system for good. It then comes once in a run, and has a recording run of its
-    /// own.
-    pub fn is_final(self, system: &SystemFile) -> bool {
+    /// Whether the situation changes the system permanently, as the upgrade and admin procedures do. Such a situation
+    /// has its own recording run, and a plan with short rounds includes it at most once.
+    pub fn is_one_off(self, system: &SystemFile) -> bool {
         self == Self::Upgrade || matches!(self, Self::Admin(admin) if !system.operator.admins[admin].is_command)
     }
 
-    /// Whether a member returns from an outage in this situation.
+    /// Whether a machine returns to the cluster after an outage in this situation.
     pub fn is_return(self) -> bool {
         matches!(self, Self::CatchUp | Self::Rejoin)
     }
 }
 
-impl Draw<'_> {
-    /// The situations that the faults of the system file can bring about.
+impl PlanBuilder<'_> {
+    /// Returns the situations that plans can put this system into, such as startup or an admin command. They depend on
+    /// its machines, its admin tables and the allowed faults.
     pub fn situations(&self) -> Vec<Situation> {
-        let can_end = !self.allowed_of(&ENDS).is_empty();
+        let can_crash = self.allows_crashes();
         let has_peers = self.system.members().count() > 1;
-        let all = [
-            (Situation::Start, can_end),
-            (Situation::Rejoin, has_peers && (can_end || self.allows(Kind::Isolate))),
+        let built_in = [
+            (Situation::Start, can_crash),
+            (Situation::Rejoin, has_peers && (can_crash || self.allows(Kind::Isolate))),
             (Situation::Work, true),
-            (Situation::CatchUp, has_peers && can_end),
+            (Situation::CatchUp, has_peers && can_crash),
             (Situation::Stop, self.allows(Kind::Restart)),
             (Situation::Upgrade, self.allows(Kind::Upgrade)),
         ];
-        let own = all.into_iter().filter(|(_, is_possible)| *is_possible).map(|(situation, _)| situation);
-        own.chain(self.admins().into_iter().map(Situation::Admin)).collect()
+        let possible = built_in.into_iter().filter(|(_, is_possible)| *is_possible).map(|(situation, _)| situation);
+        possible.chain(self.runnable_admins().into_iter().map(Situation::Admin)).collect()
     }
 
-    /// The machines on which a recording run may center a situation. It prefers the first one.
-    pub fn centers(&self, situation: Situation) -> Vec<String> {
+    /// Returns the machines on which `situation` can take place, such as those that can be upgraded. The list is never
+    /// empty, and recording runs start with its first machine.
+    pub fn main_node_candidates(&self, situation: Situation) -> Vec<String> {
         let mut names = match situation {
-            Situation::Admin(admin) => self.nodes_of_admin(admin),
-            Situation::Upgrade => self.upgradable(),
-            // The first machine is often the primary.
-            _ => self.members().into_iter().rev().collect(),
+            Situation::Admin(admin) => self.admin_nodes(admin),
+            Situation::Upgrade => self.upgradable_nodes(),
+            // The first machine is often the primary, so it comes last.
+            _ => self.faultable_nodes().into_iter().rev().collect(),
         };
-        names.extend(names.is_empty().then(|| self.members().swap_remove(0)));
+        if names.is_empty() {
+            names.push(self.faultable_nodes().swap_remove(0));
+        }
         names
     }
 }
 
 impl Chain<'_, '_> {
-    /// Brings a situation about, with `center` as its machine. `nodes` are those that stop or start. Returns the step
-    /// with which it begins.
-    pub fn begin(&mut self, situation: Situation, center: &str, nodes: &[String]) -> u64 {
+    /// Appends the steps that put the system into `situation`, and returns the number of the step at which it starts.
+    ///
+    /// `main_node` is the machine that is upgraded, returns from an outage, or runs the admin table. `restarted_nodes`
+    /// are the machines that go down for [`Situation::Start`] and [`Situation::Stop`].
+    pub fn start_situation(&mut self, situation: Situation, main_node: &str, restarted_nodes: &[String]) -> u64 {
         match situation {
             Situation::Work => self.then(Action::Mark {}),
-            Situation::Start => self.crash_somehow(nodes),
-            Situation::Stop => self.crash(Kind::Restart, nodes),
-            Situation::Upgrade => self.then(Action::Upgrade { node: Target::new(center), back: false }),
+            Situation::Start => self.crash_with_any_kind(restarted_nodes),
+            Situation::Stop => self.crash(Kind::Restart, restarted_nodes),
+            Situation::Upgrade => self.then(Action::Upgrade { node: Target::new(main_node), back: false }),
             Situation::Admin(admin) => {
-                let action = self.draw.admin_on(admin, center);
+                let action = self.builder.admin_action(admin, main_node);
                 self.then(action)
             }
             Situation::CatchUp => {
-                self.leave(center, &ENDS);
+                self.take_out_until_healed(main_node, &CRASHES);
                 self.then(Action::Work { writes: 5, lasting: Nanos::secs(8) });
                 self.then(Action::Heal { node: None })
             }
             Situation::Rejoin => {
-                // A member that has not restarted answers commands while it catches up.
-                self.leave(center, &[Kind::Isolate, Kind::Kill, Kind::PowerLoss, Kind::Restart]);
-                self.then(Action::Work { writes: MISSED, lasting: Nanos::secs(20) });
-                let others: Vec<String> = self.draw.members().into_iter().filter(|node| node != center).collect();
+                // Isolation is preferred, because a machine that did not restart answers commands while it catches up.
+                self.take_out_until_healed(main_node, &[Kind::Isolate, Kind::Kill, Kind::PowerLoss, Kind::Restart]);
+                self.then(Action::Work { writes: WRITES_MISSED_BEFORE_REJOIN, lasting: Nanos::secs(20) });
+
+                let mut others = self.builder.faultable_nodes();
+                others.retain(|node| node != main_node);
                 if let Some(first) = others.first() {
-                    self.commands(first, None, 2);
-                    self.crash_somehow(&others);
+                    self.run_commands(first, None, 2);
+                    self.crash_with_any_kind(&others);
                     self.work(2);
                 }
                 self.then(Action::Heal { node: None })
@@ -145,10 +162,11 @@ impl Chain<'_, '_> {
         }
     }
 
-    /// Takes a machine away, by the first of these kinds that the system file allows.
-    fn leave(&mut self, node: &str, kinds: &[Kind]) {
-        if let Some(kind) = self.draw.allowed_of(kinds).first() {
-            let action = self.draw.action(*kind, Target::new(node), UNTIL_HEALED);
+    /// Makes `node` unavailable until the next `heal` step, with the first of `kinds` that the system file allows. Does
+    /// nothing if it allows none.
+    fn take_out_until_healed(&mut self, node: &str, kinds: &[Kind]) {
+        if let Some(kind) = self.builder.allowed_among(kinds).first() {
+            let action = self.builder.fault_action(*kind, Target::new(node), UNTIL_HEALED);
             self.then(action);
         }
     }

@@ -1,14 +1,16 @@
-//! Plans that test the states that survive: each round changes the state, and then disturbs the system.
+//! Plans that check that a system's state survives faults.
 //!
-//! The state changes by operations without a model, or by the clients of the system file.
+//! The *state* is the output of an invariant with `survives`. Each round changes it, and then disrupts the system with
+//! a crash, another fault, an admin table or a release change. Afterwards, the state must be the same as before the
+//! disruption. The changes come either from `[workload.operations]`, or from the system file's ordinary clients.
 
 use harness::plan::{Nanos, On};
 
 use super::{
+    builder::{CRASHES, HARD_CRASHES, NON_STANDALONE_FAULTS, PlanBuilder},
     chain::Chain,
-    draw::{Draw, ENDS, NOT_SINGLE},
     situation::Situation,
-    turns::place,
+    turns::turn_index,
 };
 use crate::{
     facts::{FILE_WRITTEN, MESSAGE_RECEIVED, MESSAGE_SENT},
@@ -20,201 +22,264 @@ use crate::{
     },
 };
 
-/// The most rounds of a plan.
+/// The maximum number of rounds in a plan that compares states. Each round changes the state and disrupts the system.
 const ROUNDS_MAX: u64 = 4;
 
-/// The events at which a crash interrupts an operation or an admin table. Most half-done work shows at a write.
-const MOMENTS: [&str; 6] = [FILE_WRITTEN, FILE_WRITTEN, FILE_WRITTEN, "file-synced", MESSAGE_RECEIVED, MESSAGE_SENT];
+/// The events at which a crash can interrupt an operation or an admin table. File writes are listed three times to make
+/// them more likely, because that is where most half-finished work shows.
+const INTERRUPTION_EVENTS: [&str; 6] =
+    [FILE_WRITTEN, FILE_WRITTEN, FILE_WRITTEN, "file-synced", MESSAGE_RECEIVED, MESSAGE_SENT];
 
-/// The time for which a crash waits for its event.
-const WITHIN: Nanos = Nanos::secs(1);
+/// How long a crash that interrupts an operation or an admin table waits for its event. It then happens anyway.
+const INTERRUPTION_TIMEOUT: Nanos = Nanos::secs(1);
 
-/// The pauses before a fault, in milliseconds. Deadlines pass in them, and timers of the programs end.
-const PAUSES: [u64; 8] = [0, 0, 0, 0, 1500, 1500, 3500, 12_000];
+/// How long a plan waits after an `upgrade` step. The old program needs a moment to stop, and the new one to read its
+/// files.
+const RELEASE_CHANGE_TIME: Nanos = Nanos::secs(1);
 
-/// The kind of plan that a seed gets.
+/// The delays, in milliseconds, that a round chooses from before it disrupts the system. They let deadlines pass and
+/// the programs' timers expire.
+const DISRUPTION_DELAYS_MS: [u64; 8] = [0, 0, 0, 0, 1500, 1500, 3500, 12_000];
+
+/// The kind of plan that a seed gets if the system has a `survives` invariant.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Turn {
-    /// Operations without a model change the state.
+pub enum PlanKind {
+    /// A plan that compares states, and changes them with the lines from `[workload.operations]`.
     Operations,
-    /// The clients change the state.
+    /// A plan that compares states, and changes them through the system file's ordinary clients.
     Clients,
-    /// The plan is of another family.
-    Other,
+    /// A plan from one of the usual families, such as long rounds.
+    Family,
 }
 
-/// Returns the turn of a seed, and the number of earlier turns of this kind.
-pub fn turn(system: &SystemFile, seed: u64) -> Option<(Turn, u64)> {
-    use Turn::*;
-    let cycle: &[Turn] = match &system.operator {
-        operator if operator.states.is_empty() => return None,
-        _ if system.has_only_operations() => &[Operations],
-        operator if operator.operations.is_some() => &[Operations, Other, Clients, Operations, Other],
-        _ => &[Other, Other, Clients, Other],
+/// Decides whether a seed gets a plan that compares states or one from the usual families. Also returns the number of
+/// earlier plans of the same kind. Returns `None` if the system has no `survives` invariant.
+pub fn plan_kind(system: &SystemFile, seed: u64) -> Option<(PlanKind, u64)> {
+    use PlanKind::{Clients, Family, Operations};
+
+    if system.operator.states.is_empty() {
+        return None;
+    }
+    let cycle: &[PlanKind] = if system.has_only_operations() {
+        &[Operations]
+    } else if system.operator.operations.is_some() {
+        &[Operations, Family, Clients, Operations, Family]
+    } else {
+        &[Family, Family, Clients, Family]
     };
-    let round = place(seed) / cycle.len() as u64;
-    let at = (place(seed) % cycle.len() as u64) as usize;
-    let alike = |part: &[Turn]| part.iter().filter(|other| **other == cycle[at]).count() as u64;
-    Some((cycle[at], round * alike(cycle) + alike(&cycle[..at])))
+
+    let turn = turn_index(seed);
+    let repetitions = turn / cycle.len() as u64;
+    let index = (turn % cycle.len() as u64) as usize;
+    let kind = cycle[index];
+    let count_plans = |kinds: &[PlanKind]| kinds.iter().filter(|other| **other == kind).count() as u64;
+    Some((kind, repetitions * count_plans(cycle) + count_plans(&cycle[..index])))
 }
 
-/// A plan in the making.
-struct Rounds<'c, 'd, 'a> {
-    chain: &'c mut Chain<'d, 'a>,
-    /// The subject of the scenario, until a round has had it. An upgrade stays the subject of all rounds.
+/// Generates the rounds of a plan that compares states, and remembers what earlier rounds did to the system.
+struct SurvivalRounds<'b, 'a> {
+    chain: Chain<'b, 'a>,
+    /// The admin table or upgrade that the scenario tests. An admin table is cleared once a round has run it, whereas
+    /// the upgrade stays for all rounds.
     subject: Option<Situation>,
-    /// The machines that run the other release.
+    /// The machines that currently run the upgraded release.
     upgraded: Vec<String>,
-    has_procedure: bool,
+    /// Whether an earlier round ran an admin procedure. Later rounds then choose only among single commands.
+    has_run_procedure: bool,
 }
 
-impl Draw<'_> {
-    /// Draws the rounds of a plan. If it has `operations`, the rounds share them in their order.
-    pub fn survival(&mut self, subject: Option<Situation>, mut operations: Vec<Line>) {
+impl PlanBuilder<'_> {
+    /// Adds the steps of a plan that compares the output of a `survives` invariant before and after disruptions.
+    ///
+    /// The rounds apply `operations` in order, each taking a random share. If there are none, the clients change the
+    /// state instead. `subject` is the admin table or upgrade that the scenario tests, if any.
+    pub fn add_survival_rounds(&mut self, subject: Option<Situation>, mut operations: Vec<Line>) {
         let has_operations = !operations.is_empty();
         let has_clients = !self.system.has_only_operations();
-        let least = if subject == Some(Situation::Upgrade) { 2 } else { 1 };
-        let count = self.stream.range(least..=ROUNDS_MAX);
-        let mut chain = Chain::new(self);
-        let mut rounds = Rounds { chain: &mut chain, subject, upgraded: Vec::new(), has_procedure: false };
-        for left in (1..=count).rev() {
-            if has_clients && (!has_operations || left == count) {
-                rounds.chain.live();
+        let rounds_min = if subject == Some(Situation::Upgrade) { 2 } else { 1 };
+        let round_count = self.stream.range(rounds_min..=ROUNDS_MAX);
+        let chain = Chain::new(self);
+        let mut rounds = SurvivalRounds { chain, subject, upgraded: Vec::new(), has_run_procedure: false };
+
+        for rounds_left in (1..=round_count).rev() {
+            let is_first = rounds_left == round_count;
+            let is_last = rounds_left == 1;
+            if has_clients && (!has_operations || is_first) {
+                rounds.chain.work_briefly();
             }
+
             if has_operations {
-                let most = (2 * operations.len() as u64).div_ceil(left).min(operations.len() as u64);
-                let share = if left == 1 { most } else { rounds.chain.draw.stream.range(most.min(1)..=most) };
-                rounds.with_operations(operations.drain(..share as usize).collect(), left == 1);
+                // A round takes up to twice its even share of the remaining operations. The last one takes them all.
+                let remaining = operations.len() as u64;
+                let share_max = (2 * remaining).div_ceil(rounds_left).min(remaining);
+                let share_min = share_max.min(1);
+                let share = if is_last { share_max } else { rounds.chain.builder.stream.range(share_min..=share_max) };
+                rounds.add_round_with_operations(operations.drain(..share as usize).collect(), is_last);
             } else {
                 rounds.chain.then(Action::ReadState {});
-                rounds.disturb(left == 1);
+                rounds.disrupt(is_last);
                 rounds.chain.then(Action::CompareState {});
             }
         }
-        chain.finish();
+        rounds.chain.finish();
     }
 }
 
-impl Rounds<'_, '_, '_> {
-    fn with_operations(&mut self, mut operations: Vec<Line>, is_last: bool) {
-        let crashes = self.chain.draw.allowed_of(&[Kind::Kill, Kind::PowerLoss]);
-        let is_interrupted = !crashes.is_empty() && self.subject.is_none() && self.chain.draw.stream.ratio(1, 3);
-        let interrupted = operations.pop_if(|_| is_interrupted);
+impl SurvivalRounds<'_, '_> {
+    /// Adds a round that applies `operations` and then disrupts the system. Unless the scenario still has to run its
+    /// admin table or upgrade, a third of the rounds instead crash a machine in the middle of the last operation.
+    fn add_round_with_operations(&mut self, mut operations: Vec<Line>, is_last: bool) {
+        let crash_kinds = self.chain.builder.allowed_among(&HARD_CRASHES);
+        let interrupts = !crash_kinds.is_empty() && self.subject.is_none() && self.chain.builder.stream.ratio(1, 3);
+        let interrupted_operation = if interrupts { operations.pop() } else { None };
+
         if !operations.is_empty() {
             self.chain.then(Action::Apply { operations: Lines(operations) });
         }
-        match interrupted {
+        match interrupted_operation {
             Some(operation) => {
-                let begun = self.chain.then(Action::Begin { operation });
-                let kind = self.chain.draw.pick(&crashes);
-                self.interrupt(begun, kind);
+                let start = self.chain.then(Action::Begin { operation });
+                let kind = self.chain.builder.pick(&crash_kinds);
+                self.interrupt_with_crash(start, kind);
             }
-            None => self.disturb(is_last),
+            None => self.disrupt(is_last),
         }
-        // The next round may have no operations, and its faults must not join these.
+
+        // The next round may have no operations, and its faults must not overlap with the ones in this round.
         if !is_last {
             self.chain.then(Action::CompareState {});
         }
     }
 
-    /// Crashes a machine at one of the first events after the step with the number `begun`, and sometimes all others.
-    fn interrupt(&mut self, begun: u64, kind: Kind) {
-        let draw = &mut self.chain.draw;
-        let nth = draw.pick(&[1, 1, 1, 2, 2, 3, 4]);
-        let on = On { nth, ..On::new(draw.pick(&MOMENTS), WITHIN) };
-        let down = draw.short();
-        let all = if draw.stream.ratio(1, 2) { draw.members() } else { vec![SAME.to_owned()] };
-        self.chain.wait_after(begun, on);
-        for node in all {
-            let action = self.chain.draw.action(kind, Target::new(node), down);
+    /// Waits for one of the first file writes, syncs or messages after the step numbered `start`. Then crashes either
+    /// the machine on which that event occurred, or all machines.
+    fn interrupt_with_crash(&mut self, start: u64, kind: Kind) {
+        let builder = &mut self.chain.builder;
+        let nth = builder.pick(&[1, 1, 1, 2, 2, 3, 4]);
+        let fact = builder.pick(&INTERRUPTION_EVENTS);
+        let down = builder.short_outage();
+        let nodes = if builder.stream.ratio(1, 2) { builder.faultable_nodes() } else { vec![SAME.to_owned()] };
+
+        self.chain.wait_for_since(start, On { nth, ..On::new(fact, INTERRUPTION_TIMEOUT) });
+        for node in nodes {
+            let action = self.chain.builder.fault_action(kind, Target::new(node), down);
             self.chain.then(action);
         }
     }
 
-    /// Adds an admin table, an upgrade or a fault. The last round ends with a crash, so that the disks have to give the
-    /// state.
-    fn disturb(&mut self, is_last: bool) {
-        let draw = &mut self.chain.draw;
-        let pause = Nanos::millis(draw.pick(&PAUSES));
-        let mut admins = if draw.system.has_faults { draw.admins() } else { Vec::new() };
-        admins.retain(|admin| !self.has_procedure || draw.is_command(*admin));
-        let can_upgrade = draw.allows(Kind::Upgrade) && (draw.system.has_rollback || self.upgraded.is_empty());
-        let situation = match (self.subject, draw.stream.below(6)) {
-            (Some(Situation::Admin(_)), _) => self.subject.take(),
-            (Some(Situation::Upgrade), _) if self.upgraded.is_empty() || draw.system.has_rollback => self.subject,
-            (_, 0 | 1) => draw.stream.pick(&admins).copied().map(Situation::Admin),
-            (_, 2 | 3) if can_upgrade => Some(Situation::Upgrade),
-            _ => None,
-        };
-        let is_crash = is_last || draw.stream.ratio(2, 3);
-        self.chain.pause(pause);
-        match situation {
-            Some(Situation::Admin(admin)) => self.admin(admin),
+    /// Adds something that the system's state must survive: an admin table, a release change or a fault. In the last
+    /// round, this always ends with a crash, so that the state has to be recovered from the disks.
+    fn disrupt(&mut self, is_last: bool) {
+        let delay = Nanos::millis(self.chain.builder.pick(&DISRUPTION_DELAYS_MS));
+        let task = self.pick_operator_task();
+        let prefers_crash = is_last || self.chain.builder.stream.ratio(2, 3);
+
+        self.chain.delay(delay);
+        match task {
+            Some(Situation::Admin(admin)) => self.run_admin(admin),
             Some(_) => self.change_release(),
-            None if is_crash => return self.crash(),
-            None => return self.other_fault(),
+            None if prefers_crash => self.crash(),
+            None => self.inject_any_fault(),
         }
-        if is_last || self.chain.draw.stream.ratio(1, 2) {
+        if task.is_some() && (is_last || self.chain.builder.stream.ratio(1, 2)) {
             self.crash();
         }
     }
 
-    /// Carries out an admin table to its end, in a third of the cases with a crash inside.
-    fn admin(&mut self, admin: usize) {
-        let draw = &mut self.chain.draw;
-        let node = draw.pick(&draw.members());
-        let ends = draw.allowed_of(&ENDS);
-        self.has_procedure |= !draw.is_command(admin);
-        let action = draw.admin_on(admin, &node);
-        let kind = draw.stream.pick(&ends).copied();
-        let kind = kind.filter(|_| draw.stream.ratio(1, 3));
-        let begun = self.chain.then(action);
-        kind.into_iter().for_each(|kind| self.interrupt(begun, kind));
+    /// Decides whether a round runs an admin table or changes releases, and returns that as a situation. The scenario's
+    /// own table or upgrade takes priority. `None` means that the round injects only a fault.
+    fn pick_operator_task(&mut self) -> Option<Situation> {
+        let builder = &mut self.chain.builder;
+        let mut admins = if builder.system.has_faults { builder.runnable_admins() } else { Vec::new() };
+        admins.retain(|admin| !self.has_run_procedure || builder.is_command(*admin));
+        let can_change_release = builder.system.has_rollback || self.upgraded.is_empty();
+
+        let roll = builder.stream.below(6);
+        match (self.subject, roll) {
+            (Some(Situation::Admin(_)), _) => self.subject.take(),
+            (Some(Situation::Upgrade), _) if can_change_release => self.subject,
+            (_, 0 | 1) => builder.stream.pick(&admins).copied().map(Situation::Admin),
+            (_, 2 | 3) if builder.allows(Kind::Upgrade) && can_change_release => Some(Situation::Upgrade),
+            _ => None,
+        }
+    }
+
+    /// Runs the admin table with the index `admin` until it finishes. One time in three, a crash interrupts it. If the
+    /// table is meant to change the state, this reads the state again afterwards.
+    fn run_admin(&mut self, admin: usize) {
+        let builder = &mut self.chain.builder;
+        let node = builder.pick(&builder.faultable_nodes());
+        self.has_run_procedure |= !builder.is_command(admin);
+        let action = builder.admin_action(admin, &node);
+        let start = self.chain.then(action);
+
+        let crash_kinds = self.chain.builder.allowed_among(&CRASHES);
+        if let Some(kind) = self.chain.builder.stream.pick(&crash_kinds).copied()
+            && self.chain.builder.stream.ratio(1, 3)
+        {
+            self.interrupt_with_crash(start, kind);
+        }
+
         self.chain.work(0);
-        if self.chain.draw.system.operator.admins[admin].changes_state {
+        if self.chain.builder.system.operator.admins[admin].changes_state {
             self.chain.then(Action::ReadState {});
         }
     }
 
-    /// Moves machines to the other release, or back. Releases that work together may stay mixed for a round.
+    /// Upgrades the machines that still run the original release, or rolls them all back if there are none. If the
+    /// system supports rollbacks, this sometimes changes only one machine, so that the releases stay mixed for a round.
     fn change_release(&mut self) {
-        let draw = &mut self.chain.draw;
-        let mut nodes = draw.upgradable();
-        let may_mix = draw.system.has_rollback;
-        let back = nodes.iter().all(|node| self.upgraded.contains(node));
-        nodes.retain(|node| self.upgraded.contains(node) == back);
-        draw.stream.shuffle(&mut nodes);
-        if may_mix && self.subject.is_none() && draw.stream.ratio(1, 3) {
+        let builder = &mut self.chain.builder;
+        let may_mix = builder.system.has_rollback;
+        let mut nodes = builder.upgradable_nodes();
+        let is_rollback = nodes.iter().all(|node| self.upgraded.contains(node));
+        nodes.retain(|node| self.upgraded.contains(node) == is_rollback);
+        builder.stream.shuffle(&mut nodes);
+        if may_mix && self.subject.is_none() && builder.stream.ratio(1, 3) {
             nodes.truncate(1);
         }
+
         for node in &nodes {
-            self.chain.then(Action::Upgrade { node: Target::new(node), back });
-            // The old program needs a moment to stop, and the new one to read its files.
-            self.chain.pause(if may_mix { WITHIN } else { Nanos::ZERO });
+            self.chain.then(Action::Upgrade { node: Target::new(node), back: is_rollback });
+            if may_mix {
+                self.chain.delay(RELEASE_CHANGE_TIME);
+            }
         }
-        self.chain.pause(WITHIN);
+        self.chain.delay(RELEASE_CHANGE_TIME);
         self.chain.then(Action::Mark {});
+
         self.upgraded.retain(|node| !nodes.contains(node));
-        self.upgraded.extend(nodes.into_iter().filter(|_| !back));
+        if !is_rollback {
+            self.upgraded.extend(nodes);
+        }
     }
 
-    /// Ends the programs of one machine, or of all. Other copies may repair a single one.
+    /// Crashes one machine, or half of the time all of them, because replicas may repair a single one. If the system
+    /// file allows no crashes, this injects another fault instead.
     fn crash(&mut self) {
-        let draw = &mut self.chain.draw;
-        let Some(kind) = draw.stream.pick(&draw.allowed_of(&ENDS)).copied() else { return self.other_fault() };
-        let nodes = if draw.stream.ratio(1, 2) { draw.members() } else { vec![draw.pick(&draw.members())] };
+        let builder = &mut self.chain.builder;
+        let crash_kinds = builder.allowed_among(&CRASHES);
+        let Some(kind) = builder.stream.pick(&crash_kinds).copied() else {
+            self.inject_any_fault();
+            return;
+        };
+
+        let all_nodes = builder.faultable_nodes();
+        let nodes = if builder.stream.ratio(1, 2) { all_nodes } else { vec![builder.pick(&all_nodes)] };
         self.chain.crash(kind, &nodes);
     }
 
-    /// Adds a fault that needs nothing but a machine. It may last for long enough to cause a failover.
-    fn other_fault(&mut self) {
-        let draw = &mut self.chain.draw;
-        let mut kinds = draw.allowed.clone();
-        kinds.retain(|kind| !NOT_SINGLE.contains(kind) && *kind != Kind::Upgrade);
-        let Some(kind) = draw.stream.pick(&kinds).copied() else { return };
-        let node = draw.victim();
-        let lasting = if draw.stream.ratio(1, 2) { draw.short() } else { draw.long() };
-        let action = draw.action(kind, node, lasting);
+    /// Injects a random fault that needs no event to wait for, if the system file allows one. Half of these faults last
+    /// long enough to cause a failover.
+    fn inject_any_fault(&mut self) {
+        let builder = &mut self.chain.builder;
+        let mut kinds = builder.allowed_faults.clone();
+        kinds.retain(|kind| !NON_STANDALONE_FAULTS.contains(kind) && *kind != Kind::Upgrade);
+        let Some(kind) = builder.stream.pick(&kinds).copied() else { return };
+
+        let node = builder.pick_target();
+        let lasting = if builder.stream.ratio(1, 2) { builder.short_outage() } else { builder.long_outage() };
+        let action = builder.fault_action(kind, node, lasting);
         self.chain.then(action);
     }
 }

@@ -1,54 +1,58 @@
-//! Plans that check many power losses after one run.
+//! Sweeps: plans that test a power loss at many file operations of a single run.
 //!
-//! The clients work, and all commands run in between. Plans that go through the crash points test more after each
-//! crash, but never crash at a write.
+//! The clients work, and the admin commands run in between. A `sweep` step then revisits their file operations,
+//! including ordinary writes. Short rounds test more after each crash, but they need a whole round for each one.
 
 use harness::Plan;
 
-use super::{chain::Chain, draw::Draw};
+use super::{builder::PlanBuilder, chain::Chain};
 use crate::spec::{
     Installed, knobs,
     settings::SearchPart,
     steps::{Action, Kind, Target},
 };
 
-/// The number of states that a plan checks. They cost about as much as two or three other plans.
-const STATES: u64 = 40;
+/// The number of power losses that a sweep tests. Together they cost about as much as two or three other plans.
+const SWEEP_STATES: u64 = 40;
 
-/// The states of a plan if the file leaves out rounds and crash points. No other plans wait then, and a longer sweep
-/// spends less of its time on the run before it.
-const STATES_ALONE: u64 = 200;
+/// The number of power losses that a sweep tests if the system file turns off both `rounds` and `crash-points`. No
+/// other plans have to wait then, and a longer sweep spends a smaller share of its time on the initial run.
+const SWEEP_STATES_WITHOUT_ROUNDS: u64 = 200;
 
-/// The most commands of a plan.
+/// The maximum number of admin commands that a plan runs before its `sweep` step.
 const COMMANDS_MAX: usize = 8;
 
-impl Draw<'_> {
-    /// The steps of the plan with this number.
-    pub fn sweep(&mut self, plan: &mut Plan<Installed>, number: u64) {
-        // A sweep checks only keys.
-        if self.system.client.has_program() && !self.system.workload_tables.is_empty() {
+impl PlanBuilder<'_> {
+    /// Adds the steps of a plan in the `Sweep` family: client writes, admin commands, and then a `sweep` step that
+    /// tests a power loss at many of their file operations. `number` counts the plans in this family.
+    pub fn add_sweep_steps(&mut self, plan: &mut Plan<Installed>, number: u64) {
+        let system = self.system;
+        // A sweep checks only keys, so there is no point in running other workloads.
+        if system.client.has_program() && !system.workload_tables.is_empty() {
             plan.knobs.set(knobs::ONLY_KEYS, true);
         }
-        let members = self.members();
-        let mut commands = self.commands();
+
+        let nodes = self.faultable_nodes();
+        let mut commands = self.runnable_commands();
         self.stream.shuffle(&mut commands);
-        // Replicas hide what a single machine has lost, but not that it cannot start.
-        let node = (number % 3 == 2 && members.len() > 1).then(|| Target::new(self.pick(&members)));
-        let is_alone = [SearchPart::Rounds, SearchPart::CrashPoints].iter().all(|it| !self.system.searches_with(*it));
-        let states = if is_alone { STATES_ALONE } else { STATES };
+        // In every third plan, only one machine loses power. Replicas hide what it lost, but not that it cannot start.
+        let node = if number % 3 == 2 && nodes.len() > 1 { Some(Target::new(self.pick(&nodes))) } else { None };
+        let has_rounds = system.searches_with(SearchPart::Rounds) || system.searches_with(SearchPart::CrashPoints);
+        let states = if has_rounds { SWEEP_STATES } else { SWEEP_STATES_WITHOUT_ROUNDS };
+
         let mut chain = Chain::new(self);
-        if number % 2 == 1 && chain.draw.allows(Kind::Kill) {
-            // The sweep then has the file operations of a recovery, too.
+        if number % 2 == 1 && chain.builder.allows(Kind::Kill) {
+            // The sweep then also covers the file operations of a recovery.
             chain.work(8);
-            chain.crash(Kind::Kill, &members);
+            chain.crash(Kind::Kill, &nodes);
         }
         chain.work(32);
         for admin in commands.into_iter().take(COMMANDS_MAX) {
-            chain.admin(admin, "");
-            chain.live();
+            chain.run_admin(admin, "");
+            chain.work_briefly();
         }
         chain.work(32);
         chain.then(Action::Sweep { states, node });
-        chain.end(&members);
+        chain.finish_with_crash(&nodes);
     }
 }

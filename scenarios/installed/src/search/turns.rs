@@ -1,171 +1,231 @@
-//! The turns that the families of plans take.
+//! Maps a seed to a plan family, and to the plan's number within that family.
 //!
-//! A seed selects a family, and the number of its plan in that family. The seeds from 1 on go through the rows of the
-//! grammar and the lists of aims in order.
+//! Consecutive seeds take turns among the families. Each family numbers its plans consecutively, so the seeds from 1 on
+//! work through the combinations of long rounds and the targets of short rounds in order. All of this is computed from
+//! the seed, so no state passes from one plan to the next.
 
 use harness::Seed;
 
 use super::{
-    covering::shuffled,
-    draw::Draw,
-    families::{Family, Share, TABLE, Turn},
+    builder::PlanBuilder,
+    covering::permutation,
+    families::{FAMILIES, Family, Slots, Turn},
     focus::Focus,
-    recordings::Reader,
-    rounds::Pace,
-    short,
+    long_rounds::Pace,
+    recordings::{RecordingsView, Variant},
+    short_rounds,
     situation::Situation,
 };
 use crate::spec::{settings::SearchPart, steps::Kind};
 
-/// A cycle of turns: its length, and its column in the shares of the families.
+/// A repeating order in which plan families take turns. Each family lists its slots in the cycle in its [`Slots`].
 #[derive(Clone, Copy)]
 struct Cycle {
+    /// The number of slots, each of which corresponds to one seed.
     length: usize,
-    positions: fn(&Share) -> &'static [usize],
+    /// Selects the field of a family's [`Slots`] that belongs to this cycle.
+    slots: fn(&Slots) -> &'static [usize],
 }
 
-const SUBJECT: Cycle = Cycle { length: 5, positions: |share| share.subject };
-const FOCUS: Cycle = Cycle { length: 8, positions: |share| share.focus };
-const MANY_TABLES: Cycle = Cycle { length: 12, positions: |share| share.many_tables };
-const TABLES: Cycle = Cycle { length: 12, positions: |share| share.tables };
-const PEERS: Cycle = Cycle { length: 7, positions: |share| share.peers };
-const SINGLE: Cycle = Cycle { length: 3, positions: |share| share.single };
-const OPEN: Cycle = Cycle { length: 24, positions: |share| share.open };
+/// The order of plan families in the scenario of an admin table or of the upgrade.
+const SUBJECT_CYCLE: Cycle = Cycle { length: 5, slots: |slots| slots.with_subject };
+/// The order of plan families if the user passes `--focus`.
+const FOCUS_CYCLE: Cycle = Cycle { length: 8, slots: |slots| slots.with_focus };
+/// The order of plan families for a system with at least [`MANY_ADMINS_MIN`] admin tables.
+const MANY_ADMINS_CYCLE: Cycle = Cycle { length: 12, slots: |slots| slots.with_many_admins };
+/// The order of plan families for a system with a few admin tables.
+const ADMINS_CYCLE: Cycle = Cycle { length: 12, slots: |slots| slots.with_admins };
+/// The order of plan families for a cluster without admin tables, if faults can take a machine away from its peers.
+const PEERS_CYCLE: Cycle = Cycle { length: 7, slots: |slots| slots.with_peers };
+/// The order of plan families if no other cycle applies, for example for a single server without admin tables.
+const DEFAULT_CYCLE: Cycle = Cycle { length: 3, slots: |slots| slots.otherwise };
+/// The order in which plan families fill the slots that the other cycles leave open.
+const OPEN_SLOTS_CYCLE: Cycle = Cycle { length: 24, slots: |slots| slots.open };
 
-/// The fewest admin tables that count as many.
-const MANY_TABLES_MIN: usize = 8;
+/// A system with at least this many admin tables gives more of its seeds to short rounds.
+const MANY_ADMINS_MIN: usize = 8;
 
-/// The grammar takes the turn of a family that has nothing to aim at. It adds a multiple of this to the number of that
-/// turn, so that the plan differs from those of its own seeds.
-pub const FAR: u64 = 1 << 40;
+/// If the plan family or the list of crash points that a seed selects has nothing to target, another one generates the
+/// plan instead. A multiple of this offset is then added to the plan's number, so that the plan does not duplicate one
+/// of the substitute's own.
+pub const SUBSTITUTE_OFFSET: u64 = 1 << 40;
 
-/// Seeds change places within blocks of this size, except for the first ones.
-const BLOCK: u64 = 12;
-const BLOCKS_IN_ORDER: u64 = 3;
+/// Seeds are shuffled within blocks of this size before they are assigned to plan families.
+const SEED_BLOCK_SIZE: u64 = 12;
 
-/// The place of a seed among all turns. A shard has every nth seed, so in order it might get only some families.
-pub fn place(seed: u64) -> u64 {
-    let block = seed.wrapping_sub(1) / BLOCK;
-    let at = seed.wrapping_sub(1) % BLOCK;
-    let at = if block < BLOCKS_IN_ORDER { at } else { shuffled(BLOCK, Seed::new(block).split("turns"))[at as usize] };
-    (block * BLOCK).wrapping_add(at)
+/// The number of blocks of seeds, starting at seed 1, that are assigned to plan families in order, without shuffling.
+const UNSHUFFLED_BLOCKS: u64 = 3;
+
+/// Returns the zero-based position of a seed in the order in which plan families take turns.
+///
+/// This is `seed - 1` for the first seeds. Later ones are shuffled within small blocks, because a shard runs every nth
+/// seed, and might otherwise get only some of the families.
+pub fn turn_index(seed: u64) -> u64 {
+    let block = seed.wrapping_sub(1) / SEED_BLOCK_SIZE;
+    let mut offset = seed.wrapping_sub(1) % SEED_BLOCK_SIZE;
+    if block >= UNSHUFFLED_BLOCKS {
+        offset = permutation(SEED_BLOCK_SIZE, Seed::new(block).split("turns"))[offset as usize];
+    }
+    (block * SEED_BLOCK_SIZE).wrapping_add(offset)
 }
 
-/// The item whose turn has this number, and the number of its earlier turns.
-pub fn in_turn<T: Copy>(items: &[(T, usize)], number: u64) -> Option<(T, u64)> {
-    let (position, turn) = Turns::new(items.iter().map(|(_, weight)| *weight)).of(number)?;
-    Some((items[position].0, turn))
+/// Lets `(item, weight)` pairs take turns in a weighted round robin. Returns the item that gets turn `number`, and how
+/// many turns it had before. Returns `None` if no item has a positive weight.
+pub fn select_weighted<T: Copy>(items: &[(T, usize)], number: u64) -> Option<(T, u64)> {
+    let round_robin = WeightedRoundRobin::new(items.iter().map(|(_, weight)| *weight));
+    let (index, earlier_turns) = round_robin.turn(number)?;
+    Some((items[index].0, earlier_turns))
 }
 
-/// The turns of some items. Each has as many turns in a round as its weight says, and the heavier ones come first.
-pub struct Turns {
+/// A repeating schedule in which each item gets as many turns as its weight. An item's turns are spread evenly over the
+/// schedule, so heavier items tend to come first.
+pub struct WeightedRoundRobin {
     weights: Vec<usize>,
-    /// The position of each turn's item, and the number of that item's earlier turns in the round.
-    round: Vec<(usize, usize)>,
+    /// One period of the schedule. Each entry is an item's index, and the number of its earlier turns in the period.
+    schedule: Vec<(usize, usize)>,
 }
 
-impl Turns {
+impl WeightedRoundRobin {
     pub fn new(weights: impl Iterator<Item = usize>) -> Self {
+        /// The fixed-point value that stands for the length of one period of the schedule.
         const SCALE: usize = 1 << 24;
+        /// `SCALE` divided by the golden ratio. Its multiples are spread evenly, so each item gets a different phase.
+        const GOLDEN_STEP: usize = 0x9e_3779;
+        /// With more items than this, the schedule staggers their first turns.
+        const UNSTAGGERED_ITEMS_MAX: usize = 8;
+
         let weights: Vec<usize> = weights.collect();
-        let of_item = |(at, weight): (usize, &usize)| (0..*weight).map(move |turn| (at, turn));
-        let mut round: Vec<(usize, usize)> = weights.iter().enumerate().flat_map(of_item).collect();
-        // The turns of an item are spread evenly over the round. Among many items, each begins at a place of its own.
-        let start = |at: usize| if weights.len() > 8 { (at * 0x9e_3779 + SCALE / 2) % SCALE } else { SCALE / 2 };
-        round.sort_by_cached_key(|(at, turn)| (turn * SCALE + start(*at)) / weights[*at]);
-        Self { weights, round }
+        let mut schedule = Vec::new();
+        for (item, weight) in weights.iter().enumerate() {
+            schedule.extend((0..*weight).map(|turn| (item, turn)));
+        }
+
+        // An item divides the period into `weight` equal intervals. Its phase says where in each one it has its turn.
+        let is_staggered = weights.len() > UNSTAGGERED_ITEMS_MAX;
+        let phase = |item: usize| if is_staggered { (item * GOLDEN_STEP + SCALE / 2) % SCALE } else { SCALE / 2 };
+        schedule.sort_by_cached_key(|(item, turn)| (turn * SCALE + phase(*item)) / weights[*item]);
+        Self { weights, schedule }
     }
 
-    /// The position of the item whose turn has this number, and the number of its earlier turns.
-    pub fn of(&self, number: u64) -> Option<(usize, u64)> {
-        let length = self.round.len() as u64;
-        let (at, turn) = self.round[number.checked_rem(length)? as usize];
-        Some((at, number / length * self.weights[at] as u64 + turn as u64))
+    /// Returns the index of the item that gets turn `number`, and how many turns that item had before. Returns `None`
+    /// if the schedule is empty.
+    pub fn turn(&self, number: u64) -> Option<(usize, u64)> {
+        let length = self.schedule.len() as u64;
+        let (item, turns_in_this_period) = self.schedule[number.checked_rem(length)? as usize];
+        let turns_in_earlier_periods = number / length * self.weights[item] as u64;
+        Some((item, turns_in_earlier_periods + turns_in_this_period as u64))
     }
 }
 
 impl Cycle {
-    /// The family at each position, or `None` if the position is open.
+    /// Returns the plan family that occupies each slot of the cycle, or `None` for a slot that is open.
     fn families(self) -> Vec<Option<Family>> {
-        let owner = |at| TABLE.iter().find(|row| (self.positions)(&row.share).contains(&at)).map(|row| row.family);
-        (0..self.length).map(owner).collect()
+        let occupant = |slot| FAMILIES.iter().find(|definition| (self.slots)(&definition.slots).contains(&slot));
+        (0..self.length).map(|slot| occupant(slot).map(|definition| definition.family)).collect()
     }
 
-    /// The families of the turns until they repeat, for a system that allows them all.
-    fn period(self) -> Vec<Family> {
-        let mut open = OPEN.families().into_iter().flatten().cycle();
-        let turns = self.families().into_iter().cycle().take(self.length * OPEN.length);
-        turns.filter_map(|family| family.or_else(|| open.next())).collect()
+    /// Returns the plan families for consecutive seeds, with the open slots filled, up to where the sequence repeats.
+    /// This assumes that the system supports all families.
+    fn full_sequence(self) -> Vec<Family> {
+        let mut fillers = OPEN_SLOTS_CYCLE.families().into_iter().flatten().cycle();
+        let slots = self.families().into_iter().cycle().take(self.length * OPEN_SLOTS_CYCLE.length);
+        slots.filter_map(|family| family.or_else(|| fillers.next())).collect()
     }
 }
 
 impl<'a> Turn<'a> {
-    /// Looks for the aims of a family in the recording runs. Without any, the turn goes to the grammar.
-    pub fn aimed(
+    /// Prepares plan `number` of `family`, which may perform recording runs. If these show that the family cannot test
+    /// anything in this system, the turn goes to long rounds instead.
+    pub fn new(
         family: Family,
         number: u64,
         subject: Option<Situation>,
         focus: &'a Focus,
-        recordings: &Reader<'a>,
+        recordings: &RecordingsView<'a>,
     ) -> Self {
-        let grammar = |distance| Self::aimed(Family::Rounds, number.wrapping_add(distance), subject, focus, recordings);
-        let waiting = Self { family, number, subject, focus, pace: Pace::Waiting, batch: None };
+        let substitute =
+            |offset| Self::new(Family::LongRounds, number.wrapping_add(offset), subject, focus, recordings);
+        let turn = Self { family, number, subject, focus, pace: Pace::Waiting, batch: None };
         match family {
-            Family::Blind | Family::Damage => Self { pace: Pace::Blind, ..waiting },
-            Family::Rounds if !recordings.can_check() => Self { pace: Pace::Timed, ..waiting },
-            // Other clients do not wait for the sweep, and their data may be wrong until they have ended.
-            Family::Sweep if !recordings.can_check() => grammar(FAR),
-            Family::Short => match short::batch(recordings, focus, number) {
-                None => grammar(2 * FAR),
-                batch => Self { batch, ..waiting },
+            Family::UnaimedRounds | Family::Damage => Self { pace: Pace::Unaimed, ..turn },
+            Family::LongRounds if !recordings.can_check() => Self { pace: Pace::Timed, ..turn },
+            // Clients that do not pause for a check do not wait for a sweep either, and their data may be wrong until
+            // they finish.
+            Family::Sweep if !recordings.can_check() => substitute(SUBSTITUTE_OFFSET),
+            Family::ShortRounds => match short_rounds::select_batch(recordings, focus, number) {
+                Some(batch) => Self { batch: Some(batch), ..turn },
+                None => substitute(2 * SUBSTITUTE_OFFSET),
             },
-            _ => waiting,
+            _ => turn,
+        }
+    }
+
+    /// Returns the configuration of the system whose recording runs this plan uses. Short rounds select their own, and
+    /// all other plans use the one with the most machines. Returns `None` if recording runs are turned off.
+    pub fn variant(&self, recordings: &RecordingsView<'a>) -> Option<&'a Variant> {
+        match &self.batch {
+            Some(batch) => Some(batch.variant),
+            None => recordings.variants().first(),
         }
     }
 }
 
-impl Draw<'_> {
-    /// The family of a seed, and the number of its plan. `subject` is that of the scenario.
-    pub fn turn(&self, subject: Option<Situation>, focus: &Focus, seed: u64) -> (Family, u64) {
-        let period = self.period(subject, focus);
-        let round = place(seed) / period.len() as u64;
-        let at = (place(seed) % period.len() as u64) as usize;
-        // Blind plans go on with the rows of the other plans of the grammar.
-        let is_alike = |other: &&Family| **other == period[at] || other.is_of_grammar() && period[at].is_of_grammar();
-        let count = |part: &[Family]| part.iter().filter(is_alike).count() as u64;
-        (period[at], round * count(&period) + count(&period[..at]))
+impl PlanBuilder<'_> {
+    /// Returns the plan family for a seed, and the number of earlier plans in that family. `subject` is the admin table
+    /// or upgrade that the scenario tests, if any.
+    pub fn select_family(&self, subject: Option<Situation>, focus: &Focus, seed: u64) -> (Family, u64) {
+        let sequence = self.family_sequence(subject, focus);
+        let turn = turn_index(seed);
+        let repetitions = turn / sequence.len() as u64;
+        let index = (turn % sequence.len() as u64) as usize;
+        let family = sequence[index];
+
+        // Both families of long rounds work through the same combinations, so their plans are numbered together.
+        let shares_numbers = |other: Family| other == family || other.has_long_rounds() && family.has_long_rounds();
+        let count_plans = |families: &[Family]| families.iter().filter(|other| shares_numbers(**other)).count() as u64;
+        (family, repetitions * count_plans(&sequence) + count_plans(&sequence[..index]))
     }
 
-    /// The families of the turns until they repeat. The grammar gets the turns of those that the system lacks.
-    fn period(&self, subject: Option<Situation>, focus: &Focus) -> Vec<Family> {
+    /// Returns the plan families for consecutive seeds of this system, up to where the sequence repeats. Long rounds
+    /// replace the families that the system does not support.
+    fn family_sequence(&self, subject: Option<Situation>, focus: &Focus) -> Vec<Family> {
         let cycle = match subject {
-            _ if focus.is_asked => FOCUS,
-            Some(_) => SUBJECT,
-            None if self.admins().len() >= MANY_TABLES_MIN => MANY_TABLES,
-            None if !self.admins().is_empty() => TABLES,
-            None if self.can_rotate() => PEERS,
-            None => SINGLE,
+            _ if focus.is_from_user => FOCUS_CYCLE,
+            Some(_) => SUBJECT_CYCLE,
+            None if self.runnable_admins().len() >= MANY_ADMINS_MIN => MANY_ADMINS_CYCLE,
+            None if !self.runnable_admins().is_empty() => ADMINS_CYCLE,
+            None if self.can_rotate() => PEERS_CYCLE,
+            None => DEFAULT_CYCLE,
         };
-        let allowed = Vec::from_iter(TABLE.iter().filter(|row| (row.is_allowed)(self, subject)).map(|row| row.family));
-        let only_damages = self.allowed == [Kind::Damage] && subject.is_none();
-        let possible = |family| match family {
-            _ if only_damages => Family::Damage,
-            Family::Rounds if focus.of_fault(Kind::Damage) != 0 && allowed.contains(&Family::Damage) => Family::Damage,
-            Family::Rounds if focus.of_fault(Kind::Sweep) != 0 && allowed.contains(&Family::Sweep) => Family::Sweep,
-            family if allowed.contains(&family) => family,
-            _ if allowed.contains(&Family::Rounds) => Family::Rounds,
-            _ => Family::Blind,
+
+        let definitions = FAMILIES.iter().filter(|definition| (definition.is_available)(self, subject));
+        let available: Vec<Family> = definitions.map(|definition| definition.family).collect();
+        let is_available = |family| available.contains(&family);
+        let allows_only_damage = self.allowed_faults == [Kind::Damage] && subject.is_none();
+        let resolve = |family| match family {
+            _ if allows_only_damage => Family::Damage,
+            // Rounds never damage files or sweep, so a focus on those faults needs their own families.
+            Family::LongRounds if focus.names_fault(Kind::Damage) && is_available(Family::Damage) => Family::Damage,
+            Family::LongRounds if focus.names_fault(Kind::Sweep) && is_available(Family::Sweep) => Family::Sweep,
+            _ if is_available(family) => family,
+            _ if is_available(Family::LongRounds) => Family::LongRounds,
+            _ => Family::UnaimedRounds,
         };
-        let all: Vec<Family> = cycle.period().into_iter().map(possible).collect();
-        // Without the grammar, the other families get its time.
-        let others: Vec<Family> = all.iter().copied().filter(|family| *family != Family::Blind).collect();
-        if self.system.searches_with(SearchPart::Rounds) || others.is_empty() { all } else { others }
+        let mut sequence: Vec<Family> = cycle.full_sequence().into_iter().map(resolve).collect();
+
+        // If the system file turns off long rounds, their seeds go to the other families, unless there are none.
+        let has_other_family = sequence.iter().any(|family| *family != Family::UnaimedRounds);
+        if !self.system.searches_with(SearchPart::Rounds) && has_other_family {
+            sequence.retain(|family| *family != Family::UnaimedRounds);
+        }
+        sequence
     }
 
-    /// Whether faults can take one machine after the other away from its peers.
+    /// Whether plans can take one machine after another out of the cluster. That requires several machines, and a fault
+    /// that makes one unavailable.
     pub fn can_rotate(&self) -> bool {
-        let can_leave = !self.allowed_of(&[Kind::Isolate, Kind::Kill, Kind::PowerLoss, Kind::Pause]).is_empty();
-        can_leave && self.members().len() > 1
+        let has_outages = !self.allowed_among(&[Kind::Isolate, Kind::Kill, Kind::PowerLoss, Kind::Pause]).is_empty();
+        has_outages && self.faultable_nodes().len() > 1
     }
 }
 
@@ -173,33 +233,37 @@ impl Draw<'_> {
 mod tests {
     use super::*;
 
-    /// One letter for each family, and a dot for an open turn. `L` is a rotation, and `A` has short rounds.
-    fn letters(families: impl IntoIterator<Item = Option<Family>>) -> String {
+    /// Abbreviates a sequence of plan families with one letter each. An open slot becomes a dot.
+    fn abbreviate(families: impl IntoIterator<Item = Option<Family>>) -> String {
         let letter = |family| match family {
             None => '.',
+            Some(Family::LongRounds) => 'R',
+            Some(Family::UnaimedRounds) => 'B',
+            Some(Family::ShortRounds) => 'A',
             Some(Family::Rotation) => 'L',
-            Some(Family::Short) => 'A',
-            Some(family) => char::from(format!("{family:?}").as_bytes()[0]),
+            Some(Family::Sweep) => 'S',
+            Some(Family::Damage) => 'D',
+            Some(Family::FullLogs) => 'F',
         };
         families.into_iter().map(letter).collect()
     }
 
-    /// A change of this order changes the plan of almost every seed, so it needs the benchmark.
+    /// Changing this order changes the plan of almost every seed, so run the benchmark if you do.
     #[test]
-    fn the_shares_give_this_order_of_turns() {
+    fn families_take_turns_in_the_expected_order() {
         for (cycle, expected) in [
-            (SUBJECT, ".ARA."),
-            (FOCUS, "AAARAAAA"),
-            (MANY_TABLES, ".AAA.ALA.AA."),
-            (TABLES, ".ARA..L.A.A."),
-            (PEERS, ".LAR.LR"),
-            (SINGLE, ".A."),
-            (OPEN, "BRSARDRABRSARRRABRSARRRF"),
+            (SUBJECT_CYCLE, ".ARA."),
+            (FOCUS_CYCLE, "AAARAAAA"),
+            (MANY_ADMINS_CYCLE, ".AAA.ALA.AA."),
+            (ADMINS_CYCLE, ".ARA..L.A.A."),
+            (PEERS_CYCLE, ".LAR.LR"),
+            (DEFAULT_CYCLE, ".A."),
+            (OPEN_SLOTS_CYCLE, "BRSARDRABRSARRRABRSARRRF"),
         ] {
-            assert_eq!(letters(cycle.families()), expected);
-            let claimed: usize = TABLE.iter().map(|row| (cycle.positions)(&row.share).len()).sum();
+            assert_eq!(abbreviate(cycle.families()), expected);
+            let claimed: usize = FAMILIES.iter().map(|definition| (cycle.slots)(&definition.slots).len()).sum();
             assert_eq!(claimed, expected.replace('.', "").len(), "a position of {expected} has two families");
         }
-        assert_eq!(letters(SINGLE.period().into_iter().take(9).map(Some)), "BARSAARAD");
+        assert_eq!(abbreviate(DEFAULT_CYCLE.full_sequence().into_iter().take(9).map(Some)), "BARSAARAD");
     }
 }

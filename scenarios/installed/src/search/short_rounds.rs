@@ -1,0 +1,295 @@
+//! Short rounds: plans with dozens of rounds, each of which injects one fault at one recorded point.
+//!
+//! A round has an *aim*: a situation, a file operation, call or function in it, and a fault. A plan's number selects a
+//! *theme* (crashes, holds or failed calls), a group of situations, and a variant of the system, so that the plan needs
+//! only one recording run. Together these define a list of aims.
+//!
+//! The plan's number also selects a slice of that list, so no state passes between plans. After its last aim, a list
+//! starts over. The rounds then still differ, because everything that an aim leaves open is random.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `aims` | builds the lists of aims, and decides how often each aim is tried |
+//! | `steps` | the steps around a round's fault, and the steps for crashes and failed calls |
+//! | `holds` | the steps that suspend a thread, and those that run in the meantime |
+//! | `coverage` | the evidence rows from which the summary computes how many points were hit |
+
+mod aims;
+mod coverage;
+mod holds;
+mod steps;
+
+use harness::{Plan, evidence::Row, plan::Nanos};
+
+pub use self::coverage::unmatched_word_rows;
+use self::{
+    aims::{Aim, AimList},
+    steps::ShortRounds,
+};
+use super::{
+    builder::{CRASHES, PlanBuilder},
+    chain::Chain,
+    focus::Focus,
+    recordings::{RecordingsView, Variant},
+    situation::{Situation, SituationGroup},
+    turns::{SUBSTITUTE_OFFSET, select_weighted},
+};
+use crate::spec::{Installed, SystemFile, faults::suitable, knobs, settings::SearchPart, steps::Kind};
+
+/// A plan whose steps wait for the system has one short round per this much of the system file's `time`, within limits.
+const TIME_PER_ROUND: Nanos = Nanos::millis(500);
+
+/// The minimum number of short rounds in a plan whose steps wait for the system.
+const ROUNDS_MIN: u64 = 4;
+
+/// The maximum number of short rounds in a plan for a system with several machines.
+const ROUNDS_MAX: u64 = 20;
+
+/// The maximum number of short rounds in a plan for a single machine, on which rounds are cheaper.
+const ROUNDS_MAX_SINGLE_MACHINE: u64 = 32;
+
+/// A short round in which a machine catches up or rejoins costs as much as this many other rounds.
+const RETURN_ROUND_COST: u64 = 4;
+
+/// The simulated time that a plan budgets for each short round. Normally it extends the plan's overtime. If the system
+/// does not support `check` steps, there is no overtime, and this limits how many rounds fit into `time`.
+const ROUND_TIME_BUDGET: Nanos = Nanos::secs(4);
+
+/// In a plan with short rounds, only one in this many `check` steps also queries the invariants.
+const CHECKS_PER_INVARIANT_QUERY: u64 = 12;
+
+/// The number of operations that each client runs while a short round waits for its fault. The clients then pause.
+const OPERATIONS_PER_CLIENT: u64 = 3;
+
+/// Once short rounds have gone through a list of aims this many times, the list keeps only one in this many of its
+/// turns, and passes the others on. A single plan also goes through a short list at most this many times.
+const PASSES_UNTIL_EXHAUSTED: u64 = 3;
+
+/// The factor by which matching a `--focus` word increases the share of short rounds that a fault or a target gets.
+const FOCUS_BOOST: usize = 4;
+
+/// The maximum number of lists of aims that a plan with short rounds tries, to find one that is neither empty nor
+/// exhausted.
+const LIST_ATTEMPTS: u64 = 12;
+
+/// The kind of fault that all short rounds in one plan inject.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Theme {
+    /// Kills, power losses and clean stops.
+    Crashes,
+    /// Suspending one thread while the others keep running.
+    Holds,
+    /// Making one system call return an error.
+    FailedCalls,
+}
+
+impl Theme {
+    /// Returns the kinds of steps that inject this theme's faults.
+    const fn faults(self) -> &'static [Kind] {
+        match self {
+            Self::Crashes => &CRASHES,
+            Self::Holds => &[Kind::Hold],
+            Self::FailedCalls => &[Kind::FailedCall],
+        }
+    }
+}
+
+/// The faults that one plan with short rounds injects, and the configuration of the system that they were recorded on.
+pub struct Batch<'a> {
+    pub theme: Theme,
+    pub variant: &'a Variant,
+    /// Whether the plan may pick other `[choices]` values than its recording run used.
+    pub may_vary: bool,
+    /// The situation, location and fault for each round, in order.
+    aims: Vec<Aim<'a>>,
+    /// The evidence rows that tell the coverage summary how many points exist in total.
+    pub totals: Vec<Row>,
+    /// The list that `aims` were taken from. It generates their coverage rows.
+    list: AimList<'a>,
+}
+
+/// Returns the themes of short rounds (crashes, holds, failed calls) that the system file allows, each with its
+/// relative share of the plans.
+pub fn weighted_themes(system: &SystemFile, focus: &Focus) -> Vec<(Theme, usize)> {
+    let allowed = suitable(system);
+    // A focus on two locations that names no fault usually describes a race between them.
+    let describes_race = focus.location_words().count_ones() > 1 && focus.named_faults(&allowed).is_empty();
+
+    let mut themes = Vec::new();
+    for (theme, weight, part) in [
+        (Theme::Crashes, 3, SearchPart::CrashPoints),
+        (Theme::Holds, 3, SearchPart::Holds),
+        // A call that can fail is a kind of crash point.
+        (Theme::FailedCalls, 2, SearchPart::CrashPoints),
+    ] {
+        let is_allowed = system.searches_with(part) && theme.faults().iter().any(|kind| allowed.contains(kind));
+        let is_focused = !focus.named_faults(theme.faults()).is_empty() || theme == Theme::Holds && describes_race;
+        if is_allowed {
+            themes.push((theme, if is_focused { weight * FOCUS_BOOST } else { weight }));
+        }
+    }
+    themes
+}
+
+/// Selects the faults for plan `number` of the short rounds family, which may perform recording runs. Returns `None` if
+/// those found nothing to target.
+pub fn select_batch<'a>(recordings: &RecordingsView<'a>, focus: &Focus, number: u64) -> Option<Batch<'a>> {
+    let mut exhausted_batch = None;
+    // If a list is empty or exhausted, try the list of the next plan number instead.
+    for attempt in 0..LIST_ATTEMPTS {
+        let Some(selected) = select_list(recordings, focus, number.wrapping_add(attempt)) else { continue };
+        let SelectedList { theme, group, variant, earlier_plans } = selected;
+        let list = AimList::new(recordings, focus, variant, theme, group);
+        let aim_count = list.aim_count();
+        if aim_count == 0 {
+            continue;
+        }
+
+        let round_count = rounds_per_plan(recordings, variant, group).min(PASSES_UNTIL_EXHAUSTED * aim_count);
+        let completed_passes = earlier_plans.saturating_mul(round_count) / aim_count;
+        // The regular slice belongs to the plan that selects this list at its first attempt. Others take a later one.
+        let slice_index = earlier_plans.wrapping_add(attempt * SUBSTITUTE_OFFSET);
+        let aims = list.slice(slice_index.wrapping_mul(round_count), round_count);
+        let totals = coverage::total_rows(recordings, variant, &list, focus);
+        // Holds never vary the choices, because other values might start other programs, which lack the functions.
+        let may_vary = theme != Theme::Holds && completed_passes > 0;
+
+        let batch = Batch { theme, variant, may_vary, aims, totals, list };
+        if completed_passes < PASSES_UNTIL_EXHAUSTED || earlier_plans.is_multiple_of(PASSES_UNTIL_EXHAUSTED) {
+            return Some(batch);
+        }
+        exhausted_batch.get_or_insert(batch);
+    }
+    exhausted_batch
+}
+
+/// Identifies the list of aims from which a plan with short rounds takes its faults.
+struct SelectedList<'a> {
+    theme: Theme,
+    group: SituationGroup,
+    variant: &'a Variant,
+    /// The number of earlier plans that selected the same list.
+    earlier_plans: u64,
+}
+
+/// Selects the theme, the group of situations and the variant of the system for plan `number` of the short rounds
+/// family. Each of them takes turns by weight. Returns `None` if there is nothing to choose from.
+fn select_list<'a>(recordings: &RecordingsView<'a>, focus: &Focus, number: u64) -> Option<SelectedList<'a>> {
+    let largest = recordings.variants().first()?;
+    let (theme, number_in_theme) = select_weighted(&weighted_themes(&largest.system, focus), number)?;
+    let (group, number_in_group) = select_weighted(&weighted_groups(largest, focus, theme), number_in_theme)?;
+    let variants = weighted_variants(recordings, focus, theme, group);
+    let (variant, earlier_plans) = select_weighted(&variants, number_in_group)?;
+    Some(SelectedList { theme, group, variant, earlier_plans })
+}
+
+/// Returns the groups of situations in which short rounds inject the faults of `theme`, each with its relative share of
+/// the plans. `largest` is the variant of the system with the most machines.
+fn weighted_groups(largest: &Variant, focus: &Focus, theme: Theme) -> Vec<(SituationGroup, usize)> {
+    let system = &largest.system;
+    let mut groups: Vec<SituationGroup> =
+        largest.situations().iter().map(|situation| situation.group(system)).collect();
+    groups.sort();
+    groups.dedup();
+
+    // A procedure or the upgrade yields only one round per plan, and needs its own recording run. So the other weights
+    // grow with the number of these groups, which leaves them a small share in total.
+    let scale = groups.iter().filter(|group| matches!(group, SituationGroup::OneOff(_))).count().max(2);
+    let main_situations = largest.situations_in(SituationGroup::Main);
+    let has_commands = main_situations.iter().any(|situation| matches!(situation, Situation::Admin(_)));
+    let names_theme = !focus.named_faults(theme.faults()).is_empty();
+
+    let mut weighted = Vec::new();
+    for group in groups {
+        let weight = match group {
+            SituationGroup::Main if has_commands => 6 * scale,
+            SituationGroup::Main => 3 * scale,
+            SituationGroup::Returns => scale,
+            SituationGroup::OneOff(_) => 2,
+        };
+        let is_named = !focus.named_situations(system, &largest.situations_in(group)).is_empty();
+        // An unnamed group can still match the focus: through a file or function name, through the fault, or because a
+        // thread in any situation can be suspended during a named one.
+        let is_one_off = matches!(group, SituationGroup::OneOff(_));
+        let may_match = focus.has_name_patterns() || (theme == Theme::Holds || names_theme) && !is_one_off;
+
+        if focus.location_words() == 0 {
+            weighted.push((group, weight));
+        } else if is_named {
+            weighted.push((group, 6 * scale * FOCUS_BOOST));
+        } else if may_match {
+            weighted.push((group, weight));
+        }
+    }
+    weighted
+}
+
+/// Returns the configurations of the system in which short rounds can test `group`, each with its relative share of the
+/// plans. Replicas cost time and hide bugs, so the one with the fewest machines gets the largest share.
+fn weighted_variants<'a>(
+    recordings: &RecordingsView<'a>,
+    focus: &Focus,
+    theme: Theme,
+    group: SituationGroup,
+) -> Vec<(&'a Variant, usize)> {
+    let variants = recordings.variants();
+    let largest = &variants[0];
+    let named_situations = focus.named_situations(&largest.system, largest.situations());
+    let fewest_nodes = variants.iter().map(|variant| variant.system.nodes.len()).min().unwrap_or(0);
+
+    let mut weighted = Vec::new();
+    for variant in variants {
+        let supports_focus = named_situations.iter().all(|situation| variant.situations().contains(situation));
+        if variant.situations_in(group).is_empty() || !supports_focus {
+            continue;
+        }
+        // Holds would need another recording run, which counts function entries, for each value in `[choices]`.
+        let has_first_values = variant.value_index == 0;
+        if theme == Theme::Holds && !has_first_values {
+            continue;
+        }
+        let is_smallest = variant.system.nodes.len() == fewest_nodes;
+        weighted.push((variant, if has_first_values && is_smallest { 4 } else { 2 }));
+    }
+    weighted
+}
+
+/// Returns the number of short rounds in a plan for this variant and group of situations. It also selects `variant` in
+/// `recordings`, to find out whether that variant supports `check` steps.
+fn rounds_per_plan<'a>(recordings: &RecordingsView<'a>, variant: &'a Variant, group: SituationGroup) -> u64 {
+    let time = variant.system.limits.time;
+    let rounds_max = if variant.system.members().count() == 1 { ROUNDS_MAX_SINGLE_MACHINE } else { ROUNDS_MAX };
+
+    recordings.select_variant(variant);
+    let count = if recordings.can_check() {
+        (time.0 / TIME_PER_ROUND.0).clamp(ROUNDS_MIN, rounds_max)
+    } else {
+        (time.0 / ROUND_TIME_BUDGET.0).clamp(1, rounds_max)
+    };
+
+    match group {
+        SituationGroup::Main => count,
+        SituationGroup::Returns => count.div_ceil(RETURN_ROUND_COST),
+        SituationGroup::OneOff(_) => 1,
+    }
+}
+
+impl PlanBuilder<'_> {
+    /// Adds one short round for each fault in `batch`, and notes its target for the coverage summary. Also sets the
+    /// knobs that keep the rounds cheap.
+    pub fn add_short_rounds(&mut self, plan: &mut Plan<Installed>, batch: &Batch<'_>, focus: &Focus) {
+        if !self.system.operator.invariants.is_empty() {
+            plan.knobs.set(knobs::INVARIANTS_EVERY, CHECKS_PER_INVARIANT_QUERY);
+        }
+        let client_count = self.system.client.count.max(1) * plan.knobs.get(knobs::CROWD);
+        plan.knobs.set(knobs::LOAD, OPERATIONS_PER_CLIENT * client_count);
+
+        let mut rounds = ShortRounds::new(Chain::new(self), focus, plan.knobs.get(knobs::SYNC_TIME));
+        for aim in &batch.aims {
+            for steps in rounds.add_round(aim) {
+                rounds.chain.builder.aims.extend(batch.list.attempt_rows(aim, steps, focus));
+            }
+        }
+        rounds.finish();
+    }
+}
