@@ -6,6 +6,8 @@
 //!
 //! Each kind uses random streams that are named after it, so adding a kind does not change the others.
 //!
+//! The swarm runs each plan only once, because four different plans find more bugs than four variations of one plan.
+//!
 //! Related steps form a group. Most groups come from `situations`. A group begins either at a fixed time or when a
 //! process reports a fact.
 //!

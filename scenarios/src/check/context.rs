@@ -3,6 +3,51 @@
 //! The harness updates it before any checker sees an event. It holds only state that the runner or several checkers
 //! need: the knobs, clocks and files; the processes with their peers, faults and jobs; the placement driver's records;
 //! client operations; the reference data of each region; and the entries that unsafe recovery lost.
+//!
+//! # The order and meaning of facts
+//!
+//! Checkers rely on these rules for the facts that a node reports.
+//!
+//! ## Consensus
+//!
+//! * `entry-applied` is reported for every committed entry, including empty entries and membership changes, before any
+//!   digest that includes the entry. A membership change carries raft-rs's `ConfChangeV2`, with the command in its
+//!   context.
+//! * `committed` precedes `entry-applied` for the same index and peer.
+//! * `log-recovered` lists all entries that a store read at startup. It is followed by `peer-recovered`, which
+//!   describes the log after any repairs.
+//!
+//! ## Regions
+//!
+//! * The task that owns the region maps reports `region-changed`, then the changes to the maps, and then
+//!   `region-maps-settled`. The task reports every insertion since the process started.
+//! * `region-map-inserted` means that a replica now owns its range.
+//! * `merge-prepared` and `merge-committed` precede the `entry-applied` for their own entry. `merge-committed` follows
+//!   the `entry-applied` facts for all of the source region's entries up to `commit`.
+//!
+//! ## Region cache
+//!
+//! * The facts for one cache step are consecutive. In a split, `cache-split` comes first.
+//! * The cache learns of a region's new version before `region-state-written`.
+//!
+//! ## Snapshots and files
+//!
+//! * When a snapshot is built, `content-hashed` with `snapshot` carries the digest of its data. When a snapshot is
+//!   applied, the same fact carries the digest of the resulting data.
+//! * Snapshot files are named after the region, term and index, as in `snap/rev_2_6_40_default.sst`. The prefix is
+//!   `gen_` on the sender and `rev_` on the receiver. Incomplete files and copies end in `.tmp` or `.clone`.
+//! * `blob-file-written` follows the file's sync, and precedes the `manifest-edit-written` that lists it.
+//! * `format-refused` precedes the `store-failed` for the same startup attempt.
+//! * Moving a raft log to another directory does not produce `log-appended` facts.
+//! * Paths are relative to the process's directory.
+//!
+//! ## Placement
+//!
+//! * `placement-store-put`, `placement-store-deleted` and facts about placement rules are reported in order, once the
+//!   change is durable.
+//! * `placement-store-commanded` is reported after the record that the command changed.
+//! * `placement-removal-asked` comes before the leader receives the command.
+//! * `store-blocked` means that this process will never send to the other store again.
 
 pub mod client_ops;
 pub mod cuts;

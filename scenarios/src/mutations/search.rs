@@ -2,6 +2,8 @@
 //!
 //! All mutations share one run of each plan; see `forks`. Each mutation is charged the CPU time that a separate search
 //! for it would have used.
+//!
+//! A mutation counts as found only if the plan and three variations of it pass without the mutation.
 
 use std::collections::BTreeMap;
 

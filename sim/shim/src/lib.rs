@@ -8,6 +8,9 @@
 //! `build.rs` compiles this crate a second time, into [`IMAGE`], which the `machine` crate loads into each program.
 //! Other crates use only the image, the kernel model and [`CALLS`].
 //!
+//! A program built with GCC 12's ThreadSanitizer does not start, because the sanitizer rejects the address of the
+//! preloaded library.
+//!
 //! # Terms
 //!
 //! * The **program** is the code under test. A *call* without further qualification is a system call.

@@ -9,6 +9,8 @@ use crate::{
 };
 
 /// The longest pause between two attempts to connect, and the time for the attempt.
+///
+/// Whenever a fault changes, stores get this grace period, plus the longest delay in the plan, to reconnect.
 const RECONNECT: Nanos = Nanos::secs(6);
 
 /// The time in which a store gives up a connection or a snapshot's transfer on which nothing passes.

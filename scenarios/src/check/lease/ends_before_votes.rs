@@ -4,6 +4,9 @@
 //! know when it last heard from its leader, so it must wait for that timeout before it votes for another peer.
 //!
 //! `one-lease` catches a mistake in these bounds only if an election happens to fall into the gap.
+//!
+//! A follower's wait after it hears from its leader is not checked, because raft-rs enforces it, and a direct check
+//! would need a fact for each heartbeat.
 
 use harness::verdict::Class;
 use node::{

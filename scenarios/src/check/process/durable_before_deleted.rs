@@ -2,6 +2,9 @@
 //!
 //! The raft log and the engine report where that data ends, and the simulator knows whether these bytes are durable. So
 //! a missing sync is caught in every run, not only if the power fails right after the deletion.
+//!
+//! The deletion of a region's data after its tombstone is not checked, because both go to the same write-ahead log, so
+//! a power loss cannot reorder them.
 
 use std::collections::BTreeSet;
 

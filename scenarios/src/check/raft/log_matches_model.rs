@@ -3,6 +3,10 @@
 //! Appends must leave no gap, and reads must return what was written. After a clean shutdown, the store must recover
 //! exactly the model. After a crash, the log may lack unsynced writes, and may contain one batch that the store had no
 //! time to report, so the checker compares only the synced part.
+//!
+//! The simulated stores use `node/raftlog`, because raft-engine 0.4.2 cannot replace it. That crate starts threads,
+//! makes blocking calls, and syncs directories without its `FileSystem` trait. Its block cache is thread-local, so one
+//! simulated store could read the entries of another.
 
 use std::collections::{BTreeMap, VecDeque};
 

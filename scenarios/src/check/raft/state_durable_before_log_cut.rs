@@ -3,6 +3,9 @@
 //! For a log compaction, this is the applied state. For a snapshot it is the state `Applying`, and for a removed peer
 //! it is the tombstone. The raft log and the engine use separate files, so if the order is wrong, a power loss can
 //! leave a peer with neither the entries nor the state.
+//!
+//! The checker does not know the offsets of these states in the write-ahead log. It trusts the store's report that the
+//! applied state was synced. For the other two states, it requires the store to sync that log after writing them.
 
 use harness::verdict::Class;
 use node::{

@@ -42,6 +42,9 @@ impl Wire {
 
     /// If the receiver is full, moves pending data from the real socket in `slot` into the wire's memory. The program
     /// can then keep writing until the simulated send buffer is full, which is larger than the real one.
+    ///
+    /// A cut network does not cause a spill, so the buffer stays smaller during a cut. Linux also grows the buffer only
+    /// while the peer responds.
     pub(super) fn spill_send_buffer(&mut self, slot: u32, memory: &mut Memory) {
         let Some(Some(endpoint)) = self.endpoints.get_mut(slot as usize) else { return };
         if !endpoint.is_blocked() {

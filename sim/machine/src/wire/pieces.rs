@@ -3,6 +3,9 @@
 //! A real network carries a long write in segments, so a reader may get only some of them at first. Simulating an event
 //! for every segment would be too slow. So the wire splits a write at a random segment boundary, and splits the rest
 //! again when that arrives.
+//!
+//! Pieces arrive about 0.3 ms apart. Unless the plan sets `tcp-segment`, a write that fits in the buffers arrives in
+//! one piece.
 
 use super::{
     COALESCE_NS, Wire,

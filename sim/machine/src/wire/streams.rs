@@ -37,6 +37,8 @@ enum Flow {
 impl Wire {
     /// From now on, if a program writes to a closed peer, the resulting reset arrives after the data that the peer
     /// still has in flight. By default the reset is immediate, and that data is lost.
+    ///
+    /// The default drops the data because a real network can lose it too, and because existing plans must still replay.
     pub fn order_resets(&mut self) {
         self.orders_resets = true;
     }

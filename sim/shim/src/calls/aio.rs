@@ -3,6 +3,9 @@
 //! `io_submit` runs each request synchronously, as Linux does for files without `O_DIRECT`. It puts the results into a
 //! completion ring in the program's memory. The ring has Linux's layout, because libaio and Seastar read it without a
 //! system call. The address of the ring serves as the id of its AIO context.
+//!
+//! Requests complete at once because their order must depend only on the seed. `io_uring` is refused because its I/O
+//! would bypass the simulation.
 
 use core::mem::offset_of;
 

@@ -8,6 +8,9 @@
 //! each comparison, the shim drops the mapping's page table entries, so that the table shows which pages the program or
 //! the kernel touches next. It also tells the harness about changes that no page table shows, such as those by `write`.
 //!
+//! The comparison of a large mapping skips the holes in a sparse file. It includes them if the harness does not have
+//! the file open: for example, if the file was deleted, or if the mapping grew from 128 KiB or less.
+//!
 //! Write protection would flag fewer pages, but the real kernel could then not write into the mapping, as `read` does.
 
 use core::ops::Range;

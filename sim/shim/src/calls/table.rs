@@ -4,6 +4,9 @@
 //! * A row in `refused` lists calls that always fail, as they do on some real systems, with the error and the reason.
 //! * `missing` lists the calls that are not implemented.
 //!
+//! `splice`, `tee` and `vmsplice` are refused because the disk model must see every byte that is written. `ptrace` is
+//! missing because a tracer inside a machine would bypass the simulation.
+//!
 //! The strings are product text: users see them in `reenact list calls` and in error messages. `build.rs` also includes
 //! this file, with its own definition of `calls!`, to generate the constants for the call numbers.
 

@@ -2,6 +2,9 @@
 //!
 //! The tables have fixed sizes, because the shim has no allocator. When one is full, the run ends with
 //! [`End::Full`](super::End::Full), and the harness uses [`LIMITS`] to tell the user which limit was reached.
+//!
+//! Simulated processes are real processes, so a fork bomb takes minutes and over a gigabyte of memory to reach the
+//! limit on threads.
 
 use super::{
     INODES, RECORD_BYTES,

@@ -147,6 +147,9 @@ pub fn send(task: &mut Task, socket: NetSocket, buffers: Buffers, flags: u32, so
 
 /// Implements `shutdown` on a UDP socket. As on Linux, it takes effect even if it returns `ENOTCONN` because the socket
 /// has no peer.
+///
+/// Unlike on Linux, the socket receives no more datagrams after a shutdown for reading, because it is backed by a real
+/// Unix socket.
 pub fn shutdown(task: &mut Task, socket: NetSocket, how: u32) -> Result<()> {
     socket.model(task).sends_no_more |= how != SHUT_RD;
     if how != SHUT_WR {

@@ -62,6 +62,8 @@ fn receive_available(task: &mut Task, socket: NetSocket, buffers: Buffers, flags
 
 /// Makes a blocking read of `length` bytes wait until as many bytes are queued as `SO_RCVLOWAT` asks for. The wait also
 /// ends if no more data can arrive, because the buffer is full or the peer has closed the connection.
+///
+/// `poll`, `select` and epoll ignore the mark, because readiness comes from a real Unix socket, which has no such mark.
 fn wait_for_low_water_mark(task: &mut Task, socket: NetSocket, length: usize, flags: u32) -> Result<()> {
     // Linux treats a negative mark as the highest possible one.
     let mark = options::integer_option(socket.model(task), (SOL_SOCKET, SO_RCVLOWAT));

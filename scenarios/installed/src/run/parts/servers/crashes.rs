@@ -102,6 +102,7 @@ impl Termination {
     }
 
     /// If the server's `error` calls a file missing, adds that file and an explanation of how it disappeared.
+    /// A file that never existed is not reported, because the cluster only remembers removals.
     pub fn with_missing_file(self, core: &Core<'_>, programs: &Programs, node: usize, error: Option<&str>) -> Self {
         let error = error.unwrap_or_default();
         let missing_file = missing::removal(core, node, error).map(|removal| removal.path);
