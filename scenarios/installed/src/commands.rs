@@ -1,12 +1,14 @@
-//! The commands that only installed programs have.
+//! The subcommands that exist only for installed programs, with one module each.
+//!
+//! The commands that all systems share, such as `run` and `shrink`, are in `harness::cli`.
 
 pub mod bench;
 pub mod coverage;
 pub mod doctor;
 pub mod enter;
+pub mod entry_points;
 pub mod init;
 pub mod open;
-pub mod program;
 pub mod test;
 
 /// The commands.
@@ -37,7 +39,7 @@ impl harness::cli::Commands for Commands {
             Self::Coverage(args) => args.report(),
             Self::Enter(args) => args.enter(),
             Self::Open(args) => Ok(args.open()?),
-            Self::Doctor => Ok(doctor::examine()?),
+            Self::Doctor => Ok(doctor::check_host()?),
         }
     }
 }

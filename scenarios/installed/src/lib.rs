@@ -1,8 +1,7 @@
-//! Clusters of installed programs as a system for the harness.
+//! Tests clusters of installed (unmodified Linux) programs, as a system under test for the harness.
 //!
-//! A *system file* says which programs run on which machines, and how a client uses them. The programs are the
-//! unmodified ones of this host. They run on simulated machines, with a network, disks and clocks whose faults come
-//! from a plan.
+//! A *system file* says which programs run on which machines, and how a client uses them. The programs come from the
+//! host, but they run on simulated machines. A plan decides which faults hit their network, disks and clocks.
 //!
 //! ```text
 //!  system file --SystemFile---> plan --control process--> Cluster of the crate `machine`
@@ -10,20 +9,21 @@
 //!                                          +--> events --checkers--> verdict
 //! ```
 //!
-//! Each layer imports only from those below it. The step `layers` of `cargo check-all check` enforces that.
+//! Each layer imports only from those below it, which the `layers` step of `cargo check-all check` enforces.
 //!
 //! | layer | contents |
 //! |---|---|
-//! | `released` | the released types, which convert to the private ones and back |
+//! | `released` | the public types of earlier releases, and their conversion to and from the private ones |
 //! | `commands` | `test`, `init`, `enter`, `open`, `coverage`, `bench`, `doctor`, and the `main` functions |
-//! | `system` | the interface to the harness |
-//! | `search` | records the events of a system, and draws random plans |
+//! | `system` | implements the harness's traits, including the hooks that shrink and explain a failure |
+//! | `search` | records what a system does, and generates random plans that aim faults at those events |
 //! | `run` | runs a plan |
-//! | `check` | the checkers and the evidence for obligations, which see only events |
-//! | `client` | the protocol of clients, and the client that runs the user's commands |
-//! | `facts` | the events that programs and clients cause, excuses, and the frozen phrases of fingerprints |
-//! | `spec` | the system file or compose file, its obligations, and the steps and knobs of plans |
-//! | `last_words` | finds the cause of an exit or a crash in a log |
+//! | `check` | the checkers, and the evidence that a run exercised what the system file declares; both see only events |
+//! | `client` | the client protocol, and the client that runs the user's commands |
+//! | `runners` | recognises test runners, such as pytest, and reads their results |
+//! | `facts` | the events that programs and clients cause, the excuses that relax checkers, and the frozen fingerprint phrases |
+//! | `spec` | parses system files and compose files, and defines the steps and knobs of plans |
+//! | `log_tail` | finds the cause of an exit or a crash in the last lines of a log |
 
 #![doc(hidden)]
 
@@ -39,7 +39,7 @@ mod search;
 mod spec;
 mod system;
 
-/// The system file.
+/// The public view of a parsed system file, and the table of the keys that such a file may contain.
 pub mod description {
     pub use crate::{
         released::description::{Client, Description, Limits, Node},
@@ -51,11 +51,11 @@ pub use self::{
     commands::{
         bench::measure as bench,
         coverage::Args as CoverageArgs,
-        doctor::examine as doctor,
+        doctor::check_host as doctor,
         enter::Args as EnterArgs,
+        entry_points::{alone, inside, main, system},
         init::Args as InitArgs,
         open::Args as OpenArgs,
-        program::{alone, inside, main, system},
         test::Args as TestArgs,
     },
     released::Installed,

@@ -1,4 +1,4 @@
-//! The commands for installed programs alone, without the store of this repository.
+//! A Reenact binary that tests only installed programs. It leaves out the built-in store.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,7 @@
-//! `bench`: measures what a second of CPU time buys, and how the simulated machines compare with the real kernel.
+//! The `bench` command, which measures how fast a system runs under Reenact.
+//!
+//! It prints the runs, operations and faults per CPU second for random plans. It then runs the servers and clients
+//! without faults, both simulated and on the real kernel, and compares the CPU time.
 
 use std::{
     net::Ipv4Addr,
@@ -17,11 +20,17 @@ use machine::native::RealKernel;
 use crate::{
     run::{self, IoError, Job, Measured, Purpose, RunError, commands, workloads::keys},
     search::{FAULTS, Planner},
-    spec::{Installed, file, images, machines::Machines},
+    spec::{Installed, SystemFile, file, images, machines::Machines},
 };
 
-/// The time that servers on the real kernel get to start.
-const START: Duration = Duration::from_secs(1);
+/// How long to wait after starting the servers on the real kernel, before starting the clients.
+const SERVER_STARTUP_WAIT: Duration = Duration::from_secs(1);
+
+/// The number of seeds that `bench` measures if `--repeat` is not given.
+const DEFAULT_REPEAT: u64 = 5;
+
+/// The lower bound for a measured CPU time that is used as a divisor, to avoid dividing by zero.
+const DIVISOR_SECONDS_MIN: f64 = 0.001;
 
 /// Arguments of `bench`.
 #[derive(clap::Args)]
@@ -34,79 +43,101 @@ pub struct Args {
     pub repeat: Option<u64>,
 }
 
-/// Measures and prints the times of a system file.
+/// Runs the `bench` command for the system file at `file`, with seeds 1 to `repeat`, and prints the measurements.
 pub fn measure(file: &Path, repeat: Option<u64>) -> Result<u8, Refused> {
     let system = file::read(file)?;
-    let repeat = repeat.unwrap_or(5);
-    let refused = |error: String| Refused(format!("cannot measure: {error}"));
+    let repeat = repeat.unwrap_or(DEFAULT_REPEAT);
     let planner = Planner::new(&system);
-    let mut all = Measured::default();
+    print_throughput(&planner, repeat)?;
+    print_real_kernel_comparison(system, repeat);
+    Ok(exit::PASSED)
+}
+
+/// Runs the random plans of seeds 1 to `repeat`, and prints their runs, operations and faults per CPU second.
+fn print_throughput(planner: &Planner, repeat: u64) -> Result<(), Refused> {
+    let refused = |error: String| Refused(format!("cannot measure: {error}"));
+    let mut total = Measured::default();
     for seed in 1..=repeat {
         let plan =
             planner.try_plan(FAULTS.name, seed, &GenerateOptions::default()).map_err(|failed| refused(failed.why))?;
-        let Measured { seconds, operations, faults } =
-            measured(&plan, Purpose::Count).map_err(|error| refused(error.to_string()))?;
-        all = Measured {
-            seconds: all.seconds + seconds,
-            operations: all.operations + operations,
-            faults: all.faults + faults,
-        };
+        let measured = measure_isolated(&plan, Purpose::Count).map_err(|error| refused(error.to_string()))?;
+        total.seconds += measured.seconds;
+        total.operations += measured.operations;
+        total.faults += measured.faults;
     }
-    let [runs, operations, faults] =
-        [repeat, all.operations, all.faults].map(|count| count as f64 / all.seconds.max(0.001));
+
+    let per_second = |count: u64| count as f64 / total.seconds.max(DIVISOR_SECONDS_MIN);
+    let runs = per_second(repeat);
+    let operations = per_second(total.operations);
+    let faults = per_second(total.faults);
     output::print(&format!(
         "For each second of CPU time, all programs included, in the random plans of seeds 1 to {repeat}:\n\
          runs                {runs:>7.2}\n\
          operations          {operations:>7.0}\n\
          faults              {faults:>7.1}\n\n"
     ));
-    let mut plan = Plan::<Installed>::new(FAULTS.name, 1, system);
-    let times = medians(repeat, |seed| {
-        plan.seed = seed;
-        let real = measured(&plan, Purpose::MeasureRealKernel)?;
-        Ok([measured(&plan, Purpose::Measure)?.seconds, real.seconds])
-    });
-    output::print(&times.map_or_else(
-        |why: RunError| format!("The system cannot be compared with the real kernel: {why}\n"),
-        |[simulated, real]| {
-            format!(
-                "The CPU time of servers and clients, without faults:\n\
-                 simulated machines  {simulated:>7.2} s\n\
-                 real kernel         {real:>7.2} s, all programs on one address\n\
-                 ratio               {:>7.2}\n",
-                simulated / real.max(0.001)
-            )
-        },
-    ));
-    Ok(exit::PASSED)
+    Ok(())
 }
 
-/// Measures a plan in an isolated process, and gives no verdict.
-fn measured(plan: &Plan<Installed>, purpose: Purpose) -> Result<Measured, RunError> {
+/// Runs the system without faults, `repeat` times on the real kernel and as often in the simulation. Prints the median
+/// CPU time of each, or the reason why they cannot be compared.
+fn print_real_kernel_comparison(system: SystemFile, repeat: u64) {
+    let mut plan = Plan::<Installed>::new(FAULTS.name, 1, system);
+    let times: Result<_, RunError> = medians(repeat, |seed| {
+        plan.seed = seed;
+        let real = measure_isolated(&plan, Purpose::MeasureRealKernel)?;
+        let simulated = measure_isolated(&plan, Purpose::Measure)?;
+        Ok([simulated.seconds, real.seconds])
+    });
+
+    let text = match times {
+        Ok([simulated, real]) => format!(
+            "The CPU time of servers and clients, without faults:\n\
+             simulated machines  {simulated:>7.2} s\n\
+             real kernel         {real:>7.2} s, all programs on one address\n\
+             ratio               {:>7.2}\n",
+            simulated / real.max(DIVISOR_SECONDS_MIN)
+        ),
+        Err(why) => format!("The system cannot be compared with the real kernel: {why}\n"),
+    };
+    output::print(&text);
+}
+
+/// Starts an isolated process that runs the plan, and returns its CPU time and counts instead of a verdict.
+fn measure_isolated(plan: &Plan<Installed>, purpose: Purpose) -> Result<Measured, RunError> {
     Job::new(plan, purpose, false, None).ask(plan, &RunOptions::default())?
 }
 
-/// Measures a plan in this isolated process, on simulated machines or on the real kernel.
-pub fn inside(plan: &Plan<Installed>, job: &Job) -> Result<Measured, RunError> {
+/// Handles a request from [`measure_isolated`] inside the isolated process. The job's purpose selects between simulated
+/// machines and the real kernel.
+pub fn measure_in_this_process(plan: &Plan<Installed>, job: &Job) -> Result<Measured, RunError> {
     match job.purpose {
-        Purpose::MeasureRealKernel => real(plan).map(|seconds| Measured { seconds, ..Measured::default() }),
+        Purpose::MeasureRealKernel => {
+            let seconds = cpu_seconds_on_real_kernel(plan)?;
+            Ok(Measured { seconds, ..Measured::default() })
+        }
         _ => run::measure(plan, job),
     }
 }
 
-fn real(plan: &Plan<Installed>) -> Result<f64, RunError> {
+/// Runs the plan's servers and clients on the real kernel, all on the loopback address, until the clients exit. Returns
+/// the CPU time that they used. Systems with container images are not supported.
+fn cpu_seconds_on_real_kernel(plan: &Plan<Installed>) -> Result<f64, RunError> {
     let system = &plan.setup;
     if !images::names(system).is_empty() {
         return Err(RunError::ImagesOnRealKernel);
     }
+
     let mut machines = Machines::new(plan);
     machines.addresses = Some(vec![Ipv4Addr::LOCALHOST; system.nodes.len()]);
     let kernel = RealKernel::new(&system.endpoints(), &system.here())?;
+
     let mut servers = Vec::new();
     for (number, node) in system.nodes.iter().enumerate() {
         servers.push(kernel.start(&node.name, &commands::of_node(&machines, number, &node.command))?);
     }
-    thread::sleep(START);
+    thread::sleep(SERVER_STARTUP_WAIT);
+
     let mut clients = Vec::new();
     for (number, name) in system.clients().iter().enumerate() {
         clients.push(kernel.start(name, &keys::programs::operations_without_a_run(&machines, number))?);

@@ -1,10 +1,13 @@
-//! `coverage`: runs the plans of `run` with a breakpoint at each function, and says which ones no plan has reached.
+//! The `coverage` command, which reports the functions of a system's programs that no run reaches.
 //!
-//! The breakpoints change no run, so the answer holds for every campaign with these seeds.
+//! It executes the same plans as `run`, with a breakpoint at the entry of every function. Breakpoints do not affect a
+//! run, so the report also applies to any campaign with these seeds.
+//!
+//! `totals` adds up the runs and builds the report. `text` formats it for the terminal and as LCOV, and `page` as HTML.
 
 mod page;
-mod sums;
-mod texts;
+mod text;
+mod totals;
 
 use std::{
     fs,
@@ -27,17 +30,18 @@ use harness::{
     system::Setup as _,
 };
 
-use self::sums::Sums;
+use self::totals::Totals;
 use crate::{
     run::counts::{self, Wish},
     search::{FAULTS, Planner},
     spec::{SystemFile, file},
 };
 
-/// The number of seeds if the command has neither `--seeds` nor `--budget`.
-const SEEDS: u64 = 20;
+/// The number of seeds to run if neither `--seeds` nor `--budget` is given.
+const DEFAULT_SEED_COUNT: u64 = 20;
 
-const HELP: &str = "\
+/// The text that `coverage --help` prints below the options.
+const AFTER_HELP: &str = "\
 Exit status:
   0    the report was written, even if runs failed
   2    usage error
@@ -46,7 +50,7 @@ Exit status:
 
 /// Arguments of `coverage`.
 #[derive(clap::Args)]
-#[command(after_help = HELP)]
+#[command(after_help = AFTER_HELP)]
 #[non_exhaustive]
 pub struct Args {
     /// The system file
@@ -81,76 +85,98 @@ pub struct Args {
 }
 
 impl Args {
-    /// Runs the plans, and writes the report.
+    /// Runs the `coverage` command: executes the plans, writes the HTML and LCOV reports, and prints a summary. Returns
+    /// the exit status.
     pub fn report(self) -> anyhow::Result<u8> {
         let system = self.paths.apply(file::read(&self.system)?)?;
-        let stem = self.system.file_stem().unwrap_or_default();
-        let out = self.out.clone().unwrap_or_else(|| PathBuf::from("target/reenact/coverage").join(stem));
+        let system_name = self.system.file_stem().unwrap_or_default();
+        let out = self.out.clone().unwrap_or_else(|| PathBuf::from("target/reenact/coverage").join(system_name));
         input::out_folder("--out", &out)?;
-        let scenarios = self.scenarios(&system)?;
+        let scenarios = self.selected_scenarios(&system)?;
+
         interrupt::listen()?;
-        let report = self.run(&system, &scenarios).report(&self.library);
-        let report = match report {
+        let report = match self.run_plans(&system, &scenarios).into_report(&self.library) {
             Err(_) if interrupt::happened() => return Ok(exit::INTERRUPTED),
             report => report?,
         };
-        let (page, lcov, lines) = (out.join("index.html"), out.join("coverage.info"), texts::lcov(&report));
-        let written =
-            fs::create_dir_all(&out).and_then(|()| fs::write(&page, page::page(&stem.to_string_lossy(), &report)));
-        // Without sources, the empty file replaces that of an earlier report.
-        written
-            .and_then(|()| fs::write(&lcov, &lines))
-            .with_context(|| format!("cannot write to {}", out.display()))?;
+
+        let page_path = out.join("index.html");
+        let lcov_path = out.join("coverage.info");
+        let lcov = text::lcov(&report);
+        let write_error = || format!("cannot write to {}", out.display());
+        fs::create_dir_all(&out).with_context(write_error)?;
+        fs::write(&page_path, page::render(&system_name.to_string_lossy(), &report)).with_context(write_error)?;
+        // Without source locations, the LCOV text is empty. Write it anyway, to replace the file of an earlier report.
+        fs::write(&lcov_path, &lcov).with_context(write_error)?;
+
         if self.json {
             output::print(&format!("{}\n", serde_json::to_string(&report)?));
         } else {
-            output::print(&texts::summary(&report, self.matching.as_deref()));
-            output::print(&format!("Page: {}\n", page.display()));
-            output::print(&if lines.is_empty() { String::new() } else { format!("LCOV: {}\n", lcov.display()) });
+            output::print(&text::summary(&report, self.matching.as_deref()));
+            output::print(&format!("Page: {}\n", page_path.display()));
+            output::print(&if lcov.is_empty() { String::new() } else { format!("LCOV: {}\n", lcov_path.display()) });
         }
         Ok(if interrupt::happened() { exit::INTERRUPTED } else { exit::PASSED })
     }
 
-    fn scenarios(&self, system: &SystemFile) -> Result<Vec<String>, Refused> {
-        let all: Vec<String> = [FAULTS.name.to_owned()].into_iter().chain(system.scenarios()).collect();
-        match self.scenarios.iter().find(|name| !all.contains(name)) {
-            Some(name) => Err(Refused(format!("there is no scenario `{name}`; there are: {}", all.join(", ")))),
-            None => Ok(if self.scenarios.is_empty() { all } else { self.scenarios.clone() }),
+    /// Returns the scenarios named on the command line, or all of the system's scenarios if none is named. Fails if a
+    /// name is unknown.
+    fn selected_scenarios(&self, system: &SystemFile) -> Result<Vec<String>, Refused> {
+        let available: Vec<String> = [FAULTS.name.to_owned()].into_iter().chain(system.scenarios()).collect();
+        if let Some(name) = self.scenarios.iter().find(|name| !available.contains(name)) {
+            return Err(Refused(format!("there is no scenario `{name}`; there are: {}", available.join(", "))));
         }
+        Ok(if self.scenarios.is_empty() { available } else { self.scenarios.clone() })
     }
 
-    /// Runs the plans, and adds up the functions that they reach. Each scenario gets a seed before any gets the next,
-    /// so that a budget leaves none out.
-    fn run(&self, system: &SystemFile, scenarios: &[String]) -> Sums {
+    /// Runs each scenario with each seed, on parallel threads, and adds up the functions that the runs reach.
+    ///
+    /// All scenarios run with one seed before any runs with the next, so that they share the `--budget` evenly.
+    fn run_plans(&self, system: &SystemFile, scenarios: &[String]) -> Totals {
         let planner = Planner::new(system);
-        let began = Instant::now();
-        let count = self.seeds.map(Seeds::count).or(self.budget.is_none().then_some(SEEDS));
-        let seeds = self.seeds.map_or(1..=count.unwrap_or(u64::MAX), Seeds::iter);
-        let plans = Mutex::new(seeds.flat_map(|seed| scenarios.iter().map(move |name| (name, seed))));
-        let runs = count.map(|count| count.saturating_mul(scenarios.len() as u64));
-        let sums = Mutex::new(Sums::default());
-        let bar = runs.map_or_else(progress::spinner, progress::bar);
-        let is_over = || {
-            let is_late = bar.position() > 0 && self.budget.is_some_and(|budget| began.elapsed() >= budget.duration());
-            is_late || interrupt::happened() || locked(&sums).is_hopeless()
+        let started = Instant::now();
+        let seed_count = match (self.seeds, self.budget) {
+            (Some(seeds), _) => Some(seeds.count()),
+            (None, None) => Some(DEFAULT_SEED_COUNT),
+            (None, Some(_)) => None,
         };
-        let work = || {
-            while let Some((scenario, seed)) = (!is_over()).then(|| locked(&plans).next()).flatten() {
-                let wish = Wish { further: self.library.clone(), known: locked(&sums).known(), ..Wish::default() };
+        let seeds = self.seeds.map_or(1..=seed_count.unwrap_or(u64::MAX), Seeds::iter);
+        let queue = Mutex::new(seeds.flat_map(|seed| scenarios.iter().map(move |scenario| (scenario, seed))));
+        let totals = Mutex::new(Totals::default());
+        let run_count = seed_count.map(|count| count.saturating_mul(scenarios.len() as u64));
+        let bar = run_count.map_or_else(progress::spinner, progress::bar);
+
+        let should_stop = || {
+            // The budget applies only after the first run finishes.
+            let is_over_budget =
+                bar.position() > 0 && self.budget.is_some_and(|budget| started.elapsed() >= budget.duration());
+            is_over_budget || interrupt::happened() || lock(&totals).should_give_up()
+        };
+        let worker = || {
+            while !should_stop() {
+                let Some((scenario, seed)) = lock(&queue).next() else { break };
+                let request =
+                    Wish { further: self.library.clone(), known: lock(&totals).described_files(), ..Wish::default() };
                 let plan = planner.try_plan(scenario, seed, &GenerateOptions::default());
-                let covered = plan.map(|plan| counts::cover(&plan, &wish));
+                let covered = plan.map(|plan| counts::cover(&plan, &request));
                 if !interrupt::happened() {
-                    locked(&sums).add(&format!("{scenario} seed {seed}"), covered);
+                    lock(&totals).add_run(&format!("{scenario} seed {seed}"), covered);
                 }
                 bar.inc(1);
             }
         };
-        thread::scope(|scope| (0..cli::jobs(self.jobs)).for_each(|_| drop(scope.spawn(work))));
+        thread::scope(|scope| {
+            for _ in 0..cli::jobs(self.jobs) {
+                scope.spawn(worker);
+            }
+        });
+
         bar.finish_and_clear();
-        sums.into_inner().unwrap_or_else(PoisonError::into_inner)
+        totals.into_inner().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-fn locked<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
-    shared.lock().unwrap_or_else(PoisonError::into_inner)
+/// Locks a mutex, even if another thread panicked while holding it.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

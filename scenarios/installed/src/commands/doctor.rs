@@ -1,4 +1,7 @@
-//! `doctor`: tries all that a run needs from this host, and names the remedy for a refusal.
+//! The `doctor` command, which checks whether this host can run system files, and says how to fix what is missing.
+//!
+//! It first probes each kernel feature that the simulated machines need. It then runs a small plan twice, to check
+//! that runs work and are reproducible.
 
 use harness::{
     Plan, RunOptions,
@@ -13,8 +16,9 @@ use crate::{
     spec::Installed,
 };
 
-/// A machine loses power and starts again. Its program uses a pipe, a second program and its disk.
-const PLAN: &str = r#"
+/// The plan that `doctor` runs to try out the host. Its one machine loses power and restarts. The machine's command
+/// uses a pipe, a child process and the disk.
+const SMOKE_TEST_PLAN: &str = r#"
 reenact = 1
 scenario = "faults"
 seed = "1"
@@ -28,28 +32,39 @@ time = "3s"
 steps = [{ at = "1s", do = "power-loss", node = "machine", down = "100ms" }]
 "#;
 
-/// Prints each need with its result. The status says whether runs work here.
-pub fn examine() -> Result<u8, Refused> {
-    let (met, result) = needs::try_all();
-    met.iter().for_each(|need| output::print(&format!("ok       {need}\n")));
-    let result = result.map_err(Unfit::Need).and_then(|()| run_twice());
+/// Runs the `doctor` command: checks each requirement on the host, and prints the results. Returns exit status 0 if
+/// runs work here.
+pub fn check_host() -> Result<u8, Refused> {
+    let (met, probe_result) = needs::try_all();
+    for need in &met {
+        output::print(&format!("ok       {need}\n"));
+    }
+
+    let result = probe_result.map_err(HostProblem::MissingRequirement).and_then(|()| run_smoke_test());
     if result.is_ok() {
-        output::print(&overlays());
+        output::print(&check_overlays());
     }
     for difference in needs::differences() {
         output::print(&format!("warning  plans may run differently than elsewhere: {difference}\n"));
     }
-    output::print(&match &result {
+
+    match result {
         Ok(()) => {
-            "ok       a test run with a power loss gave the same trace twice\nThis host can run system files.\n".into()
+            output::print(
+                "ok       a test run with a power loss gave the same trace twice\nThis host can run system files.\n",
+            );
+            Ok(exit::PASSED)
         }
-        Err(problem) => format!("failed   {problem}\n"),
-    });
-    Ok(if result.is_ok() { exit::PASSED } else { exit::VOID })
+        Err(problem) => {
+            output::print(&format!("failed   {problem}\n"));
+            Ok(exit::VOID)
+        }
+    }
 }
 
-/// Returns the line about overlays. Only `reenact test` needs them, so a problem is a warning.
-fn overlays() -> String {
+/// Checks whether a test can replace a directory through an overlay mount, and returns the line to print. Only
+/// `reenact test` needs that, so a problem is just a warning.
+fn check_overlays() -> String {
     match baseline::can_replace_directories() {
         Ok(true) => "ok       overlays in which a test can replace directories\n".to_owned(),
         Ok(false) => format!("warning  `reenact test` cannot replace directories: {}\n", baseline::OVERLAY_REMEDY),
@@ -59,29 +74,33 @@ fn overlays() -> String {
 
 /// The reason why runs do not work on this host.
 #[derive(Debug, thiserror::Error)]
-enum Unfit {
-    /// The text names the need, and its remedy.
+enum HostProblem {
+    /// The host lacks or forbids a feature that runs need. The text names it, and says how to enable it.
     #[error("{0}")]
-    Need(String),
+    MissingRequirement(String),
     #[error("cannot create a directory: {0}; set TMPDIR")]
-    NoDirectory(std::io::Error),
+    CreateTempDirectory(#[source] std::io::Error),
     #[error("a small test run failed: {}", .0.detail)]
-    Fails(Box<Verdict>),
+    SmokeTestFailed(Box<Verdict>),
     #[error("a small test run was not reproducible; report this, with the output of `uname -a`")]
-    Diverges,
+    NotReproducible,
 }
 
-fn run_twice() -> Result<(), Unfit> {
-    let mut plan = Plan::<Installed>::parse(PLAN, &Vocabulary::of::<Installed>()).expect("the plan is valid");
-    // The current directory may be large, or closed to this user.
-    let folder = tempfile::tempdir().map_err(Unfit::NoDirectory)?;
-    plan.setup.folder = folder.path().display().to_string();
-    let [first, second] = [(); 2].map(|()| run::outside(&plan, &RunOptions::default(), None));
+/// Runs [`SMOKE_TEST_PLAN`] twice, and checks that it passes and that both runs produce the same trace.
+fn run_smoke_test() -> Result<(), HostProblem> {
+    let mut plan =
+        Plan::<Installed>::parse(SMOKE_TEST_PLAN, &Vocabulary::of::<Installed>()).expect("the plan is valid");
+    // Use an empty project directory, because the current one may be large, or inaccessible to this user.
+    let directory = tempfile::tempdir().map_err(HostProblem::CreateTempDirectory)?;
+    plan.setup.folder = directory.path().display().to_string();
+
+    let first = run::outside(&plan, &RunOptions::default(), None);
+    let second = run::outside(&plan, &RunOptions::default(), None);
     if first.verdict.class != Class::Pass {
-        return Err(Unfit::Fails(Box::new(first.verdict.clone())));
+        return Err(HostProblem::SmokeTestFailed(Box::new(first.verdict.clone())));
     }
     if first.trace_hash != second.trace_hash {
-        return Err(Unfit::Diverges);
+        return Err(HostProblem::NotReproducible);
     }
     Ok(())
 }

@@ -1,7 +1,8 @@
-//! `enter`: replays a plan up to a time, and runs the user's commands on its machines.
+//! The `enter` command, which replays a plan up to a given time, and runs the user's commands on its machines.
 //!
-//! The run is in an isolated process, whose input and output carry its request and its answer. So a socket connects it
-//! to the user.
+//! The replay runs in an isolated process, whose standard input and output already carry the run's request and result.
+//! So this command listens on a Unix socket, and relays the user's lines and their output through it. The other end is
+//! in `run/world/enter`.
 
 use std::{
     io::{self, IsTerminal as _, Read, Write as _},
@@ -22,7 +23,11 @@ use crate::{
     spec::{Installed, machines::Machines},
 };
 
-const HELP: &str = "\
+/// The byte that the run sends when it is ready to read a line from the user. It is not part of the output.
+const READY_BYTE: u8 = 0;
+
+/// The text that `enter --help` prints below the options.
+const AFTER_HELP: &str = "\
 Each line of the input is a command for the shell of the machine. Simulated time passes only while a command runs.
 `:wait TIME` lets time pass, and `:on MACHINE` goes to another machine. Commands get no input and no terminal.
 
@@ -34,7 +39,7 @@ Exit status:
 
 /// Arguments of `enter`.
 #[derive(clap::Args)]
-#[command(after_help = HELP)]
+#[command(after_help = AFTER_HELP)]
 #[non_exhaustive]
 pub struct Args {
     /// The plan
@@ -51,7 +56,8 @@ pub struct Args {
 }
 
 impl Args {
-    /// Runs the plan and the commands.
+    /// Runs the `enter` command: replays the plan, and runs the user's commands on its machines. Returns the exit
+    /// status.
     pub fn enter(self) -> anyhow::Result<u8> {
         let plan = input::plan_file::<Installed>(&self.file, &Vocabulary::of::<Installed>())?;
         let names = Machines::new(&plan).names().to_vec();
@@ -63,49 +69,65 @@ impl Args {
         if self.command.iter().any(|line| line.trim_end().contains('\n')) {
             return Err(input::Refused("--command takes one line; join the lines with `;`".to_owned()).into());
         }
+
         let has_prompt = self.command.is_empty() && io::stdin().is_terminal();
         if has_prompt {
             output::print(&format!("Replaying the plan. Each line is a command; {}.\n", visit::ORDERS));
         }
-        let folder = tempfile::tempdir()?;
-        let wish =
-            visit::Wish { socket: folder.path().join("user"), machine, at_ns: self.at.map(|at| at.0), has_prompt };
-        let listener = UnixListener::bind(&wish.socket)?;
-        let user = thread::spawn(move || talk(&listener, &self.command));
+
+        let socket_directory = tempfile::tempdir()?;
+        let request = visit::Wish {
+            socket: socket_directory.path().join("user"),
+            machine,
+            at_ns: self.at.map(|at| at.0),
+            has_prompt,
+        };
+        let listener = UnixListener::bind(&request.socket)?;
+        let relay_thread = thread::spawn(move || relay(&listener, &self.command));
+
         // The message already includes its source, which `anyhow` would print a second time.
-        let has_failed = run::visit(&plan, &wish).map_err(|error| anyhow!("{error}"))?;
-        user.join().expect("the thread does not panic")?;
+        let has_failed = run::visit(&plan, &request).map_err(|error| anyhow!("{error}"))?;
+        relay_thread.join().expect("the thread does not panic")?;
         Ok(if has_failed { exit::VIOLATION } else { exit::PASSED })
     }
 }
 
-/// Prints the output of the run, and sends it the user's lines when it asks for them. A run as root may end without
-/// asking, and the next run then connects anew.
-fn talk(listener: &UnixListener, commands: &[String]) -> io::Result<()> {
-    let mut has_begun = false;
-    let mut bytes = [0; 4096];
-    while !has_begun {
-        let mut run = listener.accept()?.0;
-        // If lines are left after `exit`, the end of the run is an error.
-        while let Ok(length @ 1..) = run.read(&mut bytes) {
-            if !has_begun && bytes[..length].contains(&0) {
-                has_begun = true;
-                send(run.try_clone()?, commands);
+/// Accepts the run's connection, and copies its output to standard output until it disconnects. Starts sending the
+/// user's lines as soon as the run is ready for the first one.
+///
+/// If the programs refuse to run as root, the first run disconnects before it gets ready, and a second run as an
+/// ordinary user connects in its place.
+fn relay(listener: &UnixListener, commands: &[String]) -> io::Result<()> {
+    let mut is_sending = false;
+    let mut buffer = [0; 4096];
+    while !is_sending {
+        let (mut connection, _) = listener.accept()?;
+        // An error counts as the end of the output, because the read fails if the run leaves lines unread after `exit`.
+        while let Ok(length @ 1..) = connection.read(&mut buffer) {
+            let received = &buffer[..length];
+            if !is_sending && received.contains(&READY_BYTE) {
+                is_sending = true;
+                spawn_input_sender(connection.try_clone()?, commands);
             }
-            let mut out = io::stdout().lock();
-            bytes[..length].split(|byte| *byte == 0).try_for_each(|part| out.write_all(part))?;
-            out.flush()?;
+
+            let mut stdout = io::stdout().lock();
+            for part in received.split(|byte| *byte == READY_BYTE) {
+                stdout.write_all(part)?;
+            }
+            stdout.flush()?;
         }
     }
     Ok(())
 }
 
-fn send(mut run: UnixStream, commands: &[String]) {
+/// Starts a thread that sends the `--command` lines to the run, or standard input if there are none. The thread then
+/// shuts down the writing side of the socket, which ends the session.
+fn spawn_input_sender(mut connection: UnixStream, commands: &[String]) {
     let lines = io::Cursor::new(commands.join("\n"));
     let mut input: Box<dyn Read + Send> = if commands.is_empty() { Box::new(io::stdin()) } else { Box::new(lines) };
     thread::spawn(move || {
-        // The run may end before the input does.
-        let _ = io::copy(&mut input, &mut run);
-        run.shutdown(Shutdown::Write)
+        // Ignore errors, because the run may end before the input does.
+        let _ = io::copy(&mut input, &mut connection);
+        connection.shutdown(Shutdown::Write)
     });
 }

@@ -1,4 +1,6 @@
-//! `init`: writes a system file that comes with the program, and its client, into the current directory.
+//! The `init` command, which writes a built-in template (a system file and its scripts) into the current directory.
+//!
+//! The templates are in this crate's `systems` directory, and are embedded in the binary.
 
 use std::{fs, path::Path};
 
@@ -9,15 +11,23 @@ use harness::{
 
 use crate::spec::{Installed, date};
 
-/// Makes a list of the files of the directory `systems`, each with its name.
+/// Embeds the named files from the `systems` directory, as a slice of `(name, contents)` pairs.
 macro_rules! files {
     ($($name:literal),*) => { &[$(($name, include_str!(concat!("../../systems/", $name)))),*] };
 }
 
-/// A system that comes with the program: its name, what it is, and its files. The first one is the system file.
-type Shipped = (&'static str, &'static str, &'static [(&'static str, &'static str)]);
+/// A built-in example system that `init` can write.
+struct Template {
+    /// The name that the user passes to `init`.
+    name: &'static str,
+    /// The one-line description in the list of templates.
+    description: &'static str,
+    /// The name and contents of each file. The first one is the system file.
+    files: &'static [(&'static str, &'static str)],
+}
 
-const REDIS: &[(&str, &str)] = files![
+/// The files of the `redis` template, from which the `valkey` template is derived.
+const REDIS_FILES: &[(&str, &str)] = files![
     "redis.toml",
     "redis.py",
     "redis-admin.py",
@@ -27,7 +37,9 @@ const REDIS: &[(&str, &str)] = files![
     "wire.py",
     "effects.py"
 ];
-const COMMANDS: &[(&str, &str)] = files![
+
+/// The files of the `redis-commands` template, from which `valkey-commands` is derived.
+const REDIS_COMMANDS_FILES: &[(&str, &str)] = files![
     "redis-commands.toml",
     "redis-generate.py",
     "redis-apply.py",
@@ -35,67 +47,102 @@ const COMMANDS: &[(&str, &str)] = files![
     "redis-operate.py",
     "wire.py"
 ];
-const CLUSTER: &[(&str, &str)] = files!["redis-cluster.toml", "cluster.py", "resp.py"];
 
-const SYSTEMS: &[Shipped] = &[
-    (
-        "etcd",
-        "etcd with three members, or one",
-        files!["etcd.toml", "etcd.py", "etcd-admin.py", "etcd-workloads.py", "effects.py"],
-    ),
-    (
-        "etcd-requests",
-        "etcd with random requests for keys, leases, users and roles",
-        files!["etcd-requests.toml", "etcd-generate.py", "etcd-apply.py", "etcd-state.py", "etcd.py"],
-    ),
-    ("galera", "MariaDB with Galera on three machines", files!["galera.toml", "galera.py", "galera-start.py"]),
-    ("memcached", "one memcached", files!["memcached.toml", "memcached.py"]),
-    ("mongodb", "a replica set of MongoDB", files!["mongodb.toml", "mongodb.py", "mongodb-transactions.py"]),
-    (
-        "mongodb-sharded",
-        "MongoDB with two shards",
-        files!["mongodb-sharded.toml", "mongodb-sharded.py", "mongodb-transactions.py"],
-    ),
-    (
-        "nats",
-        "NATS with a stream on three members, or one",
-        files!["nats.toml", "nats.py", "nats-admin.py", "nats-stream.py", "effects.py"],
-    ),
-    ("nginx", "nginx as a proxy", files!["nginx.toml", "nginx.conf", "nginx.sh"]),
-    ("patroni", "PostgreSQL with a standby under Patroni", files!["patroni.toml", "patroni_client.py"]),
-    (
-        "postgres",
-        "PostgreSQL with a standby, or alone",
-        files!["postgres.toml", "postgres.py", "postgres-admin.py", "effects.py"],
-    ),
-    (
-        "postgres-transactions",
-        "one PostgreSQL with serializable transactions",
-        files!["postgres-transactions.toml", "postgres-transactions.py"],
-    ),
-    ("rabbitmq", "RabbitMQ with a quorum queue on three nodes", files!["rabbitmq.toml", "rabbitmq.py"]),
-    ("redis", "redis with a replica, or alone", REDIS),
-    ("redis-cluster", "Redis Cluster with six machines", CLUSTER),
-    ("redis-commands", "redis with random commands of all types", COMMANDS),
-    ("redis-sentinel", "redis with a replica and three sentinels", files!["redis-sentinel.toml", "redis-sentinel.sh"]),
-    (
-        "shop",
-        "an API with PostgreSQL and a worker, and a planted bug",
-        files!["shop.toml", "shop.py", "shop-client.py"],
-    ),
-    (
-        "skeleton",
-        "a commented starting point for your own system",
-        files!["skeleton.toml", "skeleton-server.py", "skeleton-client.py"],
-    ),
-    ("valkey", "valkey with a replica, or alone", REDIS),
-    ("valkey-cluster", "a cluster of valkey with six machines", CLUSTER),
-    ("valkey-commands", "valkey with random commands of all types", COMMANDS),
-    (
-        "zookeeper",
-        "ZooKeeper with three members, or one",
-        files!["zookeeper.toml", "zookeeper.py", "zookeeper-lock.py"],
-    ),
+/// The files of the `redis-cluster` template, from which `valkey-cluster` is derived.
+const REDIS_CLUSTER_FILES: &[(&str, &str)] = files!["redis-cluster.toml", "cluster.py", "resp.py"];
+
+/// All built-in templates, in the order in which `init` lists them.
+const SYSTEMS: &[Template] = &[
+    Template {
+        name: "etcd",
+        description: "etcd with three members, or one",
+        files: files!["etcd.toml", "etcd.py", "etcd-admin.py", "etcd-workloads.py", "effects.py"],
+    },
+    Template {
+        name: "etcd-requests",
+        description: "etcd with random requests for keys, leases, users and roles",
+        files: files!["etcd-requests.toml", "etcd-generate.py", "etcd-apply.py", "etcd-state.py", "etcd.py"],
+    },
+    Template {
+        name: "galera",
+        description: "MariaDB with Galera on three machines",
+        files: files!["galera.toml", "galera.py", "galera-start.py"],
+    },
+    Template { name: "memcached", description: "one memcached", files: files!["memcached.toml", "memcached.py"] },
+    Template {
+        name: "mongodb",
+        description: "a replica set of MongoDB",
+        files: files!["mongodb.toml", "mongodb.py", "mongodb-transactions.py"],
+    },
+    Template {
+        name: "mongodb-sharded",
+        description: "MongoDB with two shards",
+        files: files!["mongodb-sharded.toml", "mongodb-sharded.py", "mongodb-transactions.py"],
+    },
+    Template {
+        name: "nats",
+        description: "NATS with a stream on three members, or one",
+        files: files!["nats.toml", "nats.py", "nats-admin.py", "nats-stream.py", "effects.py"],
+    },
+    Template { name: "nginx", description: "nginx as a proxy", files: files!["nginx.toml", "nginx.conf", "nginx.sh"] },
+    Template {
+        name: "patroni",
+        description: "PostgreSQL with a standby under Patroni",
+        files: files!["patroni.toml", "patroni_client.py"],
+    },
+    Template {
+        name: "postgres",
+        description: "PostgreSQL with a standby, or alone",
+        files: files!["postgres.toml", "postgres.py", "postgres-admin.py", "effects.py"],
+    },
+    Template {
+        name: "postgres-transactions",
+        description: "one PostgreSQL with serializable transactions",
+        files: files!["postgres-transactions.toml", "postgres-transactions.py"],
+    },
+    Template {
+        name: "rabbitmq",
+        description: "RabbitMQ with a quorum queue on three nodes",
+        files: files!["rabbitmq.toml", "rabbitmq.py"],
+    },
+    Template { name: "redis", description: "redis with a replica, or alone", files: REDIS_FILES },
+    Template { name: "redis-cluster", description: "Redis Cluster with six machines", files: REDIS_CLUSTER_FILES },
+    Template {
+        name: "redis-commands",
+        description: "redis with random commands of all types",
+        files: REDIS_COMMANDS_FILES,
+    },
+    Template {
+        name: "redis-sentinel",
+        description: "redis with a replica and three sentinels",
+        files: files!["redis-sentinel.toml", "redis-sentinel.sh"],
+    },
+    Template {
+        name: "shop",
+        description: "an API with PostgreSQL and a worker, and a planted bug",
+        files: files!["shop.toml", "shop.py", "shop-client.py"],
+    },
+    Template {
+        name: "skeleton",
+        description: "a commented starting point for your own system",
+        files: files!["skeleton.toml", "skeleton-server.py", "skeleton-client.py"],
+    },
+    Template { name: "valkey", description: "valkey with a replica, or alone", files: REDIS_FILES },
+    Template {
+        name: "valkey-cluster",
+        description: "a cluster of valkey with six machines",
+        files: REDIS_CLUSTER_FILES,
+    },
+    Template {
+        name: "valkey-commands",
+        description: "valkey with random commands of all types",
+        files: REDIS_COMMANDS_FILES,
+    },
+    Template {
+        name: "zookeeper",
+        description: "ZooKeeper with three members, or one",
+        files: files!["zookeeper.toml", "zookeeper.py", "zookeeper-lock.py"],
+    },
 ];
 
 /// Arguments of `init`.
@@ -107,69 +154,98 @@ pub struct Args {
 }
 
 impl Args {
-    /// Writes the files, or lists the systems.
+    /// Runs the `init` command: writes the files of the named template, or lists the templates if there is no name. If
+    /// one of the files already exists with different contents, it writes nothing.
     pub fn init(&self) -> Result<u8, Refused> {
         let command = Installed::command();
         let Some(name) = &self.name else {
-            let rows: String = SYSTEMS.iter().map(|(name, about, _)| format!("{name:<23}{about}\n")).collect();
+            let row = |Template { name, description, .. }: &Template| format!("{name:<23}{description}\n");
+            let rows: String = SYSTEMS.iter().map(row).collect();
             output::print(&format!(
                 "{rows}\n`{command} init NAME` writes the files of a system into this directory.\n"
             ));
             return Ok(exit::PASSED);
         };
-        let name = &name.trim_end_matches(".toml").to_lowercase().replace("postgresql", "postgres");
-        let Some((_, _, files)) = SYSTEMS.iter().find(|(known, ..)| known == name) else {
-            let names: Vec<&str> = SYSTEMS.iter().map(|(name, ..)| *name).collect();
+
+        let name = name.trim_end_matches(".toml").to_lowercase().replace("postgresql", "postgres");
+        let Some(template) = SYSTEMS.iter().find(|template| template.name == name) else {
+            let names: Vec<&str> = SYSTEMS.iter().map(|template| template.name).collect();
             return Err(Refused(format!(
                 "there is no built-in template `{name}`; the templates are: {}",
                 names.join(", ")
             )));
         };
-        let mut files = adapted(name, files);
-        files[0].1 = with_date(&files[0].1, &fs::read_to_string(&files[0].0).unwrap_or_default());
-        let differs = |(file, text): &&(String, String)| {
-            Path::new(file).symlink_metadata().is_ok() && fs::read(file).map_or(true, |known| known != text.as_bytes())
-        };
-        if let Some((file, _)) = files.iter().find(differs) {
+
+        let mut files = template.files_to_write();
+        let (system_file_name, system_file_text) = &mut files[0];
+        let existing_text = fs::read_to_string(system_file_name).unwrap_or_default();
+        *system_file_text = with_date(system_file_text, &existing_text);
+
+        if let Some((file, _)) = files.iter().find(|(file, text)| exists_with_other_contents(file, text)) {
             return Err(Refused(format!(
                 "{file} already exists with different contents; move it, or use an empty directory"
             )));
         }
-        for (file, text) in files.iter().filter(|(file, _)| !Path::new(file).exists()) {
-            fs::write(file, text).map_err(|error| Refused(format!("cannot write {file}: {error}")))?;
+        for (file, text) in &files {
+            if !Path::new(file).exists() {
+                fs::write(file, text).map_err(|error| Refused(format!("cannot write {file}: {error}")))?;
+            }
         }
-        let names: Vec<&str> = files.iter().map(|(file, _)| &file[..]).collect();
+
+        let names: Vec<&str> = files.iter().map(|(file, _)| file.as_str()).collect();
         output::print(&format!("wrote {}\nnext: {command} run {name}.toml --seeds 1..3\n", names.join(", ")));
         Ok(exit::PASSED)
     }
 }
 
-/// The files under the name of their system, and the module for Python if they need it. valkey differs from redis only
-/// in the names of its programs.
-fn adapted(name: &str, files: &[(&str, &str)]) -> Vec<(String, String)> {
-    let module =
-        files.iter().any(|(_, text)| text.contains("import reenact")).then_some(&("reenact.py", crate::run::MODULE));
-    let adapt = |(file, text): &(&str, &str)| match name.starts_with("valkey")
-        && !["resp.py", "wire.py", "reenact.py"].contains(file)
-    {
-        true => (file.replace("redis", "valkey").replace("cluster.py", "valkey-cluster.py"), as_valkey(text)),
-        false => ((*file).to_owned(), (*text).to_owned()),
-    };
-    files.iter().chain(module).map(adapt).collect()
+impl Template {
+    /// Returns the name and contents of each file that `init` writes, starting with the system file. Adds the
+    /// `reenact.py` module if a script imports it.
+    ///
+    /// The valkey templates reuse the redis files with the names replaced, because only the program names differ.
+    fn files_to_write(&self) -> Vec<(String, String)> {
+        /// The Python modules that the valkey templates use without any renaming.
+        const SHARED_MODULES: [&str; 3] = ["resp.py", "wire.py", "reenact.py"];
+
+        let mut files = self.files.to_vec();
+        if files.iter().any(|(_, text)| text.contains("import reenact")) {
+            files.push(("reenact.py", crate::run::MODULE));
+        }
+
+        let is_valkey = self.name.starts_with("valkey");
+        let adapt = |(file, text): (&str, &str)| {
+            if is_valkey && !SHARED_MODULES.contains(&file) {
+                (file.replace("redis", "valkey").replace("cluster.py", "valkey-cluster.py"), redis_to_valkey(text))
+            } else {
+                (file.to_owned(), text.to_owned())
+            }
+        };
+        files.into_iter().map(adapt).collect()
+    }
 }
 
-/// Adds the present day to a system file, or the date that an earlier `init` has written.
-fn with_date(text: &str, earlier: &str) -> String {
+/// Whether something exists at `path` that is not a readable file with exactly these contents. A dangling symlink
+/// counts, too.
+fn exists_with_other_contents(path: &str, contents: &str) -> bool {
+    Path::new(path).symlink_metadata().is_ok() && !fs::read(path).is_ok_and(|existing| existing == contents.as_bytes())
+}
+
+/// Returns the system file `text` with today's `date` added to its `[run]` table.
+///
+/// `existing_text` is the file that an earlier `init` wrote, or empty. If it contains a date, that date is used
+/// instead, so that repeating `init` on a later day produces the same file.
+fn with_date(text: &str, existing_text: &str) -> String {
     let today = format!("date = {} # the clocks begin here, so a later certificate is not yet valid", date::today());
-    let line = earlier.lines().find(|line| line.starts_with("date = ")).unwrap_or(&today);
+    let line = existing_text.lines().find(|line| line.starts_with("date = ")).unwrap_or(&today);
     match text.split_once("\n[run]\n") {
         Some((before, after)) => format!("{before}\n[run]\n{line}\n{after}"),
         None => format!("{text}\n[run]\n{line}\n"),
     }
 }
 
-fn as_valkey(text: &str) -> String {
+/// Rewrites the contents of a redis template file for valkey, by replacing program and file names.
+fn redis_to_valkey(text: &str) -> String {
     let text = text.replace("redis", "valkey").replace("Redis", "Valkey").replace(" cluster.py", " valkey-cluster.py");
-    // Its scripts in Lua reach the server through the object `server`.
+    // In valkey's Lua scripts, the `redis` object is called `server`, not `valkey`.
     text.replace("valkey.call(", "server.call(").replace("valkey.register_function(", "server.register_function(")
 }

@@ -1,8 +1,8 @@
-//! `open`: starts the real program on the disk that a failure has left.
+//! The `open` command, which starts a program on the real kernel with the disk contents that a failing run left behind.
 //!
-//! If the program fails here, too, the simulated machine is not the cause, and the directory is a reproduction for the
-//! maintainers of the program. The files name peers at the addresses of the simulated network, so the program gets a
-//! network without a way out.
+//! If the program fails here too, the simulation is not the cause, and the extracted directory is a reproduction that
+//! can be sent to the program's maintainers. The files refer to peers by their simulated addresses, so the program runs
+//! in a private network from which it cannot reach other hosts.
 
 mod docker;
 
@@ -23,14 +23,17 @@ use harness::{
 };
 use machine::{DISK, kernel::net::address::ip_of, native::Alone};
 use serde::{Deserialize, Serialize};
+use tempfile::NamedTempFile;
 
 use crate::{
     run::{commands::of_node, used::State},
     spec::{Installed, machines::Machines, names, secrets},
 };
 
-/// Starts the user's shell. Its history would change the disk.
-const SHELL: &str = r#"export HISTFILE=/dev/null PS1="$NODE# "; test -x /bin/bash && exec /bin/bash --norc; exec sh"#;
+/// The script that starts the interactive shell of `open`: bash if it exists, and otherwise sh. It turns off the
+/// history file, which would modify the disk under inspection.
+const SHELL_SCRIPT: &str =
+    r#"export HISTFILE=/dev/null PS1="$NODE# "; test -x /bin/bash && exec /bin/bash --norc; exec sh"#;
 
 /// Arguments of `open`.
 #[derive(clap::Args)]
@@ -55,98 +58,137 @@ pub struct Args {
 }
 
 impl Args {
-    /// Lays out the files and starts the program.
+    /// Runs the `open` command: extracts one machine's files into a directory, and starts its program on them. For a
+    /// machine with a container image, it prints a `docker run` command instead. Returns the exit status.
     pub fn open(self) -> Result<u8, Refused> {
         let refused = |problem: String| Refused(format!("{}: {problem}", self.state.display()));
         let state: State = state::read(&self.state)?;
         let plan = Plan::<Installed>::parse(&state.plan, &Vocabulary::of::<Installed>())
             .map_err(|error| refused(error.to_string()))?;
+
         let nodes = &plan.setup.nodes;
         let name = self.node.or(state.failed).unwrap_or_else(|| nodes[0].name.clone());
         let (Some(node), Some(disk)) = (nodes.iter().position(|node| node.name == name), state.disks.get(&name)) else {
             let names: Vec<&str> = nodes.iter().map(|node| &node.name[..]).collect();
             return Err(refused(format!("there is no machine `{name}`; there are: {}", names.join(", "))));
         };
-        let has_image = plan.setup.nodes[node].login.container.is_some();
-        if let Some(refusal) = (!self.only_files && !has_image).then(machine::needs::refusal).flatten() {
+        let has_image = nodes[node].login.container.is_some();
+        let starts_program = !self.only_files && !has_image;
+        if starts_program && let Some(refusal) = machine::needs::refusal() {
             return Err(Refused(format!("{refusal}; --only-files needs nothing of that")));
         }
-        let folder = self.out.unwrap_or_else(|| self.state.with_extension(&name));
-        let (folder, disk) = state::lay_out_disk(disk.clone(), &folder)?;
-        output::print(&format!("The files of `{name}` are in {}.\n", folder.display()));
+
+        let directory = self.out.unwrap_or_else(|| self.state.with_extension(&name));
+        let (directory, disk) = state::lay_out_disk(disk.clone(), &directory)?;
+        output::print(&format!("The files of `{name}` are in {}.\n", directory.display()));
         if self.only_files {
             return Ok(exit::PASSED);
         }
+
         if has_image {
-            let line = docker::command(
-                &secrets::revealed(&plan.setup).map_err(|error| refused(error.to_string()))?,
-                node,
-                &folder,
-            );
+            let system = secrets::revealed(&plan.setup).map_err(|error| refused(error.to_string()))?;
+            let line = docker::run_command(&system, node, &directory);
             output::print(&format!(
                 "It has an image. Docker starts it with these volumes, and without a network:\n{line}\n"
             ));
             return Ok(exit::PASSED);
         }
-        let has_shell = self.shell || io::stdin().is_terminal() && !self.no_shell;
-        let job = Job { plan: state.plan, node, folder, owners: disk.owners().collect(), has_shell };
-        // The job is too long for a variable.
-        let file = tempfile::NamedTempFile::new().and_then(|file| Ok((serde_json::to_writer(&file, &job)?, file).1));
-        let file = file.map_err(|error| Refused(format!("cannot write a temporary file: {error}; set TMPDIR")))?;
+
+        let has_shell = self.shell || (io::stdin().is_terminal() && !self.no_shell);
+        let job = OpenJob { plan: state.plan, node, directory, owners: disk.owners().collect(), has_shell };
+        let file = job
+            .write_to_temp_file()
+            .map_err(|error| Refused(format!("cannot write a temporary file: {error}; set TMPDIR")))?;
         let status = Alone::run(&file.path().to_string_lossy()).map_err(|error| Refused(error.to_string()))?;
         Ok(status.code().map_or(exit::INTERRUPTED, |code| code as u8))
     }
 }
 
-/// The work of the isolated process.
+/// The request that `open` passes to its isolated process: which machine's program to start, and on which files.
 #[derive(Serialize, Deserialize)]
-struct Job {
+struct OpenJob {
+    /// The text of the failing plan, which includes the system file.
     plan: String,
+    /// The index of the machine among the system file's nodes.
     node: usize,
-    folder: PathBuf,
+    /// The host directory into which the machine's disk was extracted.
+    #[serde(rename = "folder")]
+    directory: PathBuf,
+    /// The inode number and user ID of each extracted file that does not belong to root.
     owners: Vec<(u64, u32)>,
+    /// Whether to open an interactive shell next to the program.
     has_shell: bool,
 }
 
-/// The `main` function of the isolated process, if `open` has started it.
-pub fn inside() -> Option<ExitCode> {
-    let status = start(Path::new(&Alone::job()?)).unwrap_or_else(|error| {
+impl OpenJob {
+    /// Writes the job as JSON to a temporary file. The isolated process receives its job through an environment
+    /// variable, for which the JSON is too long, so the variable holds this file's path.
+    fn write_to_temp_file(&self) -> io::Result<NamedTempFile> {
+        let file = NamedTempFile::new()?;
+        serde_json::to_writer(&file, self)?;
+        Ok(file)
+    }
+}
+
+/// The `main` function of the isolated process that `open` starts. Returns `None` if this is some other process.
+pub fn isolated_main() -> Option<ExitCode> {
+    let job_path = Alone::job()?;
+    let status = run_job(Path::new(&job_path)).unwrap_or_else(|error| {
         let _ = writeln!(io::stderr(), "error: {error}");
         exit::USAGE
     });
     Some(status.into())
 }
 
-fn start(file: &Path) -> anyhow::Result<u8> {
-    let job: Job = serde_json::from_slice(&std::fs::read(file)?)?;
-    // This process removes the file, because Ctrl-C ends the process that has created it.
-    std::fs::remove_file(file)?;
+/// Reads the [`OpenJob`] at `job_path`, sets up its machine on the real kernel, and starts the machine's program.
+///
+/// Waits until the user leaves the shell, or without a shell, until the program exits. Returns the exit status for
+/// `open`, which reports a violation if the program failed by then.
+fn run_job(job_path: &Path) -> anyhow::Result<u8> {
+    let job: OpenJob = serde_json::from_slice(&std::fs::read(job_path)?)?;
+    // Remove the file here, because Ctrl-C would kill the parent process before it can clean up.
+    std::fs::remove_file(job_path)?;
     let plan = Plan::<Installed>::parse(&job.plan, &Vocabulary::of::<Installed>())?;
     let system = &plan.setup;
+
     let mut machines = Machines::new(&plan);
     let addresses = machines.nodes().map(|node| ip_of(node as u32).into());
     machines.addresses = names::are_served(&plan).then(|| addresses.collect());
-    let machine = Alone::new(&system.endpoints(), job.node, &job.folder, &system.here())?;
-    let command = system.nodes[job.node].command.trim();
+    let machine = Alone::new(&system.endpoints(), job.node, &job.directory, &system.here())?;
+
+    // Restore the file owners. A program that does not run as root also owns the top directory of its disk.
     let user = system.nodes[job.node].login.user;
-    let of_disk = (user != 0).then(|| std::fs::metadata(DISK)).transpose()?.map(|folder| (folder.ino(), user));
-    machine.give(&job.owners.into_iter().chain(of_disk).collect::<Vec<_>>())?;
+    let mut owners = job.owners;
+    if user != 0 {
+        owners.push((std::fs::metadata(DISK)?.ino(), user));
+    }
+    machine.give(&owners)?;
+
+    let command = system.nodes[job.node].command.trim();
     let mut server = machine.command(&of_node(&machines, job.node, command), user);
     output::print(&format!("Its program sees them in {DISK}, and has a network of its own: {command}\n"));
-    let report = |status: ExitStatus| {
-        output::print(&format!("The program exited: {status}\n"));
-        if status.success() { exit::PASSED } else { exit::VIOLATION }
-    };
     if !job.has_shell {
         output::print("It runs until you press Ctrl-C.\n");
-        return Ok(report(server.status()?));
+        return Ok(report_exit(server.status()?));
     }
+
     output::print("This shell is on the same machine. `exit` ends both.\n");
-    // Ctrl-C in the shell must not reach the program.
+    // Give the program its own process group, so that Ctrl-C in the shell does not reach it.
     let mut server = server.stdin(Stdio::null()).process_group(0).spawn()?;
-    let (sender, ended) = mpsc::channel();
-    thread::spawn(move || server.wait().map(|status| sender.send(report(status))));
-    let shell = of_node(&machines, job.node, SHELL);
-    machine.command(&shell, 0).envs(std::env::var_os("TERM").map(|kind| ("TERM", kind))).status()?;
-    Ok(ended.try_recv().unwrap_or(exit::PASSED))
+    let (sender, server_exit) = mpsc::channel();
+    thread::spawn(move || {
+        if let Ok(status) = server.wait() {
+            let _ = sender.send(report_exit(status));
+        }
+    });
+
+    let shell = of_node(&machines, job.node, SHELL_SCRIPT);
+    machine.command(&shell, 0).envs(std::env::var_os("TERM").map(|terminal| ("TERM", terminal))).status()?;
+    Ok(server_exit.try_recv().unwrap_or(exit::PASSED))
+}
+
+/// Prints how the machine's program exited, and returns the corresponding exit status for `open`.
+fn report_exit(status: ExitStatus) -> u8 {
+    output::print(&format!("The program exited: {status}\n"));
+    if status.success() { exit::PASSED } else { exit::VIOLATION }
 }

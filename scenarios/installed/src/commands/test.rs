@@ -1,12 +1,13 @@
-//! `test`: runs the test that a team already has, with many seeds.
+//! The `test` command, which runs an existing test suite with many seeds, to find out whether it is flaky.
 //!
-//! The command only writes the table `[test]`. So its failures are plans like any others.
+//! The command turns its arguments into a system file with a `[test]` table, and passes that to the harness. A test's
+//! failures are therefore ordinary plans, which `replay` and `shrink` handle like any others.
 //!
-//! | module | contents |
+//! | module | purpose |
 //! |---|---|
-//! | `baseline` | compares runs without delays with one run without the simulation |
-//! | `causes` | says why a case fails only under Reenact |
-//! | `delays` | finds the smallest delay that breaks a case |
+//! | `baseline` | compares simulated runs without delays with one native (unsimulated) run |
+//! | `causes` | explains why a test case fails only under Reenact |
+//! | `delays` | finds the shortest thread delay that makes a test case fail |
 
 mod baseline;
 mod causes;
@@ -36,7 +37,8 @@ use crate::{
     },
 };
 
-const HELP: &str = "\
+/// The text that `test --help` prints below the options.
+const AFTER_HELP: &str = "\
 The test runs as you, with your variables and your files, but no real file changes. Reenact gets the result of each case
 from pytest, unittest, `go test`, `cargo test`, nextest, `node --test`, ctest, Maven and prove.
 
@@ -47,8 +49,9 @@ Exit status:
   3    no case ran, a case fails or is skipped only under Reenact, or a run has no verdict
   130  interrupted; the failures so far are saved";
 
-/// The variables that an isolated test gets without being asked. Plans contain them, so none of them is for secrets.
-const VARIABLES: [&str; 14] = [
+/// The environment variables that a test inherits even with `--isolated`, mostly so that it can find its programs.
+/// Plans store their values, so this list must not include any variable that could hold a secret.
+const INHERITED_VARIABLES: [&str; 14] = [
     "PATH",
     "LD_LIBRARY_PATH",
     "VIRTUAL_ENV",
@@ -65,14 +68,14 @@ const VARIABLES: [&str; 14] = [
     "TZ",
 ];
 
-/// The variables that lead tools to their directories in the user's real home, each with its default there. The test
-/// needs them because it has a home of its own.
-const IN_HOME: [(&str, &str); 4] =
+/// The environment variables that tell toolchains such as pyenv and cargo where they are installed, each with its
+/// default path in the user's home. An `--isolated` test needs them, because its own home directory is empty.
+const TOOLCHAIN_HOME_VARIABLES: [(&str, &str); 4] =
     [("PYTHONUSERBASE", ".local"), ("PYENV_ROOT", ".pyenv"), ("CARGO_HOME", ".cargo"), ("RUSTUP_HOME", ".rustup")];
 
 /// Arguments of `test`.
 #[derive(clap::Args)]
-#[command(after_help = HELP)]
+#[command(after_help = AFTER_HELP)]
 #[non_exhaustive]
 pub struct Args {
     /// A system or compose file: the test runs in its directory, after the faults. Or a file with a `[test]` table
@@ -103,14 +106,25 @@ pub struct Args {
     runs: cli::test::Args,
 }
 
+/// A test command, with its leading variable assignments split off.
+#[derive(Default)]
+struct SplitCommand {
+    /// The `NAME=VALUE` words in front of the program.
+    assignments: Vec<String>,
+    /// The program and its arguments. Empty if the command is a line that only a shell can interpret.
+    words: Vec<String>,
+}
+
 impl Args {
-    /// Runs the test, and prints the results.
+    /// Runs the `test` command: compiles the test, runs it with each seed, and prints the results. A test without a
+    /// system is first compared with a native run. Returns the exit status.
     pub fn test(self) -> anyhow::Result<u8> {
-        let system = self.system()?;
+        let system = self.system_with_test()?;
         if self.print {
             output::print(&format!("{}\n", test::without_table(&system.text).trim_end()));
             return Ok(exit::PASSED);
         }
+
         let test = system.test.clone().expect("the text has the table");
         progress::during("compiling the tests", || compile::commands(&system, &test))
             .map_err(|error| Refused(error.to_string()))?;
@@ -118,16 +132,20 @@ impl Args {
         if !test.is_alone {
             return cli::test::run_setup(setup(system), self.runs, None);
         }
-        let limit = self.runs.prepare(AnySystem::of::<Installed>())?;
-        let compared = progress::during("comparing the test with a run without the simulation", || {
-            baseline::compare(&system, limit)
+
+        let run_timeout = self.runs.prepare(AnySystem::of::<Installed>())?;
+        let comparison = progress::during("comparing the test with a run without the simulation", || {
+            baseline::compare(&system, run_timeout)
         });
-        cli::test::run_setup(setup(compared.system(&system)?), self.runs, Some(&compared))
+        let system = comparison.system_ignoring_differences(&system)?;
+        cli::test::run_setup(setup(system), self.runs, Some(&comparison))
     }
 
-    fn system(&self) -> Result<SystemFile, Refused> {
+    /// Returns the system file to run: the one on the command line, or else a minimal one, with a `[test]` table built
+    /// from the arguments. A file that already has that table is used as it is, and no argument may change the test.
+    fn system_with_test(&self) -> Result<SystemFile, Refused> {
         let changes_test = !self.env.is_empty() || self.isolated || self.results.is_some() || self.timeout.is_some();
-        let (head, folder, has_known) = match self.system.as_deref().map(file::read).transpose()? {
+        let (base_text, directory, has_known_entries) = match self.system.as_deref().map(file::read).transpose()? {
             Some(system) if system.test.is_some() && self.command.is_empty() && !changes_test => return Ok(system),
             Some(system) if system.test.is_some() => {
                 return Err(Refused(
@@ -141,76 +159,101 @@ impl Args {
             Some(system) => (system.text.clone(), system.folder.clone(), !system.known.is_empty()),
             None => (format!("[run]\ndate = {}", date::today()), ".".to_owned(), false),
         };
-        let project = Path::new(&folder).canonicalize().map_err(|error| Refused(format!("{folder}: {error}")))?;
-        let text = format!("{}\n\n{}", head.trim_end(), self.table(&project.to_string_lossy(), has_known)?);
-        SystemFile::parse(&text, &folder).map_err(|error| Refused(error.problem.to_string()))
+
+        let project = Path::new(&directory).canonicalize().map_err(|error| Refused(format!("{directory}: {error}")))?;
+        let table = self.test_table(&project.to_string_lossy(), has_known_entries)?;
+        let text = format!("{}\n\n{}", base_text.trim_end(), table);
+        SystemFile::parse(&text, &directory).map_err(|error| Refused(error.problem.to_string()))
     }
 
-    /// Returns the assignments that begin the command, and its other words. A line that needs a shell has none.
-    fn words(&self) -> (Vec<String>, Vec<String>) {
+    /// Splits the test command into words, and takes off any leading `env` and `NAME=VALUE` words.
+    ///
+    /// Reenact compiles Go and Rust tests before the runs only if the command is a list that starts with `go` or
+    /// `cargo`. So the assignments have to move to the `[test.env]` table.
+    fn split_command(&self) -> SplitCommand {
         let mut words = match &self.command[..] {
-            // A block in YAML ends with a newline.
-            [line] if is_plain(line.trim()) => compose::words::split(line.trim()).unwrap_or_default(),
+            // Trim the line, because a YAML block scalar ends with a newline.
+            [line] if needs_no_shell(line.trim()) => compose::words::split(line.trim()).unwrap_or_default(),
             [_] => Vec::new(),
             words => words.to_vec(),
         };
-        // Only a list that begins with its tool is compiled outside of the runs.
-        let first = usize::from(words.first().is_some_and(|word| word == "env"));
-        let is_name = |name: &str| !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
-        let is_assignment =
-            |word: &&String| word.split_once('=').is_some_and(|(name, value)| is_name(name) && !value.contains('$'));
-        let end = first + words[first..].iter().take_while(is_assignment).count();
-        match words.get(end) {
+
+        let assignments_start = if words.first().is_some_and(|word| word == "env") { 1 } else { 0 };
+        let assignment_count = words[assignments_start..].iter().take_while(|word| is_literal_assignment(word)).count();
+        let program_index = assignments_start + assignment_count;
+        match words.get(program_index) {
             Some(program) if !program.starts_with('-') && !program.contains('=') => {
-                (words.drain(..end).skip(first).collect(), words)
+                let assignments = words.drain(..program_index).skip(assignments_start).collect();
+                SplitCommand { assignments, words }
             }
-            _ if self.command.len() == 1 => (Vec::new(), Vec::new()),
-            _ => (Vec::new(), words),
+            // No program follows, but perhaps an option of `env`. Keep the command as the user gave it.
+            _ if self.command.len() == 1 => SplitCommand::default(),
+            _ => SplitCommand { assignments: Vec::new(), words },
         }
     }
 
-    fn table(&self, project: &str, has_known: bool) -> Result<String, Refused> {
-        let (assignments, words) = self.words();
-        let list = Vec::from_iter(words.iter().map(|word| quoted(word))).join(", ");
-        let command = if words.is_empty() { quoted(&self.command[0]) } else { format!("[{list}]") };
-        let mut text = format!("[test]\ncommand = {command}\n");
-        text += &match self.isolated {
-            true => format!("surroundings = \"isolated\"\ndirectory = {}\n", quoted(project)),
-            false => "surroundings = \"shell\"\n".to_owned(),
+    /// Returns the TOML text of the `[test]` and `[test.env]` tables for these arguments. `project` is the absolute
+    /// path of the project directory. `has_known_entries` says whether the system file lists `known` failures.
+    fn test_table(&self, project: &str, has_known_entries: bool) -> Result<String, Refused> {
+        let SplitCommand { assignments, words } = self.split_command();
+        let command = if words.is_empty() {
+            quoted(&self.command[0])
+        } else {
+            let quoted_words: Vec<String> = words.iter().map(|word| quoted(word)).collect();
+            format!("[{}]", quoted_words.join(", "))
         };
-        text.extend(self.results.iter().map(|pattern| format!("results = {}\n", quoted(pattern))));
-        // Release 0.5.0 did not have `--results`.
-        if has_known && self.results.is_none() {
+
+        let mut text = format!("[test]\ncommand = {command}\n");
+        if self.isolated {
+            text += &format!("surroundings = \"isolated\"\ndirectory = {}\n", quoted(project));
+        } else {
+            text += "surroundings = \"shell\"\n";
+        }
+        if let Some(pattern) = &self.results {
+            text += &format!("results = {}\n", quoted(pattern));
+        }
+        // The `known` entries may have been written for release 0.5.0, unless the command uses `--results`, which that
+        // release did not have.
+        if has_known_entries && self.results.is_none() {
             text += &format!("{} = true\n", test::OLD_KNOWN_RULES);
         }
-        let times = [("timeout", self.timeout), ("delay", self.delay)];
-        text.extend(times.into_iter().filter_map(|(key, time)| Some(format!("{key} = \"{}\"\n", time?))));
-        let variables = self.variables(&assignments)?;
-        text += if variables.is_empty() { "" } else { "\n[test.env]\n" };
+        for (key, time) in [("timeout", self.timeout), ("delay", self.delay)] {
+            if let Some(time) = time {
+                text += &format!("{key} = \"{time}\"\n");
+            }
+        }
+
+        let variables = self.env_variables(&assignments)?;
+        if !variables.is_empty() {
+            text += "\n[test.env]\n";
+        }
         for (name, value) in variables {
-            let is_bare = name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
-            let name = if is_bare { name } else { quoted(&name) };
-            writeln!(text, "{name} = {}", quoted(&relocated(&value, project))).expect("a String takes every write");
+            let key = if name.chars().all(is_name_char) { name } else { quoted(&name) };
+            let value = quoted(&with_project_variable(&value, project));
+            writeln!(text, "{key} = {value}").expect("a String takes every write");
         }
         Ok(text)
     }
 
-    /// Returns the variables of the table `env`.
-    fn variables(&self, assignments: &[String]) -> Result<Vec<(String, String)>, Refused> {
-        let usual = VARIABLES.into_iter().filter_map(|name| Some((name.to_owned(), env::var(name).ok()?)));
-        let in_home = IN_HOME.into_iter().filter_map(|(name, default)| {
-            let path = env::var_os(name).map(PathBuf::from).or_else(|| Some(env::home_dir()?.join(default)))?;
-            path.is_dir().then(|| (name.to_owned(), path.display().to_string()))
-        });
-        let mut all: Vec<(String, String)> = usual.chain(in_home).filter(|_| self.isolated).collect();
-        for asked in self.env.iter().chain(assignments) {
-            let unset = |_| Refused(format!("--env: `{asked}` is not set; write `--env {asked}=VALUE`"));
-            let (name, value) = match asked.split_once('=') {
+    /// Returns the names and values for the `[test.env]` table. They come from the defaults for `--isolated`, from
+    /// `--env`, and from the command's leading `assignments`. A later value replaces an earlier one.
+    ///
+    /// Plans store these values, so this prints a hint for each one that looks like a secret.
+    fn env_variables(&self, assignments: &[String]) -> Result<Vec<(String, String)>, Refused> {
+        let mut variables = isolated_test_variables();
+        if !self.isolated {
+            variables.clear();
+        }
+
+        for argument in self.env.iter().chain(assignments) {
+            let unset = |_| Refused(format!("--env: `{argument}` is not set; write `--env {argument}=VALUE`"));
+            let (name, value) = match argument.split_once('=') {
                 Some((name, value)) => (name.to_owned(), value.to_owned()),
-                None => (asked.clone(), env::var(asked).map_err(unset)?),
+                None => (argument.clone(), env::var(argument).map_err(unset)?),
             };
-            // The test gets the variables of the shell anyway.
-            if test::is_secret(&name) && !self.isolated && env::var(&name).is_ok_and(|own| own == value) {
+
+            // Keep a secret out of the plans if the test inherits the same value from the user's shell anyway.
+            if test::is_secret(&name) && !self.isolated && env::var(&name).is_ok_and(|inherited| inherited == value) {
                 continue;
             }
             if test::is_secret(&name) || test::has_login(&value) {
@@ -219,32 +262,64 @@ impl Args {
                     "plans will contain the value of `{name}`; if it is a secret, export it in your shell instead{more}"
                 ));
             }
-            all.retain(|(known, _)| *known != name);
-            all.push((name, value));
+
+            variables.retain(|(existing, _)| *existing != name);
+            variables.push((name, value));
         }
-        Ok(all)
+        Ok(variables)
     }
 }
 
-/// Whether the shell would only split a line into words, and remove their quotes.
-fn is_plain(line: &str) -> bool {
-    const OF_SHELL: [&str; 12] =
-        [".", ":", "cd", "eval", "exec", "exit", "export", "set", "time", "trap", "ulimit", "umask"];
-    let mut quote = None;
-    let is_plain = |c: char| match quote {
-        None if c == '\'' || c == '"' => quote.replace(c).is_none(),
-        Some(open) if c == open => quote.take().is_some(),
-        Some(open) => open == '\'' || !"$`\\".contains(c),
-        None => c.is_alphanumeric() || " -_./:,+@=".contains(c),
-    };
-    line.chars().all(is_plain) && line.split_whitespace().next().is_some_and(|first| !OF_SHELL.contains(&first))
+/// Returns the environment variables that an `--isolated` test gets by default: the [`INHERITED_VARIABLES`] that are
+/// set, and the [`TOOLCHAIN_HOME_VARIABLES`] whose directories exist.
+fn isolated_test_variables() -> Vec<(String, String)> {
+    let inherited = INHERITED_VARIABLES.into_iter().filter_map(|name| Some((name.to_owned(), env::var(name).ok()?)));
+    let toolchain_homes = TOOLCHAIN_HOME_VARIABLES.into_iter().filter_map(|(name, default)| {
+        let path = match env::var_os(name) {
+            Some(value) => PathBuf::from(value),
+            None => env::home_dir()?.join(default),
+        };
+        path.is_dir().then(|| (name.to_owned(), path.display().to_string()))
+    });
+    inherited.chain(toolchain_homes).collect()
 }
 
-/// Puts `$PROJECT` in the place of the project's path, so that a plan also works in another checkout.
-fn relocated(value: &str, project: &str) -> String {
-    let part = |part: &str| match part.strip_prefix(project) {
+/// Whether `c` may appear in a shell variable's name. A name made of such characters is also a valid bare key in TOML.
+fn is_name_char(c: char) -> bool {
+    c.is_ascii_alphanumeric() || c == '_'
+}
+
+/// Whether a word has the form `NAME=VALUE`, with no `$` in the value.
+fn is_literal_assignment(word: &str) -> bool {
+    let Some((name, value)) = word.split_once('=') else { return false };
+    !name.is_empty() && name.chars().all(is_name_char) && !value.contains('$')
+}
+
+/// Whether a command line can run without a shell, because all that a shell would do is split it into words and remove
+/// their quotes. That rules out expansions, operators, redirections and builtins such as `cd`.
+fn needs_no_shell(line: &str) -> bool {
+    const SHELL_BUILTINS: [&str; 12] =
+        [".", ":", "cd", "eval", "exec", "exit", "export", "set", "time", "trap", "ulimit", "umask"];
+
+    let mut open_quote = None;
+    for c in line.chars() {
+        match open_quote {
+            None if c == '\'' || c == '"' => open_quote = Some(c),
+            None if !c.is_alphanumeric() && !" -_./:,+@=".contains(c) => return false,
+            Some(quote) if c == quote => open_quote = None,
+            Some('"') if "$`\\".contains(c) => return false,
+            _ => {}
+        }
+    }
+    line.split_whitespace().next().is_some_and(|program| !SHELL_BUILTINS.contains(&program))
+}
+
+/// Replaces the path `project` with `$PROJECT` at the start of each colon-separated part of a variable's value, so that
+/// a plan also works in another checkout.
+fn with_project_variable(value: &str, project: &str) -> String {
+    let replace_prefix = |part: &str| match part.strip_prefix(project) {
         Some(rest) if rest.is_empty() || rest.starts_with('/') => format!("${PROJECT}{rest}"),
         _ => part.to_owned(),
     };
-    value.split(':').map(part).collect::<Vec<_>>().join(":")
+    value.split(':').map(replace_prefix).collect::<Vec<_>>().join(":")
 }

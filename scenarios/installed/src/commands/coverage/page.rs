@@ -1,4 +1,4 @@
-//! The page of `coverage`: each package, with the functions that no run has reached.
+//! Renders the `coverage` report as an HTML page, which lists the unreached functions of each package.
 
 use std::collections::BTreeSet;
 
@@ -6,29 +6,31 @@ use harness::report::page::document;
 use maud::{Markup, html};
 
 use super::{
-    sums::{Package, Report},
-    texts,
+    text,
+    totals::{Package, Report},
 };
 
-/// The page as HTML.
-pub fn page(system: &str, report: &Report) -> String {
-    let title = format!("Functions that the runs of {system} never reached");
+/// Returns the coverage report as a complete HTML document. `system_name` appears in its title.
+pub fn render(system_name: &str, report: &Report) -> String {
+    let title = format!("Functions that the runs of {system_name} never reached");
     let body = html! {
         header {
             h1 { (title) }
-            @for line in texts::runs(report) { p.note { (line) } }
-            @for line in texts::left_out(&report.left_out) { p.note { (line) } }
+            @for line in text::run_notes(report) { p.note { (line) } }
+            @for line in text::uncovered_file_notes(&report.left_out) { p.note { (line) } }
         }
         main {
             @for program in &report.programs {
                 section {
                     h2 { (program.path) }
-                    p { (program.sentence()) }
-                    @for package in program.packages.iter().filter(|package| package.own) { (row(package)) }
+                    p { (program.summary()) }
+                    @for package in program.packages.iter().filter(|package| package.own) { (package_row(package)) }
                     @if program.packages.iter().any(|package| !package.own) { h3 { "Dependencies" } }
-                    @for package in program.packages.iter().filter(|package| !package.own) { (row(package)) }
-                    (left_out("Left out, because they are inlined", program.inlined_names.iter().map(|(_, name)| name)))
-                    (left_out("Left out as the runtime", program.runtime_names.iter().map(|(package, _)| package)))
+                    @for package in program.packages.iter().filter(|package| !package.own) { (package_row(package)) }
+                    @let inlined = program.inlined_names.iter().map(|function| &function.name);
+                    (collapsed_list("Left out, because they are inlined", inlined))
+                    @let runtime_packages = program.runtime_names.iter().map(|function| &function.package);
+                    (collapsed_list("Left out as the runtime", runtime_packages))
                 }
             }
         }
@@ -40,7 +42,8 @@ pub fn page(system: &str, report: &Report) -> String {
     document(&title, &body).into_string()
 }
 
-fn left_out<'a>(title: &str, names: impl Iterator<Item = &'a String>) -> Markup {
+/// Renders the distinct names, sorted, as a collapsed HTML list under `title`. Renders nothing if there are none.
+fn collapsed_list<'a>(title: &str, names: impl Iterator<Item = &'a String>) -> Markup {
     let names: BTreeSet<_> = names.collect();
     html! {
         @if !names.is_empty() {
@@ -49,21 +52,24 @@ fn left_out<'a>(title: &str, names: impl Iterator<Item = &'a String>) -> Markup 
     }
 }
 
-fn row(package: &Package) -> Markup {
-    let (reached, all) = (package.reached(), package.functions.len());
+/// Renders one package as a meter that shows how many of its functions were reached. Expanding it lists the others.
+fn package_row(package: &Package) -> Markup {
+    let reached = package.reached_count();
+    let total = package.functions.len();
     html! {
         details {
             summary {
-                meter value=(reached) max=(all) {} " " code { (package.name) } " " span.soft { (reached) " of " (all) }
+                meter value=(reached) max=(total) {} " " code { (package.name) } " "
+                span.soft { (reached) " of " (total) }
             }
             ul {
-                @for function in package.missed() {
+                @for function in package.unreached() {
                     li {
                         code { (function.name) }
                         @if let Some((file, line)) = &function.source { " " span.soft { (file) ":" (line) } }
                     }
                 }
-                @if reached == all { li.soft { "All were reached." } }
+                @if reached == total { li.soft { "All were reached." } }
             }
         }
     }

@@ -1,10 +1,13 @@
-//! Compares a test in simulated runs without delays with one run without the simulation, case by case.
+//! Compares a test's results in the simulation with those of one native (unsimulated) run, case by case.
 //!
-//! A case that fails in all of these simulated runs, and passes in the other one, says more about the simulation than
-//! about the test. The seeds then leave it out, so that it hides no other case, and the command has no verdict for it.
+//! This happens before `reenact test` tries any seeds. The simulated runs here are *undelayed*: they inject none of the
+//! long thread delays that seeds do. If a case passes natively but fails in every undelayed run, that says more about
+//! the simulation than about the test. The seeds then ignore that failure, so that it cannot hide others, and the
+//! command gives no verdict for the case.
 
 use std::{
-    collections::BTreeMap,
+    cell::LazyCell,
+    collections::{BTreeMap, BTreeSet},
     io,
     time::{Duration, Instant},
 };
@@ -19,6 +22,7 @@ use harness::{
         output::counted,
         test::{Always, Baseline, Cause, Experiments, Finding},
     },
+    failure::Failure,
     plan::{Nanos, field::quote},
     result::RunResult,
     system::{KnownEntry, may_accept},
@@ -28,7 +32,6 @@ use harness::{
 use super::{causes, delays};
 use crate::{
     check::NO_CASE,
-    facts::TestFailure,
     last_words::cases_run,
     run::{self, test::baseline::Native, used::Notes, without_faults},
     runners::{Report, ResultsError, plain},
@@ -36,154 +39,81 @@ use crate::{
     spec::{Installed, SystemFile, knobs, secrets::Mask, test::Test},
 };
 
-/// The first seed of the runs without delays. Their plans must not replace those of the user's seeds.
-const FIRST_SEED: u64 = 1_000_001;
+/// The seed of the first undelayed run. It is far above the usual seeds, so that a saved plan of such a run does not
+/// overwrite the plan for one of the user's seeds.
+const FIRST_UNDELAYED_SEED: u64 = 1_000_001;
 
-/// A race can fail in many orders of threads, so a difference must show in this many runs. A test with more system
-/// calls than `CALLS_MAX` in all gets fewer, and so does a case that also fails without the simulation.
-const RUNS_MAX: usize = 10;
-const RUNS_MIN: usize = 3;
-const CALLS_MAX: u64 = 1_500_000;
+/// The number of undelayed runs in which a case that passes natively must fail before the simulation is blamed. It is
+/// this high because a real race can go wrong under most thread schedules.
+const UNDELAYED_RUNS_MAX: usize = 10;
 
-/// The run without the simulation may take this much longer than twice the simulated one.
-const MARGIN: Duration = Duration::from_secs(30);
+/// The number of undelayed runs that confirm a failure when [`UNDELAYED_RUNS_MAX`] is unnecessary or too expensive: the
+/// case also fails natively, is only skipped, or belongs to a long test.
+const UNDELAYED_RUNS_MIN: usize = 3;
 
-/// The lines that a finding shows at the beginning of its output, and again at the end.
-const LINES_SHOWN: usize = 6;
+/// The total number of system calls after which no further undelayed run starts, once [`UNDELAYED_RUNS_MIN`] are done.
+const SYSTEM_CALL_BUDGET: u64 = 1_500_000;
 
-/// The result of the comparison.
+/// The values of the `test-threads` knob (the thread count for Go, tokio and Rust tests) that undelayed runs cycle
+/// through.
+const THREAD_COUNTS: [u64; 3] = [2, 4, 1];
+
+/// The longest thread stall in every undelayed run but the first, which has no stalls. It varies the thread schedule,
+/// but is too short to trigger a test's timeouts.
+const SHORT_STALL: Nanos = Nanos(100_000);
+
+/// The slack in the native run's timeout, which is added to twice the duration of the simulated run.
+const NATIVE_TIMEOUT_MARGIN: Duration = Duration::from_secs(30);
+
+/// A test that prints something and runs for more than this simulated time is assumed to have hung, when the native
+/// run's timeout is chosen. This is just under the ten minutes after which Go aborts a test.
+const ASSUMED_HANG_AFTER: Nanos = Nanos::secs(590);
+
+/// If the simulated test hung, at most this much of its simulated time counts towards the native run's timeout.
+const HUNG_TEST_TIME_MAX: Nanos = Nanos::secs(30);
+
+/// The number of lines that are kept at each end of a failing case's output. The middle is cut out.
+const OUTPUT_LINES_PER_END: usize = 6;
+
+/// The outcome of comparing a test's undelayed simulated runs with its native run. The harness consults it, through
+/// [`Experiments`], to explain the failures of the seeds.
 #[derive(Default)]
-pub struct Compared {
+pub struct Comparison {
+    /// The findings and notes that the harness prints.
     baseline: Baseline,
-    /// The fingerprints that the seeds leave out.
+    /// The fingerprints of the failures that Reenact itself causes, through its simulation or its isolation from the
+    /// host. The seeds ignore them.
     differences: Vec<String>,
-    /// The fingerprints of each run without delays that has a verdict. Only the first run has no stalls either.
-    calm: Vec<Vec<String>>,
-    /// The reason why the run without the simulation has no result.
-    problem: Option<String>,
-    /// The real time that a simulated run may take.
-    limit: Duration,
+    /// For each undelayed run that produced a verdict, the fingerprints of its failures.
+    undelayed_failures: Vec<Vec<String>>,
+    /// The error message if the native run produced no result.
+    native_error: Option<String>,
+    /// The wall-clock limit for one simulated run.
+    run_timeout: Duration,
 }
 
-/// The longest stall in the further runs without delays. It is too short to break a timeout.
-const STALL: Nanos = Nanos(100_000);
+/// The name of the test case that a failure belongs to, or `None` if the test failed as a whole.
+type CaseKey = Option<String>;
 
-/// The case that a failure belongs to, or `None` for the test as a whole.
-type Key = Option<String>;
-
-/// A simulated run without delays.
-struct Calm {
+/// A simulated run of the test without injected delays or faults, apart from stalls of at most [`SHORT_STALL`].
+struct UndelayedRun {
     plan: Plan<Installed>,
     result: RunResult,
 }
 
-/// The run without the simulation.
-struct Real {
-    native: Native,
+/// The results of running the test natively: on the real kernel, but still isolated from the host's files and servers.
+struct NativeRun {
+    /// The environment in which the test ran. It can run further commands, such as doctests.
+    sandbox: Native,
+    /// The cases and failures that the test runner reported, with secrets masked.
     report: Report,
+    /// Whether all of the test's programs exited with status 0.
     has_succeeded: bool,
+    /// The outcome of each case in `report`, by name.
     outcomes: BTreeMap<String, CaseOutcome>,
 }
 
-/// Compares the runs. `limit` is the real time that a simulated one may take.
-pub fn compare(system: &SystemFile, limit: Duration) -> Compared {
-    let test = system.test.as_ref().expect("the system file has a test");
-    let began = Instant::now();
-    let mut runs = vec![Calm::run(system, 0, limit)];
-    let mut compared = Compared { limit, ..Compared::default() };
-    if !runs[0].has_results() || interrupt::happened() {
-        let why = runs[0].result.verdict.detail.lines().next().unwrap_or_default();
-        compared.baseline.notes.push(format!("there is no baseline, because the first run has no verdict: {why}"));
-        return compared;
-    }
-    match Real::run(&runs[0], test, began.elapsed()) {
-        Ok(real) => {
-            let mut suspects = runs[0].suspects(&real);
-            while real.needs_more_runs(&runs, &suspects) {
-                runs.push(Calm::run(system, runs.len() as u64, limit));
-                let again = runs[runs.len() - 1].suspects(&real);
-                suspects.retain(|key, _| again.contains_key(key));
-            }
-            let lasting = Vec::from_iter(suspects.keys().cloned());
-            compared.add_suspects(&runs, suspects, &real, test);
-            compared.add_races(&runs, &lasting, &real);
-            compared.add_doctests(&real, system);
-            let retried = real.report.retried.iter();
-            let note = |name: &String| format!("without the simulation, `{name}` passed only on a retry");
-            compared.baseline.notes.extend(retried.map(note));
-            compared.baseline.notes.splice(..0, notes(&runs[0], &real));
-        }
-        Err(problem) => {
-            compared.baseline.notes.push(format!("the run without the simulation has no result: {problem}"));
-            compared.problem = Some(problem.to_string());
-        }
-    }
-    if interrupt::happened() {
-        return Compared::default();
-    }
-    let with_verdict = runs.iter().filter(|calm| !calm.result.verdict.class.is_void());
-    compared.calm =
-        with_verdict.map(|calm| calm.result.failures.iter().map(|it| it.fingerprint.clone()).collect()).collect();
-    compared
-}
-
-impl Calm {
-    fn run(system: &SystemFile, number: u64, limit: Duration) -> Self {
-        let drawn =
-            Planner::new(system).plan(Installed::swarm().name, FIRST_SEED + number, &GenerateOptions::default());
-        let mut plan = without_faults(&drawn);
-        plan.knobs.set(knobs::TEST_THREADS, [2, 4, 1][number as usize % 3]);
-        // A race that the first run has lost would otherwise look like a difference from Linux.
-        let delay = system.test.as_ref().map_or(Nanos::ZERO, |test| test.delay);
-        if number > 0 && delay > Nanos::ZERO {
-            plan.knobs.set(knobs::STALL, STALL.min(delay));
-        }
-        Self { result: run::outside(&plan, &RunOptions::default(), Some(limit)), plan }
-    }
-
-    fn has_results(&self) -> bool {
-        self.result.verdict.class != Class::Harness || self.result.cases.is_some()
-    }
-
-    fn cases(&self) -> &[TestCase] {
-        self.result.cases.as_deref().unwrap_or_default()
-    }
-
-    /// Returns its failures, and the cases that pass without the simulation and have not run here.
-    fn suspects(&self, real: &Real) -> BTreeMap<Key, Finding> {
-        let is_new = |fingerprint: &str| !may_accept(&self.plan.setup.known, fingerprint);
-        let mut all = BTreeMap::new();
-        for failure in self.result.failures.iter().filter(|it| it.check == CHECKER && is_new(&it.fingerprint)) {
-            let mut finding = Finding::of(failure, Cause::OnlySimulated);
-            let lines = Vec::from_iter(failure.quoted.lines().map(plain));
-            finding.output =
-                if lines.is_empty() { Notes::of(&self.result).test.unwrap_or_default().lines } else { lines };
-            all.entry(finding.case.clone()).or_insert(finding);
-        }
-        let own: BTreeMap<&str, CaseOutcome> = self.cases().iter().map(|case| (&*case.name, case.outcome)).collect();
-        for (name, _) in real.outcomes.iter().filter(|(_, outcome)| **outcome == CaseOutcome::Passed) {
-            let what = match own.get(name.as_str()) {
-                Some(CaseOutcome::Skipped) => "is skipped",
-                // Some names contain a port or a time, so only a smaller number of cases shows that one is missing.
-                None if own.len() < real.outcomes.len() && self.has_results() => "does not run",
-                _ => continue,
-            };
-            let fingerprint = format!("{CHECKER}/skipped/{name}");
-            let finding = Finding::new(Cause::OnlySimulated, Some(name), &fingerprint, format!("`{name}` {what}"));
-            all.entry(Some(name.clone())).or_insert(finding);
-        }
-        all
-    }
-
-    fn has_failure(&self, key: &Key) -> bool {
-        self.result
-            .failures
-            .iter()
-            .any(|it| it.check == CHECKER && it.about.subject.as_ref().map(|it| &it.name) == key.as_ref())
-    }
-}
-
-/// The reason why the run of a test without the simulation has no result.
+/// The reason why the native run of a test produced no result.
 #[derive(Debug, thiserror::Error)]
 enum NativeRunError {
     #[error(transparent)]
@@ -192,198 +122,411 @@ enum NativeRunError {
     Results(ResultsError),
 }
 
-impl Real {
-    /// Runs the test. `spent` is the real time that the simulated run took.
-    fn run(calm: &Calm, test: &Test, spent: Duration) -> Result<Self, NativeRunError> {
-        let notes = Notes::of(&calm.result).test.unwrap_or_default();
-        let has_hung =
-            notes.hang.is_some() || calm.result.stats.simulated_ns > Nanos::secs(590).0 && notes.printed_ns > 0;
-        let simulated =
-            Nanos(if has_hung { notes.printed_ns.min(Nanos::secs(30).0) } else { calm.result.stats.simulated_ns });
-        let limit =
-            2 * spent + (2 * simulated.duration() + MARGIN).min(test.timeout.duration() + Duration::from_secs(1));
-        let native = Native::new(&calm.plan.setup, test, limit)?;
-        let (mut report, has_succeeded) = native.report()?;
-        report.hide(&Mask::of(&calm.plan.setup));
-        let outcomes = report.cases.iter().flatten().map(|case| (case.name.clone(), case.outcome)).collect();
-        match report.problem.take() {
-            Some(problem) => Err(NativeRunError::Results(problem)),
-            None => Ok(Self { native, report, has_succeeded, outcomes }),
+/// Runs the system file's test in the simulation without delays, and once natively, and compares the results of its
+/// cases. `run_timeout` is the wall-clock limit for one simulated run.
+pub fn compare(system: &SystemFile, run_timeout: Duration) -> Comparison {
+    let test = system.test.as_ref().expect("the system file has a test");
+    let started = Instant::now();
+    let mut runs = vec![UndelayedRun::run(system, 0, run_timeout)];
+    let mut comparison = Comparison { run_timeout, ..Comparison::default() };
+    if !runs[0].has_results() || interrupt::happened() {
+        let why = runs[0].result.verdict.detail.lines().next().unwrap_or_default();
+        comparison.baseline.notes.push(format!("there is no baseline, because the first run has no verdict: {why}"));
+        return comparison;
+    }
+
+    match NativeRun::run(&runs[0], test, started.elapsed()) {
+        Ok(native) => {
+            // Narrow the suspects down to the cases that go wrong in every undelayed run.
+            let mut suspects = runs[0].suspects(&native);
+            while needs_more_runs(&runs, &suspects, &native) {
+                let run = UndelayedRun::run(system, runs.len() as u64, run_timeout);
+                let repeated = run.suspects(&native);
+                suspects.retain(|case, _| repeated.contains_key(case));
+                runs.push(run);
+            }
+
+            let consistent_cases: Vec<CaseKey> = suspects.keys().cloned().collect();
+            comparison.add_native_only_failures(&runs[0], &suspects, &native);
+            comparison.classify_suspects(&runs, suspects, &native, test);
+            comparison.skip_seeds_if_pointless(&runs[0]);
+            comparison.add_races(&runs, &consistent_cases, &native);
+            comparison.run_doctests(&native, system);
+
+            let notes = &mut comparison.baseline.notes;
+            for name in &native.report.retried {
+                notes.push(format!("without the simulation, `{name}` passed only on a retry"));
+            }
+            if let Some(note) = case_count_note(&runs[0], &native) {
+                notes.insert(0, note);
+            }
+        }
+        Err(error) => {
+            comparison.baseline.notes.push(format!("the run without the simulation has no result: {error}"));
+            comparison.native_error = Some(error.to_string());
         }
     }
-
-    fn failure(&self, key: &Key) -> Option<&TestFailure> {
-        self.report.failures.iter().find(|failure| failure.case == *key)
+    if interrupt::happened() {
+        return Comparison::default();
     }
 
-    fn needs_more_runs(&self, runs: &[Calm], suspects: &BTreeMap<Key, Finding>) -> bool {
-        let calls: u64 = runs.iter().map(|calm| calm.result.stats.steps).sum();
-        let is_open = suspects.keys().any(|key| self.failure(key).is_none() && runs[0].has_failure(key));
-        let most = if is_open && calls < CALLS_MAX { RUNS_MAX } else { RUNS_MIN };
-        !suspects.is_empty() && runs.len() < most && !interrupt::happened()
+    for run in runs.iter().filter(|run| !run.result.verdict.class.is_void()) {
+        let fingerprints = run.result.failures.iter().map(|failure| failure.fingerprint.clone()).collect();
+        comparison.undelayed_failures.push(fingerprints);
+    }
+    comparison
+}
+
+/// Whether another undelayed run is needed to confirm the `suspects`, the cases that went wrong in all `runs` so far.
+fn needs_more_runs(runs: &[UndelayedRun], suspects: &BTreeMap<CaseKey, Finding>, native: &NativeRun) -> bool {
+    let system_calls: u64 = runs.iter().map(|run| run.result.stats.steps).sum();
+    let may_be_race = suspects.keys().any(|case| !native.has_failure(case) && runs[0].has_failure(case));
+    let runs_wanted =
+        if may_be_race && system_calls < SYSTEM_CALL_BUDGET { UNDELAYED_RUNS_MAX } else { UNDELAYED_RUNS_MIN };
+    !suspects.is_empty() && runs.len() < runs_wanted && !interrupt::happened()
+}
+
+/// Whether a simulated run's failure is about this test case, or for `None`, about no particular case.
+fn belongs_to_case(failure: &Failure, case: &CaseKey) -> bool {
+    failure.about.subject.as_ref().map(|subject| &subject.name) == case.as_ref()
+}
+
+impl UndelayedRun {
+    /// Performs the undelayed run with this zero-based `index`, which selects its seed and its thread count.
+    fn run(system: &SystemFile, index: u64, run_timeout: Duration) -> Self {
+        let seed = FIRST_UNDELAYED_SEED + index;
+        let generated = Planner::new(system).plan(Installed::swarm().name, seed, &GenerateOptions::default());
+        let mut plan = without_faults(&generated);
+        plan.knobs.set(knobs::TEST_THREADS, THREAD_COUNTS[index as usize % THREAD_COUNTS.len()]);
+
+        // Without short stalls, a race that went wrong in the first run would look like a difference from Linux.
+        let delay_max = system.test.as_ref().map_or(Nanos::ZERO, |test| test.delay);
+        if index > 0 && delay_max > Nanos::ZERO {
+            plan.knobs.set(knobs::STALL, SHORT_STALL.min(delay_max));
+        }
+
+        let result = run::outside(&plan, &RunOptions::default(), Some(run_timeout));
+        Self { plan, result }
+    }
+
+    /// Whether there is anything to compare. False if the run ended in a harness error without a list of test cases.
+    fn has_results(&self) -> bool {
+        self.result.verdict.class != Class::Harness || self.result.cases.is_some()
+    }
+
+    /// Returns the cases that the test runner reported, or none if Reenact saw only an exit status.
+    fn cases(&self) -> &[TestCase] {
+        self.result.cases.as_deref().unwrap_or_default()
+    }
+
+    /// Returns a tentative finding for each case that went wrong in this simulated run: it failed, and no `known` entry
+    /// covers that, or it passed natively but was skipped or missing here.
+    fn suspects(&self, native: &NativeRun) -> BTreeMap<CaseKey, Finding> {
+        let mut suspects = BTreeMap::new();
+        for failure in &self.result.failures {
+            if failure.check != CHECKER || may_accept(&self.plan.setup.known, &failure.fingerprint) {
+                continue;
+            }
+            let mut finding = Finding::of(failure, Cause::OnlySimulated);
+            finding.output = failure.quoted.lines().map(plain).collect();
+            if finding.output.is_empty() {
+                finding.output = Notes::of(&self.result).test.unwrap_or_default().lines;
+            }
+            suspects.entry(finding.case.clone()).or_insert(finding);
+        }
+
+        let simulated: BTreeMap<&str, CaseOutcome> =
+            self.cases().iter().map(|case| (&*case.name, case.outcome)).collect();
+        for (name, _) in native.outcomes.iter().filter(|(_, outcome)| **outcome == CaseOutcome::Passed) {
+            let problem = match simulated.get(name.as_str()) {
+                Some(CaseOutcome::Skipped) => "is skipped",
+                // Some case names contain a port or a time, and differ between runs. So a name that is absent counts as
+                // a missing case only if this run also has fewer cases.
+                None if simulated.len() < native.outcomes.len() && self.has_results() => "does not run",
+                _ => continue,
+            };
+            let fingerprint = format!("{CHECKER}/skipped/{name}");
+            let finding = Finding::new(Cause::OnlySimulated, Some(name), &fingerprint, format!("`{name}` {problem}"));
+            suspects.entry(Some(name.clone())).or_insert(finding);
+        }
+        suspects
+    }
+
+    /// Whether this case failed in this simulated run. A skipped or missing case does not count.
+    fn has_failure(&self, case: &CaseKey) -> bool {
+        self.result.failures.iter().any(|failure| failure.check == CHECKER && belongs_to_case(failure, case))
+    }
+
+    /// Returns a type-erased copy of the plan and its result, which a [`Finding`] carries as its reproduction.
+    fn to_reproduction(&self) -> Box<(AnyPlan, RunResult)> {
+        Box::new((AnyPlan::of(&self.plan), self.result.clone()))
     }
 }
 
-impl Compared {
-    /// Decides about the suspects of all runs without delays, and about the failures of the run without the simulation.
-    fn add_suspects(&mut self, runs: &[Calm], suspects: BTreeMap<Key, Finding>, real: &Real, test: &Test) {
-        let (first, system) = (&runs[0], &runs[0].plan.setup);
-        let notes = Notes::of(&first.result).test.unwrap_or_default();
-        let mask = Mask::of(system);
-        let is_shared = |key: &Key| suspects.contains_key(key) && first.has_failure(key);
-        for failure in real.report.failures.iter().filter(|failure| !is_shared(&failure.case)) {
-            let what = failure.message.clone();
-            let mut finding = Finding::new(Cause::OnlyBaseline, failure.case.as_deref(), &failure.fingerprint(), what);
-            finding.output = real.report.last_lines(failure).iter().map(|line| mask.hide(line)).collect();
-            if let Some(why) = causes::of_overlays(&finding.output).filter(|_| !first.has_failure(&failure.case)) {
-                (finding.cause, finding.why) = (Cause::Isolation, Some(why.to_owned()));
-            }
-            self.add(finding, &system.known);
+impl NativeRun {
+    /// Runs the test natively. Its timeout is derived from the `first` simulated run, which took `first_wall_time`.
+    fn run(first: &UndelayedRun, test: &Test, first_wall_time: Duration) -> Result<Self, NativeRunError> {
+        let timeout = native_timeout(first, test, first_wall_time);
+        let sandbox = Native::new(&first.plan.setup, test, timeout)?;
+        let (mut report, has_succeeded) = sandbox.report()?;
+        report.hide(&Mask::of(&first.plan.setup));
+        if let Some(problem) = report.problem.take() {
+            return Err(NativeRunError::Results(problem));
         }
-        // The hooks, and the way in which Reenact starts compiled programs, are the same in both kinds of runs.
-        let passes_as_typed = std::cell::LazyCell::new(|| {
-            !real.has_succeeded
-                && !real.report.has_hung()
-                && real.native.line(&test.line).is_ok_and(|(status, _)| status == Some(0))
+
+        let outcomes = report.cases.iter().flatten().map(|case| (case.name.clone(), case.outcome)).collect();
+        Ok(Self { sandbox, report, has_succeeded, outcomes })
+    }
+
+    /// Whether this case failed in the native run.
+    fn has_failure(&self, case: &CaseKey) -> bool {
+        self.report.failures.iter().any(|failure| failure.case == *case)
+    }
+
+    /// Whether some failure may have stopped the native run before it reached this case, so that there is no result to
+    /// compare. For `None`, the test as a whole, any failure counts.
+    fn may_have_stopped_before(&self, case: &CaseKey) -> bool {
+        !self.report.failures.is_empty() && case.as_ref().is_none_or(|name| !self.outcomes.contains_key(name))
+    }
+}
+
+/// Returns the wall-clock limit for the native run. It allows for twice the wall-clock time of the `first` simulated
+/// run, and also for twice its simulated time, because sleeps take real time outside the simulation.
+///
+/// If the simulated test hung, only the time until its last output counts.
+fn native_timeout(first: &UndelayedRun, test: &Test, first_wall_time: Duration) -> Duration {
+    let notes = Notes::of(&first.result).test.unwrap_or_default();
+    let simulated_ns = first.result.stats.simulated_ns;
+    let has_hung = notes.hang.is_some() || (simulated_ns > ASSUMED_HANG_AFTER.0 && notes.printed_ns > 0);
+    let simulated = Nanos(if has_hung { notes.printed_ns.min(HUNG_TEST_TIME_MAX.0) } else { simulated_ns });
+
+    let waiting_time = 2 * simulated.duration() + NATIVE_TIMEOUT_MARGIN;
+    let waiting_time_max = test.timeout.duration() + Duration::from_secs(1);
+    2 * first_wall_time + waiting_time.min(waiting_time_max)
+}
+
+impl Comparison {
+    /// Adds a finding for each failure of the native run, except for the `suspects` that also fail in every undelayed
+    /// run. If the output suggests that the native run's overlay mounts caused a failure, it blames the isolation.
+    fn add_native_only_failures(
+        &mut self,
+        first: &UndelayedRun,
+        suspects: &BTreeMap<CaseKey, Finding>,
+        native: &NativeRun,
+    ) {
+        let system = &first.plan.setup;
+        let mask = Mask::of(system);
+        for failure in &native.report.failures {
+            let fails_in_first_run = first.has_failure(&failure.case);
+            if fails_in_first_run && suspects.contains_key(&failure.case) {
+                continue;
+            }
+
+            let message = failure.message.clone();
+            let mut finding =
+                Finding::new(Cause::OnlyBaseline, failure.case.as_deref(), &failure.fingerprint(), message);
+            finding.output = native.report.last_lines(failure).iter().map(|line| mask.hide(line)).collect();
+            if let Some(why) = causes::blame_overlays(&finding.output)
+                && !fails_in_first_run
+            {
+                finding.cause = Cause::Isolation;
+                finding.why = Some(why.to_owned());
+            }
+            self.add_finding(finding, &system.known);
+        }
+    }
+
+    /// Decides what is to blame for each of the `suspects`, the cases that went wrong in every undelayed run.
+    ///
+    /// If it is the test itself, the failure is recorded as one that always occurs, and the seeds report it. If it is
+    /// the simulation or the isolation from the host, it becomes a finding, and the seeds ignore it.
+    fn classify_suspects(
+        &mut self,
+        runs: &[UndelayedRun],
+        suspects: BTreeMap<CaseKey, Finding>,
+        native: &NativeRun,
+        test: &Test,
+    ) {
+        let first = &runs[0];
+        let notes = Notes::of(&first.result).test.unwrap_or_default();
+        // Native and simulated runs use the same hooks to collect results, and start compiled tests in the same way.
+        // If a case fails in both, run the command exactly as the user typed it, to see whether that is the cause.
+        let passes_as_typed = LazyCell::new(|| {
+            !native.has_succeeded
+                && !native.report.has_hung()
+                && native.sandbox.line(&test.line).is_ok_and(|(status, _)| status == Some(0))
         });
-        for (key, mut finding) in suspects {
-            let has_failed = first.has_failure(&key);
-            let fails_for_real = has_failed && real.failure(&key).is_some();
-            let status = first.result.about().and_then(|about| about.exit_status).filter(|_| key.is_none());
-            let fingerprints = runs
-                .iter()
-                .flat_map(|calm| &calm.result.failures)
-                .filter(|failure| failure.about.subject.as_ref().map(|subject| &subject.name) == key.as_ref());
-            let fingerprints = fingerprints.map(|failure| failure.fingerprint.clone());
-            (finding.cause, finding.why) = match causes::of_isolation(&notes, &finding.output, status) {
-                Some(why) if fails_for_real => (Cause::Isolation, Some(why)),
-                _ if fails_for_real && *passes_as_typed => (Cause::OnlySimulated, Some(causes::OF_ASKING.to_owned())),
-                _ if fails_for_real => {
+
+        for (case, mut finding) in suspects {
+            let fails_simulated = first.has_failure(&case);
+            let failures = runs.iter().flat_map(|run| &run.result.failures);
+            let fingerprints =
+                failures.filter(|failure| belongs_to_case(failure, &case)).map(|failure| failure.fingerprint.clone());
+            let exit_status =
+                if case.is_none() { first.result.about().and_then(|about| about.exit_status) } else { None };
+            let isolation_reason = causes::blame_isolation(&notes, &finding.output, exit_status);
+
+            if fails_simulated && native.has_failure(&case) {
+                if isolation_reason.is_some() {
+                    finding.cause = Cause::Isolation;
+                    finding.why = isolation_reason;
+                } else if *passes_as_typed {
+                    finding.cause = Cause::OnlySimulated;
+                    finding.why = Some(causes::PASSES_AS_TYPED.to_owned());
+                } else {
                     self.baseline.always.extend(fingerprints);
                     continue;
                 }
-                // The other run has not got as far as this case.
-                _ if !real.report.failures.is_empty()
-                    && key.as_ref().is_none_or(|name| !real.outcomes.contains_key(name)) =>
-                {
-                    continue;
-                }
-                why => (Cause::OnlySimulated, why.or_else(|| causes::of_kernel(&notes, &finding.output, test))),
-            };
-            finding.run = has_failed.then(|| Box::new((AnyPlan::of(&first.plan), first.result.clone())));
-            self.differences.extend(fingerprints);
-            self.add(finding, &system.known);
-        }
-        self.leave_out_seeds(first);
-    }
-
-    /// Reports the failures that only some of these runs have. No seed may repeat them. `lasting` are the cases that
-    /// have differed in all runs.
-    fn add_races(&mut self, runs: &[Calm], lasting: &[Key], real: &Real) {
-        for calm in runs {
-            for (key, mut finding) in calm.suspects(real) {
-                let is_new = self.baseline.findings.iter().all(|known| known.fingerprint != finding.fingerprint);
-                if is_new && calm.has_failure(&key) && !lasting.contains(&key) {
-                    finding.cause = Cause::Race;
-                    finding.run = Some(Box::new((AnyPlan::of(&calm.plan), calm.result.clone())));
-                    self.add(finding, &calm.plan.setup.known);
-                }
+            } else if native.may_have_stopped_before(&case) {
+                continue;
+            } else {
+                finding.cause = Cause::OnlySimulated;
+                finding.why = isolation_reason.or_else(|| causes::blame_simulation(&notes, &finding.output, test));
             }
+
+            finding.run = fails_simulated.then(|| first.to_reproduction());
+            self.differences.extend(fingerprints);
+            self.add_finding(finding, &first.plan.setup.known);
         }
     }
 
-    fn add(&mut self, mut finding: Finding, known: &[KnownEntry]) {
-        // Some runners begin with the message, and some end with it.
-        if finding.output.len() > 2 * LINES_SHOWN + 1 {
-            finding.output.splice(LINES_SHOWN..finding.output.len() - LINES_SHOWN, ["…".to_owned()]);
-        }
-        match may_accept(known, &finding.fingerprint) {
-            true => self.baseline.known.push(finding.fingerprint),
-            false => self.baseline.findings.push(finding),
-        }
-    }
-
-    /// If nothing passes in the simulation, and all that fails there is left out, seeds would check nothing.
-    fn leave_out_seeds(&mut self, first: &Calm) {
+    /// Tells the harness not to run any seeds if they could check nothing: either the `first` simulated run executed no
+    /// case at all, or no case passed and all of its failures are ones that the seeds ignore.
+    fn skip_seeds_if_pointless(&mut self, first: &UndelayedRun) {
         if first.result.verdict.check == NO_CASE {
             self.baseline.prevents_seeds = Some(Always::Lacks(first.result.verdict.detail.clone()));
         }
+
         let failures = &first.result.failures;
-        let are_left_out = !failures.is_empty() && failures.iter().all(|it| self.differences.contains(&it.fingerprint));
-        if are_left_out && first.cases().iter().all(|case| case.outcome != CaseOutcome::Passed) {
-            let is_isolated = self.baseline.findings.iter().any(|finding| finding.cause == Cause::Isolation);
-            let lacks = Always::Lacks("the test needs something that Reenact does not give it".to_owned());
-            self.baseline.prevents_seeds = Some(if is_isolated { lacks } else { Always::OnlySimulated });
+        let are_all_ignored =
+            !failures.is_empty() && failures.iter().all(|failure| self.differences.contains(&failure.fingerprint));
+        if are_all_ignored && first.cases().iter().all(|case| case.outcome != CaseOutcome::Passed) {
+            let blames_isolation = self.baseline.findings.iter().any(|finding| finding.cause == Cause::Isolation);
+            self.baseline.prevents_seeds = Some(if blames_isolation {
+                Always::Lacks("the test needs something that Reenact does not give it".to_owned())
+            } else {
+                Always::OnlySimulated
+            });
         }
     }
 
-    /// rustdoc compiles each doctest when it runs, so they run only without the simulation.
-    fn add_doctests(&mut self, real: &Real, system: &SystemFile) {
-        let Some(line) = &real.native.commands.doctests else { return };
-        let (status, output) = real.native.line(line).unwrap_or_default();
-        let lines = Vec::from_iter(Mask::of(system).hide(&output).lines().map(plain));
-        let note = match cases_run(&Vec::from_iter(lines.iter().map(String::as_str))) {
-            Some(0) if status == Some(0) => return,
-            Some(count) if status == Some(0) => {
-                format!("{} passed, but ran only without the simulation", counted(count, "doctest"))
+    /// Reports a race for each case that failed in only some of the undelayed runs, because the seeds might never hit
+    /// that failure again. `consistent_cases` are the ones that went wrong in all runs.
+    fn add_races(&mut self, runs: &[UndelayedRun], consistent_cases: &[CaseKey], native: &NativeRun) {
+        for run in runs {
+            for (case, mut finding) in run.suspects(native) {
+                let is_new = self.baseline.findings.iter().all(|earlier| earlier.fingerprint != finding.fingerprint);
+                if is_new && run.has_failure(&case) && !consistent_cases.contains(&case) {
+                    finding.cause = Cause::Race;
+                    finding.run = Some(run.to_reproduction());
+                    self.add_finding(finding, &run.plan.setup.known);
+                }
             }
-            count if status.is_none() || count > Some(0) => {
-                let (rule, what) =
-                    if status.is_some() { ("fails", "a doctest fails") } else { ("hangs", "the doctests hang") };
-                let fingerprint = format!("{CHECKER}/{rule}/doctests");
-                let mut finding = Finding::new(Cause::OnlyBaseline, Some("doctests"), &fingerprint, what.to_owned());
-                finding.output = lines.into_iter().filter(|line| !line.is_empty()).collect();
-                return self.add(finding, &system.known);
-            }
-            _ => format!("the doctests are left out: {}", lines.last().map_or("cargo has failed", String::as_str)),
-        };
-        self.baseline.notes.push(note);
+        }
     }
 
-    /// Returns the system file with the failures that the seeds leave out.
-    pub fn system(&self, system: &SystemFile) -> Result<SystemFile, Refused> {
+    /// Runs a Rust project's doctests natively, and records a finding if they fail or hang, or else a note. They never
+    /// run in the simulation, because rustdoc compiles each one as it runs it.
+    fn run_doctests(&mut self, native: &NativeRun, system: &SystemFile) {
+        let Some(command) = &native.sandbox.commands.doctests else { return };
+        // The status is `None` if the command timed out or could not be run.
+        let (status, output) = native.sandbox.line(command).unwrap_or_default();
+        let lines: Vec<String> = Mask::of(system).hide(&output).lines().map(plain).collect();
+        let line_refs: Vec<&str> = lines.iter().map(String::as_str).collect();
+
+        match (status, cases_run(&line_refs)) {
+            (Some(0), Some(0)) => {}
+            (Some(0), Some(count)) => {
+                let note = format!("{} passed, but ran only without the simulation", counted(count, "doctest"));
+                self.baseline.notes.push(note);
+            }
+            (None, _) | (_, Some(1..)) => {
+                let (rule, message) =
+                    if status.is_some() { ("fails", "a doctest fails") } else { ("hangs", "the doctests hang") };
+                let fingerprint = format!("{CHECKER}/{rule}/doctests");
+                let mut finding = Finding::new(Cause::OnlyBaseline, Some("doctests"), &fingerprint, message.to_owned());
+                finding.output = lines.into_iter().filter(|line| !line.is_empty()).collect();
+                self.add_finding(finding, &system.known);
+            }
+            _ => {
+                let last_line = lines.last().map_or("cargo has failed", String::as_str);
+                self.baseline.notes.push(format!("the doctests are left out: {last_line}"));
+            }
+        }
+    }
+
+    /// Records a finding, with long output shortened. If a `known` entry may accept it, records only its fingerprint.
+    fn add_finding(&mut self, mut finding: Finding, known: &[KnownEntry]) {
+        // Keep both ends, because some test runners print the error message first, and others last.
+        let line_count = finding.output.len();
+        if line_count > 2 * OUTPUT_LINES_PER_END + 1 {
+            finding.output.splice(OUTPUT_LINES_PER_END..line_count - OUTPUT_LINES_PER_END, ["…".to_owned()]);
+        }
+
+        if may_accept(known, &finding.fingerprint) {
+            self.baseline.known.push(finding.fingerprint);
+        } else {
+            self.baseline.findings.push(finding);
+        }
+    }
+
+    /// Returns `system` with a `[baseline]` table that lists the failures caused by Reenact itself, so that the seeds
+    /// ignore them. If there are none, the file is unchanged.
+    pub fn system_ignoring_differences(&self, system: &SystemFile) -> Result<SystemFile, Refused> {
         if self.differences.is_empty() {
             return Ok(system.clone());
         }
+
+        let fingerprints: BTreeSet<&String> = self.differences.iter().collect();
         let mut text = format!("{}\n\n[baseline]\ndifferences = [\n", system.text.trim_end());
-        for fingerprint in std::collections::BTreeSet::from_iter(&self.differences) {
+        for fingerprint in fingerprints {
             text += "  ";
             quote(fingerprint, &mut text);
             text += ",\n";
         }
-        SystemFile::parse(&(text + "]\n"), &system.folder).map_err(|error| Refused(error.problem.to_string()))
+        text += "]\n";
+        SystemFile::parse(&text, &system.folder).map_err(|error| Refused(error.problem.to_string()))
     }
 }
 
-/// The sentence that says what both kinds of runs have seen.
-fn notes(calm: &Calm, real: &Real) -> Option<String> {
+/// Returns a note that compares how many cases ran and were skipped in a simulated run and in the native one. If
+/// neither reported cases, the note suggests `--results`. If only one did, there is no note.
+fn case_count_note(simulated: &UndelayedRun, native: &NativeRun) -> Option<String> {
     let counts = |cases: &[TestCase]| {
         let skipped = cases.iter().filter(|case| case.outcome == CaseOutcome::Skipped).count();
         format!("{} ran, {skipped} skipped", counted((cases.len() - skipped) as u64, "case"))
     };
-    Some(match (&calm.result.cases, &real.report.cases) {
-        (Some(own), Some(other)) if counts(own) == counts(other) => {
-            format!("{}, the same as without the simulation", counts(own))
+    let simulated_counts = simulated.result.cases.as_deref().map(counts);
+    let native_counts = native.report.cases.as_deref().map(counts);
+    match (simulated_counts, native_counts) {
+        (Some(simulated), Some(native)) if simulated == native => {
+            Some(format!("{simulated}, the same as without the simulation"))
         }
-        (Some(own), Some(other)) => format!("{}; without the simulation, {}", counts(own), counts(other)),
+        (Some(simulated), Some(native)) => Some(format!("{simulated}; without the simulation, {native}")),
         (None, None) => {
-            "Reenact saw only the exit status; `--results` names the JUnit or TAP output of the test".to_owned()
+            Some("Reenact saw only the exit status; `--results` names the JUnit or TAP output of the test".to_owned())
         }
-        _ => return None,
-    })
+        _ => None,
+    }
 }
 
-impl Experiments for Compared {
+impl Experiments for Comparison {
     fn baseline(&self) -> &Baseline {
         &self.baseline
     }
 
     fn always(&self, _: &AnyPlan, _: &RunResult) -> Option<Always> {
-        let can_pass = self.calm.iter().any(|all| all.iter().all(|it| self.differences.contains(it)));
-        can_pass.then_some(Always::CanPass).or(self.problem.clone().map(Always::Unknown))
+        // An undelayed run counts as a pass if the seeds ignore all of its failures.
+        let is_ignored = |fingerprint: &String| self.differences.contains(fingerprint);
+        if self.undelayed_failures.iter().any(|fingerprints| fingerprints.iter().all(is_ignored)) {
+            return Some(Always::CanPass);
+        }
+        self.native_error.clone().map(Always::Unknown)
     }
 
     fn delays(&self, fingerprints: &[&str], runs: &[(&AnyPlan, &RunResult)]) -> BTreeMap<String, Nanos> {
-        delays::smallest(fingerprints, runs, self.calm.first().map_or(&[], Vec::as_slice), self.limit)
+        // Use only the first undelayed run, because the others have short stalls.
+        let undelayed_failures = self.undelayed_failures.first().map_or(&[][..], Vec::as_slice);
+        delays::find_shortest(fingerprints, runs, undelayed_failures, self.run_timeout)
     }
 }

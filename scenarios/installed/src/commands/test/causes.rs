@@ -1,7 +1,8 @@
-//! Says why a case fails only under Reenact.
+//! Explains why a test case fails only under Reenact, by looking for well-known error messages in its output.
 //!
-//! The message of the case must name the error. For the isolation of a simulated run, the machine must also have seen
-//! the call that failed. The other causes are guesses from the message alone. None of them gives the status 0.
+//! To blame a simulated run's isolation from the host, the message is not enough: the simulated machine must also have
+//! seen a system call fail that way. The other explanations are guesses. A wrong guess cannot hide a failure, because
+//! none of these explanations leads to exit status 0.
 
 use std::fs;
 
@@ -12,101 +13,160 @@ use crate::{
     spec::test::{Surroundings, Test},
 };
 
-/// The cause if a test fails with and without the simulation, but not as the user typed it.
-pub const OF_ASKING: &str =
+/// The explanation for a test that fails in both the native and the simulated runs, but passes when its command runs
+/// exactly as the user typed it.
+pub const PASSES_AS_TYPED: &str =
     "your own command passes, so the way in which Reenact starts it or asks for results differs";
 
+/// The explanation for a test that fails because it tried to reach, or to look up, a remote host.
 const NO_NETWORK: &str = "no run has a way to other hosts; start that server in the test, or leave the case out";
-const NO_SERVERS: &str =
+
+/// The explanation for a test that fails because it expects a server to be running on the user's host.
+const NO_HOST_SERVERS: &str =
     "no run reaches the servers of this host; start that server in the test, or with a system file";
-const OF_MOUNTS: &str = "the project, its large directories and /tmp are different file systems";
 
-const OF_NAMES: &[&str] =
+/// The explanation for a test that gets `EXDEV` or `EBUSY`, because Reenact mounts its directories separately.
+const SEPARATE_MOUNTS: &str = "the project, its large directories and /tmp are different file systems";
+
+/// Lowercase phrases in a test's output that indicate a failed DNS lookup.
+const DNS_PHRASES: &[&str] =
     &["name or service", "name resolution", "no such host", "enotfound", "eai_again", "resolve", "lookup"];
-const OF_CONNECTIONS: &[&str] = &["refused", "connect", "docker"];
-const OF_RENAMES: &[&str] = &["cross-device", "exdev", "crossesdevices"];
-const OF_MOUNT_POINTS: &[&str] = &["resource busy", "ebusy"];
-const OF_IO_ERRORS: &[&str] = &["input/output error", "i/o error", "eio"];
 
-/// The errors that the isolation causes, each with words of its message.
-const OF_ERRORS: [(i32, &[&str], &str); 5] = [
-    (ENETUNREACH, &["unreachable", "enetunreach", "connect"], NO_NETWORK),
-    (ECONNREFUSED, OF_CONNECTIONS, NO_SERVERS),
-    (EXDEV, OF_RENAMES, OF_MOUNTS),
-    (EBUSY, OF_MOUNT_POINTS, OF_MOUNTS),
-    (EROFS, &["read-only file system", "erofs"], "it writes to a directory that Reenact keeps read-only"),
+/// Lowercase phrases in a test's output that indicate a failed connection to a server.
+const CONNECTION_PHRASES: &[&str] = &["refused", "connect", "docker"];
+
+/// Lowercase phrases in a test's output that indicate `EXDEV`, from a rename or link across file systems.
+const EXDEV_PHRASES: &[&str] = &["cross-device", "exdev", "crossesdevices"];
+
+/// Lowercase phrases in a test's output that indicate `EBUSY`, as from removing or renaming a mount point.
+const EBUSY_PHRASES: &[&str] = &["resource busy", "ebusy"];
+
+/// Lowercase phrases in a test's output that indicate `EIO`.
+const EIO_PHRASES: &[&str] = &["input/output error", "i/o error", "eio"];
+
+/// An error message that a failing test may print, and Reenact's explanation for it.
+struct Symptom {
+    /// Lowercase phrases, any of which identifies the message.
+    phrases: &'static [&'static str],
+    /// The explanation to show to the user.
+    explanation: &'static str,
+}
+
+/// The `errno` values that a test can get because it is isolated from the host, each with the message to look for.
+const ISOLATION_ERRORS: [(i32, Symptom); 5] = [
+    (ENETUNREACH, Symptom { phrases: &["unreachable", "enetunreach", "connect"], explanation: NO_NETWORK }),
+    (ECONNREFUSED, Symptom { phrases: CONNECTION_PHRASES, explanation: NO_HOST_SERVERS }),
+    (EXDEV, Symptom { phrases: EXDEV_PHRASES, explanation: SEPARATE_MOUNTS }),
+    (EBUSY, Symptom { phrases: EBUSY_PHRASES, explanation: SEPARATE_MOUNTS }),
+    (
+        EROFS,
+        Symptom {
+            phrases: &["read-only file system", "erofs"],
+            explanation: "it writes to a directory that Reenact keeps read-only",
+        },
+    ),
 ];
 
-/// Messages about differences from Linux.
-const OF_KERNEL: [(&[&str], &str); 3] = [
-    (&["pty", "/dev/ptmx", "/dev/tty"], "the machine has no terminals"),
-    (&["operation not permitted"], "the machine refuses `mount`, `unshare`, raw sockets and similar calls"),
-    (
-        &["function not implemented", "operation not supported"],
-        "the machine refuses some calls, such as io_uring and `MSG_OOB`",
-    ),
+/// The error messages that suggest that a test uses a Linux feature that simulated machines do not support.
+const UNSUPPORTED_FEATURES: [Symptom; 3] = [
+    Symptom { phrases: &["pty", "/dev/ptmx", "/dev/tty"], explanation: "the machine has no terminals" },
+    Symptom {
+        phrases: &["operation not permitted"],
+        explanation: "the machine refuses `mount`, `unshare`, raw sockets and similar calls",
+    },
+    Symptom {
+        phrases: &["function not implemented", "operation not supported"],
+        explanation: "the machine refuses some calls, such as io_uring and `MSG_OOB`",
+    },
 ];
 
 const DNS_PORT: u16 = 53;
 
-/// The status of a shell that has not found a program.
-const NOT_FOUND: i32 = 127;
+/// The exit status of a shell that cannot find a program.
+const COMMAND_NOT_FOUND: i32 = 127;
 
-/// Returns the part of the isolation that a failure with this output has met. `status` is that of the whole test.
-pub fn of_isolation(notes: &Notes, output: &[String], status: Option<i32>) -> Option<String> {
-    let (errors, ports) = &notes.barriers;
-    let of_errors =
-        OF_ERRORS.iter().filter(|(error, ..)| errors.contains(error)).map(|(_, words, cause)| (*words, *cause));
-    let of_names = ports.contains(&DNS_PORT).then_some((OF_NAMES, NO_NETWORK));
-    let of_servers = listening_ports().iter().any(|port| *port != DNS_PORT && ports.contains(port));
-    let of_servers = of_servers.then_some((OF_CONNECTIONS, NO_SERVERS));
-    let cause =
-        of_errors.chain(of_names).chain(of_servers).find(|(words, _)| output.is_empty() || mentions(output, words));
-    let no_program = (status == Some(NOT_FOUND))
-        .then_some("it cannot start a program; correct its name, or add its directory to `PATH`");
-    no_program.or(cause.map(|(_, cause)| cause)).or_else(|| of_broken_overlays(output)).map(str::to_owned)
+/// Returns an explanation if the test's isolation from the host probably caused a failure in a simulated run.
+///
+/// `notes` record the errors and unreachable ports that the machine saw. The failure's `output` must mention the same
+/// problem, unless it is empty. `exit_status` is set only if the test failed as a whole, and not in one case.
+pub fn blame_isolation(notes: &Notes, output: &[String], exit_status: Option<i32>) -> Option<String> {
+    let (errors, unreachable_ports) = &notes.barriers;
+    let mut candidates = Vec::new();
+    for (errno, symptom) in ISOLATION_ERRORS {
+        if errors.contains(&errno) {
+            candidates.push(symptom);
+        }
+    }
+    if unreachable_ports.contains(&DNS_PORT) {
+        candidates.push(Symptom { phrases: DNS_PHRASES, explanation: NO_NETWORK });
+    }
+    if host_listening_ports().iter().any(|port| *port != DNS_PORT && unreachable_ports.contains(port)) {
+        candidates.push(Symptom { phrases: CONNECTION_PHRASES, explanation: NO_HOST_SERVERS });
+    }
+
+    if exit_status == Some(COMMAND_NOT_FOUND) {
+        return Some("it cannot start a program; correct its name, or add its directory to `PATH`".to_owned());
+    }
+    match candidates.iter().find(|symptom| output.is_empty() || mentions(output, symptom.phrases)) {
+        Some(symptom) => Some(symptom.explanation.to_owned()),
+        None => blame_broken_overlays(output).map(str::to_owned),
+    }
 }
 
-/// Returns the cause if only the overlays of the run without the simulation may have failed a case.
-pub fn of_overlays(output: &[String]) -> Option<&'static str> {
-    let cause = "it fails only without the simulation, where overlays protect your files";
-    (mentions(output, OF_RENAMES) || mentions(output, OF_MOUNT_POINTS))
-        .then_some(cause)
-        .or_else(|| of_broken_overlays(output))
+/// Returns an explanation if a failing case's `output` in the native run suggests that the overlay mounts, which
+/// protect the user's files in that run, caused the failure.
+pub fn blame_overlays(output: &[String]) -> Option<&'static str> {
+    if mentions(output, EXDEV_PHRASES) || mentions(output, EBUSY_PHRASES) {
+        return Some("it fails only without the simulation, where overlays protect your files");
+    }
+    blame_broken_overlays(output)
 }
 
-/// Returns the cause if a case failed with `EIO` on a host whose overlays return that error.
-fn of_broken_overlays(output: &[String]) -> Option<&'static str> {
-    let is_likely = mentions(output, OF_IO_ERRORS) && matches!(baseline::can_replace_directories(), Ok(false));
+/// Returns advice on fixing the host if a case's `output` mentions `EIO`, and this host's overlay mounts cannot replace
+/// a directory, in which case they return that error.
+fn blame_broken_overlays(output: &[String]) -> Option<&'static str> {
+    let is_likely = mentions(output, EIO_PHRASES) && matches!(baseline::can_replace_directories(), Ok(false));
     is_likely.then_some(baseline::OVERLAY_REMEDY)
 }
 
-/// Returns a likely cause of a failure that only the simulation has.
-pub fn of_kernel(notes: &Notes, output: &[String], test: &Test) -> Option<String> {
-    let of_message = OF_KERNEL.iter().find(|(words, _)| mentions(output, words)).map(|(_, cause)| (*cause).to_owned());
-    let calls = Vec::from_iter(notes.missing.iter().map(|call| format!("`{call}`"))).join(", ");
-    let missing = (!calls.is_empty()).then(|| format!("the machine does not have the system call {calls}"));
-    let is_isolated = test.surroundings != Surroundings::Shell;
-    of_message
-        .or(missing)
-        .or(is_isolated.then(|| "an isolated test lacks your user, your variables and your home".to_owned()))
+/// Guesses why a case passes natively but not in the simulation. In order, it considers an unsupported feature that the
+/// `output` mentions, system calls that the simulated kernel lacks, and the reduced environment of an isolated test.
+pub fn blame_simulation(notes: &Notes, output: &[String], test: &Test) -> Option<String> {
+    if let Some(symptom) = UNSUPPORTED_FEATURES.iter().find(|symptom| mentions(output, symptom.phrases)) {
+        return Some(symptom.explanation.to_owned());
+    }
+    if !notes.missing.is_empty() {
+        let calls: Vec<String> = notes.missing.iter().map(|call| format!("`{call}`")).collect();
+        return Some(format!("the machine does not have the system call {}", calls.join(", ")));
+    }
+    if test.surroundings != Surroundings::Shell {
+        return Some("an isolated test lacks your user, your variables and your home".to_owned());
+    }
+    None
 }
 
-/// Whether a line has some of these words, and not only the end of a longer word, such as `empty` for `pty`.
-fn mentions(output: &[String], words: &[&str]) -> bool {
-    let has = |line: &str, word: &str| {
-        line.match_indices(word).any(|(at, _)| word.len() > 3 || !line[..at].ends_with(char::is_alphabetic))
+/// Whether any line of `output` contains one of the lowercase `phrases`, ignoring case. A very short phrase must start
+/// a word, so that `empty` does not match `pty`.
+fn mentions(output: &[String], phrases: &[&str]) -> bool {
+    const SHORT_PHRASE_LEN_MAX: usize = 3;
+
+    let contains = |line: &str, phrase: &str| {
+        let starts_word = |index: usize| !line[..index].ends_with(char::is_alphabetic);
+        line.match_indices(phrase).any(|(index, _)| phrase.len() > SHORT_PHRASE_LEN_MAX || starts_word(index))
     };
-    output.iter().map(|line| line.to_lowercase()).any(|line| words.iter().any(|word| has(&line, word)))
+    output.iter().map(|line| line.to_lowercase()).any(|line| phrases.iter().any(|phrase| contains(&line, phrase)))
 }
 
-/// The TCP ports on which servers of this host listen.
-fn listening_ports() -> Vec<u16> {
-    const LISTENS: &str = "0A";
+/// Returns the TCP ports on which real servers on the host are listening, according to `/proc/net`.
+fn host_listening_ports() -> Vec<u16> {
+    /// The value of the state column in `/proc/net/tcp` for a listening socket.
+    const TCP_LISTEN: &str = "0A";
+
     let text = ["/proc/net/tcp", "/proc/net/tcp6"].map(|path| fs::read_to_string(path).unwrap_or_default()).concat();
-    let port = |line: &str| match Vec::from_iter(line.split_whitespace())[..] {
-        [_, local, _, LISTENS, ..] => u16::from_str_radix(local.rsplit(':').next()?, 16).ok(),
-        _ => None,
+    let listening_port = |line: &str| {
+        let columns: Vec<&str> = line.split_whitespace().collect();
+        let [_slot, local_address, _remote_address, TCP_LISTEN, ..] = columns[..] else { return None };
+        u16::from_str_radix(local_address.rsplit(':').next()?, 16).ok()
     };
-    text.lines().filter_map(port).collect()
+    text.lines().filter_map(listening_port).collect()
 }

@@ -1,7 +1,7 @@
-//! Finds the smallest delay that breaks each failing case, to tell a race from a timing assumption.
+//! Finds the shortest thread delay that makes each test case fail, to tell a race from a timing assumption.
 //!
-//! A seed delays the same calls whatever the length of its delays is. So the search runs a failing seed again with
-//! shorter ones. Each run may lower the result of several cases.
+//! A seed delays the same system calls no matter how long its delays are. So the search reruns a failing seed with
+//! lower limits on the delays. One such run can shorten the result for several cases at once.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -18,70 +18,129 @@ use crate::{
     spec::{Installed, knobs},
 };
 
-/// The most further runs for one case, and for all together. The calls of these runs have a limit, too.
-const RUNS_PER_CASE: usize = 5;
-const RUNS_MAX: usize = 20;
-const CALLS_MAX: u64 = 3_000_000;
+/// The maximum number of extra runs that the search for the shortest delay spends on one failing test case.
+const RUNS_PER_CASE_MAX: usize = 5;
 
-/// The knowledge about one failure.
-struct Bounds {
-    /// The run that has it with the shortest delays, and the longest of these.
+/// The maximum number of extra runs that the search for the shortest delays spends on all cases together.
+const RUNS_MAX: usize = 20;
+
+/// The search for the shortest delays stops once its runs have made more than this many system calls in total.
+const SYSTEM_CALL_BUDGET: u64 = 3_000_000;
+
+/// The bounds found so far on the delay that is needed to cause one test failure.
+struct DelayBounds {
+    /// The plan that produced the failure with the shortest delays so far.
     plan: Plan<Installed>,
+    /// The upper bound: the longest delay in the run of `plan`, or its disk sync time if that is longer.
     fails_ns: u64,
-    /// The longest limit with which that seed has passed.
+    /// The lower bound: the highest delay limit with which the seed of `plan` did not produce the failure.
     passes_ns: Option<u64>,
 }
 
-/// Returns the smallest delay for each of the fingerprints. `calm` has those that occurred in runs without delays.
-pub fn smallest(
+impl DelayBounds {
+    /// Returns the delay limit for the next run. The search first tests whether the failure is a race, which needs a
+    /// delay of at most [`RACE_MAX`]. It then bisects, using the geometric mean of the two bounds.
+    fn next_limit_ns(&self) -> u64 {
+        match self.passes_ns {
+            None => RACE_MAX.0,
+            // The `min` keeps the product from overflowing.
+            Some(passes_ns) => (passes_ns * self.fails_ns.min(u64::MAX / passes_ns)).isqrt(),
+        }
+    }
+}
+
+/// Searches for the shortest delay that still causes each of the failures in `fingerprints`, by rerunning the failing
+/// seeds in `runs` with shorter delays. The results are upper bounds, because the search has a limited budget.
+///
+/// The failures in `undelayed_failures` occur without any delay, so their result is zero. `run_timeout` is the
+/// wall-clock limit for one run.
+pub fn find_shortest(
     fingerprints: &[&str],
     runs: &[(&AnyPlan, &RunResult)],
-    calm: &[String],
-    limit: Duration,
+    undelayed_failures: &[String],
+    run_timeout: Duration,
 ) -> BTreeMap<String, Nanos> {
-    let mut all = BTreeMap::new();
-    runs.iter().for_each(|(plan, result)| learn(&mut all, &plan.typed(), result));
-    all.retain(|fingerprint, _| fingerprints.contains(&fingerprint.as_str()));
-    all.iter_mut().filter(|(fingerprint, _)| calm.contains(fingerprint)).for_each(|(_, bounds)| bounds.fails_ns = 0);
-    let (mut count, mut calls) = (0, 0);
-    for (round, fingerprint) in (0..RUNS_PER_CASE).flat_map(|round| fingerprints.iter().map(move |it| (round, *it))) {
-        let Some(bounds) = all.get_mut(fingerprint).filter(|bounds| bounds.fails_ns > RACE_MAX.0) else { continue };
-        if count == RUNS_MAX || calls > CALLS_MAX || interrupt::happened() {
-            break;
-        }
-        let mut plan = bounds.plan.clone();
-        let limit_ns = match bounds.passes_ns {
-            // Most failures need no slow disk, and the time of a sync would hide how short the other delays are.
-            _ if round == 0 && plan.knobs.get(knobs::SYNC_TIME).0 > 0 => None,
-            None => Some(RACE_MAX.0),
-            Some(passes_ns) => Some((passes_ns * bounds.fails_ns.min(u64::MAX / passes_ns)).isqrt()),
-        };
-        plan.knobs.set(knobs::SYNC_TIME, Nanos(limit_ns.unwrap_or(0)).min(plan.knobs.get(knobs::SYNC_TIME)));
-        plan.knobs.set(knobs::DELAY, Nanos(limit_ns.unwrap_or(u64::MAX)).min(plan.knobs.get(knobs::DELAY)));
-        plan.knobs.set(knobs::STALL, Nanos(limit_ns.unwrap_or(u64::MAX)).min(plan.knobs.get(knobs::STALL)));
-        let result = run::outside(&plan, &RunOptions::default(), Some(limit));
-        (count, calls) = (count + 1, calls + result.stats.steps);
-        if !result.failures.iter().any(|failure| failure.fingerprint == fingerprint) {
-            bounds.passes_ns = bounds.passes_ns.max(limit_ns);
-        }
-        learn(&mut all, &plan, &result);
+    let mut bounds_by_failure = BTreeMap::new();
+    for (plan, result) in runs {
+        update_upper_bounds(&mut bounds_by_failure, &plan.typed(), result);
     }
-    all.into_iter().map(|(fingerprint, bounds)| (fingerprint, rounded_up(bounds.fails_ns))).collect()
+    bounds_by_failure.retain(|fingerprint, _| fingerprints.contains(&fingerprint.as_str()));
+    for (fingerprint, bounds) in &mut bounds_by_failure {
+        if undelayed_failures.contains(fingerprint) {
+            bounds.fails_ns = 0;
+        }
+    }
+
+    // The failures take turns, so that they share the budget.
+    let mut run_count = 0;
+    let mut system_calls = 0;
+    'search: for round in 0..RUNS_PER_CASE_MAX {
+        for &fingerprint in fingerprints {
+            let Some(bounds) = bounds_by_failure.get_mut(fingerprint) else { continue };
+            let is_race = bounds.fails_ns <= RACE_MAX.0;
+            if is_race {
+                continue;
+            }
+            if run_count == RUNS_MAX || system_calls > SYSTEM_CALL_BUDGET || interrupt::happened() {
+                break 'search;
+            }
+
+            // First turn off only the slow syncs. Most failures do not need them, and their duration would hide how
+            // short the other delays are.
+            let has_slow_syncs = bounds.plan.knobs.get(knobs::SYNC_TIME).0 > 0;
+            let limit_ns = if round == 0 && has_slow_syncs { None } else { Some(bounds.next_limit_ns()) };
+            let plan = with_shorter_delays(&bounds.plan, limit_ns);
+            let result = run::outside(&plan, &RunOptions::default(), Some(run_timeout));
+            run_count += 1;
+            system_calls += result.stats.steps;
+
+            if !result.failures.iter().any(|failure| failure.fingerprint == fingerprint) {
+                bounds.passes_ns = bounds.passes_ns.max(limit_ns);
+            }
+            update_upper_bounds(&mut bounds_by_failure, &plan, &result);
+        }
+    }
+
+    bounds_by_failure
+        .into_iter()
+        .map(|(fingerprint, bounds)| (fingerprint, round_up_to_two_digits(bounds.fails_ns)))
+        .collect()
 }
 
-/// Notes the failures of a run.
-fn learn(all: &mut BTreeMap<String, Bounds>, plan: &Plan<Installed>, result: &RunResult) {
+/// Returns a copy of the plan whose disk syncs, thread delays and stalls are capped at `limit_ns`. With `None`, syncs
+/// take no time, and the delays and stalls stay as they are.
+fn with_shorter_delays(plan: &Plan<Installed>, limit_ns: Option<u64>) -> Plan<Installed> {
+    let sync_limit = Nanos(limit_ns.unwrap_or(0));
+    let delay_limit = Nanos(limit_ns.unwrap_or(u64::MAX));
+    let mut plan = plan.clone();
+    plan.knobs.set(knobs::SYNC_TIME, sync_limit.min(plan.knobs.get(knobs::SYNC_TIME)));
+    plan.knobs.set(knobs::DELAY, delay_limit.min(plan.knobs.get(knobs::DELAY)));
+    plan.knobs.set(knobs::STALL, delay_limit.min(plan.knobs.get(knobs::STALL)));
+    plan
+}
+
+/// For each failure of a run, makes that run the upper bound on the delay that the failure needs, unless an earlier run
+/// produced it with shorter delays. `bounds_by_failure` is keyed by fingerprint.
+fn update_upper_bounds(
+    bounds_by_failure: &mut BTreeMap<String, DelayBounds>,
+    plan: &Plan<Installed>,
+    result: &RunResult,
+) {
     let fails_ns = Notes::of(result).longest_delay_ns.max(plan.knobs.get(knobs::SYNC_TIME).0);
     for failure in &result.failures {
-        let known = all.get(&failure.fingerprint);
-        if known.is_none_or(|known| fails_ns <= known.fails_ns) {
-            let passes_ns = known.filter(|known| known.plan.seed == plan.seed).and_then(|known| known.passes_ns);
-            all.insert(failure.fingerprint.clone(), Bounds { plan: plan.clone(), fails_ns, passes_ns });
+        let previous = bounds_by_failure.get(&failure.fingerprint);
+        if previous.is_none_or(|previous| fails_ns <= previous.fails_ns) {
+            // A lower bound holds only for the seed with which it was measured.
+            let same_seed = previous.filter(|previous| previous.plan.seed == plan.seed);
+            let passes_ns = same_seed.and_then(|previous| previous.passes_ns);
+            let bounds = DelayBounds { plan: plan.clone(), fails_ns, passes_ns };
+            bounds_by_failure.insert(failure.fingerprint.clone(), bounds);
         }
     }
 }
 
-/// Rounds to two digits.
-fn rounded_up(ns: u64) -> Nanos {
-    Nanos(ns.next_multiple_of(10_u64.pow(ns.checked_ilog10().unwrap_or(0).saturating_sub(1))))
+/// Rounds a duration up to two significant decimal digits, for example 1234 ns to 1300 ns.
+fn round_up_to_two_digits(ns: u64) -> Nanos {
+    let insignificant_digits = ns.checked_ilog10().unwrap_or(0).saturating_sub(1);
+    Nanos(ns.next_multiple_of(10_u64.pow(insignificant_digits)))
 }

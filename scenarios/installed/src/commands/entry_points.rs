@@ -1,0 +1,59 @@
+//! The `main` functions for binaries that include this crate.
+//!
+//! A run starts the same binary again: as the isolated process that controls the simulated machines, and as the client
+//! on those machines. Every `main` must therefore call [`inside`] before it parses the command line.
+
+use std::process::ExitCode;
+
+use harness::{any::AnySystem, cli};
+use machine::{Role, native::Confined};
+
+use super::{Commands, bench, open};
+use crate::{
+    client,
+    run::{self, Purpose},
+    search::recording,
+    spec::Installed,
+};
+
+/// The `main` function of a binary that tests only installed programs.
+pub fn alone() -> ExitCode {
+    inside().unwrap_or_else(|| cli::main_of::<Commands>(&[system()]))
+}
+
+/// The `main` function for a binary that has a separate command line for another system. Returns `None` if the
+/// arguments are not about installed programs, so that the caller can pass them to that other command line.
+///
+/// To serve both systems with one command line, use [`harness::cli::main_of`] instead.
+pub fn main() -> Option<ExitCode> {
+    inside().or_else(cli::main_if_named::<Installed, Commands>)
+}
+
+/// Returns installed programs as a type-erased system, for a binary that serves several systems. That binary must call
+/// [`inside`] first.
+pub fn system() -> &'static AnySystem {
+    AnySystem::of::<Installed>()
+}
+
+/// If Reenact started this process to control machines or to act as a client on one, does that job and returns the exit
+/// code. Otherwise returns `None`, and the caller should go on to parse its command line.
+pub fn inside() -> Option<ExitCode> {
+    match machine::role() {
+        Role::Control => Some(Confined::inside().or_else(open::isolated_main).unwrap_or_else(serve_run_request)),
+        Role::Program => Some(client::main()),
+        Role::Outside | Role::Native => None,
+    }
+}
+
+/// The `main` function of a run's isolated process. `run::serve` handles ordinary test runs itself. This function
+/// dispatches the other purposes, because some of them are implemented in layers that `run` must not import.
+fn serve_run_request() -> ExitCode {
+    run::serve(|plan, job| match job.purpose {
+        Purpose::Cover => run::answer(&run::counts::inside(plan, job)),
+        Purpose::Recording | Purpose::RecordingFunctions => run::answer(&recording::inside(plan, job)),
+        Purpose::Learn => run::answer(&run::generator::learn_inside(plan, job)),
+        Purpose::RecordingPlaces => run::answer(&run::test::sharing::inside(plan, job)),
+        Purpose::ListFiles => run::answer(&run::used::inside(plan, job)),
+        _ => run::answer(&bench::measure_in_this_process(plan, job)),
+    })
+}
