@@ -1,7 +1,8 @@
-//! The released `Installed`, for programs that are written against this crate.
+//! The public [`Installed`] system of earlier releases, for Rust programs that were written against this crate.
 //!
-//! Its setup is a [`Description`], which cannot get further fields. So no other module uses these types: each function
-//! here converts its arguments, and calls the private [`spec::Installed`].
+//! Its setup type is [`Description`], which cannot gain fields without breaking those programs. The rest of the crate
+//! therefore uses the private [`spec::Installed`] and its `SystemFile`. Each function here converts its arguments, and
+//! forwards to the private implementation.
 
 pub mod description;
 mod events;
@@ -21,31 +22,32 @@ use harness::{
     system::{External, Planner},
 };
 
-use self::description::{Description, view};
+use self::description::Description;
 use crate::{
     check::ledger::Ledger,
     facts::{Fact, Operation},
     search::{self, FAULTS},
-    spec::{self, Installed as Private, steps::Action},
+    spec::{self, Installed as PrivateInstalled, steps::Action},
 };
 
-/// A system of installed programs.
+/// Installed (unmodified Linux) programs as a [`System`] under test. A [`Description`] says which programs to run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Installed;
 
-const SWARM: Scenario<Installed> = Scenario {
+/// The default scenario, `faults`, which generates random plans, adapted to the released plan type.
+const FAULTS_SCENARIO: Scenario<Installed> = Scenario {
     name: FAULTS.name,
     doc: FAULTS.doc,
     histories: FAULTS.histories,
-    generate: |seed, options| released((FAULTS.generate)(seed, options)),
+    generate: |seed, options| to_released_plan((FAULTS.generate)(seed, options)),
 };
 
 impl System for Installed {
-    const COMMAND: &'static str = Private::COMMAND;
-    const NAME: &'static str = Private::NAME;
-    const NEEDS_SYSTEM_FILE: bool = Private::NEEDS_SYSTEM_FILE;
-    const RUN_TIMEOUT: Duration = Private::RUN_TIMEOUT;
-    const MANAGES_PROCESSES: bool = Private::MANAGES_PROCESSES;
+    const COMMAND: &'static str = PrivateInstalled::COMMAND;
+    const NAME: &'static str = PrivateInstalled::NAME;
+    const NEEDS_SYSTEM_FILE: bool = PrivateInstalled::NEEDS_SYSTEM_FILE;
+    const RUN_TIMEOUT: Duration = PrivateInstalled::RUN_TIMEOUT;
+    const MANAGES_PROCESSES: bool = PrivateInstalled::MANAGES_PROCESSES;
 
     type Setup = Description;
     type Action = Action;
@@ -56,11 +58,11 @@ impl System for Installed {
     type State = Ledger;
 
     fn run(plan: &Plan<Self>, options: &RunOptions) -> Outcome {
-        Private::run(&private(plan), options)
+        PrivateInstalled::run(&to_private_plan(plan), options)
     }
 
     fn run_within(plan: &Plan<Self>, options: &RunOptions, limit: Duration) -> Outcome {
-        Private::run_within(&private(plan), options, limit)
+        PrivateInstalled::run_within(&to_private_plan(plan), options, limit)
     }
 
     fn external() -> Option<&'static dyn External<Self>> {
@@ -68,19 +70,19 @@ impl System for Installed {
     }
 
     fn explain(plan: &Plan<Self>) -> Vec<String> {
-        <Private as System>::explain(&private(plan))
+        <PrivateInstalled as System>::explain(&to_private_plan(plan))
     }
 
     fn subjects(event: &Event<Self>, state: &Ledger) -> Vec<Subject> {
-        Private::subjects(&events::private(event), state)
+        PrivateInstalled::subjects(&events::to_private_event(event), state)
     }
 
     fn may_shrink(original: &Plan<Self>, smaller: &Plan<Self>) -> bool {
-        Private::may_shrink(&private(original), &private(smaller))
+        PrivateInstalled::may_shrink(&to_private_plan(original), &to_private_plan(smaller))
     }
 
     fn swarm() -> &'static Scenario<Self> {
-        const { &SWARM }
+        const { &FAULTS_SCENARIO }
     }
 
     fn checks() -> &'static [CheckSpec<Self>] {
@@ -88,70 +90,74 @@ impl System for Installed {
     }
 
     fn facts() -> Vec<FactSpec> {
-        Private::facts()
+        PrivateInstalled::facts()
     }
 
     fn fact_index(fact: &Fact) -> usize {
-        Private::fact_index(fact)
+        PrivateInstalled::fact_index(fact)
     }
 
     fn fact_name(fact: &Fact) -> &'static str {
-        Private::fact_name(fact)
+        PrivateInstalled::fact_name(fact)
     }
 
     fn fact_field<'a>(fact: &'a Fact, name: &str) -> Option<Value<'a>> {
-        Private::fact_field(fact, name)
+        PrivateInstalled::fact_field(fact, name)
     }
 
     fn fact_in_words(fact: &Fact) -> Option<String> {
-        Private::fact_in_words(fact)
+        PrivateInstalled::fact_in_words(fact)
     }
 
     fn topic(_: &Event<Self>) {}
 
     fn lists() -> Vec<List> {
-        Private::lists()
+        PrivateInstalled::lists()
     }
 
     fn failpoints() -> Catalog {
-        Private::failpoints()
+        PrivateInstalled::failpoints()
     }
 
     fn generate_for(system: &Description, _: &Scenario<Self>, seed: u64, options: &GenerateOptions) -> Plan<Self> {
-        released(search::Planner::new(&system.file()).plan(FAULTS.name, seed, options))
+        to_released_plan(search::Planner::new(&system.to_system_file()).plan(FAULTS.name, seed, options))
     }
 
     fn planner(system: &Description) -> Option<Planner<Self>> {
-        let planner = search::Planner::new(&system.file());
-        Some(Box::new(move |scenario, seed, options| released(planner.plan(scenario, seed, options))))
+        let planner = search::Planner::new(&system.to_system_file());
+        Some(Box::new(move |scenario, seed, options| to_released_plan(planner.plan(scenario, seed, options))))
     }
 
     fn knobs() -> &'static [KnobSpec] {
-        Private::knobs()
+        PrivateInstalled::knobs()
     }
 
     fn left_out() -> Vec<LeftOut> {
-        <Private as System>::left_out()
+        <PrivateInstalled as System>::left_out()
     }
 
     fn timeline_facts() -> &'static [&'static str] {
-        Private::timeline_facts()
+        PrivateInstalled::timeline_facts()
     }
 }
 
-fn private(plan: &Plan<Installed>) -> Plan<spec::Installed> {
-    converted(plan.clone(), |setup| setup.file())
+/// Converts a released plan to the type that the rest of the crate uses. This parses its system file again.
+fn to_private_plan(plan: &Plan<Installed>) -> Plan<spec::Installed> {
+    convert_plan(plan.clone(), |setup| setup.to_system_file())
 }
 
-fn released(plan: Plan<spec::Installed>) -> Plan<Installed> {
-    converted(plan, view)
+/// Converts a plan of the crate's private system type to the released one.
+fn to_released_plan(plan: Plan<spec::Installed>) -> Plan<Installed> {
+    convert_plan(plan, Description::from_system_file)
 }
 
-fn converted<A, B>(plan: Plan<A>, convert: fn(A::Setup) -> B::Setup) -> Plan<B>
+/// Changes the system type of a plan. Only the setup needs converting, because both types have the same steps.
+fn convert_plan<A, B>(plan: Plan<A>, convert_setup: fn(A::Setup) -> B::Setup) -> Plan<B>
 where
     A: System<Action = Action>,
     B: System<Action = Action>,
 {
     let Plan { scenario, history, seed, defects, test_defects, setup, knobs, trigger, steps, recorded } = plan;
-    Plan { scenario, history, seed, defects, test_defects, setup: convert(setup), knobs, trigger, steps, recorded }
+    let setup = convert_setup(setup);
+    Plan { scenario, history, seed, defects, test_defects, setup, knobs, trigger, steps, recorded }
 }

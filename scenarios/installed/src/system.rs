@@ -1,4 +1,16 @@
-//! Installed programs as a system for the harness.
+//! Connects installed programs to the harness, by implementing its `System` and `Backend` traits.
+//!
+//! `System`, in this file, lists the steps, events, knobs and checkers, and runs a plan. `Backend` adds the hooks that
+//! commands need for system files and failures. The child modules implement those hooks:
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `backend` | implements `Backend`, mostly by forwarding to the other modules |
+//! | `explain` | adds explanations to the report of a failure |
+//! | `shrink` | proposes smaller versions of a failing plan |
+//! | `faults` | lists the faults that a failing run injected, and builds plans with a subset of them |
+//! | `regression` | decides whether a saved plan's pass on a later build means that its bug is fixed |
+//! | `functions`, `scenarios` | produce the output of `list functions` and `list scenarios` |
 
 mod backend;
 pub mod explain;
@@ -45,7 +57,7 @@ impl System for Installed {
     const COMMAND: &'static str = "cargo reenact";
     const NAME: &'static str = "installed";
     const NEEDS_SYSTEM_FILE: bool = true;
-    /// Real programs take longer than simulated ones.
+    /// Longer than the default, because real programs run more slowly than systems that are simulated in-process.
     const RUN_TIMEOUT: Duration = Duration::from_secs(600);
     const MANAGES_PROCESSES: bool = true;
 
@@ -70,15 +82,15 @@ impl System for Installed {
     }
 
     fn explain(plan: &Plan<Self>) -> Vec<String> {
-        explain::losses(plan, Effort::Calls(explain::CALLS_MAX))
+        explain::lost_write_lines(plan, Effort::Calls(explain::LOST_WRITE_SEARCH_CALLS_MAX))
     }
 
     fn subjects(event: &Event<Self>, _: &Ledger) -> Vec<harness::report::Subject> {
-        explain::subjects(event)
+        explain::event_subjects(event)
     }
 
     fn may_shrink(original: &Plan<Self>, smaller: &Plan<Self>) -> bool {
-        holds::longest_hold(smaller) <= holds::longest_hold(original) && delays::has_no_more(smaller, original)
+        holds::longest_hold(smaller) <= holds::longest_hold(original) && delays::restores_no_delays(smaller, original)
     }
 
     fn swarm() -> &'static Scenario<Self> {
@@ -112,11 +124,11 @@ impl System for Installed {
     fn topic(_: &Event<Self>) {}
 
     fn lists() -> Vec<List> {
-        let entries = || {
-            let rows = machine::CALLS.iter().map(|call| (call.name(), call.support.to_string()));
-            rows.map(|(name, support)| Entry::new(name, support, format!("man 2 {name}"))).collect()
-        };
-        vec![List { name: "keys", entries: keys }, List { name: "calls", entries }, functions::LIST]
+        vec![
+            List { name: "keys", entries: list_keys },
+            List { name: "calls", entries: list_system_calls },
+            functions::LIST,
+        ]
     }
 
     fn failpoints() -> Catalog {
@@ -128,7 +140,7 @@ impl System for Installed {
     }
 
     fn left_out() -> Vec<LeftOut> {
-        left_out(&[])
+        omitted_steps(&[])
     }
 
     fn timeline_facts() -> &'static [&'static str] {
@@ -155,55 +167,74 @@ impl System for Installed {
     }
 }
 
-/// Reads a system file. Returns `None` if a name on the command line is not that of such a file.
-pub fn read(name: &Path) -> Option<Result<SystemFile, Refused>> {
-    file::is_named(name).then(|| file::read(name).map_err(Refused::from))
+/// Reads and parses the system file or compose file that a command-line argument names. Returns `None` if the argument
+/// stands for something else, such as a scenario.
+pub fn read_system_file(name: &Path) -> Option<Result<SystemFile, Refused>> {
+    if !file::is_named(name) {
+        return None;
+    }
+    Some(file::read(name).map_err(Refused::from))
 }
 
-/// Returns the function that makes the plans of a system file.
-pub fn planner(system: &SystemFile, plans: PlansFor) -> PlannerWithEvidence<Installed> {
-    let planner = if plans == PlansFor::Costs { Planner::new(system).of_costs() } else { Planner::new(system) };
+/// Returns the function that generates a random plan for this system file from a scenario and a seed. `purpose` says
+/// whether the plans are meant to find failures, or to measure costs for `compare`.
+pub fn planner(system: &SystemFile, purpose: PlansFor) -> PlannerWithEvidence<Installed> {
+    let planner = if purpose == PlansFor::Costs { Planner::new(system).of_costs() } else { Planner::new(system) };
     Box::new(move |scenario, seed, options| planner.plan_with_evidence(scenario, seed, options))
 }
 
-/// Returns the rows of a list that depend on the system file. The released `External` takes the error as text.
-pub fn list(system: &SystemFile, list: &str, pattern: Option<&str>) -> Option<Result<Vec<Entry>, String>> {
-    match list {
-        "scenarios" => Some(Ok(scenarios::of(system, pattern))),
-        _ => (list == functions::LIST.name).then(|| functions::of(system, pattern).map_err(|error| error.to_string())),
+/// Returns the rows that `list scenarios` or `list functions` prints for a system file, filtered by `pattern`. Returns
+/// `None` for the other lists, which do not depend on the file.
+///
+/// The error is a string because the released `External` trait requires that.
+pub fn list_entries(system: &SystemFile, list: &str, pattern: Option<&str>) -> Option<Result<Vec<Entry>, String>> {
+    if list == "scenarios" {
+        Some(Ok(scenarios::list_scenarios(system, pattern)))
+    } else if list == functions::LIST.name {
+        Some(functions::list_functions(system, pattern).map_err(|error| error.to_string()))
+    } else {
+        None
     }
 }
 
-/// Returns the directories of the first release and of the other one.
-pub fn releases(system: &SystemFile) -> [Option<PathBuf>; 2] {
+/// Returns the directories that contain the programs of the release under test and of the release to upgrade to, as set
+/// by `--path` and `--upgrade-path` or by the system file.
+pub fn release_directories(system: &SystemFile) -> [Option<PathBuf>; 2] {
     [&system.paths.first, &system.paths.upgrade].map(|directory| directory.as_ref().map(Into::into))
 }
 
-/// Returns the steps and the knobs that the random plans of a system file leave out.
-pub fn left_out_by(system: &SystemFile) -> Vec<LeftOut> {
+/// Returns the kinds of steps and the knobs that random plans for this system file are not expected to use, each with a
+/// reason, so that a campaign does not count them as gaps in its coverage.
+pub fn omitted_steps_and_knobs(system: &SystemFile) -> Vec<LeftOut> {
     let reason = "the system file does not ask for it";
     let knobs = search::knobs_left_out(system).into_iter().map(|name| LeftOut { target: Target::Knob, name, reason });
-    left_out(&drawn(system)).into_iter().chain(knobs).collect()
+    omitted_steps(&drawn(system)).into_iter().chain(knobs).collect()
 }
 
-/// The keys of the system file.
-fn keys() -> Vec<Entry> {
-    let entry = |&(table, key, default, meaning): &(&str, &str, &str, &str)| {
-        let line = match table {
+/// Returns a [`LeftOut`] entry for every kind of step except those that random plans are `expected` to use.
+fn omitted_steps(expected: &[Kind]) -> Vec<LeftOut> {
+    let omitted = Kind::ALL.iter().filter(|kind| !expected.contains(kind));
+    let reason = "the system file does not ask for it, or the system has no use for it";
+    omitted.map(|kind| LeftOut { target: Target::Step, name: kind.as_str(), reason }).collect()
+}
+
+/// Returns the rows of `list keys`: each key that a system file may contain, with its meaning, syntax and default.
+fn list_keys() -> Vec<Entry> {
+    let to_entry = |&(table, key, default, meaning): &(&str, &str, &str, &str)| {
+        let syntax = match table {
             "node" | "admin" | "invariant" => format!("{table}.NAME.{key} = …"),
             "workload" => format!("workload.KIND.{key} = …"),
             "do" => format!("admin.NAME.steps = [{{ do = \"{key}\" }}]"),
             _ => format!("{table}.{key} = …"),
         };
-        let entry = Entry::new(format!("{table}.{key}"), meaning, line);
+        let entry = Entry::new(format!("{table}.{key}"), meaning, syntax);
         if default.is_empty() { entry } else { entry.with("default", default) }
     };
-    KEYS.iter().map(entry).collect()
+    KEYS.iter().map(to_entry).collect()
 }
 
-/// The kinds of steps that are not drawn.
-fn left_out(drawn: &[Kind]) -> Vec<LeftOut> {
-    let left = Kind::ALL.iter().filter(|kind| !drawn.contains(kind));
-    let reason = "the system file does not ask for it, or the system has no use for it";
-    left.map(|kind| LeftOut { target: Target::Step, name: kind.as_str(), reason }).collect()
+/// Returns the rows of `list calls`: each Linux system call, and how well the simulated machines support it.
+fn list_system_calls() -> Vec<Entry> {
+    let calls = machine::CALLS.iter().map(|call| (call.name(), call.support.to_string()));
+    calls.map(|(name, support)| Entry::new(name, support, format!("man 2 {name}"))).collect()
 }

@@ -1,4 +1,7 @@
-//! The released view of a system file. Programs of users build and match these types, so they cannot grow.
+//! The public view of a system file, as earlier releases defined it.
+//!
+//! Users' programs construct and destructure these types, so no field may be added. The types show only a part of the
+//! private `SystemFile`, which is recovered by parsing [`Description::text`] again.
 
 use std::path::{Path, PathBuf};
 
@@ -10,155 +13,146 @@ use machine::disk::DiskModel;
 
 use crate::spec::{self, SystemFile, files};
 
-/// A system under test.
+/// A parsed system file: the programs to test, the client that uses them, and the limits of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Description {
-    /// The text of the system file. Plans contain it.
+    /// The complete text of the system file. Every plan embeds it.
     pub text: String,
-    /// The directory of the system file.
+    /// The directory that contains the system file.
     pub folder: String,
-    /// The machines with a program.
+    /// The simulated machines that run the programs under test. Client machines are not included.
     pub nodes: Vec<Node>,
-    /// The client.
+    /// The `[client]` table, which says how to read and write data.
     pub client: Client,
-    /// The limits of a run.
+    /// The duration and the faults of a run, from the `[run]` table.
     pub limits: Limits,
-    /// Log lines with one of these texts are failures. `*` stands for any text.
+    /// Patterns for log lines that count as failures. `*` matches any text.
     pub alarms: Vec<String>,
 }
 
-/// A machine with a program.
+/// A simulated machine that runs one of the programs under test.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node {
-    /// The name of the machine, which is also its name in the network.
+    /// The machine's name, which is also its hostname on the simulated network.
     pub name: String,
     /// The command that starts the program.
     pub command: String,
-    /// The command that starts another release on the same data.
+    /// The command that starts another release of the program on the same data, to test upgrades.
     pub upgrade: Option<String>,
-    /// A command that runs once, before the first start.
+    /// A command that runs once, before the program first starts.
     pub setup: Option<String>,
-    /// A command that succeeds when the program can be used.
+    /// A readiness probe: a command that succeeds once the program can serve requests.
     pub ready: Option<String>,
-    /// The files on the machine's disk, by name.
+    /// The name and contents of each file to create on the machine's disk.
     pub files: Vec<(String, String)>,
 }
 
-/// The client: commands for single operations, or a program that makes them by itself.
+/// The `[client]` table of a system file. It gives either one command for each kind of operation, or a program that
+/// performs all operations itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Client {
-    /// A program that makes all operations and prints them.
+    /// A program that performs all operations itself, and prints them.
     pub command: Option<String>,
     /// A command that runs once, when all machines are ready.
     pub setup: Option<String>,
-    /// Stores `$VALUE` for `$KEY`.
+    /// The command that stores `$VALUE` under `$KEY`.
     pub write: Option<String>,
-    /// Prints the value of `$KEY`, or nothing.
+    /// The command that prints the value of `$KEY`, or nothing if there is none.
     pub read: Option<String>,
-    /// Removes `$KEY`.
+    /// The command that removes `$KEY`.
     pub remove: Option<String>,
-    /// Prints everything that `$NODE` contains, as lines `KEY VALUE`.
+    /// The command that prints all data on `$NODE`, as one `KEY VALUE` line per key.
     pub dump: Option<String>,
-    /// Checks the system at the end.
+    /// A command that checks the system at the end of a run.
     pub verify: Option<String>,
-    /// The number of clients.
+    /// The number of concurrent clients.
     pub count: u64,
-    /// The number of keys.
+    /// The number of distinct keys that the clients use.
     pub keys: u64,
     /// The mean time between two operations of a client.
     pub every: Nanos,
-    /// The time after which an operation has no answer.
+    /// How long a client waits for the response to an operation.
     pub timeout: Nanos,
-    /// Whether all operations must have one order that explains their results.
+    /// Whether to check that the operations are linearizable: that a single order explains all their results.
     pub is_linearizable: bool,
 }
 
-/// The limits of a run.
+/// The settings in a system file's `[run]` table that bound the duration and the faults of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// The time with clients and faults.
+    /// The length of the phase in which clients run and faults are injected.
     pub time: Nanos,
-    /// The time within which everything works again after the last fault.
+    /// How long the system may take to work again after the last fault.
     pub recovery: Nanos,
-    /// The kinds of steps in random plans. Empty: all that suit the system, unless the file says `[]`.
+    /// The kinds of faults that random plans may inject. An empty list means all that apply to the system, unless the
+    /// file itself says `faults = []`.
     pub faults: Vec<String>,
-    /// The rules for what a power loss leaves.
+    /// The file system model that decides which unsynced writes survive a power loss.
     pub disk: DiskModel,
 }
 
 impl Description {
-    /// Reads a system file. `folder` is the one that contains it.
+    /// Parses the text of a system file. `folder` is the directory that contains the file.
     pub fn parse(text: &str, folder: &str) -> Result<Self, PlanError> {
-        SystemFile::parse(text, folder).map(view)
+        SystemFile::parse(text, folder).map(Self::from_system_file)
     }
 
-    /// Whether a text is a system file, and not a plan. It may have errors.
+    /// Whether a text looks like a system file rather than a plan. This does not check that it is valid.
     pub fn is_one(text: &str) -> bool {
         SystemFile::is_one(text)
     }
 
-    /// The files of the user that programs see in `/here`.
+    /// Returns the files and directories next to the system file that the simulated programs see in `/here`.
     pub fn here(&self) -> Vec<PathBuf> {
         files::beside(&self.text, Path::new(&self.folder))
     }
 
-    /// The names of the clients.
+    /// Returns the names of the client machines.
     pub fn clients(&self) -> Vec<String> {
         spec::client_names(self.client.count)
     }
 
-    /// Parses the text again. A program may have changed the limits, and random plans follow those.
-    pub(super) fn file(&self) -> SystemFile {
-        let file = SystemFile::read_text(&self.text, &self.folder, false);
-        let mut file = file.expect("the text is that of a system file");
+    /// Recovers the private `SystemFile` by parsing `text` again. It then applies `limits`, which the user's program
+    /// may have changed to steer the random plans. Changes to `nodes`, `client` and `alarms` are ignored.
+    ///
+    /// Panics if `text` is not a valid system file.
+    pub(super) fn to_system_file(&self) -> SystemFile {
+        let mut file =
+            SystemFile::read_text(&self.text, &self.folder, false).expect("the text is that of a system file");
         let Limits { time, recovery, faults, disk } = self.limits.clone();
         file.limits = spec::Limits { time, recovery, faults, disk, ..file.limits };
         file
     }
-}
 
-/// Returns the released view of a system file.
-pub(super) fn view(file: SystemFile) -> Description {
-    let node = |node: &spec::Node| {
-        let spec::Node { name, command, upgrade, setup, ready, files, .. } = node.clone();
-        Node { name, command, upgrade, setup, ready, files }
-    };
-    let spec::Client {
-        command,
-        setup,
-        write,
-        read,
-        remove,
-        dump,
-        verify,
-        count,
-        keys,
-        every,
-        timeout,
-        is_linearizable,
-        ..
-    } = file.client.clone();
-    let spec::Limits { time, recovery, faults, disk, .. } = file.limits.clone();
-    Description {
-        text: file.text.clone(),
-        folder: file.folder.clone(),
-        nodes: file.nodes.iter().map(node).collect(),
-        client: Client {
-            command,
-            setup,
-            write,
-            read,
-            remove,
-            dump,
-            verify,
-            count,
-            keys,
-            every,
-            timeout,
-            is_linearizable,
-        },
-        limits: Limits { time, recovery, faults, disk },
-        alarms: file.alarms.clone(),
+    /// Copies the fields that earlier releases exposed out of the private `SystemFile`.
+    pub(super) fn from_system_file(file: SystemFile) -> Self {
+        let to_released_node = |node: &spec::Node| {
+            let spec::Node { name, command, upgrade, setup, ready, files, .. } = node.clone();
+            Node { name, command, upgrade, setup, ready, files }
+        };
+        let client = file.client.clone();
+        let spec::Limits { time, recovery, faults, disk, .. } = file.limits.clone();
+        Self {
+            text: file.text.clone(),
+            folder: file.folder.clone(),
+            nodes: file.nodes.iter().map(to_released_node).collect(),
+            client: Client {
+                command: client.command,
+                setup: client.setup,
+                write: client.write,
+                read: client.read,
+                remove: client.remove,
+                dump: client.dump,
+                verify: client.verify,
+                count: client.count,
+                keys: client.keys,
+                every: client.every,
+                timeout: client.timeout,
+                is_linearizable: client.is_linearizable,
+            },
+            limits: Limits { time, recovery, faults, disk },
+            alarms: file.alarms.clone(),
+        }
     }
 }
 
@@ -168,11 +162,11 @@ impl Setup for Description {
     const STEP_ALIASES: &'static [(&'static str, &'static str)] = SystemFile::STEP_ALIASES;
 
     fn read(plan: &Fields<'_, '_>) -> Result<Self, PlanError> {
-        SystemFile::read(plan).map(view)
+        SystemFile::read(plan).map(Self::from_system_file)
     }
 
     fn write(&self, key: &str, out: &mut String) {
-        self.file().write(key, out);
+        self.to_system_file().write(key, out);
     }
 
     fn nodes(&self) -> Vec<String> {
@@ -184,55 +178,55 @@ impl Setup for Description {
     }
 
     fn known_failures(&self) -> Vec<String> {
-        self.file().known_failures()
+        self.to_system_file().known_failures()
     }
 
     fn known_entries(&self) -> Vec<harness::system::KnownEntry> {
-        self.file().known_entries()
+        self.to_system_file().known_entries()
     }
 
     fn field_values(&self, fact: &str, field: &str) -> Option<Vec<String>> {
-        self.file().field_values(fact, field)
+        self.to_system_file().field_values(fact, field)
     }
 
     fn identity(&self) -> String {
-        self.file().identity()
+        self.to_system_file().identity()
     }
 
     fn scenarios(&self) -> Vec<String> {
-        self.file().scenarios()
+        self.to_system_file().scenarios()
     }
 
     fn check_steps(&self, steps: &[Fields<'_, '_>]) -> Result<(), PlanError> {
-        self.file().check_steps(steps)
+        self.to_system_file().check_steps(steps)
     }
 
     fn with_paths(&self, path: Option<&Path>, upgrade: Option<&Path>) -> Result<Self, String> {
-        self.file().with_paths(path, upgrade).map(view)
+        self.to_system_file().with_paths(path, upgrade).map(Self::from_system_file)
     }
 
     fn with_choices_of(&self, other: &Self) -> Self {
-        view(self.file().with_choices_of(&other.file()))
+        Self::from_system_file(self.to_system_file().with_choices_of(&other.to_system_file()))
     }
 
-    fn other_choices(&self, drawn: &Self) -> Vec<(String, Vec<Self>)> {
-        let choices = self.file().other_choices(&drawn.file()).into_iter();
-        choices.map(|(choice, others)| (choice, others.into_iter().map(view).collect())).collect()
+    fn other_choices(&self, chosen: &Self) -> Vec<(String, Vec<Self>)> {
+        let choices = self.to_system_file().other_choices(&chosen.to_system_file()).into_iter();
+        choices.map(|(choice, others)| (choice, others.into_iter().map(Self::from_system_file).collect())).collect()
     }
 
     fn renewed(&self, path: Option<&Path>, upgrade: Option<&Path>) -> Result<Self, String> {
-        self.file().renewed(path, upgrade).map(view)
+        self.to_system_file().renewed(path, upgrade).map(Self::from_system_file)
     }
 
     fn outdated(&self) -> Vec<String> {
-        self.file().outdated()
+        self.to_system_file().outdated()
     }
 
     fn in_folder(&self, folder: &Path) -> Option<Self> {
-        self.file().in_folder(folder).map(view)
+        self.to_system_file().in_folder(folder).map(Self::from_system_file)
     }
 
     fn surroundings(&self) -> Option<(&'static str, String)> {
-        self.file().surroundings()
+        self.to_system_file().surroundings()
     }
 }

@@ -1,4 +1,6 @@
-//! The checkers and the state of the released `Installed`, which pass its events on to the private ones.
+//! Adapts the checkers and the `Ledger` to the released `Installed`.
+//!
+//! Events are generic over the system type, so each event is converted before the private implementation sees it.
 
 use harness::{
     check::{Check, CheckSpec, Judged},
@@ -12,15 +14,19 @@ use crate::{
     spec,
 };
 
-/// The checkers that the releases have. `make` takes no argument, so each one needs a function of its own.
-macro_rules! specs {
-    ($($position:literal)*) => { &[$(spec::<$position>()),*] };
+/// Expands to a slice with the [`adapted_check`] for each of the given indices into `check::ALL`.
+macro_rules! adapted_checks {
+    ($($index:literal)*) => { &[$(adapted_check::<$index>()),*] };
 }
 
-pub const CHECKS: &[CheckSpec<Installed>] = specs!(0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18);
+/// The checkers that earlier releases had, adapted to the released `Installed`.
+pub const CHECKS: &[CheckSpec<Installed>] = adapted_checks!(0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18);
 
-const fn spec<const POSITION: usize>() -> CheckSpec<Installed> {
-    let CheckSpec { name, family, class, property, source, topics, .. } = check::ALL[POSITION];
+/// Returns the checker at `check::ALL[INDEX]`, adapted to the released `Installed`.
+///
+/// The index is a const parameter because `make` is a function pointer without arguments, so it cannot capture one.
+const fn adapted_check<const INDEX: usize>() -> CheckSpec<Installed> {
+    let CheckSpec { name, family, class, property, source, topics, .. } = check::ALL[INDEX];
     CheckSpec {
         name,
         family,
@@ -28,19 +34,20 @@ const fn spec<const POSITION: usize>() -> CheckSpec<Installed> {
         property,
         source,
         topics,
-        make: || Box::new(Private((check::ALL[POSITION].make)())),
+        make: || Box::new(CheckAdapter((check::ALL[INDEX].make)())),
     }
 }
 
-struct Private(Box<dyn Check<spec::Installed>>);
+/// Wraps a checker of the private system type, so that it accepts the events of the released one.
+struct CheckAdapter(Box<dyn Check<spec::Installed>>);
 
-impl Check<Installed> for Private {
+impl Check<Installed> for CheckAdapter {
     fn begin(&mut self, header: &Header) {
         self.0.begin(header);
     }
 
     fn on(&mut self, event: &Event<Installed>, context: &()) -> Judged {
-        self.0.on(&private(event), context)
+        self.0.on(&to_private_event(event), context)
     }
 
     fn finish(&mut self, context: &()) -> Judged {
@@ -58,11 +65,12 @@ impl State<Installed> for Ledger {
     }
 
     fn on(&mut self, event: &Event<Installed>) {
-        State::<spec::Installed>::on(self, &private(event));
+        State::<spec::Installed>::on(self, &to_private_event(event));
     }
 }
 
-pub fn private(event: &Event<Installed>) -> Event<spec::Installed> {
+/// Copies an event of the released `Installed` into the same event of the crate's private system type.
+pub fn to_private_event(event: &Event<Installed>) -> Event<spec::Installed> {
     let Event { seq, time_ns, node, incarnation, body } = event.clone();
     let body = match body {
         Body::Node(fact) => Body::Node(fact),

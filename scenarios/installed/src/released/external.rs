@@ -1,5 +1,8 @@
-//! The released `Installed` as an `External`. Its functions get an `Outcome`, from which [`result`] recovers what the
-//! private ones need.
+//! Implements the released `External` trait, through which earlier releases queried a system file and explained its
+//! failures.
+//!
+//! This mirrors `system/backend`, which the harness itself uses. The methods here receive an `Outcome` instead of a
+//! `RunResult`, so [`to_run_result`] recovers as much of the latter as it can.
 
 use std::path::{Path, PathBuf};
 
@@ -16,11 +19,11 @@ use harness::{
     verdict::Verdict,
 };
 
-use super::{Description, Installed, private, released, view};
+use super::{Description, Installed, to_private_plan, to_released_plan};
 use crate::{
     run::{self, summary, used},
     search::Planner,
-    spec::Installed as Private,
+    spec::Installed as PrivateInstalled,
     system::{
         self,
         explain::{self, cause, script},
@@ -29,21 +32,25 @@ use crate::{
     },
 };
 
-/// Returns the result of an outcome. The state has a copy of the notes, and the message quotes the programs below its
-/// first line.
-fn result(outcome: &Outcome) -> RunResult {
+/// Rebuilds a `RunResult` from a released `Outcome`, which has no fields for the run's notes or for the program output
+/// that a failure quotes. The notes come from their copy in the saved state, and the quoted output from the verdict's
+/// message, after its first line.
+fn to_run_result(outcome: &Outcome) -> RunResult {
     let notes: Option<used::Notes> = outcome.state.as_deref().and_then(|state| serde_json::from_str(state).ok());
-    let detail = &outcome.verdict.detail;
-    let quoted = detail.split_once('\n').map_or(&detail[..], |(_, lines)| lines);
+    let message = outcome.verdict.detail.as_str();
+    let quoted = message.split_once('\n').map_or(message, |(_, later_lines)| later_lines);
+
     let mut result = RunResult::from(outcome.clone());
     result.notes = Notes::new(&notes);
-    result.failures.iter_mut().for_each(|failure| failure.quoted = quoted.to_owned());
+    for failure in &mut result.failures {
+        failure.quoted = quoted.to_owned();
+    }
     result
 }
 
 impl External<Self> for Installed {
     fn read(&self, name: &Path) -> Option<Result<Description, Refused>> {
-        Some(system::read(name)?.map(view))
+        Some(system::read_system_file(name)?.map(Description::from_system_file))
     }
 
     fn planner(&self, system: &Description, plans: PlansFor) -> Option<FalliblePlanner<Self>> {
@@ -52,72 +59,75 @@ impl External<Self> for Installed {
     }
 
     fn planner_with_evidence(&self, system: &Description, plans: PlansFor) -> Option<PlannerWithEvidence<Self>> {
-        let planner = system::planner(&system.file(), plans);
+        let planner = system::planner(&system.to_system_file(), plans);
         Some(Box::new(move |scenario, seed, options| match planner(scenario, seed, options) {
-            Ok((plan, rows)) => Ok((released(plan), rows)),
-            Err(unplanned) => Err(Box::new(Unplanned::new(released(unplanned.plan), unplanned.why))),
+            Ok((plan, evidence)) => Ok((to_released_plan(plan), evidence)),
+            Err(unplanned) => Err(Box::new(Unplanned::new(to_released_plan(unplanned.plan), unplanned.why))),
         }))
     }
 
     fn first_at_hand(&self, system: &Description, wanted: &[(&str, u64)], options: &GenerateOptions) -> Option<usize> {
-        Planner::new(&system.file()).first_at_hand(wanted, options)
+        Planner::new(&system.to_system_file()).first_at_hand(wanted, options)
     }
 
     fn failed_recording(&self, system: &Description) -> Option<Plan<Self>> {
-        Planner::new(&system.file()).failed_recording().map(released)
+        Planner::new(&system.to_system_file()).failed_recording().map(to_released_plan)
     }
 
     fn left_out(&self, system: &Description) -> Vec<LeftOut> {
-        system::left_out_by(&system.file())
+        system::omitted_steps_and_knobs(&system.to_system_file())
     }
 
     fn draws(&self, system: &Description) -> String {
-        rebase::draws(&system.file())
+        rebase::plan_generation_inputs(&system.to_system_file())
     }
 
     fn list(&self, system: &Description, list: &str, pattern: Option<&str>) -> Option<Result<Vec<Entry>, String>> {
-        system::list(&system.file(), list, pattern)
+        system::list_entries(&system.to_system_file(), list, pattern)
     }
 
     fn words(&self, term: &Term) -> Option<String> {
-        Private.released_words(term)
+        PrivateInstalled.released_words(term)
     }
 
     fn summary(&self, system: &Description, coverage: &Coverage) -> Vec<String> {
-        summary::lines(&system.file(), coverage, &Evidence::of(&coverage.points_reached))
+        summary::lines(&system.to_system_file(), coverage, &Evidence::of(&coverage.points_reached))
     }
 
     fn used_files(&self, outcome: &Outcome) -> Vec<String> {
-        Private.used_files(&result(outcome))
+        PrivateInstalled.used_files(&to_run_result(outcome))
     }
 
     fn programs(&self, system: &Description) -> Vec<String> {
-        used::of_system(&system.file())
+        used::of_system(&system.to_system_file())
     }
 
     fn place_of_file(&self, system: &Description, name: &str) -> PathBuf {
-        used::place(&system.file(), name)
+        used::place(&system.to_system_file(), name)
     }
 
     fn listing(&self, system: &Description, outcome: Option<&Outcome>) -> Vec<String> {
-        outcome.map_or_else(|| used::listing(&system.file()), |outcome| used::Notes::of(&result(outcome)).listing)
+        match outcome {
+            Some(outcome) => used::Notes::of(&to_run_result(outcome)).listing,
+            None => used::listing(&system.to_system_file()),
+        }
     }
 
     fn releases(&self, system: &Description) -> [Option<PathBuf>; 2] {
-        system::releases(&system.file())
+        system::release_directories(&system.to_system_file())
     }
 
     fn moved(&self, plan: &Plan<Self>, system: &Description) -> (Plan<Self>, Vec<String>) {
-        let (moved, differences) = rebase::moved(&private(plan), &system.file());
-        (released(moved), differences)
+        let (rebased, differences) = rebase::rebase_plan(&to_private_plan(plan), &system.to_system_file());
+        (to_released_plan(rebased), differences)
     }
 
     fn add_needs(&self, plan: &Plan<Self>, failure: &Recorded, evidence: &Evidence, needs: &mut Needs) {
-        needs::add(&private(plan), &failure.clone().into(), evidence, needs);
+        needs::add_failure_needs(&to_private_plan(plan), &failure.clone().into(), evidence, needs);
     }
 
     fn has_had(&self, plan: &Plan<Self>, evidence: &Evidence, term: &Term) -> bool {
-        needs::has_had(&private(plan), evidence, term)
+        needs::is_met_by_evidence(&to_private_plan(plan), evidence, term)
     }
 
     fn can_hide(&self, excuse: &Term, failure: &Recorded) -> bool {
@@ -125,47 +135,51 @@ impl External<Self> for Installed {
     }
 
     fn ingredients(&self, plan: &Plan<Self>, outcome: &Outcome) -> Option<Vec<String>> {
-        Some(cause::of(&private(plan), &result(outcome)))
+        Some(cause::possible_causes(&to_private_plan(plan), &to_run_result(outcome)))
     }
 
     fn shortcuts(&self, plan: &Plan<Self>, outcome: &Outcome) -> Vec<(String, Plan<Self>)> {
-        let all = shrink::candidates(&private(plan), &result(outcome)).into_iter();
-        all.map(|(what, smaller)| (what, released(smaller))).collect()
+        let candidates = shrink::candidates(&to_private_plan(plan), &to_run_result(outcome));
+        candidates.into_iter().map(|(description, smaller)| (description, to_released_plan(smaller))).collect()
     }
 
     fn without_faults(&self, plan: &Plan<Self>) -> Option<Plan<Self>> {
-        Some(released(run::without_faults(&private(plan))))
+        Some(to_released_plan(run::without_faults(&to_private_plan(plan))))
     }
 
     fn advice_without_faults(&self, system: &Description, verdict: &Verdict) -> Option<String> {
-        explain::advice(&system.file(), verdict)
+        explain::advice_without_faults(&system.to_system_file(), verdict)
     }
 
     fn explain(&self, plan: &Plan<Self>, asked: Asked<'_>) -> Vec<String> {
         match asked {
-            Asked::No(outcome) => explain::without_story(&private(plan), outcome.verdict.step, Depth::IfCheap),
-            Asked::Until(ends) => explain::without_story(&private(plan), 0, Depth::Until(ends)),
-            _ => explain::without_story(&private(plan), 0, Depth::Full),
+            Asked::No(outcome) => {
+                explain::report_lines_without_result(&to_private_plan(plan), outcome.verdict.step, Depth::IfCheap)
+            }
+            Asked::Until(deadline) => {
+                explain::report_lines_without_result(&to_private_plan(plan), 0, Depth::Until(deadline))
+            }
+            _ => explain::report_lines_without_result(&to_private_plan(plan), 0, Depth::Full),
         }
     }
 
     fn script(&self, plan: &Plan<Self>) -> Vec<String> {
-        script::of(&private(plan))
+        script::reproduction_script(&to_private_plan(plan))
     }
 
     fn output(&self, outcome: &Outcome) -> Vec<String> {
-        Private.output(&result(outcome))
+        PrivateInstalled.output(&to_run_result(outcome))
     }
 
     fn can_open(&self, system: &Description) -> bool {
-        system.file().lone_test().is_none()
+        system.to_system_file().lone_test().is_none()
     }
 
     fn can_enter(&self) -> bool {
-        Private.can_enter()
+        PrivateInstalled.can_enter()
     }
 
     fn earlier_worker_variables(&self) -> &'static [&'static str] {
-        Private.earlier_worker_variables()
+        PrivateInstalled.earlier_worker_variables()
     }
 }

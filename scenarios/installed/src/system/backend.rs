@@ -1,4 +1,7 @@
-//! The interface through which the commands of the harness reach installed programs.
+//! Implements [`Backend`], the trait through which the harness's commands run plans and query system files.
+//!
+//! The harness passes type-erased plans. Each method recovers the typed plan or its system file, and forwards to the
+//! module that does the work. The trait documents what the methods mean.
 
 use std::{
     path::{Path, PathBuf},
@@ -29,7 +32,8 @@ use crate::{
     spec::{Installed, SystemFile, files, settings::SearchPart, terms},
 };
 
-fn file(setup: &AnyPlan) -> &SystemFile {
+/// Returns the parsed system file that a type-erased plan contains as its setup.
+fn system_file(setup: &AnyPlan) -> &SystemFile {
     setup.setup::<Installed>()
 }
 
@@ -39,17 +43,20 @@ impl Backend for Installed {
     }
 
     fn read(&self, system: &'static AnySystem, name: &Path) -> Option<Result<AnyPlan, Refused>> {
-        Some(super::read(name)?.map(|file| AnyPlan::of_setup::<Self>(system, file)))
+        Some(super::read_system_file(name)?.map(|file| AnyPlan::of_setup::<Self>(system, file)))
     }
 
     fn planner(&self, setup: &AnyPlan, plans: PlansFor) -> Option<AnyPlanner> {
-        Some(setup.planner(super::planner(file(setup), plans)))
+        Some(setup.planner(super::planner(system_file(setup), plans)))
     }
 
     fn focused_planner(&self, setup: &AnyPlan, words: &[String]) -> Option<AnyPlanner> {
-        let system = Some(file(setup)).filter(|system| {
-            system.has_servers() && system.has_faults && system.searches_with(SearchPart::AimedFaults)
-        })?;
+        let system = system_file(setup);
+        let can_aim_faults = system.has_servers() && system.has_faults && system.searches_with(SearchPart::AimedFaults);
+        if !can_aim_faults {
+            return None;
+        }
+
         let planner = Planner::new(system).with_focus(words);
         Some(
             setup.planner::<Self>(Box::new(move |name, seed, options| planner.plan_with_evidence(name, seed, options))),
@@ -57,27 +64,27 @@ impl Backend for Installed {
     }
 
     fn failing_round(&self, plan: &AnyPlan, result: &RunResult) -> Option<AnyPlan> {
-        Some(plan.of_same_system(rounds::failing(&plan.typed(), result)?))
+        Some(plan.of_same_system(rounds::failing_round(&plan.typed(), result)?))
     }
 
     fn first_at_hand(&self, setup: &AnyPlan, wanted: &[(&str, u64)], options: &GenerateOptions) -> Option<usize> {
-        Planner::new(file(setup)).first_at_hand(wanted, options)
+        Planner::new(system_file(setup)).first_at_hand(wanted, options)
     }
 
     fn failed_recording(&self, setup: &AnyPlan) -> Option<AnyPlan> {
-        Some(setup.of_same_system(Planner::new(file(setup)).failed_recording()?))
+        Some(setup.of_same_system(Planner::new(system_file(setup)).failed_recording()?))
     }
 
     fn left_out(&self, setup: &AnyPlan) -> Vec<LeftOut> {
-        super::left_out_by(file(setup))
+        super::omitted_steps_and_knobs(system_file(setup))
     }
 
     fn draws(&self, setup: &AnyPlan) -> String {
-        rebase::draws(file(setup))
+        rebase::plan_generation_inputs(system_file(setup))
     }
 
     fn list(&self, setup: &AnyPlan, list: &str, pattern: Option<&str>) -> Option<Result<Vec<Entry>, String>> {
-        super::list(file(setup), list, pattern)
+        super::list_entries(system_file(setup), list, pattern)
     }
 
     fn words(&self, term: &Term) -> Option<String> {
@@ -89,7 +96,7 @@ impl Backend for Installed {
     }
 
     fn summary(&self, setup: &AnyPlan, coverage: &Coverage, evidence: &Evidence) -> Vec<String> {
-        summary::lines(file(setup), coverage, evidence)
+        summary::lines(system_file(setup), coverage, evidence)
     }
 
     fn used_files(&self, result: &RunResult) -> Vec<String> {
@@ -97,36 +104,39 @@ impl Backend for Installed {
     }
 
     fn programs(&self, setup: &AnyPlan) -> Vec<String> {
-        used::of_system(file(setup))
+        used::of_system(system_file(setup))
     }
 
     fn place_of_file(&self, setup: &AnyPlan, name: &str) -> PathBuf {
-        used::place(file(setup), name)
+        used::place(system_file(setup), name)
     }
 
     fn listing(&self, setup: &AnyPlan, result: Option<&RunResult>) -> Vec<String> {
-        result.map_or_else(|| used::listing(file(setup)), |result| used::Notes::of(result).listing)
+        match result {
+            Some(result) => used::Notes::of(result).listing,
+            None => used::listing(system_file(setup)),
+        }
     }
 
     fn releases(&self, setup: &AnyPlan) -> [Option<PathBuf>; 2] {
-        super::releases(file(setup))
+        super::release_directories(system_file(setup))
     }
 
     fn moved(&self, plan: &AnyPlan, setup: &AnyPlan) -> (AnyPlan, Vec<String>) {
-        let (moved, differences) = rebase::moved(&plan.typed(), file(setup));
-        (plan.of_same_system(moved), differences)
+        let (rebased, differences) = rebase::rebase_plan(&plan.typed(), system_file(setup));
+        (plan.of_same_system(rebased), differences)
     }
 
-    fn changed_settings(&self, plan: &AnyPlan, moved: &AnyPlan, failure: &RecordedFailure) -> Vec<Term> {
-        settings::changed(&plan.typed(), file(moved), failure)
+    fn changed_settings(&self, plan: &AnyPlan, rebased: &AnyPlan, failure: &RecordedFailure) -> Vec<Term> {
+        settings::risky_changes(&plan.typed(), system_file(rebased), failure)
     }
 
     fn add_needs(&self, plan: &AnyPlan, failure: &RecordedFailure, evidence: &Evidence, needs: &mut Needs) {
-        needs::add(&plan.typed(), failure, evidence, needs);
+        needs::add_failure_needs(&plan.typed(), failure, evidence, needs);
     }
 
     fn add_needs_of_cases(&self, result: &RunResult, needs: &mut Needs) {
-        needs::add_cases(result, needs);
+        needs::add_test_case_needs(result, needs);
     }
 
     fn unmet_needs(&self, plan: &AnyPlan, result: &RunResult, needs: &Needs) -> Vec<Term> {
@@ -143,12 +153,13 @@ impl Backend for Installed {
     }
 
     fn hangs_at_ns(&self, result: &RunResult) -> Option<u64> {
-        // The run must halt before the time of the test is over.
-        used::Notes::of(result).test?.hang.map(|(at_ns, _)| at_ns.saturating_sub(1))
+        let (hang_ns, _stacks) = used::Notes::of(result).test?.hang?;
+        // Halt just before the test times out.
+        Some(hang_ns.saturating_sub(1))
     }
 
     fn prepare_out(&self, setup: &AnyPlan, out: &Path) -> std::io::Result<()> {
-        if file(setup).test.is_some() { files::mark(out) } else { Ok(()) }
+        if system_file(setup).test.is_some() { files::mark(out) } else { Ok(()) }
     }
 
     fn can_hide(&self, excuse: &Term, failure: &RecordedFailure) -> bool {
@@ -156,17 +167,17 @@ impl Backend for Installed {
     }
 
     fn ingredients(&self, plan: &AnyPlan, result: &RunResult) -> Option<Vec<String>> {
-        Some(cause::of(&plan.typed(), result))
+        Some(cause::possible_causes(&plan.typed(), result))
     }
 
     fn shortcuts(&self, plan: &AnyPlan, result: &RunResult) -> Vec<(String, AnyPlan)> {
-        let all = shrink::candidates(&plan.typed(), result).into_iter();
-        all.map(|(what, smaller)| (what, plan.of_same_system(smaller))).collect()
+        let candidates = shrink::candidates(&plan.typed(), result);
+        candidates.into_iter().map(|(description, smaller)| (description, plan.of_same_system(smaller))).collect()
     }
 
     fn anchored(&self, plan: &AnyPlan, result: &RunResult) -> Vec<(String, AnyPlan)> {
-        let all = anchors::all(&plan.typed(), result).into_iter();
-        all.map(|(what, other)| (what, plan.of_same_system(other))).collect()
+        let candidates = anchors::anchored_plans(&plan.typed(), result);
+        candidates.into_iter().map(|(description, anchored)| (description, plan.of_same_system(anchored))).collect()
     }
 
     fn without_faults(&self, plan: &AnyPlan) -> Option<AnyPlan> {
@@ -178,17 +189,17 @@ impl Backend for Installed {
     }
 
     fn advice_without_faults(&self, setup: &AnyPlan, verdict: &Verdict) -> Option<String> {
-        explain::advice(file(setup), verdict)
+        explain::advice_without_faults(system_file(setup), verdict)
     }
 
     fn explain(&self, plan: &AnyPlan, result: &RunResult, depth: Depth) -> Vec<String> {
         let plan = plan.typed();
-        let stalls = used::Notes::of(result).stalls.lines(!plan.steps.is_empty());
-        [stalls, explain::lines(&plan, result, depth)].concat()
+        let stall_lines = used::Notes::of(result).stalls.lines(!plan.steps.is_empty());
+        [stall_lines, explain::report_lines(&plan, result, depth)].concat()
     }
 
     fn script(&self, plan: &AnyPlan) -> Vec<String> {
-        script::of(&plan.typed())
+        script::reproduction_script(&plan.typed())
     }
 
     fn output(&self, result: &RunResult) -> Vec<String> {
@@ -196,7 +207,7 @@ impl Backend for Installed {
     }
 
     fn can_open(&self, setup: &AnyPlan) -> bool {
-        file(setup).lone_test().is_none()
+        system_file(setup).lone_test().is_none()
     }
 
     fn can_enter(&self) -> bool {

@@ -1,5 +1,8 @@
-//! Explains a failure: the fault that triggers it, the smallest set of unsynced writes whose loss reproduces it, and
-//! the things that its page is about.
+//! Adds explanations to the report of a failure, often by running variants of the failing plan.
+//!
+//! This file finds the smallest set of unsynced writes whose loss reproduces a failure, and combines that with the
+//! results of `culprit`, which finds the fault that triggers it. It also holds smaller hooks for reports, such as
+//! advice and caveats. `cause` labels a failure for `known` entries, and `script` turns a plan into a shell script.
 
 pub mod cause;
 mod culprit;
@@ -28,108 +31,148 @@ use crate::{
         faults::disk_of,
         knobs,
         steps::{Action, Kind},
-        test::Test,
     },
 };
 
-/// The most system calls that all runs of a search for lost writes may make together, unless the user asks for the
-/// search. Calls stand for the time, because the explanation must not depend on the clock.
-pub const CALLS_MAX: u64 = 1_000_000;
+/// The total number of system calls that the extra runs may make to find out which lost writes cause a failure, unless
+/// the user asked for that search. The budget counts calls instead of time, so that reports are reproducible.
+pub const LOST_WRITE_SEARCH_CALLS_MAX: u64 = 1_000_000;
 
-/// A search for lost writes needs about this many runs, even if a power loss has lost only a few writes.
-const RUNS_MIN: u64 = 20;
+/// Roughly how many runs the search for lost writes needs, even if a power loss lost only a few. A report skips that
+/// search if its budget does not cover this many.
+const LOST_WRITE_SEARCH_RUNS_MIN: u64 = 20;
 
-/// `shrink` may spend this many times as much as a report to wait for a late item.
-const SHRINK_EFFORT: u64 = 10;
+/// `shrink` may spend this many times as much as a report on the run that tests whether a missing item is only late.
+const SHRINK_BUDGET_FACTOR: u64 = 10;
 
-/// Explains the failure of a run.
-pub fn lines(plan: &Plan<Installed>, result: &RunResult, depth: Depth) -> Vec<String> {
-    let mut lines = deliveries(plan);
+/// Returns the report lines that explain a run's failure: for example, which fault triggers it, whether a missing item
+/// is only late, and which lost writes cause it. `depth` selects the experiments, and limits their extra runs.
+pub fn report_lines(plan: &Plan<Installed>, result: &RunResult, depth: Depth) -> Vec<String> {
+    let mut lines = network_knob_lines(plan);
     match depth {
         Depth::IfCheap => {
-            let found = culprit::find(plan, result);
-            lines.extend(found.lines.into_iter().chain(culprit::lateness(plan, result, 1)));
-            let has_power_loss = result.stats.faults_fired.iter().any(|(kind, _)| kind == Kind::PowerLoss.as_str());
-            match used::Notes::of(result).has_lost_writes {
-                _ if found.needs_no_power_loss => {}
-                true => lines.extend(losses_if_cheap(plan, result.verdict.step)),
-                false => lines.extend(has_power_loss.then(|| losses::NOTHING_LOST.to_owned())),
+            let culprit = culprit::find_triggering_fault(plan, result);
+            lines.extend(culprit.lines);
+            lines.extend(culprit::check_if_only_late(plan, result, 1));
+
+            if !culprit.fails_without_power_loss {
+                let had_power_loss = result.stats.faults_fired.iter().any(|(kind, _)| kind == Kind::PowerLoss.as_str());
+                if used::Notes::of(result).has_lost_writes {
+                    lines.extend(lost_write_lines_if_cheap(plan, result.verdict.step));
+                } else if had_power_loss {
+                    lines.push(losses::NOTHING_LOST.to_owned());
+                }
             }
         }
-        Depth::Until(ends) => {
-            lines.extend(anchors::warning(plan, result));
-            lines.extend((Instant::now() < ends).then(|| culprit::lateness(plan, result, SHRINK_EFFORT)).flatten());
-            lines.extend(losses(plan, Effort::Until(ends)));
+        Depth::Until(deadline) => {
+            lines.extend(anchors::fixed_time_warning(plan, result));
+            if Instant::now() < deadline {
+                lines.extend(culprit::check_if_only_late(plan, result, SHRINK_BUDGET_FACTOR));
+            }
+            lines.extend(lost_write_lines(plan, Effort::Until(deadline)));
         }
-        Depth::Full => lines.extend(losses(plan, Effort::Full)),
+        Depth::Full => lines.extend(lost_write_lines(plan, Effort::Full)),
     }
     lines
 }
 
-/// Explains the failure of a plan if only the number of its system calls is known, as in the released crate.
-pub fn without_story(plan: &Plan<Installed>, calls: u64, depth: Depth) -> Vec<String> {
-    let losses = match depth {
-        Depth::IfCheap => losses_if_cheap(plan, calls),
-        Depth::Until(ends) => losses(plan, Effort::Until(ends)),
-        Depth::Full => losses(plan, Effort::Full),
+/// Explains a plan's failure for the released `External` trait, which provides no `RunResult`. The lines cover only
+/// lost writes and network knobs. `system_calls` is the length of the failing run, and matters only for
+/// `Depth::IfCheap`.
+pub fn report_lines_without_result(plan: &Plan<Installed>, system_calls: u64, depth: Depth) -> Vec<String> {
+    let lost_writes = match depth {
+        Depth::IfCheap => lost_write_lines_if_cheap(plan, system_calls),
+        Depth::Until(deadline) => lost_write_lines(plan, Effort::Until(deadline)),
+        Depth::Full => lost_write_lines(plan, Effort::Full),
     };
-    [deliveries(plan), losses].concat()
+    [network_knob_lines(plan), lost_writes].concat()
 }
 
-/// Returns the lines that the user's own test printed, if that test failed the run.
+/// If the user's own test (the `[test]` table) failed the run, returns its output, followed by its threads' stacks if
+/// it hung. Returns nothing for other failures.
 pub fn test_output(result: &RunResult) -> Vec<String> {
-    let is_of_test = result.verdict.check == TEST_PASSES;
-    let notes = is_of_test.then(|| used::Notes::of(result).test).flatten().unwrap_or_default();
-    let stacks = notes.hang.map(|(_, stacks)| stacks).filter(|stacks| !stacks.is_empty());
-    [notes.lines, stacks.map(|stacks| [vec!["[thread stacks]".to_owned()], stacks].concat()).unwrap_or_default()]
-        .concat()
+    if result.verdict.check != TEST_PASSES {
+        return Vec::new();
+    }
+
+    let notes = used::Notes::of(result).test.unwrap_or_default();
+    let mut lines = notes.lines;
+    if let Some((_, stacks)) = notes.hang
+        && !stacks.is_empty()
+    {
+        lines.push("[thread stacks]".to_owned());
+        lines.extend(stacks);
+    }
+    lines
 }
 
-/// Returns sentences about what a pass does not show about an earlier failure.
+/// For a saved failing plan that passed in the run with `result`, returns the reasons why the bug might still be there.
 pub fn caveats(plan: &Plan<Installed>, result: &RunResult) -> Vec<String> {
-    let moved = "in a changed function, threads stall at other places, so only many seeds show that a race is gone";
-    let of_stalls = (plan.knobs.get(knobs::STALL).0 > 0).then(|| moved.to_owned());
-    plan.setup.test.iter().flat_map(|test| of_test(test, result)).chain(of_stalls).collect()
+    let mut caveats = Vec::new();
+    if let Some(test) = &plan.setup.test {
+        if result.cases.is_none() {
+            caveats.push(
+                "Reenact saw only the exit status of the test, and not whether the case that failed has run".to_owned(),
+            );
+        }
+        if test.is_alone && test.delay.0 > 0 {
+            caveats
+                .push(format!("threads stall for at most {}, so a sleep that is longer would pass, too", test.delay));
+        }
+    }
+    if plan.knobs.get(knobs::STALL).0 > 0 {
+        caveats.push(
+            "in a changed function, threads stall at other places, so only many seeds show that a race is gone"
+                .to_owned(),
+        );
+    }
+    caveats
 }
 
-fn of_test(test: &Test, result: &RunResult) -> Vec<String> {
-    let no_cases = "Reenact saw only the exit status of the test, and not whether the case that failed has run";
-    let delays = format!("threads stall for at most {}, so a sleep that is longer would pass, too", test.delay);
-    let has_delays = test.is_alone && test.delay.0 > 0;
-    result.cases.is_none().then(|| no_cases.to_owned()).into_iter().chain(has_delays.then_some(delays)).collect()
-}
-
-/// Returns the lines that name the unsynced writes whose loss reproduces the failure. A plan without a power loss has
-/// none, and costs no run.
-pub fn losses(plan: &Plan<Installed>, effort: Effort) -> Vec<String> {
-    // Each attempt would repeat the whole sweep.
+/// Reruns a failing plan to find the smallest set of unsynced writes whose loss reproduces the failure, and returns the
+/// report lines that list them. For a plan without a power loss, it runs and returns nothing.
+pub fn lost_write_lines(plan: &Plan<Installed>, effort: Effort) -> Vec<String> {
+    // Every attempt would repeat the whole sweep. `shrink` first replaces the sweep with a single power loss.
     if plan.steps.iter().any(|step| matches!(step.action, Action::Sweep { .. })) {
         return vec![losses::LEFT_TO_SHRINK.to_owned()];
     }
-    roughest_model(plan).map_or_else(Vec::new, |model| losses::explain_with(plan, model, effort))
-}
-
-/// Returns the lines that name the unsynced writes whose loss reproduces the failure, if the failing run was short.
-/// Otherwise, the lines name the commands that search for those writes.
-fn losses_if_cheap(plan: &Plan<Installed>, calls: u64) -> Vec<String> {
-    let is_long = calls > CALLS_MAX / RUNS_MIN;
-    match roughest_model(plan) {
-        Some(_) if is_long => vec![losses::LEFT_TO_SHRINK.to_owned()],
-        _ => losses(plan, Effort::Calls(CALLS_MAX)),
+    match least_safe_disk_model(plan) {
+        Some(model) => losses::explain_with(plan, model, effort),
+        None => Vec::new(),
     }
 }
 
-/// The lines about the faults of the network that no step names. They stand only for a plan without steps.
-fn deliveries(plan: &Plan<Installed>) -> Vec<String> {
-    let segment = plan.knobs.get(knobs::TCP_SEGMENT);
-    let duplicates = plan.knobs.get(knobs::UDP_DUPLICATES);
-    let pieces = (segment.0 > 0).then(|| format!("in this plan, a write to TCP of over {segment} arrives in pieces"));
-    let twice =
-        (duplicates != Ratio::percent(0)).then(|| format!("in this plan, {duplicates} of datagrams arrive twice"));
-    pieces.into_iter().chain(twice).filter(|_| plan.steps.is_empty()).collect()
+/// Searches for the lost writes that cause a failure, as [`lost_write_lines`] does, if the failing run made few enough
+/// `system_calls` for that to be cheap. Otherwise returns a line that refers the user to `shrink`.
+fn lost_write_lines_if_cheap(plan: &Plan<Installed>, system_calls: u64) -> Vec<String> {
+    let is_too_long = system_calls > LOST_WRITE_SEARCH_CALLS_MAX / LOST_WRITE_SEARCH_RUNS_MIN;
+    if least_safe_disk_model(plan).is_some() && is_too_long {
+        return vec![losses::LEFT_TO_SHRINK.to_owned()];
+    }
+    lost_write_lines(plan, Effort::Calls(LOST_WRITE_SEARCH_CALLS_MAX))
 }
 
-fn roughest_model(plan: &Plan<Installed>) -> Option<DiskModel> {
+/// For a plan without steps, returns report lines that point out the network faults that its knobs enable: split TCP
+/// writes and duplicated UDP datagrams. Returns nothing if the plan has steps.
+fn network_knob_lines(plan: &Plan<Installed>) -> Vec<String> {
+    let mut lines = Vec::new();
+    if !plan.steps.is_empty() {
+        return lines;
+    }
+
+    let segment = plan.knobs.get(knobs::TCP_SEGMENT);
+    if segment.0 > 0 {
+        lines.push(format!("in this plan, a write to TCP of over {segment} arrives in pieces"));
+    }
+    let duplicates = plan.knobs.get(knobs::UDP_DUPLICATES);
+    if duplicates != Ratio::percent(0) {
+        lines.push(format!("in this plan, {duplicates} of datagrams arrive twice"));
+    }
+    lines
+}
+
+/// Returns the disk model with the weakest guarantees among the plan's `power-loss` steps, or `None` if it has none.
+fn least_safe_disk_model(plan: &Plan<Installed>) -> Option<DiskModel> {
     let models = plan.steps.iter().filter_map(|step| match step.action {
         Action::PowerLoss { disk, .. } => Some(disk_of(&plan.setup, disk)),
         _ => None,
@@ -137,9 +180,10 @@ fn roughest_model(plan: &Plan<Installed>) -> Option<DiskModel> {
     models.max()
 }
 
-/// The command that may be to blame for a failure that needs no fault.
-pub fn advice(system: &SystemFile, verdict: &Verdict) -> Option<String> {
-    let advice = match &verdict.check[..] {
+/// For a failure that also occurs without any fault, returns a hint on which command in the system file may be wrong.
+/// Only some checkers have such a hint.
+pub fn advice_without_faults(system: &SystemFile, verdict: &Verdict) -> Option<String> {
+    let advice = match verdict.check.as_str() {
         ACKNOWLEDGED if system.client.dump.is_some() => {
             "if `dump` never shows this key, it is to blame: it must print every key"
         }
@@ -150,8 +194,9 @@ pub fn advice(system: &SystemFile, verdict: &Verdict) -> Option<String> {
     Some(advice.to_owned())
 }
 
-/// The key of an operation, in quotes as in the messages of checkers. Its answer has the same subject.
-pub fn subjects(event: &Event<Installed>) -> Vec<Subject> {
+/// Returns the objects that an event concerns, for the HTML report. The start of a client operation concerns its key,
+/// and the operation's response inherits that. Other events concern nothing.
+pub fn event_subjects(event: &Event<Installed>) -> Vec<Subject> {
     match &event.body {
         Body::Client(Operation::Begins { key, .. }) => vec![Subject::new(key)],
         _ => Vec::new(),

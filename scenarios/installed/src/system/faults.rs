@@ -1,4 +1,7 @@
-//! The faults of a failing run in the order in which they took effect, and plans that have only some of them.
+//! Lists the faults that a failing run injected, and builds plans that keep only some of them.
+//!
+//! A plan's steps do not say what actually happened: a step may wait for an event that never occurs, or aim at a role
+//! instead of a machine. So this module works from the run's notes. `explain/culprit` and `shrink/suspects` use it.
 
 use harness::{
     Plan,
@@ -15,70 +18,94 @@ use crate::{
     },
 };
 
-/// The time for which a plan with a few faults goes on after them.
-const REST: Nanos = Nanos::secs(1);
+/// The longest time that a plan reduced to a few faults keeps running after them, before its final checks.
+const TIME_AFTER_FAULTS: Nanos = Nanos::secs(1);
 
-/// The faults and admin steps before the failure of a run. Those that took effect at one time count as one.
-pub struct Faults<'p> {
+/// The faults and admin steps that took effect before a run's failure, in chronological order.
+///
+/// Steps that took effect at the same instant, such as kills of several machines, count as one fault. A fault is
+/// identified by its zero-based *index*, and a step by its zero-based *position* in the plan.
+pub struct InjectedFaults<'p> {
     plan: &'p Plan<Installed>,
+    /// The failing run's record of which steps took effect, when, and on which machine.
     notes: Notes,
-    /// For each fault, the places of its steps in `notes.timings`.
+    /// For each fault, the indices of its steps in `notes.timings`.
     groups: Vec<Vec<usize>>,
-    /// The numbers of the faults that may have caused the failure, the most likely first.
+    /// The indices of all faults, ordered by how likely each is to have caused the failure, most likely first.
     pub suspects: Vec<usize>,
 }
 
-impl<'p> Faults<'p> {
-    pub fn of(plan: &'p Plan<Installed>, result: &RunResult) -> Self {
+impl<'p> InjectedFaults<'p> {
+    /// Collects and ranks the faults of the failing run of `plan` that produced `result`.
+    pub fn new(plan: &'p Plan<Installed>, result: &RunResult) -> Self {
         let notes = Notes::of(result);
         let timings = &notes.timings;
         let failed_ns = result.verdict.time_ns.saturating_sub(result.stats.began_ns);
-        let is_fault =
-            |timing: &Timing| plan.steps.get(timing.position).is_some_and(|step| !step.action.sort().is_passive());
-        let places =
-            Vec::from_iter((0..timings.len()).filter(|at| is_fault(&timings[*at]) && timings[*at].at_ns <= failed_ns));
-        let groups =
-            Vec::from_iter(places.chunk_by(|one, next| timings[*one].at_ns == timings[*next].at_ns).map(<[_]>::to_vec));
-        let number_of =
-            |position: usize| groups.iter().position(|group| group.iter().any(|at| timings[*at].position == position));
-        let of_story = result.story.iter().flat_map(|story| story.suspects.iter().copied());
-        let of_failure = result.about().and_then(|about| about.step).map(|step| step - 1);
+        let is_earlier_fault = |timing: &Timing| {
+            let is_fault = plan.steps.get(timing.position).is_some_and(|step| !step.action.sort().is_passive());
+            is_fault && timing.at_ns <= failed_ns
+        };
+        let fault_timings: Vec<usize> = (0..timings.len()).filter(|index| is_earlier_fault(&timings[*index])).collect();
+        let groups: Vec<Vec<usize>> = fault_timings
+            .chunk_by(|one, next| timings[*one].at_ns == timings[*next].at_ns)
+            .map(<[usize]>::to_vec)
+            .collect();
+
+        // Rank first the steps that the failure's story suspects, then the step that the failure itself names, and then
+        // all other faults, latest first.
+        let story_suspects = result.story.iter().flat_map(|story| story.suspects.iter().copied());
+        let failing_step = result.about().and_then(|about| about.step).map(|number| number - 1);
+        let fault_of_step = |position: usize| {
+            groups.iter().position(|group| group.iter().any(|index| timings[*index].position == position))
+        };
         let mut suspects = Vec::new();
-        for number in of_story.chain(of_failure).filter_map(number_of).chain((0..groups.len()).rev()) {
-            suspects.extend((!suspects.contains(&number)).then_some(number));
+        for index in story_suspects.chain(failing_step).filter_map(fault_of_step).chain((0..groups.len()).rev()) {
+            if !suspects.contains(&index) {
+                suspects.push(index);
+            }
         }
         Self { plan, notes, groups, suspects }
     }
 
+    /// Returns the number of faults. Simultaneous steps count as one.
     pub fn count(&self) -> usize {
         self.groups.len()
     }
 
-    /// The steps of the fault with this number, counted from 0.
-    pub fn steps(&self, number: usize) -> impl Iterator<Item = &Timing> {
-        self.groups[number].iter().map(|at| &self.notes.timings[*at])
+    /// Returns the plan position and the time of each step that belongs to the fault with this index.
+    pub fn steps(&self, index: usize) -> impl Iterator<Item = &Timing> {
+        self.groups[index].iter().map(|timing_index| &self.notes.timings[*timing_index])
     }
 
-    /// Returns the action of a step, with the name of the machine that it has hit.
-    pub fn action(&self, position: usize) -> Action {
+    /// Returns the action of the step at `position`, with a target such as `leader` replaced by the name of the machine
+    /// that the step actually hit.
+    pub fn resolved_action(&self, position: usize) -> Action {
         let action = &self.plan.steps[position].action;
-        let node = self.notes.targets.get(&position).and_then(|node| self.plan.setup.nodes.get(*node));
-        node.map_or_else(|| action.clone(), |node| action.aimed_at(&node.name))
+        match self.notes.targets.get(&position).and_then(|node| self.plan.setup.nodes.get(*node)) {
+            Some(node) => action.aimed_at(&node.name),
+            None => action.clone(),
+        }
     }
 
-    /// Returns the positions of the steps from the fault with the number `count` on, and of those that never began.
-    fn later(&self, count: usize) -> Vec<usize> {
+    /// Returns the plan positions of the steps that come after the first `count` faults: those that took effect from
+    /// the next fault on, and those that the plan lists after all steps that took effect before it.
+    fn positions_from(&self, count: usize) -> Vec<usize> {
         let timings = &self.notes.timings;
-        let (before, after) = timings.split_at(self.groups.get(count).map_or(timings.len(), |group| group[0]));
-        let last = before.iter().map(|timing| timing.position).max();
-        let is_among = |all: &[Timing], position: usize| all.iter().any(|timing| timing.position == position);
-        (0..self.plan.steps.len()).filter(|at| is_among(after, *at) || Some(*at) > last).collect()
+        let split = self.groups.get(count).map_or(timings.len(), |group| group[0]);
+        let (earlier, later) = timings.split_at(split);
+        let last_earlier = earlier.iter().map(|timing| timing.position).max();
+
+        let is_later = |position: &usize| {
+            later.iter().any(|timing| timing.position == *position) || last_earlier.is_none_or(|last| *position > last)
+        };
+        (0..self.plan.steps.len()).filter(is_later).collect()
     }
 
-    /// Returns the plan in which only the first `count` faults happen. Its run is the same until the next one.
-    pub fn first(&self, count: usize) -> Plan<Installed> {
+    /// Returns a copy of the plan in which only the first `count` faults are injected. The later ones become `mark`
+    /// steps, which do nothing, so the run is identical to the failing one up to the first disabled fault.
+    pub fn plan_disabling_from(&self, count: usize) -> Plan<Installed> {
         let mut plan = Plan { trigger: Vec::new(), recorded: None, ..self.plan.clone() };
-        for position in self.later(count) {
+        for position in self.positions_from(count) {
             let action = &mut plan.steps[position].action;
             if !action.sort().is_passive() {
                 *action = Action::Mark {};
@@ -87,74 +114,91 @@ impl<'p> Faults<'p> {
         plan
     }
 
-    /// Returns the plan without any step from the fault with the number `count` on.
-    pub fn cut_before(&self, count: usize) -> Plan<Installed> {
-        let plan = Plan { trigger: Vec::new(), ..self.plan.clone() };
-        self.later(count).into_iter().rev().fold(plan, |plan, position| without_step(&plan, position))
-    }
-
-    /// Returns a plan that has only these faults, as they happened, and that ends soon after them.
-    pub fn only(&self, numbers: impl Iterator<Item = usize>) -> Plan<Installed> {
-        let mut plan = Plan { trigger: Vec::new(), steps: Vec::new(), ..self.plan.clone() };
-        let mut last: Option<&Timing> = None;
-        for timing in numbers.flat_map(|number| self.steps(number)) {
-            let when = match self.event(timing.position) {
-                Some(on) => self.waiting(on, last, &mut plan.steps),
-                None => following(last, timing.at_ns, plan.steps.len()),
-            };
-            plan.steps.push(Step { when, action: self.as_it_lasted(timing) });
-            last = Some(timing);
+    /// Returns a copy of the plan that stops just before the fault with index `count`. All later steps are removed,
+    /// including those that are not faults.
+    pub fn plan_truncated_to(&self, count: usize) -> Plan<Installed> {
+        let mut plan = Plan { trigger: Vec::new(), ..self.plan.clone() };
+        for position in self.positions_from(count).into_iter().rev() {
+            plan = without_step(&plan, position);
         }
-        plan.knobs.set(knobs::REST, REST.min(plan.knobs.get(knobs::REST)));
         plan
     }
 
-    /// Returns the event at which a step has taken effect, if it has waited for one.
-    fn event(&self, position: usize) -> Option<&'p On> {
+    /// Returns a plan with only the faults at these ascending `indices`, which ends soon after them. Each fault hits
+    /// the same machine, at the same time or event, and for the same duration as in the failing run.
+    pub fn plan_with_only(&self, indices: impl Iterator<Item = usize>) -> Plan<Installed> {
+        let mut plan = Plan { trigger: Vec::new(), steps: Vec::new(), ..self.plan.clone() };
+        let mut previous: Option<&Timing> = None;
+        for timing in indices.flat_map(|index| self.steps(index)) {
+            let when = match self.triggering_event(timing.position) {
+                Some(on) => self.schedule_on_event(on, previous, &mut plan.steps),
+                None => schedule_at(timing.at_ns, previous, plan.steps.len()),
+            };
+            plan.steps.push(Step { when, action: self.action_with_actual_duration(timing) });
+            previous = Some(timing);
+        }
+        plan.knobs.set(knobs::REST, TIME_AFTER_FAULTS.min(plan.knobs.get(knobs::REST)));
+        plan
+    }
+
+    /// Returns the event condition that triggered the step at `position`: its own, or that of an `await` step that it
+    /// immediately follows and whose event occurred. Returns `None` for a step that waited for a time.
+    fn triggering_event(&self, position: usize) -> Option<&'p On> {
         match &self.plan.steps[position].when {
             When::On(on) => Some(on),
             When::After { step, wait: Nanos::ZERO } => {
                 let earlier = *step as usize - 1;
-                let has_come =
-                    self.plan.steps[earlier].action.sort() == Kind::Await && self.notes.effective.contains(&earlier);
-                has_come.then(|| self.event(earlier)).flatten()
+                let is_await = self.plan.steps[earlier].action.sort() == Kind::Await;
+                if is_await && self.notes.effective.contains(&earlier) { self.triggering_event(earlier) } else { None }
             }
             When::At(_) | When::After { .. } => None,
         }
     }
 
-    /// Returns the condition of a step that waits for an event from the same time on as before. It may add a `mark`.
-    fn waiting(&self, on: &On, last: Option<&Timing>, steps: &mut Vec<Step<Action>>) -> When {
-        let earlier = on.after.and_then(|step| self.notes.timings.iter().find(|it| it.position == step as usize - 1));
-        let Some(since_ns) = earlier.map(|timing| timing.at_ns).filter(|at_ns| *at_ns > 0) else {
+    /// Returns the schedule for the next of the reduced plan's `steps`, which waits for the event `on`.
+    ///
+    /// The step must start to wait at the same time as in the failing run, although the step that it followed there may
+    /// be gone. So this appends a `mark` step at that time, unless `previous`, the last of `steps`, took effect then.
+    fn schedule_on_event(&self, on: &On, previous: Option<&Timing>, steps: &mut Vec<Step<Action>>) -> When {
+        let predecessor =
+            on.after.and_then(|number| self.notes.timings.iter().find(|timing| timing.position == number as usize - 1));
+        let since_ns = predecessor.map_or(0, |timing| timing.at_ns);
+        if since_ns == 0 {
             return When::On(On { after: None, ..on.clone() });
-        };
-        if last.is_none_or(|last| last.at_ns != since_ns) {
-            steps.push(Step { when: following(last, since_ns, steps.len()), action: Action::Mark {} });
+        }
+
+        if previous.is_none_or(|previous| previous.at_ns != since_ns) {
+            steps.push(Step { when: schedule_at(since_ns, previous, steps.len()), action: Action::Mark {} });
         }
         When::On(On { after: Some(steps.len() as u64), ..on.clone() })
     }
 
-    /// Returns the action of a step with the time for which it has lasted, since a step `heal` may have ended it.
-    fn as_it_lasted(&self, timing: &Timing) -> Action {
-        let ends_it = |later: &&Timing| match &self.plan.steps[later.position].action {
+    /// Returns a step's [resolved action](Self::resolved_action). If a later `heal` step ended the fault early, its
+    /// duration is shortened to match, so that a reduced plan does not need the `heal`.
+    fn action_with_actual_duration(&self, timing: &Timing) -> Action {
+        let heals_this_fault = |later: &&Timing| match &self.plan.steps[later.position].action {
             Action::Heal { node: None } => true,
             Action::Heal { .. } => self.notes.targets.get(&later.position) == self.notes.targets.get(&timing.position),
             _ => false,
         };
-        let heal = self.notes.timings.iter().skip_while(|other| other.position != timing.position).find(ends_it);
-        let mut action = self.action(timing.position);
-        if let Some((lasting, heal)) = action.lasting_mut().zip(heal) {
-            *lasting = Nanos(heal.at_ns - timing.at_ns).max(Nanos::millis(1)).min(*lasting);
+        let mut later_timings = self.notes.timings.iter().skip_while(|other| other.position != timing.position);
+        let heal = later_timings.find(heals_this_fault);
+
+        let mut action = self.resolved_action(timing.position);
+        if let Some(duration) = action.lasting_mut()
+            && let Some(heal) = heal
+        {
+            *duration = Nanos(heal.at_ns - timing.at_ns).max(Nanos::millis(1)).min(*duration);
         }
         action
     }
 }
 
-/// Returns the condition for a step at a time. It follows `last`, which is the step with the number `number`.
-fn following(last: Option<&Timing>, at_ns: u64, number: usize) -> When {
-    match last.and_then(|last| at_ns.checked_sub(last.at_ns)) {
-        Some(wait_ns) => When::After { step: number as u64, wait: Nanos(wait_ns) },
+/// Returns the schedule for a step that must take effect at `at_ns`. It is relative to the `previous` step, whose
+/// one-based number is `previous_number`, or absolute if there is no such step or it took effect later.
+fn schedule_at(at_ns: u64, previous: Option<&Timing>, previous_number: usize) -> When {
+    match previous.and_then(|previous| at_ns.checked_sub(previous.at_ns)) {
+        Some(wait_ns) => When::After { step: previous_number as u64, wait: Nanos(wait_ns) },
         None => When::At(Nanos(at_ns)),
     }
 }

@@ -1,4 +1,6 @@
-//! `list functions`: the names that steps can wait for. They come from the programs that a start of the system runs.
+//! The `list functions` command, which prints the names of the functions that a plan's steps can wait for.
+//!
+//! It starts the system once in the simulation, to find out which programs and libraries its nodes run.
 
 use std::collections::BTreeSet;
 
@@ -13,43 +15,55 @@ use crate::{
     spec::{Installed, SystemFile, knobs},
 };
 
-/// The list without a system file.
+/// The output of `list functions` when no system file is given: a single placeholder row with an example step.
 pub const LIST: List = List {
     name: "functions",
     entries: || {
-        let line = r#"{ on = { fact = "enters", function = "NAME" }, within = "5s", do = "hold", for = "50ms" }"#;
-        vec![Entry::new("NAME", "`list functions SYSTEM.toml` shows the functions of the system's programs.", line)]
+        let example = r#"{ on = { fact = "enters", function = "NAME" }, within = "5s", do = "hold", for = "50ms" }"#;
+        vec![Entry::new("NAME", "`list functions SYSTEM.toml` shows the functions of the system's programs.", example)]
     },
 };
 
-/// The reason why a system has no list of functions.
+/// The reason why `list functions` cannot list the functions of a system's programs.
 #[derive(Debug, thiserror::Error)]
 pub enum ListError {
-    /// The text is the message of the failed start.
+    /// The run that should start the system failed, with this message.
     #[error("cannot list the functions, because the system does not start: {0}")]
-    NoStart(String),
+    StartFailed(String),
+    /// The nodes run no compiled program, but only interpreted code such as Java or Python.
     #[error("{}", counts::NO_CODE)]
     NoCode,
 }
 
-/// The functions of a system, each with its file. A pattern also searches all libraries and runtimes.
-pub fn of(system: &SystemFile, pattern: Option<&str>) -> Result<Vec<Entry>, ListError> {
+/// Starts the system once, and returns a row for each function name or alias in its programs, with the file's path.
+///
+/// With a `pattern`, it lists only the matching names, but also searches all shared libraries and language runtimes.
+pub fn list_functions(system: &SystemFile, pattern: Option<&str>) -> Result<Vec<Entry>, ListError> {
     let mut plan = Plan::<Installed>::new(HAND_WRITTEN, 0, system.clone());
     plan.knobs.set(knobs::TIME, Nanos::millis(1));
-    let further = pattern.map(|_| "*".to_owned()).into_iter().collect();
-    let covered = counts::cover(&plan, &Wish { further, is_list: true, ..Wish::default() });
+    let library_patterns = if pattern.is_some() { vec!["*".to_owned()] } else { Vec::new() };
+    let covered = counts::cover(&plan, &Wish { further: library_patterns, is_list: true, ..Wish::default() });
     if let Some(problem) = covered.problem {
-        return Err(ListError::NoStart(problem));
+        return Err(ListError::StartFailed(problem));
     }
+
     let mut rows = BTreeSet::<(&str, &str)>::new();
-    for ((path, _), all) in &covered.described {
-        let all = all.iter().filter(|function| pattern.is_some() || !function.is_of_runtime);
-        let names = all.flat_map(|function| [&function.name].into_iter().chain(&function.aliases));
-        let wanted = names.filter(|name| pattern.is_none_or(|pattern| functions::matches(pattern, name)));
-        rows.extend(wanted.map(|name| (&path[..], &name[..])));
+    for ((path, _), file_functions) in &covered.described {
+        for function in file_functions {
+            for name in [&function.name].into_iter().chain(&function.aliases) {
+                let is_listed = match pattern {
+                    Some(pattern) => functions::matches(pattern, name),
+                    None => !function.is_of_runtime,
+                };
+                if is_listed {
+                    rows.insert((path, name));
+                }
+            }
+        }
     }
-    match pattern {
-        None if rows.is_empty() => Err(ListError::NoCode),
-        _ => Ok(rows.into_iter().map(|(path, name)| Entry::new(name, path, "")).collect()),
+
+    if pattern.is_none() && rows.is_empty() {
+        return Err(ListError::NoCode);
     }
+    Ok(rows.into_iter().map(|(path, name)| Entry::new(name, path, "")).collect())
 }

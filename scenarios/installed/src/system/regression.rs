@@ -1,6 +1,7 @@
 //! Uses a saved plan as a regression test for a later build or a changed system file.
 //!
-//! A pass counts only if the run could have shown the original failure.
+//! Such a plan can pass although its bug is still there, for example because a fault no longer takes effect. A pass
+//! therefore counts only if the run could have revealed the original failure.
 //!
 //! | module | purpose |
 //! |---|---|

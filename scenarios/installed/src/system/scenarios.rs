@@ -1,4 +1,6 @@
-//! `list scenarios SYSTEM.toml`: the scenario `faults`, and those that the system file adds.
+//! The `list scenarios SYSTEM.toml` command.
+//!
+//! Every system has the `faults` scenario. Its system file can add one for upgrades, and one for each admin table.
 
 use harness::{System as _, event::path_matches, registry::Entry, system::Setup as _};
 
@@ -7,17 +9,18 @@ use crate::{
     spec::{Installed, SystemFile, operator::UPGRADE},
 };
 
-/// Returns the rows whose names match the pattern.
-pub fn of(system: &SystemFile, pattern: Option<&str>) -> Vec<Entry> {
-    let entry = |name: String| {
-        let doc = match &name[..] {
+/// Returns a row for each of the system's scenarios whose name matches `pattern`, with a description and the command
+/// that runs it.
+pub fn list_scenarios(system: &SystemFile, pattern: Option<&str>) -> Vec<Entry> {
+    let to_entry = |name: String| {
+        let description = match name.as_str() {
             _ if name == FAULTS.name => FAULTS.doc,
             UPGRADE => "Faults during an upgrade, and during its rollback if the file allows one.",
             _ => "Faults during the admin table of this name.",
         };
-        let line = format!("{} run SYSTEM.toml {name}", Installed::command());
-        Entry::new(name, doc, line)
+        let command = format!("{} run SYSTEM.toml {name}", Installed::command());
+        Entry::new(name, description, command)
     };
     let names = [FAULTS.name.to_owned()].into_iter().chain(system.scenarios());
-    names.filter(|name| pattern.is_none_or(|pattern| path_matches(pattern, name))).map(entry).collect()
+    names.filter(|name| pattern.is_none_or(|pattern| path_matches(pattern, name))).map(to_entry).collect()
 }

@@ -1,6 +1,7 @@
-//! Proposes smaller plans for `shrink`, from what is known about installed programs and the failing run.
+//! Proposes smaller versions of a failing plan for `shrink`, based on what happened in the failing run.
 //!
-//! The harness tries these candidates before its general ones, which remove steps and simplify fields.
+//! The harness tries these candidates before its generic ones, which remove steps and simplify fields. Each child
+//! module is one strategy, except for `anchors`, which makes an already shrunk plan less sensitive to timing.
 
 pub mod anchors;
 pub mod delays;
@@ -14,12 +15,32 @@ use harness::{Plan, result::RunResult};
 
 use crate::spec::Installed;
 
-/// Returns the plans that `shrink` tries first, each with a description of what it leaves out.
-pub fn candidates(plan: &Plan<Installed>, result: &RunResult) -> Vec<(String, Plan<Installed>)> {
-    if let Some(ordinary) = sweeps::ordinary(plan, result) {
-        return vec![("one power loss in the place of the sweep".to_owned(), ordinary)];
+/// A variant of a failing plan for `shrink` to try, preceded by a short description of the change, such as "with only 2
+/// faults".
+pub type Candidate = (String, Plan<Installed>);
+
+/// Returns the smaller plans that `shrink` tries before its generic search, in the order in which to try them.
+///
+/// If a sweep found the failure, the only candidate is the plan with a single power loss instead of the sweep.
+pub fn candidates(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candidate> {
+    if let Some(without_sweep) = sweeps::with_single_power_loss(plan, result) {
+        return vec![("one power loss in the place of the sweep".to_owned(), without_sweep)];
     }
-    let strategies =
-        [suspects::first, operations::fewer, rounds::smaller, holds::fewer_holds, suspects::further, delays::fewer];
+
+    let strategies = [
+        suspects::likeliest_faults,
+        operations::fewer_operations,
+        rounds::fewer_rounds,
+        holds::fewer_holds,
+        suspects::fault_ranges,
+        delays::fewer_delays,
+    ];
     strategies.into_iter().flat_map(|strategy| strategy(plan, result)).collect()
+}
+
+/// Returns the plan's own seed, followed by the first `other_count` different seeds. Removing steps shifts a run's
+/// timing, so a smaller plan may need another seed to fail again.
+fn seeds_to_try(plan: &Plan<Installed>, other_count: usize) -> impl Iterator<Item = u64> {
+    let other_seeds = (1..).filter(|seed| *seed != plan.seed).take(other_count);
+    [plan.seed].into_iter().chain(other_seeds)
 }

@@ -1,6 +1,9 @@
-//! The ingredients of a failing plan: the things that tell its cause from that of another failure with its fingerprint.
+//! Labels the possible causes of a failure, so that different bugs with the same fingerprint can be told apart.
 //!
-//! Entries of `known` name them, so their words must not change.
+//! Users write these labels in `known` entries, as in `lost-write when kill`, so their wording must not change. Commas
+//! separate the labels in such an entry, and are therefore removed from the names inside a label.
+
+use std::collections::BTreeSet;
 
 use harness::{
     Plan,
@@ -14,40 +17,60 @@ use crate::{
     system::shrink::sweeps,
 };
 
-/// The kinds of the steps that have had an effect, the events for which they have waited, the function in which a
-/// program has crashed, and the choices.
-pub fn of(plan: &Plan<Installed>, result: &RunResult) -> Vec<String> {
-    let ordinary = sweeps::ordinary(plan, result);
-    let plan = ordinary.as_ref().unwrap_or(plan);
+/// Returns a label for each thing that may have caused a run's failure. In order, these are the kinds of faults and
+/// admin commands that took effect, the events that steps waited for, the function in which a program crashed, and the
+/// values that the plan picked for the system file's choices.
+pub fn possible_causes(plan: &Plan<Installed>, result: &RunResult) -> Vec<String> {
+    // If a sweep found the failure, the result comes from rerunning the plan with a single power loss instead.
+    let without_sweep = sweeps::with_single_power_loss(plan, result);
+    let plan = without_sweep.as_ref().unwrap_or(plan);
     let notes = used::Notes::of(result);
     let nodes = &plan.setup.nodes;
-    let has_kinds = nodes.iter().any(|node| node.kind != nodes[0].kind);
-    let target = |position| Some(&nodes.get(*notes.targets.get(position)?).filter(|_| has_kinds)?.kind[..]);
-    let steps = || notes.effective.iter().filter_map(|position| Some((position, plan.steps.get(*position)?)));
-    let mut kinds: Vec<String> = steps().filter_map(|(position, step)| kind(step, target(position))).collect();
-    let mut points: Vec<String> = steps().filter_map(|(_, step)| point(step)).collect();
-    for all in [&mut kinds, &mut points] {
-        all.sort();
-        all.dedup();
+    let has_several_kinds = nodes.iter().any(|node| node.kind != nodes[0].kind);
+
+    let mut step_labels = BTreeSet::new();
+    let mut event_labels = BTreeSet::new();
+    for position in &notes.effective {
+        let Some(step) = plan.steps.get(*position) else { continue };
+        let target = notes.targets.get(position).and_then(|node| nodes.get(*node));
+        let target_kind = target.filter(|_| has_several_kinds).map(|node| node.kind.as_str());
+        step_labels.extend(step_label(step, target_kind));
+        event_labels.extend(event_label(step));
     }
-    let function = notes.function.iter().map(|name| format!("in {}", name.replace(',', ""))).collect();
-    [kinds, points, function, choices::all(&plan.setup.text).iter().map(choices::Choice::ingredient).collect()].concat()
+
+    let mut labels: Vec<String> = step_labels.into_iter().chain(event_labels).collect();
+    if let Some(function) = &notes.function {
+        labels.push(format!("in {}", function.replace(',', "")));
+    }
+    labels.extend(choices::all(&plan.setup.text).iter().map(choices::Choice::ingredient));
+    labels
 }
 
-/// Returns the ingredient for the kind of a step, unless the step is passive. `target` is the kind of machine that the
-/// step has hit, if the system has several.
-fn kind(step: &Step<Action>, target: Option<&str>) -> Option<String> {
-    match (&step.action, step.action.sort()) {
-        (Action::Admin { name, .. }, _) => Some(format!("admin {}", name.replace(',', ""))),
-        (_, kind) if kind.is_passive() => None,
-        (_, kind) => Some(target.map_or_else(|| kind.as_str().to_owned(), |it| format!("{} of {it}", kind.as_str()))),
+/// Returns the cause label for a fault or an admin step, such as `kill`, `kill of db` or `admin compact`. Returns
+/// `None` for other steps. `target_kind` is the kind of machine that the step hit, if the system has more than one
+/// kind.
+fn step_label(step: &Step<Action>, target_kind: Option<&str>) -> Option<String> {
+    if let Action::Admin { name, .. } = &step.action {
+        return Some(format!("admin {}", name.replace(',', "")));
     }
+
+    let kind = step.action.sort();
+    if kind.is_passive() {
+        return None;
+    }
+    Some(match target_kind {
+        Some(target_kind) => format!("{} of {target_kind}", kind.as_str()),
+        None => kind.as_str().to_owned(),
+    })
 }
 
-/// The file or the line of a log at which a step has taken effect.
-fn point(step: &Step<Action>) -> Option<String> {
+/// Returns the cause label for the event that a step waits for, such as `at file-renamed info.yaml`. Returns `None`
+/// unless the step's condition has a text field, such as a file name or a log line.
+fn event_label(step: &Step<Action>) -> Option<String> {
     let When::On(on) = &step.when else { return None };
-    let text =
-        on.fields.values().find_map(|value| if let FactValue::Text(text) = value { Some(text) } else { None })?;
+    let text = on.fields.values().find_map(|value| match value {
+        FactValue::Text(text) => Some(text),
+        _ => None,
+    })?;
     Some(format!("at {} {}", on.fact, text.replace(',', "").trim()))
 }

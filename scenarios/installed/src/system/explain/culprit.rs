@@ -1,105 +1,145 @@
-//! Finds by experiment which fault has caused a failure, and whether a missing item is only late.
+//! Reruns a failing plan to find the fault that triggers its failure, and to test whether a missing item is only late.
 //!
-//! Runs repeat exactly, so a plan without its later faults has the same run until the first of them. A bisection thus
-//! finds the first fault with which the failure occurs. It begins at the likeliest suspect, and then mostly needs two
-//! runs.
+//! Runs are deterministic, so a plan with its later faults disabled behaves identically up to the first of them. A
+//! bisection can therefore find the shortest prefix of the faults that still fails. It starts at the most likely
+//! suspect, and so usually needs only two runs.
 
 use harness::{Plan, RunOptions, System as _, cli::interrupt, plan::Nanos, result::RunResult, verdict::Class};
 
 use crate::{
-    run::{self, used::Notes},
+    run::{
+        self,
+        used::{Notes, Timing},
+    },
     spec::{Installed, secrets, steps::Kind},
-    system::faults::Faults,
+    system::faults::InjectedFaults,
 };
 
-/// The most system calls of the runs that look for the fault, and of the one that waits for a late item. Calls stand
-/// for the time, because a report must not depend on the clock.
-const SEARCH_CALLS: u64 = 2_000_000;
-const WAIT_CALLS: u64 = 500_000;
+/// The total number of system calls that the extra runs may make to bisect a failing plan's faults. The budget counts
+/// calls instead of time, so that reports are reproducible.
+const BISECTION_CALLS_MAX: u64 = 2_000_000;
 
-/// The longest wait for a late item. Task queues often deliver a lost job again after one hour.
-const WAIT_MAX: Nanos = Nanos::secs(2 * 3600);
+/// The number of system calls that an extra run may spend waiting, to see whether a missing item arrives late.
+const LATE_ITEM_CALLS_MAX: u64 = 500_000;
 
-/// A wait is worth a run if it is at least this many times as long as `recovery`.
-const WAIT_FACTOR_MIN: u64 = 3;
+/// The longest simulated time that an extra run waits for a missing item. Task queues often redeliver a lost job after
+/// one hour.
+const LATE_ITEM_WAIT_MAX: Nanos = Nanos::secs(2 * 3600);
 
-/// The result of the search for the fault.
+/// An extra run that waits for a missing item is worthwhile only if it can wait at least this many times as long as the
+/// system file's `recovery` time.
+const LATE_ITEM_WAIT_FACTOR_MIN: u64 = 3;
+
+/// The result of bisecting a failing plan's faults.
 #[derive(Default)]
 pub struct Culprit {
+    /// The report lines that name the fault that triggers the failure. Empty if the bisection showed nothing.
     pub lines: Vec<String>,
-    /// Whether the failure occurs although no power loss comes before it.
-    pub needs_no_power_loss: bool,
+    /// Whether the bisection ended with a failing prefix of the faults that contains no power loss. Lost writes then
+    /// cannot be the cause.
+    pub fails_without_power_loss: bool,
 }
 
-/// Looks for the first fault with which a plan fails as it has.
-pub fn find(plan: &Plan<Installed>, result: &RunResult) -> Culprit {
-    let faults = Faults::of(plan, result);
+/// Bisects the faults of a failing run, to find the earliest one after which the plan fails with the same fingerprint.
+///
+/// Returns an empty result if the run had fewer than two faults, contains a sweep, or is too long to repeat twice
+/// within the budget.
+pub fn find_triggering_fault(plan: &Plan<Installed>, result: &RunResult) -> Culprit {
+    let faults = InjectedFaults::new(plan, result);
     let has_sweep = plan.steps.iter().any(|step| step.action.sort() == Kind::Sweep);
-    // Each run of an endless loop costs many seconds, and has few calls.
-    let runs_max = SEARCH_CALLS.checked_div(result.verdict.step).unwrap_or(0);
+    // The verdict of an endless loop has a count of zero calls. That allows no runs, as each would take many seconds.
+    let runs_max = BISECTION_CALLS_MAX.checked_div(result.verdict.step).unwrap_or(0);
     if faults.count() < 2 || has_sweep || runs_max < 2 {
         return Culprit::default();
     }
-    let fails = |count: usize| {
-        let other = run::outside(&faults.first(count), &RunOptions::default(), Some(Installed::RUN_TIMEOUT)).verdict;
-        (other.class != Class::Harness).then(|| other.fingerprint == result.verdict.fingerprint)
-    };
-    // With fewer faults than `least` the run does not fail in this way, and with `enough` it does.
-    let (mut least, mut enough) = (0, faults.count());
+
+    // The run fails in the same way with the first `upper` faults, but not with fewer than `lower`.
+    let mut lower = 0;
+    let mut upper = faults.count();
+    // First try stopping just after the most likely suspect, and then just before it.
     let mut guesses = [faults.suspects[0] + 1, faults.suspects[0]].into_iter();
     for _ in 0..runs_max {
-        if least >= enough || interrupt::happened() {
+        if lower >= upper || interrupt::happened() {
             break;
         }
-        let count = guesses.find(|count| (least..enough).contains(count)).unwrap_or((least + enough) / 2);
-        match fails(count) {
-            Some(true) => enough = count,
-            Some(false) => least = count + 1,
-            None => break,
+
+        let count = guesses.find(|count| (lower..upper).contains(count)).unwrap_or((lower + upper) / 2);
+        let prefix = faults.plan_disabling_from(count);
+        let verdict = run::outside(&prefix, &RunOptions::default(), Some(Installed::RUN_TIMEOUT)).verdict;
+        if verdict.class == Class::Harness {
+            break;
+        }
+        if verdict.fingerprint == result.verdict.fingerprint {
+            upper = count;
+        } else {
+            lower = count + 1;
         }
     }
-    let mut needed = (0..enough).flat_map(|number| faults.steps(number));
-    let needs_no_power_loss = !needed.any(|step| plan.steps[step.position].action.sort() == Kind::PowerLoss);
-    Culprit { lines: sentences(&faults, least, enough), needs_no_power_loss }
+
+    let mut failing_prefix = (0..upper).flat_map(|index| faults.steps(index));
+    let has_power_loss = failing_prefix.any(|timing| plan.steps[timing.position].action.sort() == Kind::PowerLoss);
+    Culprit { lines: describe_bisection(&faults, lower, upper), fails_without_power_loss: !has_power_loss }
 }
 
-fn sentences(faults: &Faults<'_>, least: usize, enough: usize) -> Vec<String> {
-    let line = |step: &run::used::Timing| {
-        let (seconds, millis) = (step.at_ns / 1_000_000_000, step.at_ns / 1_000_000 % 1000);
-        format!("  {seconds:>4}.{millis:03}s  step {}: {}", step.position + 1, faults.action(step.position).in_words())
+/// Returns the report lines for a bisection which showed that the first `upper` faults reproduce the failure, and that
+/// fewer than `lower` do not. The two bounds differ if the bisection stopped early.
+fn describe_bisection(faults: &InjectedFaults<'_>, lower: usize, upper: usize) -> Vec<String> {
+    if upper == 0 {
+        return vec!["the failure also occurs without any step, so the knobs of the plan cause it".to_owned()];
+    }
+    let title = if lower >= upper {
+        "the fault that triggers the failure (it does not occur if the faults stop just before this one):"
+    } else if upper < faults.count() {
+        "the failure also occurs if the faults stop after this one; `shrink` finds the faults that it requires:"
+    } else {
+        return Vec::new();
     };
-    let title = match enough {
-        0 => return vec!["the failure also occurs without any step, so the knobs of the plan cause it".to_owned()],
-        _ if least >= enough => {
-            "the fault that triggers the failure (it does not occur if the faults stop just before this one):"
-        }
-        _ if enough == faults.count() => return Vec::new(),
-        _ => "the failure also occurs if the faults stop after this one; `shrink` finds the faults that it requires:",
+
+    let describe_step = |timing: &Timing| {
+        let seconds = timing.at_ns / 1_000_000_000;
+        let millis = timing.at_ns / 1_000_000 % 1000;
+        let action = faults.resolved_action(timing.position).in_words();
+        format!("  {seconds:>4}.{millis:03}s  step {}: {action}", timing.position + 1)
     };
-    [title.to_owned()].into_iter().chain(faults.steps(enough - 1).map(line)).collect()
+    [title.to_owned()].into_iter().chain(faults.steps(upper - 1).map(describe_step)).collect()
 }
 
-/// Waits much longer for a missing item, if the run suggests that it may be late. `effort` multiplies the usual cost.
-pub fn lateness(plan: &Plan<Installed>, result: &RunResult, effort: u64) -> Option<String> {
-    result.story.as_ref().filter(|story| story.may_be_late)?;
-    let (calls, waited_ns) = Notes::of(result).recovery;
-    let affordable_ns = u128::from(waited_ns) * u128::from(WAIT_CALLS * effort) / u128::from(calls.max(1));
-    let wait = Nanos::secs(u64::try_from(affordable_ns).unwrap_or(u64::MAX).min(WAIT_MAX.0) / 60_000_000_000 * 60);
-    let other = (wait.0 / WAIT_FACTOR_MIN >= plan.setup.limits.recovery.0).then(|| run::with_recovery(plan, wait));
+/// If a run failed because an item, such as a job or a message, never arrived while others arrived late, reruns the
+/// plan with a much longer `recovery` time. Returns a report line that says whether the item was only late.
+///
+/// Returns `None` for other failures. `budget_factor` multiplies the usual budget for that run.
+pub fn check_if_only_late(plan: &Plan<Installed>, result: &RunResult, budget_factor: u64) -> Option<String> {
+    if !result.story.as_ref().is_some_and(|story| story.may_be_late) {
+        return None;
+    }
+
+    let wait = affordable_wait(result, budget_factor);
+    let is_worth_a_run = wait.0 / LATE_ITEM_WAIT_FACTOR_MIN >= plan.setup.limits.recovery.0;
+    let rerun = if is_worth_a_run { Some(run::with_recovery(plan, wait)) } else { None };
+    let Some(rerun) = rerun.filter(|rerun| rerun.verdict.class != Class::Harness) else {
+        return Some(
+            "others came late in this run, so it may only be late; a longer `recovery` would show that".to_owned(),
+        );
+    };
+    if !rerun.verdict.class.is_violation() {
+        return Some(format!("it is only late: the run passes with `recovery = \"{wait}\"`"));
+    }
+
     let subject = |result: &RunResult| result.about().and_then(|about| about.subject.clone());
-    Some(match other.filter(|other| other.verdict.class != Class::Harness) {
-        Some(other)
-            if other.verdict.class.is_violation()
-                && subject(&other) == subject(result)
-                && other.verdict.fingerprint == result.verdict.fingerprint =>
-        {
-            format!("it is still missing in a run that waits {wait}")
-        }
-        Some(other) if other.verdict.class.is_violation() => {
-            let detail = secrets::Mask::of(&plan.setup).hide(&other.verdict.detail);
-            format!("a run that waits {wait} fails in another way: {detail}")
-        }
-        Some(_) => format!("it is only late: the run passes with `recovery = \"{wait}\"`"),
-        None => "others came late in this run, so it may only be late; a longer `recovery` would show that".to_owned(),
-    })
+    if subject(&rerun) == subject(result) && rerun.verdict.fingerprint == result.verdict.fingerprint {
+        return Some(format!("it is still missing in a run that waits {wait}"));
+    }
+    let detail = secrets::Mask::of(&plan.setup).hide(&rerun.verdict.detail);
+    Some(format!("a run that waits {wait} fails in another way: {detail}"))
+}
+
+/// Estimates how much simulated time a rerun can spend waiting for a missing item within its budget, from the rate of
+/// system calls after the faults of the failing run. The result is rounded down to whole minutes.
+fn affordable_wait(result: &RunResult, budget_factor: u64) -> Nanos {
+    let (calls, waited_ns) = Notes::of(result).recovery;
+    let budget = LATE_ITEM_CALLS_MAX * budget_factor;
+    let affordable_ns = u128::from(waited_ns) * u128::from(budget) / u128::from(calls.max(1));
+    let wait_ns = u64::try_from(affordable_ns).unwrap_or(u64::MAX).min(LATE_ITEM_WAIT_MAX.0);
+    let minutes = wait_ns / Nanos::secs(60).0;
+    Nanos::secs(minutes * 60)
 }

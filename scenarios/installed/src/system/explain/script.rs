@@ -1,6 +1,7 @@
-//! Writes the operations of a plan as a shell script for a real server.
+//! Turns a plan's operations into a shell script that tries to reproduce its failure on a real server.
 //!
-//! Only the user knows how to restart that server, so the script stops at each fault and asks for it.
+//! This is for systems with a `survives` invariant, whose output only operations may change. Only the user knows how to
+//! restart the real server, so the script pauses at each fault, and asks the user to cause it.
 
 use std::path::Path;
 
@@ -16,76 +17,106 @@ use crate::spec::{
     steps::{Action, Kind},
 };
 
-/// The most operations of a script. A longer plan is meant for `shrink`.
+/// The maximum number of operations in a plan for which a report includes a shell script. A longer plan should go
+/// through `shrink` first.
 const OPERATIONS_MAX: usize = 20;
 
-/// Returns the lines of the script, or none if the plan has no operations or too many. The script ends with status 1 if
-/// a state differs.
-pub fn of(plan: &Plan<Installed>) -> Vec<String> {
-    let count: usize = plan.steps.iter().map(|step| step.action.operations().len()).sum();
+/// The script line that exits with status 1 if the server's state differs from the one saved after the last operation.
+const COMPARE_STATE: &str = "state | diff before - || exit";
+
+/// Returns the lines of a shell script that applies the plan's operations to a real server, and checks that the faults
+/// do not change its state. The script exits with status 1 if they do.
+///
+/// The result is empty if the plan has no operations, or more than [`OPERATIONS_MAX`].
+pub fn reproduction_script(plan: &Plan<Installed>) -> Vec<String> {
     let operator = &plan.setup.operator;
-    let Some(table) = operator.operations.as_ref().filter(|_| (1..=OPERATIONS_MAX).contains(&count)) else {
+    let Some(table) = &operator.operations else { return Vec::new() };
+    let operation_count: usize = plan.steps.iter().map(|step| step.action.operations().len()).sum();
+    if !(1..=OPERATIONS_MAX).contains(&operation_count) {
         return Vec::new();
-    };
-    let states: Vec<String> = operator.states.iter().map(reading).collect();
-    let mut body = Vec::new();
-    let mut is_disturbed = false;
-    let mut has_applied = false;
-    let mut asks = false;
-    for step in &plan.steps {
-        if let When::At(wait) | When::After { wait, .. } = step.when
-            && wait.0 > 0
-            && !body.is_empty()
-        {
-            body.push(format!("sleep {}", wait.duration().as_secs_f64()));
-        }
-        let operations = step.action.operations();
-        if !operations.is_empty() {
-            body.extend(std::mem::take(&mut is_disturbed).then(|| "state | diff before - || exit".to_owned()));
-            let words: Vec<String> = operations.iter().map(|line| quoted(&line.0)).collect();
-            body.push(format!("apply {}", words.join(" \\\n      ")));
-            body.push("state > before".to_owned());
-            has_applied = true;
-        } else if !step.action.sort().is_passive() {
-            body.push(format!("by_hand {}", quoted(&in_words(&step.action))));
-            is_disturbed = has_applied;
-            asks = true;
-        }
     }
-    body.extend(is_disturbed.then(|| "state | diff before - || exit".to_owned()));
-    let mut head = vec![
-        "export NODE=${NODE:-127.0.0.1}".to_owned(),
-        format!("apply() {{ printf '%s\\n' \"$@\" | sh -c {}; }}", quoted(&table.apply)),
-        format!("state() {{ {{ {}; }} | sort; }}", states.join("; ")),
-    ];
-    head.extend(asks.then(|| r#"by_hand() { echo "$1, and then press Enter"; read -r _; }"#.to_owned()));
+
+    let mut script = Vec::new();
+    if plan.steps.iter().any(|step| step.action.sort() == Kind::Begin) {
+        script.push("# In the plan, a crash interrupts an operation. This script lets each one end.".to_owned());
+    }
+
+    // Define the shell functions that the steps use.
+    let state_commands: Vec<String> = operator.states.iter().map(print_state_command).collect();
+    script.push("export NODE=${NODE:-127.0.0.1}".to_owned());
+    script.push(format!("apply() {{ printf '%s\\n' \"$@\" | sh -c {}; }}", shell_quote(&table.apply)));
+    script.push(format!("state() {{ {{ {}; }} | sort; }}", state_commands.join("; ")));
+    if plan.steps.iter().any(|step| is_manual(&step.action)) {
+        script.push(r#"by_hand() { echo "$1, and then press Enter"; read -r _; }"#.to_owned());
+    }
+
+    script.extend(step_commands(plan));
     if plan.setup.nodes.len() > 1 && operator.states.iter().any(|state| state.has_equal_copies()) {
-        body.push(
+        script.push(
             r#"[ -z "$COPY" ] || (sleep 1; NODE=$COPY; state) | diff before -  # COPY: another member"#.to_owned(),
         );
     }
-    if plan.steps.iter().any(|step| step.action.sort() == Kind::Begin) {
-        head.insert(0, "# In the plan, a crash interrupts an operation. This script lets each one end.".to_owned());
-    }
-    [head, body].concat().iter().flat_map(|lines| lines.lines().map(str::to_owned)).collect()
+    script.iter().flat_map(|command| command.lines().map(str::to_owned)).collect()
 }
 
-/// The command that prints a state without its deadlines, and without the lines of `ignore`.
-fn reading(state: &State) -> String {
-    let mut edits = "s/ until=[-.0-9]*$//".to_owned();
+/// Translates a plan's steps into shell commands. They save the server's state after each batch of operations, and
+/// compare it again after the faults that follow.
+fn step_commands(plan: &Plan<Installed>) -> Vec<String> {
+    let mut commands = Vec::new();
+    let mut has_saved_state = false;
+    let mut must_compare = false;
+    for step in &plan.steps {
+        if let When::At(wait) | When::After { wait, .. } = step.when
+            && wait.0 > 0
+            && !commands.is_empty()
+        {
+            commands.push(format!("sleep {}", wait.duration().as_secs_f64()));
+        }
+
+        let operations = step.action.operations();
+        if !operations.is_empty() {
+            if must_compare {
+                commands.push(COMPARE_STATE.to_owned());
+                must_compare = false;
+            }
+            let arguments: Vec<String> = operations.iter().map(|line| shell_quote(&line.0)).collect();
+            commands.push(format!("apply {}", arguments.join(" \\\n      ")));
+            commands.push("state > before".to_owned());
+            has_saved_state = true;
+        } else if is_manual(&step.action) {
+            commands.push(format!("by_hand {}", shell_quote(&manual_instruction(&step.action))));
+            must_compare = has_saved_state;
+        }
+    }
+
+    if must_compare {
+        commands.push(COMPARE_STATE.to_owned());
+    }
+    commands
+}
+
+/// Whether the user of a reproduction script has to perform this step by hand, because it is a fault or an admin task.
+fn is_manual(action: &Action) -> bool {
+    !action.sort().is_passive()
+}
+
+/// Returns a shell pipeline that runs a `survives` invariant's command, and removes what Reenact does not compare
+/// either: the `until=` expiry times, and the lines that match an `ignore` pattern.
+fn print_state_command(state: &State) -> String {
+    let mut sed_script = "s/ until=[-.0-9]*$//".to_owned();
     for pattern in &state.ignore {
-        let escaped = pattern.chars().map(|character| match character {
+        let regex = pattern.chars().map(|character| match character {
             '*' => ".*".to_owned(),
             '.' | '[' | '\\' | '^' | '$' | '/' => format!("\\{character}"),
             _ => character.to_string(),
         });
-        edits += &format!("; /^{}$/d", escaped.collect::<String>());
+        sed_script += &format!("; /^{}$/d", regex.collect::<String>());
     }
-    format!("sh -c {} | sed {}", quoted(&state.invariant.command.text), quoted(&edits))
+    format!("sh -c {} | sed {}", shell_quote(&state.invariant.command.text), shell_quote(&sed_script))
 }
 
-/// The request to a person to carry out a step.
-fn in_words(action: &Action) -> String {
+/// Returns the instruction that asks the script's user to perform a step, such as "kill db and start it again".
+fn manual_instruction(action: &Action) -> String {
     let node = action.target().map_or("", |node| node.as_str());
     match action {
         Action::Admin { name, .. } => format!("carry out {name} {node}").trim_end().to_owned(),
@@ -100,7 +131,7 @@ fn in_words(action: &Action) -> String {
     }
 }
 
-/// A text as one word of a shell.
-fn quoted(text: &str) -> String {
+/// Quotes a text, if necessary, so that a shell reads it as a single word.
+fn shell_quote(text: &str) -> String {
     word(Path::new(text))
 }

@@ -1,8 +1,12 @@
-//! Says what a failure has needed beside its steps, and whether a later run has had the same.
+//! Works out the conditions under which a run failed (its *needs*), and checks whether a later run met them.
 //!
-//! A pass must have checked the subject of the failure: its kind of operation, its kind of line or its test case. It
-//! also needs the settings whose values have an order or a meaning, such as enough time and enough machines. `settings`
-//! has the rule for all other keys.
+//! A saved plan records its needs, and a later pass of that plan counts only if it meets them all. The harness covers
+//! the steps that took effect, and this module adds the rest:
+//!
+//! * The pass must have checked what failed: the same kind of operation, kind of state line, or test case.
+//! * Settings that can be compared by their meaning must be at least as demanding, such as the duration of the run and
+//!   the number of machines. The `settings` module handles changes to all other keys.
+//! * No new excuse (an event that relaxes a checker) may have applied, if it could hide the failure.
 
 mod released;
 
@@ -28,7 +32,7 @@ use crate::{
         Installed, SystemFile,
         choices::{self, Of},
         flat, knobs,
-        operator::{Do, Invariant},
+        operator::Do,
         secrets,
         settings::{Holds, Restart},
         steps::{Action, Kind},
@@ -37,223 +41,290 @@ use crate::{
     },
 };
 
-/// Adds the needs of a failure.
-pub fn add(plan: &Plan<Installed>, failure: &RecordedFailure, evidence: &Evidence, needs: &mut Needs) {
+/// Adds to `needs` the conditions that a later run of `plan` must meet for its pass to show that `failure` is fixed,
+/// and the excuses that such a run may use. `evidence` records what the failing run did.
+///
+/// The caller has already filled in the steps, the checker, and the excuses that applied in the failing run.
+pub fn add_failure_needs(plan: &Plan<Installed>, failure: &RecordedFailure, evidence: &Evidence, needs: &mut Needs) {
     let system = &plan.setup;
-    let is_of_operator = has_tag(&failure.verdict.check, Tag::AdminTables);
-    let admins = system
-        .operator
-        .admins
-        .iter()
-        .filter(|admin| is_of_operator && is_about(SubjectKind::Admin, &admin.name, failure));
-    let is_in_plan = |name: &str| plan.steps.iter().any(|step| is_admin(&step.action, name));
-    needs.had.extend(admins.filter(|admin| is_in_plan(&admin.name)).map(|admin| Sort::Admin.with(&[&admin.name])));
-    // A sound program prints no alarm, and never reaches an assertion `unreachable`. The checks of procedures fail in
-    // the name of the checker of invariants, although a file may have none.
-    let may_be_idle = |check: &str| match check {
+
+    // If one of the plan's admin tables failed, a later run must complete it.
+    if has_tag(&failure.verdict.check, Tag::AdminTables) {
+        for admin in &system.operator.admins {
+            if is_failure_about(SubjectKind::Admin, &admin.name, failure)
+                && plan.steps.iter().any(|step| runs_admin_table(&step.action, &admin.name))
+            {
+                needs.had.insert(Sort::Admin.with(&[&admin.name]));
+            }
+        }
+    }
+
+    // Some checkers may have nothing to check once the bug is fixed: a correct program prints no alarm, and never hits
+    // an `unreachable` assertion. And the `invariants` checker also reports the failed checks of procedures, even if
+    // the file defines no invariant.
+    let may_be_idle = |checker: &str| match checker {
         INVARIANTS => system.operator.invariants.is_empty(),
-        _ => has_tag(check, Tag::MayBeIdle),
+        _ => has_tag(checker, Tag::MayBeIdle),
     };
-    needs.check.take_if(|check| may_be_idle(check));
-    needs.had.extend(of_file(plan).into_iter().filter(|term| matters(term, plan, failure)));
-    needs.had.extend(of_run(evidence, failure));
-    needs.had.extend(of_subject(plan, evidence, failure));
-    needs.had.extend(workloads::drawn(plan).map(|table| Sort::Workload.with(&[table.kind.as_str()])));
+    if needs.check.as_deref().is_some_and(may_be_idle) {
+        needs.check = None;
+    }
+
+    needs.had.extend(configuration_terms(plan).into_iter().filter(|term| may_depend_on(term, plan, failure)));
+    needs.had.extend(evidence_needs(evidence, failure));
+    needs.had.extend(subject_need(plan, evidence, failure));
+    if let Some(workload) = workloads::drawn(plan) {
+        needs.had.insert(Sort::Workload.with(&[workload.kind.as_str()]));
+    }
+
     let allowed = allowed_excuses(plan, needs);
     needs.excused.extend(allowed);
     needs.excused.retain(|excuse| can_hide(excuse, failure));
 }
 
-/// Adds the case that has failed, and those within it that have run. They take the place of the number of all cases,
-/// which is all that counts if the runner has reported none.
-pub fn add_cases(result: &RunResult, needs: &mut Needs) {
-    let subject = result.about().and_then(|about| about.subject.as_ref()).filter(|it| it.kind == SubjectKind::TestCase);
-    let Some((Subject { name, .. }, cases)) = subject.zip(result.cases.as_deref()) else { return };
-    let inner = within(cases, name).filter(|case| matches!(case.outcome, CaseOutcome::Passed | CaseOutcome::Failed));
+/// If a case of the user's test suite failed the run, requires a later run to pass that case, and each nested case that
+/// ran. These needs replace the weaker one on the total number of cases, which is the fallback when the test runner
+/// reports no individual cases.
+pub fn add_test_case_needs(result: &RunResult, needs: &mut Needs) {
+    let subject = result.about().and_then(|about| about.subject.as_ref());
+    let Some(Subject { kind: SubjectKind::TestCase, name, .. }) = subject else { return };
+    let Some(cases) = result.cases.as_deref() else { return };
+
     needs.had.retain(|term| Need::of_term(term) != Some(Need::TestCases));
-    needs.had.extend(inner.map(|case| &case.name).chain([name]).map(|name| Need::TestCase.with(&[name])));
+    for nested in within(cases, name) {
+        if matches!(nested.outcome, CaseOutcome::Passed | CaseOutcome::Failed) {
+            needs.had.insert(Need::TestCase.with(&[&nested.name]));
+        }
+    }
+    needs.had.insert(Need::TestCase.with(&[name]));
 }
 
-/// Whether the run with this result has had a need.
-pub fn is_met(plan: &Plan<Installed>, result: &RunResult, term: &Term) -> bool {
-    match Need::of_term(term) {
-        Some(Need::TestCase) => has_passed(result.cases.as_deref().unwrap_or_default(), term.name(0)),
-        Some(Need::Lines) => Notes::of(result).compared.contains(&(term.name(0).to_owned(), term.name(1).to_owned())),
-        _ => has_had(plan, &result.evidence, term),
+/// Whether the run of `plan` with this `result` met `need`, one of the conditions that were recorded with a failure.
+pub fn is_met(plan: &Plan<Installed>, result: &RunResult, need: &Term) -> bool {
+    match Need::of_term(need) {
+        Some(Need::TestCase) => has_passed(result.cases.as_deref().unwrap_or_default(), need.name(0)),
+        Some(Need::Lines) => {
+            let invariant = need.name(0).to_owned();
+            let line_kind = need.name(1).to_owned();
+            Notes::of(result).compared.contains(&(invariant, line_kind))
+        }
+        _ => is_met_by_evidence(plan, &result.evidence, need),
     }
 }
 
-/// Whether a run has had a need, as far as its evidence shows that.
-pub fn has_had(plan: &Plan<Installed>, evidence: &Evidence, term: &Term) -> bool {
+/// Whether a run met `need`, one of the conditions that were recorded with a failure, judging only by its plan and its
+/// `evidence`. Prefer [`is_met`] if the whole result is available: it also knows about test cases and state lines.
+pub fn is_met_by_evidence(plan: &Plan<Installed>, evidence: &Evidence, need: &Term) -> bool {
     let system = &plan.setup;
-    let name = term.name(0);
-    match Need::of_term(term) {
-        Some(Need::Time) => name.parse().is_ok_and(|needed: Nanos| time(plan) >= needed),
-        Some(Need::Recovery) => name.parse().is_ok_and(|needed: Nanos| plan.setup.limits.recovery <= needed),
-        Some(Need::Holders) => name.parse().is_ok_and(|needed| system.holders().len() >= needed),
-        Some(Need::Copies) => name.parse().is_ok_and(|needed| copies(system) >= needed),
-        Some(Need::TestCases) => name.parse().is_ok_and(|needed| cases(evidence) >= needed),
+    let value = need.name(0);
+    match Need::of_term(need) {
+        Some(Need::Time) => value.parse().is_ok_and(|needed: Nanos| fault_phase_duration(plan) >= needed),
+        Some(Need::Recovery) => value.parse().is_ok_and(|needed: Nanos| system.limits.recovery <= needed),
+        Some(Need::Holders) => value.parse().is_ok_and(|needed| system.holders().len() >= needed),
+        Some(Need::Copies) => value.parse().is_ok_and(|needed| full_replica_count(system) >= needed),
+        Some(Need::TestCases) => value.parse().is_ok_and(|needed| test_case_count(evidence) >= needed),
         Some(Need::Assertion) => evidence
             .rows()
-            .any(|(row, _)| matches!(row, Row::Assertion(own, AssertionResult::Held) if own.name == name)),
-        // The evidence has no kinds of lines.
+            .any(|(row, _)| matches!(row, Row::Assertion(assertion, AssertionResult::Held) if assertion.name == value)),
+        // The evidence does not record which kinds of state lines were compared, so any comparison counts.
         Some(Need::Lines) => evidence.count(&Row::Checked(SURVIVES.to_owned())) > 0,
-        Some(_) => of_file(plan).contains(term),
-        None => evidence.count(&Row::Met(term.clone())) > 0,
+        Some(_) => configuration_terms(plan).contains(need),
+        // Any other term is an obligation, which the evidence records directly.
+        None => evidence.count(&Row::Met(need.clone())) > 0,
     }
 }
 
-/// Whether an excuse can hide a failure.
+/// Whether an excuse (an event that relaxes a checker, such as a full disk that allows a server to exit) could have
+/// kept this failure from being reported. An unknown excuse is assumed to be able to.
 pub fn can_hide(excuse: &Term, failure: &RecordedFailure) -> bool {
-    let check = failure.verdict.check.as_str();
-    let is_of_programs = has_tag(check, Tag::Servers);
+    let checker = failure.verdict.check.as_str();
+    let is_server_failure = has_tag(checker, Tag::Servers);
     match Relaxed::of_term(excuse) {
         Some(Relaxed::RestartPolicy | Relaxed::DiskError | Relaxed::Joining | Relaxed::KilledProcess) => {
-            is_of_programs && (check == COMES_BACK || is_of_machine(excuse.name(0), failure))
+            is_server_failure && (checker == COMES_BACK || is_failure_on_machine_kind(excuse.name(0), failure))
         }
-        Some(Relaxed::Watchdog) => is_of_programs,
-        Some(Relaxed::FailedCall) => is_of_programs || check == NO_ALARMS,
-        Some(Relaxed::Loss) => !has_tag(check, Tag::IgnoresLoss),
-        Some(Relaxed::EmptyDisk) => check == INVARIANTS,
-        Some(Relaxed::IgnoredLines) => check == SURVIVES && is_of_lines(excuse.name(0), excuse.name(1), failure),
-        Some(Relaxed::NotAtomic | Relaxed::ChangedState) => check == SURVIVES,
-        // The plan's own knobs end the run early, with each build.
+        Some(Relaxed::Watchdog) => is_server_failure,
+        Some(Relaxed::FailedCall) => is_server_failure || checker == NO_ALARMS,
+        Some(Relaxed::Loss) => !has_tag(checker, Tag::IgnoresLoss),
+        Some(Relaxed::EmptyDisk) => checker == INVARIANTS,
+        Some(Relaxed::IgnoredLines) => {
+            checker == SURVIVES && is_failure_about_lines(excuse.name(0), excuse.name(1), failure)
+        }
+        Some(Relaxed::NotAtomic | Relaxed::ChangedState) => checker == SURVIVES,
+        // The plan's own knobs end the run early, so that happens with every build.
         Some(Relaxed::EarlyEnd) => false,
-        // The case that failed has a need of its own, which a retry does not meet.
+        // A separate need requires the failing case to pass, and a pass on a retry does not meet it.
         Some(Relaxed::RetriedCase) => false,
         Some(Relaxed::Damage) | None => true,
     }
 }
 
-/// The time with operations and faults.
-fn time(plan: &Plan<Installed>) -> Nanos {
+/// Returns how long the plan runs clients and injects faults: the system file's `time`, or the knob if that is shorter.
+fn fault_phase_duration(plan: &Plan<Installed>) -> Nanos {
     plan.setup.limits.time.min(plan.knobs.get(knobs::TIME))
 }
 
-/// The number of the test's cases that have run, or zero if its output does not say it.
-fn cases(evidence: &Evidence) -> u64 {
+/// Returns how many cases of the user's test suite a run executed, or zero if the test's output does not say.
+fn test_case_count(evidence: &Evidence) -> u64 {
     evidence.count(&Row::Checked(TEST_CASES.to_owned()))
 }
 
-/// The number of machines that have all data.
-fn copies(system: &SystemFile) -> usize {
+/// Returns how many of the system's initial members store all of the data, as opposed to a shard or nothing.
+fn full_replica_count(system: &SystemFile) -> usize {
     system.members().filter(|node| system.nodes[*node].holds == Holds::All).count()
 }
 
-fn alarms(plan: &Plan<Installed>) -> impl Iterator<Item = String> {
+/// Returns the system file's `alarms` (patterns for log lines that count as failures), with each reference to a
+/// variable replaced by `*`, as in fingerprints.
+fn alarm_patterns(plan: &Plan<Installed>) -> impl Iterator<Item = String> {
     plan.setup.alarms.iter().map(|alarm| secrets::as_pattern(alarm, Path::new(&plan.setup.folder)))
 }
 
-fn is_admin(action: &Action, table: &str) -> bool {
+/// Whether `action` is an `admin` step that runs the `[admin.NAME]` table with this name.
+fn runs_admin_table(action: &Action, table: &str) -> bool {
     matches!(action, Action::Admin { name, .. } if name == table)
 }
 
-/// Whether a failure is that of a program on this kind of machine. Wrong data on a machine may come from any other.
-fn is_of_machine(kind: &str, RecordedFailure { verdict, about, .. }: &RecordedFailure) -> bool {
-    let Some(about) = about else { return released::is_of_machine(kind, &verdict.fingerprint) };
-    has_tag(&verdict.check, Tag::OneMachine) && about.machine_kind.as_deref() == Some(kind)
+/// Whether a failure, such as a crash, belongs to the program on a machine of this `kind` (the name of a `[node.NAME]`
+/// table). Wrong data never counts, because any other machine may have caused it.
+fn is_failure_on_machine_kind(kind: &str, failure: &RecordedFailure) -> bool {
+    let Some(about) = &failure.about else { return released::names_machine_kind(kind, &failure.verdict.fingerprint) };
+    has_tag(&failure.verdict.check, Tag::OneMachine) && about.machine_kind.as_deref() == Some(kind)
 }
 
-/// Whether the command `ready` of this kind of machine may have reported a failure of `comes-back`.
-pub(super) fn is_ready_of(kind: &str, failure: &RecordedFailure) -> bool {
+/// Given a failure of the `comes-back` checker (a server did not recover), whether the `ready` command of this `kind`
+/// of machine may be what detected it.
+pub(super) fn may_come_from_ready_command(kind: &str, failure: &RecordedFailure) -> bool {
     match failure.about {
-        Some(_) => is_of_machine(kind, failure),
-        None => released::is_named(kind, &failure.verdict.fingerprint),
+        Some(_) => is_failure_on_machine_kind(kind, failure),
+        None => released::mentions_name(kind, &failure.verdict.fingerprint),
     }
 }
 
-/// Whether a failure is about the thing of this kind with this name. Lines count for their invariant, too.
-pub(super) fn is_about(
-    kind: SubjectKind,
-    name: &str,
-    RecordedFailure { verdict, about, .. }: &RecordedFailure,
-) -> bool {
-    let Some(about) = about else { return released::is_named(name, &verdict.fingerprint) };
+/// Whether a failure is about the admin table, alarm, invariant or other subject with this `kind` and `name`. A failure
+/// about a line of an invariant's output counts as being about that invariant.
+pub(super) fn is_failure_about(kind: SubjectKind, name: &str, failure: &RecordedFailure) -> bool {
+    let Some(about) = &failure.about else { return released::mentions_name(name, &failure.verdict.fingerprint) };
     about.subject.as_ref().is_some_and(|subject| match &subject.invariant {
         Some(invariant) => kind == SubjectKind::Invariant && invariant == name,
         None => subject.kind == kind && subject.name == name,
     })
 }
 
-fn is_of_lines(invariant: &str, kind: &str, RecordedFailure { verdict, about, .. }: &RecordedFailure) -> bool {
-    let Some(about) = about else { return released::is_of_lines(invariant, kind, &verdict.fingerprint) };
-    about.subject == Some(Subject::line(invariant, kind))
-}
-
-fn is_lost_copy(RecordedFailure { verdict, about, .. }: &RecordedFailure) -> bool {
-    let Some(about) = about else { return released::is_lost_copy(&verdict.fingerprint) };
-    about.rule.as_deref() == Some(LOST_COPY)
-}
-
-/// Returns the needs that the text of a plan can meet.
-fn of_file(plan: &Plan<Installed>) -> Vec<Term> {
-    let system = &plan.setup;
-    let keys = flat::of(&plan.setup.text);
-    let choice = |choice: choices::Choice| match choice.of {
-        Of::Variable => Some(Need::Choice.with(&[&choice.key, &choice.first_value()])),
-        Of::Count => Some(Need::Count.with(&[&choice.key, &choice.first_value()])),
-        Of::Disk => None,
-    };
-    let mut all: Vec<Term> = choices::all(&system.text).into_iter().filter_map(choice).collect();
-    all.extend(system.members().map(|node| Need::Machine.with(&[&system.nodes[node].kind])));
-    all.push(Need::Time.with(&[&time(plan).to_string()]));
-    all.push(Need::Recovery.with(&[&system.limits.recovery.to_string()]));
-    all.push(Need::Disk.with(&[&system.limits.disk.to_string()]));
-    all.push(Need::Holders.with(&[&system.holders().len().to_string()]));
-    all.push(Need::Copies.with(&[&copies(system).to_string()]));
-    let variables = secrets::hashes(&system.text, Path::new(&system.folder));
-    all.extend(variables.iter().map(|(name, hash)| Need::Variable.with(&[name, hash])));
-    all.extend(system.paths.first.iter().map(|_| Need::Release.with(&["--path"])));
-    all.extend(system.paths.upgrade.iter().map(|_| Need::Release.with(&["--upgrade-path"])));
-    all.extend(system.test.iter().map(|test| Need::TestCommand.with(&[&test.line])));
-    all.extend(system.client.has_program().then(|| Need::Keys.into()));
-    all.extend((system.client.are_reads_fresh || system.client.is_linearizable).then(|| Need::FreshReads.into()));
-    all.extend(alarms(plan).map(|alarm| Need::Alarm.with(&[&alarm])));
-    let with_ready = system.nodes.iter().filter(|node| node.ready.is_some());
-    all.extend(with_ready.map(|node| Need::Ready.with(&[&node.kind])));
-    for Invariant { name, holds, .. } in system.operator.all_invariants() {
-        all.extend(holds.iter().map(|property| Need::Invariant.with(&[name, property.as_str()])));
+/// Whether a failure is about lines of the kind `line_kind` in the output of the `survives` invariant with this name.
+fn is_failure_about_lines(invariant: &str, line_kind: &str, failure: &RecordedFailure) -> bool {
+    match &failure.about {
+        Some(about) => about.subject == Some(Subject::line(invariant, line_kind)),
+        None => released::names_lines(invariant, line_kind, &failure.verdict.fingerprint),
     }
+}
+
+/// Whether the failure is that fewer machines store a key than the system file's `copies` setting requires.
+fn is_lost_replica(failure: &RecordedFailure) -> bool {
+    match &failure.about {
+        Some(about) => about.rule.as_deref() == Some(LOST_COPY),
+        None => released::names_lost_replica(&failure.verdict.fingerprint),
+    }
+}
+
+/// Describes a plan's configuration as terms: its choices, machines, durations, variables, releases and checks. No run
+/// is needed for this. A failure's needs include the relevant ones, and a later plan meets such a need if it yields the
+/// same term, or for numbers and durations, an at least equally demanding one.
+fn configuration_terms(plan: &Plan<Installed>) -> Vec<Term> {
+    let system = &plan.setup;
+    let mut terms = Vec::new();
+
+    // The values that the plan picked, and the shape of the system.
+    for choice in choices::all(&system.text) {
+        match choice.of {
+            Of::Variable => terms.push(Need::Choice.with(&[&choice.key, &choice.first_value()])),
+            Of::Count => terms.push(Need::Count.with(&[&choice.key, &choice.first_value()])),
+            // `Need::Disk` covers this, whether or not the file offers a choice.
+            Of::Disk => {}
+        }
+    }
+    terms.extend(system.members().map(|node| Need::Machine.with(&[&system.nodes[node].kind])));
+    terms.push(Need::Time.with(&[&fault_phase_duration(plan).to_string()]));
+    terms.push(Need::Recovery.with(&[&system.limits.recovery.to_string()]));
+    terms.push(Need::Disk.with(&[&system.limits.disk.to_string()]));
+    terms.push(Need::Holders.with(&[&system.holders().len().to_string()]));
+    terms.push(Need::Copies.with(&[&full_replica_count(system).to_string()]));
+
+    // The inputs from outside the system file.
+    let variables = secrets::hashes(&system.text, Path::new(&system.folder));
+    terms.extend(variables.iter().map(|(name, hash)| Need::Variable.with(&[name, hash])));
+    if system.paths.first.is_some() {
+        terms.push(Need::Release.with(&["--path"]));
+    }
+    if system.paths.upgrade.is_some() {
+        terms.push(Need::Release.with(&["--upgrade-path"]));
+    }
+
+    // The checks that the system file enables.
+    if let Some(test) = &system.test {
+        terms.push(Need::TestCommand.with(&[&test.line]));
+    }
+    if system.client.has_program() {
+        terms.push(Need::Keys.into());
+    }
+    if system.client.are_reads_fresh || system.client.is_linearizable {
+        terms.push(Need::FreshReads.into());
+    }
+    terms.extend(alarm_patterns(plan).map(|alarm| Need::Alarm.with(&[&alarm])));
+    let nodes_with_ready = system.nodes.iter().filter(|node| node.ready.is_some());
+    terms.extend(nodes_with_ready.map(|node| Need::Ready.with(&[&node.kind])));
+    for invariant in system.operator.all_invariants() {
+        let properties = invariant.holds.iter();
+        terms.extend(properties.map(|property| Need::Invariant.with(&[&invariant.name, property.as_str()])));
+    }
+    let settings = flat::of(&system.text);
     for table in &system.workload_tables {
         let kind = table.kind.as_str();
-        let value = |key| keys.get(&format!("workload.{kind}.{key}")).map_or("default", String::as_str);
-        all.extend(workloads::guarantees(table.kind).iter().map(|key| Need::Guarantee.with(&[kind, key, value(key)])));
+        for key in workloads::guarantees(table.kind) {
+            let value = settings.get(&format!("workload.{kind}.{key}")).map_or("default", String::as_str);
+            terms.push(Need::Guarantee.with(&[kind, key, value]));
+        }
     }
-    all
+    terms
 }
 
-/// Whether a failure may depend on a term of [`of_file`].
-fn matters(term: &Term, plan: &Plan<Installed>, failure: &RecordedFailure) -> bool {
-    let check = failure.verdict.check.as_str();
+/// Whether a failure may depend on one of the plan's [`configuration_terms`], so that the term has to become a need.
+/// For example, the disk model matters only if a power loss uses it. Terms without a rule here always count.
+fn may_depend_on(term: &Term, plan: &Plan<Installed>, failure: &RecordedFailure) -> bool {
+    let checker = failure.verdict.check.as_str();
     let name = term.name(0);
-    let is_of_data = has_tag(check, Tag::Data);
-    let mut actions = plan.steps.iter().map(|step| &step.action);
     match Need::of_term(term) {
-        Some(Need::Disk) => actions.any(|action| matches!(action, Action::PowerLoss { disk: None, .. })),
-        Some(Need::Machine) => is_of_machine(name, failure),
-        Some(Need::Holders | Need::Copies) => is_of_data,
-        Some(Need::TestCommand) => check == TEST_PASSES,
-        Some(Need::FreshReads) => check == ACKNOWLEDGED,
-        Some(Need::Guarantee) => name == check,
-        Some(Need::Recovery) => check == COMES_BACK,
-        Some(Need::Ready) => check == COMES_BACK && is_ready_of(name, failure),
+        Some(Need::Disk) => plan.steps.iter().any(|step| matches!(step.action, Action::PowerLoss { disk: None, .. })),
+        Some(Need::Machine) => is_failure_on_machine_kind(name, failure),
+        Some(Need::Holders | Need::Copies) => has_tag(checker, Tag::Data),
+        Some(Need::TestCommand) => checker == TEST_PASSES,
+        Some(Need::FreshReads) => checker == ACKNOWLEDGED,
+        // A workload's checker has the same name as the workload.
+        Some(Need::Guarantee) => name == checker,
+        Some(Need::Recovery) => checker == COMES_BACK,
+        Some(Need::Ready) => checker == COMES_BACK && may_come_from_ready_command(name, failure),
         Some(Need::Invariant) => {
-            has_tag(check, Tag::InvariantTables) && is_about(SubjectKind::Invariant, name, failure)
+            has_tag(checker, Tag::InvariantTables) && is_failure_about(SubjectKind::Invariant, name, failure)
         }
         Some(Need::Alarm) => {
-            let is_unclear = !alarms(plan).any(|alarm| is_about(SubjectKind::Alarm, &alarm, failure));
-            check == NO_ALARMS && (is_unclear || is_about(SubjectKind::Alarm, name, failure))
+            // If it is not clear which alarm fired, all of them are needed.
+            let is_unclear = !alarm_patterns(plan).any(|alarm| is_failure_about(SubjectKind::Alarm, &alarm, failure));
+            checker == NO_ALARMS && (is_unclear || is_failure_about(SubjectKind::Alarm, name, failure))
         }
         _ => true,
     }
 }
 
-/// Returns the kind of line or of operation that has failed.
-fn of_subject(plan: &Plan<Installed>, evidence: &Evidence, failure: &RecordedFailure) -> Option<Term> {
+/// Returns the need that makes a later run check the same kind of data as was wrong in the failure.
+///
+/// For a line of a `survives` invariant, that run must compare such lines. For a key or a workload's element, the
+/// operation that writes or removes it must work, provided that it worked in the failing run.
+fn subject_need(plan: &Plan<Installed>, evidence: &Evidence, failure: &RecordedFailure) -> Option<Term> {
     let about = failure.about.as_ref()?;
-    let (subject, rule) = (about.subject.as_ref()?, about.rule.as_deref()?);
-    let function = match subject.kind {
-        // A sound system may have no line of a kind that a broken one adds.
+    let subject = about.subject.as_ref()?;
+    let rule = about.rule.as_deref()?;
+    let operation = match subject.kind {
+        // If the bug added the line, a correct system may print no line of that kind at all.
         SubjectKind::Line if rule != Change::Added.as_str() => {
             return Some(Need::Lines.with(&[subject.invariant.as_ref()?, &subject.name]));
         }
@@ -261,67 +332,95 @@ fn of_subject(plan: &Plan<Installed>, evidence: &Evidence, failure: &RecordedFai
             Sort::Function.of(if rule == LOST_REMOVAL { "remove" } else { "write" }, KEYS)
         }
         SubjectKind::Key | SubjectKind::Element => {
-            let kind =
-                workloads::drawn(plan).map(|table| table.kind).filter(|kind| kind.as_str() == failure.verdict.check)?;
-            Sort::Function.of(workloads::Function::of(kind)[0].as_str(), kind.as_str())
+            let workload = workloads::drawn(plan)?.kind;
+            if workload.as_str() != failure.verdict.check {
+                return None;
+            }
+            let write_function = workloads::Function::of(workload)[0];
+            Sort::Function.of(write_function.as_str(), workload.as_str())
         }
         _ => return None,
     };
-    Some(function.term()).filter(|term| evidence.count(&Row::Met(term.clone())) > 0)
+
+    let term = operation.term();
+    let has_worked = evidence.count(&Row::Met(term.clone())) > 0;
+    has_worked.then_some(term)
 }
 
-/// Returns the needs that only the evidence of the failing run shows.
-fn of_run(evidence: &Evidence, failure: &RecordedFailure) -> Vec<Term> {
-    let check = failure.verdict.check.as_str();
-    let is_needed = |met: &Term| match Sort::of_term(met) {
+/// Returns the needs that follow from what the failing run did, and not from its plan: the assertions that failed, the
+/// upgrades and disk faults that took effect, the kind of check that found the failure, and the number of test cases.
+fn evidence_needs(evidence: &Evidence, failure: &RecordedFailure) -> Vec<Term> {
+    let checker = failure.verdict.check.as_str();
+    let is_relevant = |obligation: &Term| match Sort::of_term(obligation) {
         Some(Sort::Upgrade | Sort::Rollback) => true,
-        Some(Sort::Fault) => [Kind::DiskFault, Kind::DiskFull].iter().any(|kind| kind.as_str() == met.name(0)),
-        Some(Sort::Dump) => has_tag(check, Tag::Keys),
-        Some(Sort::Copies) => is_lost_copy(failure),
-        Some(Sort::Verify) => check == CLIENT_AGREES,
-        Some(Sort::Logs) => check == NO_ALARMS,
+        Some(Sort::Fault) => [Kind::DiskFault, Kind::DiskFull].iter().any(|kind| kind.as_str() == obligation.name(0)),
+        Some(Sort::Dump) => has_tag(checker, Tag::Keys),
+        Some(Sort::Copies) => is_lost_replica(failure),
+        Some(Sort::Verify) => checker == CLIENT_AGREES,
+        Some(Sort::Logs) => checker == NO_ALARMS,
         _ => false,
     };
-    let need = |(row, _): (&Row, u64)| match row {
-        Row::Assertion(own, AssertionResult::Failed) if own.kind != "unreachable" => {
-            Some(Need::Assertion.with(&[&own.name]))
+
+    let mut needs = Vec::new();
+    for (row, _) in evidence.rows() {
+        match row {
+            // A correct program never reaches an `unreachable` assertion, so it cannot be required to.
+            Row::Assertion(assertion, AssertionResult::Failed) if assertion.kind != "unreachable" => {
+                needs.push(Need::Assertion.with(&[&assertion.name]));
+            }
+            Row::Met(obligation) if is_relevant(obligation) => needs.push(obligation.clone()),
+            _ => {}
         }
-        Row::Met(term) if is_needed(term) => Some(term.clone()),
-        _ => None,
-    };
-    let cases = Some(cases(evidence)).filter(|cases| *cases > 0 && check == TEST_PASSES);
-    evidence.rows().filter_map(need).chain(cases.map(|cases| Need::TestCases.with(&[&cases.to_string()]))).collect()
+    }
+
+    let case_count = test_case_count(evidence);
+    if case_count > 0 && checker == TEST_PASSES {
+        needs.push(Need::TestCases.with(&[&case_count.to_string()]));
+    }
+    needs
 }
 
-/// Returns the excuses that a run of the plan may have. The failing one may have ended before it got to them.
+/// Returns the excuses (events that relax a checker) that the plan's steps and its system file can give rise to. A
+/// later run may use them even if the failing run did not, because that run may have ended before it got that far.
 fn allowed_excuses(plan: &Plan<Installed>, needs: &Needs) -> Vec<Term> {
     let system = &plan.setup;
-    let has = |kind: Kind| plan.steps.iter().any(|step| step.action.sort() == kind);
-    let admins = || system.operator.admins.iter().filter(|_| has(Kind::Admin));
-    let has_move = |is_it: fn(&Do) -> bool| admins().flat_map(|admin| &admin.moves).any(|it| is_it(&it.action));
-    let starts = has_move(|action| matches!(action, Do::Start(_) | Do::Restart(_)));
-    let empties = has(Kind::Damage) || has_move(|action| matches!(action, Do::Lose { .. } | Do::Wipe { .. }));
-    let of_steps = [
-        (Relaxed::DiskError, has(Kind::DiskFault) || has(Kind::DiskFull)),
-        (Relaxed::FailedCall, has(Kind::FailedCall)),
-        (Relaxed::Damage, has(Kind::Damage)),
-        (Relaxed::Joining, starts),
-        (Relaxed::EmptyDisk, empties),
+    let has_step = |kind: Kind| plan.steps.iter().any(|step| step.action.sort() == kind);
+    let admins = if has_step(Kind::Admin) { &system.operator.admins[..] } else { &[] };
+    let procedure_actions = || admins.iter().flat_map(|admin| &admin.moves).map(|step| &step.action);
+    let starts_machines = procedure_actions().any(|action| matches!(action, Do::Start(_) | Do::Restart(_)));
+    let empties_disks =
+        has_step(Kind::Damage) || procedure_actions().any(|action| matches!(action, Do::Lose { .. } | Do::Wipe { .. }));
+    let step_excuses = [
+        (Relaxed::DiskError, has_step(Kind::DiskFault) || has_step(Kind::DiskFull)),
+        (Relaxed::FailedCall, has_step(Kind::FailedCall)),
+        (Relaxed::Damage, has_step(Kind::Damage)),
+        (Relaxed::Joining, starts_machines),
+        (Relaxed::EmptyDisk, empties_disks),
     ];
-    let mut all = Vec::new();
+
+    let mut excuses = Vec::new();
     for node in &system.nodes {
-        all.extend(of_steps.iter().filter(|(_, is_allowed)| *is_allowed).map(|(it, _)| it.with(&[&node.kind])));
+        for (excuse, is_allowed) in step_excuses {
+            if is_allowed {
+                excuses.push(excuse.with(&[&node.kind]));
+            }
+        }
+        // Also allow the restart policies that are stricter than the node's own.
         let policies = Restart::ALL.iter().filter(|policy| **policy != Restart::Never && **policy <= node.restart);
-        all.extend(policies.map(|policy| Relaxed::RestartPolicy.with(&[&node.kind, policy.as_str()])));
+        excuses.extend(policies.map(|policy| Relaxed::RestartPolicy.with(&[&node.kind, policy.as_str()])));
     }
-    for admin in admins() {
-        // A table that has run has shown whether it may lose writes by default.
-        let has_run = needs.steps.iter().any(|step| is_admin(&plan.steps[step - 1].action, &admin.name));
-        let may_lose = |action: &Do| match action {
+
+    for admin in admins {
+        // Without a `may-lose` key, only a run shows whether the step may lose writes. If the failing run executed this
+        // table, its excuses already say so. Otherwise, assume that it may.
+        let has_run = needs.steps.iter().any(|number| runs_admin_table(&plan.steps[number - 1].action, &admin.name));
+        let may_lose_writes = admin.moves.iter().any(|step| match step.action {
             Do::Lose { may_lose } | Do::Wipe { may_lose } => may_lose.unwrap_or(!has_run),
             _ => false,
-        };
-        all.extend(admin.moves.iter().any(|it| may_lose(&it.action)).then(|| Relaxed::Loss.with(&[&admin.name])));
+        });
+        if may_lose_writes {
+            excuses.push(Relaxed::Loss.with(&[&admin.name]));
+        }
     }
-    all
+    excuses
 }

@@ -1,13 +1,17 @@
-//! Moves a kept plan to a changed system file, and says what differs.
+//! Applies a saved plan to a changed system file, and reports how that file differs from the one in the plan.
 //!
-//! Everything is matched by its name and its value, never by its position or its spelling.
+//! Settings, choices and workloads are matched by name and value, so reordering or reformatting the file makes no
+//! difference.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use harness::Plan;
 
 use crate::spec::{Installed, SystemFile, choices, flat, knobs, workloads};
 
-/// The last parts of the keys whose values decide which plans the seeds give, and how hard their clients work.
-const OF_DRAWS: [&str; 20] = [
+/// The system file keys whose values affect which plan a seed generates, or how much load its clients produce. Each is
+/// listed without its table, so `count` stands for both `client.count` and `node.NAME.count`.
+const PLAN_GENERATION_KEYS: [&str; 20] = [
     "time",
     "faults",
     "without",
@@ -30,55 +34,64 @@ const OF_DRAWS: [&str; 20] = [
     "avoid",
 ];
 
-/// The tables in which the names of the entries decide which plans the seeds give.
-const NAMED: [&str; 4] = ["node", "admin", "workload", "role"];
+/// The system file tables in which adding, removing or renaming an entry, such as `[node.NAME]`, changes which plan a
+/// seed generates.
+const PLAN_GENERATION_TABLES: [&str; 4] = ["node", "admin", "workload", "role"];
 
-/// Returns the plan with the system file, and a sentence for each difference.
-pub fn moved(plan: &Plan<Installed>, file: &SystemFile) -> (Plan<Installed>, Vec<String>) {
+/// Returns a copy of a saved plan that uses `file` as its system file, and a sentence for each difference between the
+/// two files. Where the new file allows it, the plan keeps the choices and the workload that it had picked.
+pub fn rebase_plan(plan: &Plan<Installed>, file: &SystemFile) -> (Plan<Installed>, Vec<String>) {
     let (setup, mut differences) = choices::of_plan(file, &plan.setup);
-    let [old, new] = [&plan.setup, &setup].map(|file| {
-        // Reenact has added these tables.
-        let mut keys = flat::of(&file.text);
-        keys.retain(|key, _| !key.starts_with("shell.") && !key.starts_with("baseline."));
-        keys
-    });
-    for (key, value) in &old {
+    let old = user_settings(&plan.setup);
+    let new = user_settings(&setup);
+    for (key, old_value) in &old {
         match new.get(key) {
             None => differences.push(format!("the system file no longer has `{key}`")),
-            Some(now) if now != value => differences.push(format!("`{key}` differs from that of the plan")),
+            Some(value) if value != old_value => differences.push(format!("`{key}` differs from that of the plan")),
             Some(_) => {}
         }
     }
     differences.extend(new.keys().filter(|key| !old.contains_key(*key)).map(|key| format!("`{key}` is new")));
-    let mut moved = Plan { setup, ..plan.clone() };
-    // The knob has the position of the workload, which another workload may now have.
-    let after = moved.setup.clone();
-    let drawn = workloads::drawn(plan).map(|table| table.kind);
-    let position = after.workload_tables.iter().position(|table| Some(table.kind) == drawn);
-    match position {
-        Some(position) if after.workload_tables.len() > 1 => moved.knobs.set(knobs::WORKLOAD, position as u64 + 1),
-        None if drawn.is_none() && !after.workload_tables.is_empty() => moved.knobs.set(knobs::ONLY_KEYS, true),
+
+    // A plan selects its workload by position, and the new file may list its workloads differently. So set the knobs
+    // that pin the same workload, or none.
+    let mut rebased = Plan { setup, ..plan.clone() };
+    let old_workload = workloads::drawn(plan).map(|table| table.kind);
+    let workload_count = rebased.setup.workload_tables.len();
+    match rebased.setup.workload_tables.iter().position(|table| Some(table.kind) == old_workload) {
+        Some(position) if workload_count > 1 => rebased.knobs.set(knobs::WORKLOAD, position as u64 + 1),
+        None if old_workload.is_none() && workload_count > 0 => rebased.knobs.set(knobs::ONLY_KEYS, true),
         _ => {}
     }
-    (moved, differences)
+    (rebased, differences)
 }
 
-/// Returns the parts of a system file that decide which plans the seeds give, as text.
-pub fn draws(file: &SystemFile) -> String {
-    let line = |(key, value): (String, String)| {
+/// Returns a system file's values by dotted key, without the `[shell]` and `[baseline]` tables that Reenact adds.
+fn user_settings(file: &SystemFile) -> BTreeMap<String, String> {
+    let mut settings = flat::of(&file.text);
+    settings.retain(|key, _| !key.starts_with("shell.") && !key.starts_with("baseline."));
+    settings
+}
+
+/// Returns, as sorted lines, the parts of a system file that determine which plan each seed generates. A failure rate
+/// measured with one file applies to another only if this text is the same for both.
+pub fn plan_generation_inputs(file: &SystemFile) -> String {
+    let to_line = |(key, value): (String, String)| {
         let parts: Vec<&str> = key.split('.').collect();
         match parts[..] {
+            // The values of these keys matter.
             ["choices", _] => Some(format!("{key} = {value}")),
-            [_, last] | [_, _, last] if OF_DRAWS.contains(&last) => Some(format!("{key} = {value}")),
+            [_, last] | [_, _, last] if PLAN_GENERATION_KEYS.contains(&last) => Some(format!("{key} = {value}")),
             ["workload", _, "files"] => Some(format!("{key} = {value}")),
+            // For these, it only matters that they exist.
             [table, name, "upgrade"] => Some(format!("{table}.{name}.upgrade")),
-            [table, name, ..] if NAMED.contains(&table) => Some(format!("{table}.{name}")),
+            [table, name, ..] if PLAN_GENERATION_TABLES.contains(&table) => Some(format!("{table}.{name}")),
             ["client", operation @ ("write" | "read" | "remove" | "cas" | "command")] => Some(operation.to_owned()),
             _ => None,
         }
     };
-    let lines: std::collections::BTreeSet<String> = flat::of(&file.text).into_iter().filter_map(line).collect();
-    Vec::from_iter(lines).join("\n")
+    let lines: BTreeSet<String> = flat::of(&file.text).into_iter().filter_map(to_line).collect();
+    lines.into_iter().collect::<Vec<_>>().join("\n")
 }
 
 #[cfg(test)]
@@ -94,12 +107,13 @@ mod tests {
     }
 
     #[test]
-    fn a_choice_is_matched_by_its_value_and_each_difference_is_named() {
+    fn rebase_matches_choices_by_value_and_reports_each_difference() {
         let plan = Plan::<Installed>::new("faults", 1, system(&FILE.replace("['safe', 'fast']", "'fast'")));
-        let respelt = FILE.replace("['safe', 'fast']", "[\"slow\", \"fast\"] # Modes").replace("'serve'", "\"serve\"");
-        let (same, differences) = moved(&plan, &system(&respelt));
+        let reformatted =
+            FILE.replace("['safe', 'fast']", "[\"slow\", \"fast\"] # Modes").replace("'serve'", "\"serve\"");
+        let (same, differences) = rebase_plan(&plan, &system(&reformatted));
         assert!(same.setup.text.contains("MODE = \"fast\"") && differences.is_empty(), "{differences:?}");
-        let (_, differences) = moved(&plan, &system(&FILE.replace(", 'fast'", "").replace("time", "recovery")));
+        let (_, differences) = rebase_plan(&plan, &system(&FILE.replace(", 'fast'", "").replace("time", "recovery")));
         let expected = [
             "the system file no longer offers `MODE = fast`, so the plan takes `safe`",
             "`choices.MODE` differs from that of the plan",
@@ -110,23 +124,33 @@ mod tests {
     }
 
     #[test]
-    fn a_plan_keeps_its_workload_if_the_file_gets_another() {
-        for kept in [COUNTER, SET] {
-            let before = system(&format!("{FILE}{kept}"));
+    fn rebased_plan_keeps_its_workload_when_another_is_added() {
+        for workload in [COUNTER, SET] {
+            let before = system(&format!("{FILE}{workload}"));
             let kind = before.workload_tables[0].kind;
             for seed in 1..=8 {
                 let plan = Plan::<Installed>::new("faults", seed, before.clone());
-                let (plan, _) = moved(&plan, &system(&format!("{FILE}{COUNTER}{SET}")));
+                let (plan, _) = rebase_plan(&plan, &system(&format!("{FILE}{COUNTER}{SET}")));
                 assert_eq!(workloads::drawn(&plan).map(|table| table.kind), Some(kind));
             }
         }
     }
 
     #[test]
-    fn only_the_keys_that_plans_depend_on_change_the_draws() {
-        let is_alike = |text: &str| draws(&system(text)) == draws(&system(FILE));
-        assert!(is_alike(&format!("# A comment\n{}known = ['lost']", FILE.replace("serve", "serve --sync"))));
-        assert!(!is_alike(&FILE.replace("5s", "4s")) && !is_alike(&FILE.replace("'fast'", "'fast', 'slow'")));
-        assert!(!is_alike(&format!("{FILE}{SET}")) && !is_alike(&format!("{FILE}faults = ['kill']")));
+    fn generation_inputs_change_only_with_keys_that_affect_plans() {
+        let generates_same_plans =
+            |text: &str| plan_generation_inputs(&system(text)) == plan_generation_inputs(&system(FILE));
+        assert!(generates_same_plans(&format!(
+            "# A comment\n{}known = ['lost']",
+            FILE.replace("serve", "serve --sync")
+        )));
+        assert!(
+            !generates_same_plans(&FILE.replace("5s", "4s"))
+                && !generates_same_plans(&FILE.replace("'fast'", "'fast', 'slow'"))
+        );
+        assert!(
+            !generates_same_plans(&format!("{FILE}{SET}"))
+                && !generates_same_plans(&format!("{FILE}faults = ['kill']"))
+        );
     }
 }

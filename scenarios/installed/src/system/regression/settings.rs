@@ -1,78 +1,101 @@
-//! Decides which changes of a system file may hide the failure of a saved plan.
+//! Decides which changes to a system file could hide the failure of a saved plan.
 //!
-//! A changed setting may hide it, unless this file knows better. So a new key is safe without a row here.
+//! A changed key is assumed to be able to hide it, unless a rule here says otherwise. A new system file key is
+//! therefore handled safely without a rule.
 
 use std::path::Path;
 
 use harness::{Plan, evidence::Term, failure::SubjectKind, plan::RecordedFailure};
 
-use super::needs::{is_about, is_ready_of};
+use super::needs::{is_failure_about, may_come_from_ready_command};
 use crate::{
     check::{COMES_BACK, Tag, has_tag},
     spec::{Installed, SystemFile, flat, operations, secrets, steps::Kind, terms::Need, test, workloads},
 };
 
-/// Returns a need for each key that `now` sets differently than the plan, and that may hide the failure.
-pub fn changed(plan: &Plan<Installed>, now: &SystemFile, failure: &RecordedFailure) -> Vec<Term> {
-    // Each member of a team may have other secrets, and variables have needs of their own.
-    let keys = |file: &SystemFile| flat::of(&secrets::as_pattern(&file.text, Path::new(&file.folder)));
-    let (old, new) = (keys(&plan.setup), keys(now));
-    let all = old.keys().chain(new.keys().filter(|key| !old.contains_key(*key)));
-    let change = Change { plan, now, failure };
-    let is_doubtful =
-        |key: &&String| old.get(*key) != new.get(*key) && !change.is_harmless(key, !old.contains_key(*key));
-    all.filter(is_doubtful).map(|key| Need::Setting.with(&[key])).collect()
+/// Compares the `current` system file with the one in a saved plan. Returns a `Need::Setting` term for each key that
+/// was added, removed or changed, if that could make the plan pass although the bug behind its `failure` is still
+/// there.
+pub fn risky_changes(plan: &Plan<Installed>, current: &SystemFile, failure: &RecordedFailure) -> Vec<Term> {
+    // Ignore references to variables. Secrets may differ between users, and `needs` tracks the other variables.
+    let settings = |file: &SystemFile| flat::of(&secrets::as_pattern(&file.text, Path::new(&file.folder)));
+    let old = settings(&plan.setup);
+    let new = settings(current);
+    let context = ChangeContext { plan, current, failure };
+
+    let added_keys = new.keys().filter(|key| !old.contains_key(*key));
+    let mut terms = Vec::new();
+    for key in old.keys().chain(added_keys) {
+        let is_added = !old.contains_key(key);
+        if old.get(key) != new.get(key) && !context.is_harmless(key, is_added) {
+            terms.push(Need::Setting.with(&[key]));
+        }
+    }
+    terms
 }
 
-/// A saved plan with its failure, and the system file as it is now.
-struct Change<'a> {
+/// The inputs for deciding whether a changed system file key could hide a saved plan's failure.
+struct ChangeContext<'a> {
+    /// The saved plan, which contains the system file as it was when the plan failed.
     plan: &'a Plan<Installed>,
-    now: &'a SystemFile,
+    /// The changed system file with which the plan is to run.
+    current: &'a SystemFile,
+    /// The failure that the saved plan recorded.
     failure: &'a RecordedFailure,
 }
 
-impl Change<'_> {
-    /// Whether a change of this key leaves the plan as able to show its failure as before. `is_new` says that the plan
-    /// does not set the key.
-    fn is_harmless(&self, key: &str, is_new: bool) -> bool {
-        let Self { plan, now, failure } = *self;
-        let check = failure.verdict.check.as_str();
-        let has_step = |is_meant: fn(Kind) -> bool| plan.steps.iter().any(|step| is_meant(step.action.sort()));
-        let drawn = workloads::drawn(plan).map(|table| table.kind);
+impl ChangeContext<'_> {
+    /// Whether the saved plan can still reveal its failure after a change to the dotted `key`, or another mechanism
+    /// would notice if it cannot. `is_added` means that the plan's own system file does not set the key.
+    fn is_harmless(&self, key: &str, is_added: bool) -> bool {
+        let Self { plan, current, failure } = *self;
+        let checker = failure.verdict.check.as_str();
+        let has_step = |kind: Kind| plan.steps.iter().any(|step| step.action.sort() == kind);
+        let plan_workload = workloads::drawn(plan).map(|table| table.kind);
+
         match key.split('.').collect::<Vec<_>>()[..] {
-            ["node", kind, "ready"] if !is_new => !(check == COMES_BACK && is_ready_of(kind, failure)),
+            // A fix may change a `ready` command, unless that command detected the failure.
+            ["node", kind, "ready"] if !is_added => {
+                !(checker == COMES_BACK && may_come_from_ready_command(kind, failure))
+            }
             // These describe the system under test, so a fix may change them.
             ["node" | "images" | "path", ..] | ["client", "setup" | "image" | "user"] => true,
-            // These decide only which plans new seeds give, or how much a run may write.
+            // These only decide which plans new seeds generate, or how much a run may write.
             ["run", "faults" | "without" | "disk-space" | "log-space"] => true,
             ["workload", operations::NAME, "generate" | "learn" | "files" | "avoid"] => true,
-            // `needs` compares these by their meaning, or counts them as excuses.
+            // The `needs` module compares these by their meaning, or tracks them as excuses.
             ["choices", _] | ["run", "time" | "disk" | "alarms" | "known"] | ["client", "linearizable"] => true,
             ["test", "command" | "results"] | ["invariant", _, "holds" | "ignore"] | ["workload", _, "not-atomic"] => {
                 true
             }
-            ["workload", _, name] if drawn.is_some_and(|kind| workloads::guarantees(kind).contains(&name)) => true,
-            // Reenact has added these tables.
+            ["workload", _, name] if plan_workload.is_some_and(|kind| workloads::guarantees(kind).contains(&name)) => {
+                true
+            }
+            // Reenact adds these tables itself.
             ["shell" | "baseline", ..] => true,
             // Like `known` itself, this cannot hide the failure unnoticed.
             ["test", test::OLD_KNOWN_RULES] => true,
-            // A further check hides nothing.
-            ["client", "read" | "dump" | "verify" | "copies"] if is_new => true,
-            ["client", ..] if is_new && !plan.setup.client.has_program() && drawn.is_none() => true,
-            // A longer wait hides what is only late.
+            // An additional check cannot hide anything, and neither can a client for a plan that had no operations.
+            ["client", "read" | "dump" | "verify" | "copies"] if is_added => true,
+            ["client", ..] if is_added && !plan.setup.client.has_program() && plan_workload.is_none() => true,
+            // A longer wait would hide a failure in which something merely happened too late.
             ["run", "recovery"] => {
-                now.limits.recovery <= plan.setup.limits.recovery || has_tag(check, Tag::IgnoresRecoveryTime)
+                current.limits.recovery <= plan.setup.limits.recovery || has_tag(checker, Tag::IgnoresRecoveryTime)
             }
-            // The others matter only if the plan uses them.
-            ["run", "rollback" | "rolling"] => !has_step(|kind| kind == Kind::Upgrade),
-            ["workload", operations::NAME, ..] => !has_step(|kind| matches!(kind, Kind::Apply | Kind::Begin)),
-            ["workload", name, ..] => drawn.is_none_or(|kind| kind.as_str() != name),
-            ["role", name] => plan.steps.iter().all(|step| step.action.target().is_none_or(|it| it.as_str() != name)),
+            // These matter only if the plan uses them.
+            ["run", "rollback" | "rolling"] => !has_step(Kind::Upgrade),
+            ["workload", operations::NAME, ..] => !has_step(Kind::Apply) && !has_step(Kind::Begin),
+            ["workload", name, ..] => plan_workload.is_none_or(|kind| kind.as_str() != name),
+            ["role", name] => {
+                plan.steps.iter().all(|step| step.action.target().is_none_or(|target| target.as_str() != name))
+            }
+            // A fix may change any invariant or admin table, except the one that failed.
             ["invariant", name, ..] => {
-                !(has_tag(check, Tag::InvariantTables) && is_about(SubjectKind::Invariant, name, failure))
+                !(has_tag(checker, Tag::InvariantTables) && is_failure_about(SubjectKind::Invariant, name, failure))
             }
-            // A fix may change a procedure, but not the one that has failed.
-            ["admin", name, ..] => !(has_tag(check, Tag::AdminTables) && is_about(SubjectKind::Admin, name, failure)),
+            ["admin", name, ..] => {
+                !(has_tag(checker, Tag::AdminTables) && is_failure_about(SubjectKind::Admin, name, failure))
+            }
             _ => false,
         }
     }

@@ -1,7 +1,8 @@
-//! Ties the faults of a shrunk plan to an event.
+//! Makes the faults of a shrunk plan wait for an event instead of a fixed time.
 //!
-//! A fault at a fixed time misses its window after any change of timing, and the regression test then passes although
-//! the bug is there. So the first such fault waits for an event of its machine instead, and the others follow it.
+//! A fault at a fixed time can miss its window after any change in timing, and the regression test then passes although
+//! the bug is still there. So this module anchors the first such fault to an event on its machine, and schedules the
+//! later steps relative to it.
 
 use harness::{
     Plan,
@@ -9,76 +10,104 @@ use harness::{
     result::RunResult,
 };
 
+use super::Candidate;
 use crate::{
     facts::{MESSAGE_RECEIVED, MESSAGE_SENT},
     run::used::{Notes, Timing},
     spec::{Installed, steps::Action},
 };
 
-/// A file operation is a candidate if it came at most this long before the fault.
-const RECENT: Nanos = Nanos::millis(100);
+/// A fault can be anchored to a file operation on its machine only if that happened at most this long before the fault.
+const FILE_OPERATION_AGE_MAX: Nanos = Nanos::millis(100);
 
-/// The time for which a fault waits for its event, beyond the time at which it came.
-const SLACK: Nanos = Nanos::secs(5);
+/// How long an anchored fault keeps waiting for its event, beyond roughly the time at which the fault originally
+/// happened.
+const EVENT_WAIT_SLACK: Nanos = Nanos::secs(5);
 
-/// Returns plans in which the first fault at a fixed time waits for an event, the most robust first.
-pub fn all(plan: &Plan<Installed>, result: &RunResult) -> Vec<(String, Plan<Installed>)> {
+/// Returns variants of a shrunk plan in which the first fault with a fixed time waits for an event on its machine
+/// instead: a recent file operation, or a message that it receives or sends. The most robust variant comes first.
+pub fn anchored_plans(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candidate> {
     let notes = Notes::of(result);
-    let Some((fault, node)) = loose_fault(plan, &notes) else { return Vec::new() };
-    let recent = fault.after_file.as_ref().filter(|(at_ns, _)| at_ns + RECENT.0 >= fault.at_ns);
-    let of_file = recent.map(|(at_ns, fact)| (&fact[..], at_ns.saturating_sub(1)));
-    let mut all = Vec::new();
-    for (fact, since_ns) in of_file.into_iter().chain([MESSAGE_RECEIVED, MESSAGE_SENT].map(|fact| (fact, fault.at_ns)))
+    let Some((fault, node)) = first_fixed_time_fault(plan, &notes) else { return Vec::new() };
+
+    // Each anchor is a kind of event, and the time from which the fault should look out for it.
+    let mut anchors = Vec::new();
+    if let Some((at_ns, fact)) = &fault.after_file
+        && at_ns + FILE_OPERATION_AGE_MAX.0 >= fault.at_ns
     {
-        // The first such event of the run may not be enough, if the failure needs earlier operations.
+        anchors.push((fact.as_str(), at_ns.saturating_sub(1)));
+    }
+    anchors.push((MESSAGE_RECEIVED, fault.at_ns));
+    anchors.push((MESSAGE_SENT, fault.at_ns));
+
+    let mut candidates = Vec::new();
+    for (fact, since_ns) in anchors {
+        // First try the earliest such event of the run. That may be too soon if the failure depends on earlier
+        // operations, so also try the first one after the original time.
         for since in [None, Some(Nanos::millis(since_ns / 1_000_000))] {
-            let waited = since.map_or(Nanos::secs(fault.at_ns / 1_000_000_000), |_| Nanos::ZERO);
-            let on = On::new(fact, Nanos(waited.0 + SLACK.0)).by(&Node::new(&plan.setup.nodes[node].name));
-            all.push((format!("step {} waits for `{fact}`", fault.position + 1), anchored(plan, fault, on, since)));
+            let expected_wait = if since.is_none() { Nanos::secs(fault.at_ns / 1_000_000_000) } else { Nanos::ZERO };
+            let timeout = Nanos(expected_wait.0 + EVENT_WAIT_SLACK.0);
+            let on = On::new(fact, timeout).by(&Node::new(&plan.setup.nodes[node].name));
+            let description = format!("step {} waits for `{fact}`", fault.position + 1);
+            candidates.push((description, anchor_fault(plan, fault, on, since)));
         }
     }
-    all
+    candidates
 }
 
-/// Returns the sentence for a plan whose fault still stands at a fixed time.
-pub fn warning(plan: &Plan<Installed>, result: &RunResult) -> Option<String> {
+/// Returns a warning for the report if a shrunk plan still injects a fault at a fixed time, and not at an event.
+pub fn fixed_time_warning(plan: &Plan<Installed>, result: &RunResult) -> Option<String> {
     let notes = Notes::of(result);
-    let number = loose_fault(plan, &notes)?.0.position + 1;
+    let (fault, _) = first_fixed_time_fault(plan, &notes)?;
+    let number = fault.position + 1;
     Some(format!(
         "step {number} waits for a time and not for an event, so it may miss the bug after a change of timing"
     ))
 }
 
-/// Returns the first fault that waits for a time after the beginning, and its node.
-fn loose_fault<'n>(plan: &Plan<Installed>, notes: &'n Notes) -> Option<(&'n Timing, usize)> {
+/// Returns the first fault or admin step of the run that was scheduled for a fixed, nonzero time and hit a node. Also
+/// returns that node's index.
+fn first_fixed_time_fault<'n>(plan: &Plan<Installed>, notes: &'n Notes) -> Option<(&'n Timing, usize)> {
     notes.timings.iter().find_map(|timing| {
         let step = plan.steps.get(timing.position)?;
-        let is_loose = matches!(step.when, When::At(at) if at > Nanos::ZERO) && !step.action.sort().is_passive();
-        Some((timing, *notes.targets.get(&timing.position).filter(|_| is_loose)?))
+        let has_fixed_time = matches!(step.when, When::At(at) if at > Nanos::ZERO);
+        if !has_fixed_time || step.action.sort().is_passive() {
+            return None;
+        }
+        Some((timing, *notes.targets.get(&timing.position)?))
     })
 }
 
-/// Returns the plan in which a fault waits for an event, from the time `since` on if there is one.
-fn anchored(plan: &Plan<Installed>, fault: &Timing, on: On, since: Option<Nanos>) -> Plan<Installed> {
+/// Returns a copy of the plan in which `fault` waits for the event `on` instead of a fixed time. Later steps with a
+/// fixed time keep their distance from it. If `since` is set, the fault ignores events before that time.
+fn anchor_fault(plan: &Plan<Installed>, fault: &Timing, mut on: On, since: Option<Nanos>) -> Plan<Installed> {
     let mut plan = plan.clone();
     let number = fault.position as u64 + 1;
-    let When::At(fixed) = std::mem::replace(&mut plan.steps[fault.position].when, When::On(on)) else { return plan };
-    for step in &mut plan.steps[fault.position + 1..] {
-        if let When::At(at) = step.when
-            && at >= fixed
-        {
-            step.when = When::After { step: number, wait: Nanos(at.0 - fixed.0) };
-        }
-    }
-    let Some(since) = since else { return plan };
-    for step in &mut plan.steps[fault.position + 1..] {
-        if let When::After { step: earlier, .. } | When::On(On { after: Some(earlier), .. }) = &mut step.when {
-            *earlier += u64::from(*earlier >= number);
-        }
-    }
-    if let When::On(on) = &mut plan.steps[fault.position].when {
+    if since.is_some() {
+        // The `mark` step that is inserted below takes over the fault's number.
         on.after = Some(number);
     }
-    plan.steps.insert(fault.position, Step { when: When::At(since), action: Action::Mark {} });
+    let old_schedule = std::mem::replace(&mut plan.steps[fault.position].when, When::On(on));
+    let When::At(fault_time) = old_schedule else { return plan };
+
+    for step in &mut plan.steps[fault.position + 1..] {
+        if let When::At(at) = step.when
+            && at >= fault_time
+        {
+            step.when = When::After { step: number, wait: Nanos(at.0 - fault_time.0) };
+        }
+    }
+
+    if let Some(since) = since {
+        // Insert a `mark` before the fault, and renumber the references to the steps that this shifts.
+        for step in &mut plan.steps[fault.position + 1..] {
+            if let When::After { step: earlier, .. } | When::On(On { after: Some(earlier), .. }) = &mut step.when
+                && *earlier >= number
+            {
+                *earlier += 1;
+            }
+        }
+        plan.steps.insert(fault.position, Step { when: When::At(since), action: Action::Mark {} });
+    }
     plan
 }

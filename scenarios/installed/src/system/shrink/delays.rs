@@ -1,7 +1,12 @@
-//! Changes the delays of a saved plan: `shrink` leaves out more and more of them, and `confirm` draws others.
+//! Varies the thread delays of a saved plan: `shrink` removes as many as it can, and `confirm` tries different ones.
+//!
+//! A plan does not list its delays and stalls, because they follow from its seed. Instead, each one belongs to one of
+//! 62 *groups*, and a knob holds the bit mask of the groups to skip. There are several independent *groupings*, with
+//! one such knob each, so that two delays that share a group in one grouping can be separated by another.
 
 use harness::{GenerateOptions, Plan, result::RunResult};
 
+use super::Candidate;
 use crate::{
     run::used,
     search::Planner,
@@ -11,65 +16,100 @@ use crate::{
     },
 };
 
-/// All groups of one grouping. The knobs have no room for more.
+/// The bit mask that selects all 62 groups of thread delays in one grouping. The `left-out` knobs hold no more bits.
 const ALL_GROUPS: u64 = (1 << 62) - 1;
 
-/// Returns plans with fewer delays and stalls than a failing run, those with the fewest first.
+/// The largest seed that fits in the `delay-seed` knob. The delays of a plan with a larger seed cannot be shrunk.
+const DELAY_SEED_MAX: u64 = 1 << 62;
+
+/// Returns variants of a failing plan that skip some of the thread delays and stalls that occurred in its run.
 ///
-/// A race often needs two stalls, which may lie in different halves. So a plan keeps one part of the groups, or leaves
-/// one out, and the parts get smaller until each is one group.
-pub fn fewer(plan: &Plan<Installed>, result: &RunResult) -> Vec<(String, Plan<Installed>)> {
-    let used::Notes { delays: count, groups_of_delays: happened, .. } = used::Notes::of(result);
-    if count == 0 || plan.seed > 1 << 62 {
+/// A race often needs two stalls, which may fall into different halves, so plain bisection is not enough. The
+/// candidates first keep only a half or a quarter of the groups, and then drop ever smaller parts, down to single
+/// groups.
+pub fn fewer_delays(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candidate> {
+    let notes = used::Notes::of(result);
+    let delay_count = notes.delays;
+    let used_groups = notes.groups_of_delays;
+    if delay_count == 0 || plan.seed > DELAY_SEED_MAX {
         return Vec::new();
     }
-    let only = |grouping: usize, kept: u64| {
-        let mut smaller = plan.clone();
-        smaller.knobs.set(knobs::DELAY_PART, part_of_delays(plan));
-        smaller.knobs.set(knobs::DELAY_SEED, plan.seed);
-        for (position, knob) in LEFT_OUT.into_iter().enumerate() {
-            smaller.knobs.set(knob, ALL_GROUPS & !if position == grouping { kept } else { happened[position] });
-        }
-        (format!("with fewer than {count} delays"), smaller)
+
+    // If every delay has its own group in some grouping, the other groupings would only repeat the same plans.
+    let groupings = match used_groups.iter().position(|groups| u64::from(groups.count_ones()) == delay_count) {
+        Some(exact) => exact..exact + 1,
+        None => 0..used_groups.len(),
     };
-    // Once each delay has a group of its own, the other groupings would only repeat the same plans.
-    let is_exact = |groups: &u64| u64::from(groups.count_ones()) == count;
-    let groupings = happened.iter().position(is_exact).map_or(0..happened.len(), |exact| exact..exact + 1);
-    groupings.flat_map(|it| subsets(happened[it]).into_iter().map(move |kept| only(it, kept))).collect()
+
+    let mut candidates = Vec::new();
+    for grouping in groupings {
+        for subset in subsets_to_try(used_groups[grouping]) {
+            let mut kept_groups = used_groups;
+            kept_groups[grouping] = subset;
+
+            let mut smaller = plan.clone();
+            smaller.knobs.set(knobs::DELAY_PART, part_of_delays(plan));
+            smaller.knobs.set(knobs::DELAY_SEED, plan.seed);
+            for (knob, kept) in LEFT_OUT.into_iter().zip(kept_groups) {
+                smaller.knobs.set(knob, ALL_GROUPS & !kept);
+            }
+            candidates.push((format!("with fewer than {delay_count} delays"), smaller));
+        }
+    }
+    candidates
 }
 
-/// Returns some proper subsets of a set of bits: its halves and quarters, and then all but ever smaller parts.
-fn subsets(all: u64) -> Vec<u64> {
-    let bits = Vec::from_iter((0..u64::BITS).map(|bit| all & 1 << bit).filter(|bit| *bit != 0));
-    let parts = |count: usize| bits.chunks(bits.len().div_ceil(count).max(1)).map(|part| part.iter().sum::<u64>());
-    // One delay can hide the effect of another, so a quarter may fail although its half passes.
-    let large = [2, 4].into_iter().flat_map(parts);
+/// Returns distinct proper subsets of a bit mask of delay groups, in the order in which `shrink` should try keeping
+/// them: each half, each quarter, and then everything except one quarter, one eighth, and so on.
+fn subsets_to_try(groups: u64) -> Vec<u64> {
+    let bits: Vec<u64> = (0..u64::BITS).map(|index| groups & (1 << index)).filter(|bit| *bit != 0).collect();
+    let split_into = |part_count: usize| {
+        let bits_per_part = bits.len().div_ceil(part_count).max(1);
+        bits.chunks(bits_per_part).map(|part| part.iter().sum::<u64>())
+    };
+    // One delay can mask the effect of another, so a quarter may fail although the half that contains it passes.
+    let single_parts = [2, 4].into_iter().flat_map(split_into);
+    let all_but_one_part = [4, 8, 16, 32, 64].into_iter().flat_map(split_into).map(|part| groups & !part);
+
     let mut subsets = Vec::new();
-    for subset in large.chain([4, 8, 16, 32, 64].into_iter().flat_map(parts).map(|part| all & !part)) {
-        subsets.extend((subset != all && !subsets.contains(&subset)).then_some(subset));
+    for subset in single_parts.chain(all_but_one_part) {
+        if subset != groups && !subsets.contains(&subset) {
+            subsets.push(subset);
+        }
     }
     subsets
 }
 
-/// Whether a plan has no more delays than another one. The defaults of the knobs would bring all of them back.
-pub fn has_no_more(smaller: &Plan<Installed>, original: &Plan<Installed>) -> bool {
-    let after_calls = smaller.knobs.get(knobs::DELAY).0 > 0 && smaller.knobs.get(knobs::DELAY_PERCENT) > 0;
-    let has_none = !after_calls && smaller.knobs.get(knobs::STALL).0 == 0;
-    has_none || (part_of_delays(smaller), left_out(smaller)) == (part_of_delays(original), left_out(original))
+/// Whether the shrink candidate `smaller` still skips exactly the thread delays that `original` skips, or has no delays
+/// at all. The generic shrinker resets knobs to their defaults, which would bring all the skipped delays back.
+pub fn restores_no_delays(smaller: &Plan<Installed>, original: &Plan<Installed>) -> bool {
+    let has_call_delays = smaller.knobs.get(knobs::DELAY).0 > 0 && smaller.knobs.get(knobs::DELAY_PERCENT) > 0;
+    let has_stalls = smaller.knobs.get(knobs::STALL).0 > 0;
+    if !has_call_delays && !has_stalls {
+        return true;
+    }
+    part_of_delays(smaller) == part_of_delays(original) && left_out(smaller) == left_out(original)
 }
 
-/// Returns a plan with another seed. For a test without a system, three of four seeds also get other delays, because a
-/// longer sleep passes with those of the plan.
+/// Returns the plan with another seed, for `confirm` to check a fix with.
+///
+/// For a test without a system, three out of four seeds also get longer or newly generated delays. Otherwise, merely
+/// lengthening a sleep in the test could outlast the plan's own delays, and pass as a fix.
 pub fn with_other_seed(plan: Plan<Installed>, seed: u64) -> Plan<Installed> {
-    let mut other = Plan { seed, ..plan };
-    let Some(longest) = other.setup.lone_test().map(|test| test.delay).filter(|_| seed % 4 != 1) else { return other };
-    if seed.is_multiple_of(2) && other.knobs.get(knobs::DELAY_PERCENT) > 0 {
-        other.knobs.set(knobs::DELAY, longest.max(other.knobs.get(knobs::DELAY)));
-        if other.knobs.get(knobs::SYNC_TIME).0 > 0 && seed.is_multiple_of(4) {
-            other.knobs.set(knobs::SYNC_TIME, longest);
+    let mut plan = Plan { seed, ..plan };
+    let Some(delay_max) = plan.setup.lone_test().map(|test| test.delay) else { return plan };
+    let keeps_delays = seed % 4 == 1;
+    if keeps_delays {
+        return plan;
+    }
+
+    if seed.is_multiple_of(2) && plan.knobs.get(knobs::DELAY_PERCENT) > 0 {
+        plan.knobs.set(knobs::DELAY, delay_max.max(plan.knobs.get(knobs::DELAY)));
+        if plan.knobs.get(knobs::SYNC_TIME).0 > 0 && seed.is_multiple_of(4) {
+            plan.knobs.set(knobs::SYNC_TIME, delay_max);
         }
     } else {
-        other.knobs = Planner::new(&other.setup).plan(&other.scenario, seed, &GenerateOptions::default()).knobs;
+        plan.knobs = Planner::new(&plan.setup).plan(&plan.scenario, seed, &GenerateOptions::default()).knobs;
     }
-    other
+    plan
 }

@@ -1,10 +1,13 @@
-//! Shrinks plans with many holds at functions.
+//! Shrinks plans with several `hold` steps, each of which suspends a thread at a function while the others keep
+//! running.
 //!
-//! Each hold moves all later events, so a plan often stops failing if an unrelated hold is removed.
-//! But a race mostly needs one hold, and comes again with other seeds. So these plans try to keep one, not to drop one.
+//! Every hold shifts all later events, so a plan often stops failing when an unrelated hold is removed. But a race
+//! usually needs only one hold, and recurs with other seeds. So instead of dropping one hold at a time, the candidates
+//! keep only one or a few, and try several seeds.
 
 use harness::{Plan, plan::Nanos, result::RunResult, shrink::without_step};
 
+use super::{Candidate, seeds_to_try};
 use crate::{
     run::used,
     spec::{
@@ -14,40 +17,59 @@ use crate::{
     },
 };
 
-/// The seeds that each choice of holds gets, beside that of the plan.
-const OTHER_SEEDS: u64 = 4;
+/// The number of seeds, besides the plan's own, with which `shrink` tries each subset of a plan's `hold` steps.
+const OTHER_SEED_COUNT: usize = 4;
 
-/// Plans with fewer holds at functions than a failing one, the most promising first.
-pub fn fewer_holds(plan: &Plan<Installed>, result: &RunResult) -> Vec<(String, Plan<Installed>)> {
-    let is_hold = |at: &usize| plan.steps[*at].action.sort() == Kind::Hold && awaited(&plan.steps[*at]).is_some();
-    let holds: Vec<usize> = (0..plan.steps.len()).filter(is_hold).collect();
+/// Returns variants of a failing plan that keep only some of its `hold` steps at functions, the most promising first.
+/// Returns none if the plan has fewer than two such steps.
+pub fn fewer_holds(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candidate> {
+    let is_function_hold = |position: &usize| {
+        let step = &plan.steps[*position];
+        step.action.sort() == Kind::Hold && awaited(step).is_some()
+    };
+    let holds: Vec<usize> = (0..plan.steps.len()).filter(is_function_hold).collect();
     if holds.len() < 2 {
         return Vec::new();
     }
     let effective = used::Notes::of(result).effective;
-    let fired: Vec<usize> = holds.iter().copied().filter(|at| effective.contains(at)).collect();
-    let (early, late) = fired.split_at(fired.len() / 2);
-    // The last holds are nearest to the failure.
-    let mut choices: Vec<&[usize]> = Vec::new();
-    for kept in [&[][..], late, early].into_iter().chain(fired.chunks(1).rev()) {
-        choices.extend((kept.len() < holds.len() && !choices.contains(&kept)).then_some(kept));
+    let fired: Vec<usize> = holds.iter().copied().filter(|position| effective.contains(position)).collect();
+
+    // Try no holds, then each half, and then each hold alone. Later holds come first, because they are closer to the
+    // failure.
+    let (early_half, late_half) = fired.split_at(fired.len() / 2);
+    let mut subsets: Vec<&[usize]> = Vec::new();
+    for subset in [&[][..], late_half, early_half].into_iter().chain(fired.chunks(1).rev()) {
+        if subset.len() < holds.len() && !subsets.contains(&subset) {
+            subsets.push(subset);
+        }
     }
-    let only = |kept: &[usize], seed: u64| {
-        let gone = holds.iter().rev().filter(|at| !kept.contains(at));
-        let what = format!("with {} of {} holds", kept.len(), holds.len());
-        (what, gone.fold(Plan { seed, ..plan.clone() }, |plan, at| without_step(&plan, *at)))
+
+    let keep_only = |kept: &[usize], seed: u64| {
+        let mut smaller = Plan { seed, ..plan.clone() };
+        for position in holds.iter().rev().filter(|position| !kept.contains(position)) {
+            smaller = without_step(&smaller, *position);
+        }
+        (format!("with {} of {} holds", kept.len(), holds.len()), smaller)
     };
-    let seeds = [plan.seed].into_iter().chain((1..).filter(|seed| *seed != plan.seed).take(OTHER_SEEDS as usize));
-    // A hold whose function never came has changed nothing.
-    let without_idle = (fired.len() < holds.len()).then(|| only(&fired, plan.seed));
-    without_idle.into_iter().chain(seeds.flat_map(|seed| choices.iter().map(move |kept| only(kept, seed)))).collect()
+    let mut candidates = Vec::new();
+    // A hold whose function was never called had no effect, so dropping those is the safest change.
+    if fired.len() < holds.len() {
+        candidates.push(keep_only(&fired, plan.seed));
+    }
+    for seed in seeds_to_try(plan, OTHER_SEED_COUNT) {
+        candidates.extend(subsets.iter().map(|subset| keep_only(subset, seed)));
+    }
+    candidates
 }
 
-/// The longest hold of a plan. Shrinking must not raise it to the default, because a longer hold can cause the same
-/// failure in another way, by a timeout.
+/// Returns the longest time for which one of the plan's `hold` steps suspends a thread.
+///
+/// `shrink` must not increase this by resetting a duration to its default. A longer hold could cause the same failure
+/// for a different reason, by triggering a timeout.
 pub fn longest_hold(plan: &Plan<Installed>) -> Option<Nanos> {
-    plan.steps
-        .iter()
-        .filter_map(|step| if let Action::Hold { lasting } = step.action { Some(lasting) } else { None })
-        .max()
+    let durations = plan.steps.iter().filter_map(|step| match step.action {
+        Action::Hold { lasting } => Some(lasting),
+        _ => None,
+    });
+    durations.max()
 }

@@ -1,9 +1,10 @@
-//! Shrinks the operations of a plan, by removing one half of them, then one quarter, and so on.
+//! Shrinks the operations, such as database commands, that a plan's `apply` and `begin` steps send to the system.
 //!
-//! The steps share the operations of a plan, so a part may lie in several of them.
+//! The operations of all steps are treated as one sequence, so a removed range may span several steps.
 
 use harness::{Plan, result::RunResult, shrink::without_step};
 
+use super::Candidate;
 use crate::{
     run::used,
     spec::{
@@ -13,83 +14,123 @@ use crate::{
     },
 };
 
-/// The most parts into which the operations are cut. Each part costs a run.
-const PARTS_MAX: usize = 64;
+/// The maximum number of chunks into which `shrink` splits a plan's operations, to try removing each one. Every chunk
+/// costs a run.
+const CHUNKS_MAX: usize = 64;
 
-/// A word is rare if at most one of so many operations has it.
-const RARE: usize = 16;
+/// A word from a failure's message counts as rare if it occurs in at most one in this many of the plan's operations.
+const RARE_WORD_ONE_IN: usize = 16;
 
-/// The most words of a message that are looked at, and the most rare ones that get a run.
-const WORDS_MAX: usize = 40;
-const SELECTIONS_MAX: usize = 3;
+/// How many words at the start of a failure's quoted output are looked up in the plan's operations.
+const QUOTED_WORDS_MAX: usize = 40;
 
-/// Returns plans with fewer operations than a failing one, the smallest first.
-pub fn fewer(plan: &Plan<Installed>, result: &RunResult) -> Vec<(String, Plan<Installed>)> {
+/// The maximum number of shrink candidates that keep only the operations with one rare word from the failure.
+const RARE_WORD_CANDIDATES_MAX: usize = 3;
+
+/// Returns variants of a failing plan with fewer or simpler operations in its `apply` and `begin` steps.
+///
+/// Targeted guesses come first. The remaining candidates each remove one half of the operations, then one quarter, and
+/// so on.
+pub fn fewer_operations(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candidate> {
     let count: usize = plan.steps.iter().map(|step| step.action.operations().len()).sum();
     if count == 0 {
         return Vec::new();
     }
-    let mut all = about_the_failure(plan, result);
-    all.extend(until_the_failure(plan, result));
-    // Each step `begin` costs a control, and most failures need none.
-    for (position, step) in plan.steps.iter().enumerate().filter(|(_, step)| step.action.sort() == Kind::Begin) {
-        let mut whole = plan.clone();
-        whole.steps[position].action = Action::Apply { operations: Lines(step.action.operations().to_vec()) };
-        all.push((format!("step {} waits for its operation", position + 1), whole));
-    }
-    let mut size = count;
-    while size > 1 && count.div_ceil(size.div_ceil(2)) <= PARTS_MAX {
-        size = size.div_ceil(2);
-        for start in (0..count).step_by(size) {
-            let what = format!("with {} operations", count - size.min(count - start));
-            all.push((what, only(plan, |position| !(start..start + size).contains(&position))));
+    let mut candidates = select_by_rare_words(plan, result);
+    candidates.extend(truncate_after_failure(plan, result));
+
+    // A `begin` step lets a crash interrupt its operation. That costs an extra run to learn the expected state, and
+    // most failures do not depend on it, so try an `apply` step instead.
+    for (position, step) in plan.steps.iter().enumerate() {
+        if step.action.sort() == Kind::Begin {
+            let mut simpler = plan.clone();
+            simpler.steps[position].action = Action::Apply { operations: Lines(step.action.operations().to_vec()) };
+            candidates.push((format!("step {} waits for its operation", position + 1), simpler));
         }
     }
-    all
-}
 
-/// Returns plans with only the operations that share a rare word with what the failure quotes, such as the name of a
-/// key. That often saves dozens of runs.
-fn about_the_failure(plan: &Plan<Installed>, result: &RunResult) -> Vec<(String, Plan<Installed>)> {
-    let words = |text| str::split(text, |c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty());
-    let operations: Vec<&str> =
-        plan.steps.iter().flat_map(|step| step.action.operations()).map(|it| &it.0[..]).collect();
-    let mut selections: Vec<(&str, Vec<bool>)> = Vec::new();
-    for word in words(result.quoted()).take(WORDS_MAX) {
-        let selected: Vec<bool> = operations.iter().map(|line| words(line).any(|own| own == word)).collect();
-        let is_rare = (1..=operations.len() / RARE).contains(&selected.iter().filter(|is| **is).count());
-        selections
-            .extend((is_rare && selections.iter().all(|(_, known)| *known != selected)).then_some((word, selected)));
+    let mut chunk_size = count;
+    while chunk_size > 1 {
+        chunk_size = chunk_size.div_ceil(2);
+        if count.div_ceil(chunk_size) > CHUNKS_MAX {
+            break;
+        }
+        for start in (0..count).step_by(chunk_size) {
+            let removed = start..count.min(start + chunk_size);
+            let description = format!("with {} operations", count - removed.len());
+            candidates.push((description, retain_operations(plan, |index| !removed.contains(&index))));
+        }
     }
-    let smaller = |(word, selected): (&str, Vec<bool>)| {
-        (format!("with only the operations that have `{word}`"), only(plan, |position| selected[position]))
-    };
-    selections.into_iter().take(SELECTIONS_MAX).map(smaller).collect()
+    candidates
 }
 
-/// Returns the plan without the steps that its failure has prevented. The step in which it has failed stays.
-fn until_the_failure(plan: &Plan<Installed>, result: &RunResult) -> Option<(String, Plan<Installed>)> {
-    let kept = used::Notes::of(result).effective.into_iter().max().map_or(1, |last| last + 2);
-    let steps = plan.steps.get(..kept).filter(|steps| steps.len() < plan.steps.len())?.to_vec();
+/// Returns variants of a failing plan that keep only the operations which share a rare word, such as a key name, with
+/// the output that the failure quotes. This often saves dozens of runs.
+fn select_by_rare_words(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candidate> {
+    let operations: Vec<&str> =
+        plan.steps.iter().flat_map(|step| step.action.operations()).map(|line| line.0.as_str()).collect();
+
+    // For each rare word, a flag per operation that says whether it contains the word.
+    let mut selections: Vec<(&str, Vec<bool>)> = Vec::new();
+    for word in words(result.quoted()).take(QUOTED_WORDS_MAX) {
+        let selected: Vec<bool> = operations.iter().map(|line| words(line).any(|other| other == word)).collect();
+        let selected_count = selected.iter().filter(|is_selected| **is_selected).count();
+        let is_rare = (1..=operations.len() / RARE_WORD_ONE_IN).contains(&selected_count);
+        if is_rare && selections.iter().all(|(_, earlier)| *earlier != selected) {
+            selections.push((word, selected));
+        }
+    }
+
+    let to_candidate = |(word, selected): (&str, Vec<bool>)| {
+        (format!("with only the operations that have `{word}`"), retain_operations(plan, |index| selected[index]))
+    };
+    selections.into_iter().take(RARE_WORD_CANDIDATES_MAX).map(to_candidate).collect()
+}
+
+/// Splits a text into its runs of letters and digits.
+fn words(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty())
+}
+
+/// Returns the plan without the steps that its run never reached, or `None` if there are none. It keeps one step beyond
+/// the last that took effect, because that is the step during which the run failed.
+fn truncate_after_failure(plan: &Plan<Installed>, result: &RunResult) -> Option<Candidate> {
+    let failing_position = used::Notes::of(result).effective.into_iter().max().map_or(0, |last| last + 1);
+    if failing_position + 1 >= plan.steps.len() {
+        return None;
+    }
+    let steps = plan.steps[..=failing_position].to_vec();
     Some(("without the steps after the failure".to_owned(), Plan { steps, ..plan.clone() }))
 }
 
-/// Returns the plan with only the operations at some positions, and without the steps that had no others.
-fn only(plan: &Plan<Installed>, stays: impl Fn(usize) -> bool) -> Plan<Installed> {
+/// Returns a copy of the plan with only the operations for whose index, counted across all steps, `should_keep` returns
+/// true. Removes the `apply` and `begin` steps that have no operation left.
+fn retain_operations(plan: &Plan<Installed>, should_keep: impl Fn(usize) -> bool) -> Plan<Installed> {
+    let mut next_index = 0;
+    let mut keep_next = || {
+        let keep = should_keep(next_index);
+        next_index += 1;
+        keep
+    };
+
     let mut plan = plan.clone();
-    let mut positions = 0..;
-    let mut empty = Vec::new();
-    let mut is_kept = || positions.next().is_some_and(&stays);
+    let mut empty_steps = Vec::new();
     for (position, step) in plan.steps.iter_mut().enumerate() {
         let is_empty = match &mut step.action {
             Action::Apply { operations: Lines(lines) } => {
-                lines.retain(|_| is_kept());
+                lines.retain(|_| keep_next());
                 lines.is_empty()
             }
-            Action::Begin { .. } => !is_kept(),
+            Action::Begin { .. } => !keep_next(),
             _ => false,
         };
-        empty.extend(is_empty.then_some(position));
+        if is_empty {
+            empty_steps.push(position);
+        }
     }
-    empty.into_iter().rev().fold(plan, |plan, position| without_step(&plan, position))
+
+    for position in empty_steps.into_iter().rev() {
+        plan = without_step(&plan, position);
+    }
+    plan
 }

@@ -1,85 +1,113 @@
-//! Shrinks plans that have several rounds, each of which ends with a `check`.
+//! Shrinks plans that consist of several rounds of faults, each of which ends with a `check` step.
 //!
-//! The data was right at the last check before the failure, so the round after it is often enough. Removing halves and
-//! quarters of the steps would cut through that round.
+//! The data was still correct at the last `check` before the failure, so the round after it is often enough to
+//! reproduce the failure. The generic shrinker removes halves and quarters of the steps, which would cut through that
+//! round.
 
 use std::ops::Range;
 
 use harness::{Plan, result::RunResult, shrink::without_step};
 
+use super::{Candidate, seeds_to_try};
 use crate::{
     run::used,
     spec::{Installed, steps::Kind},
 };
 
-/// The number of seeds that the last round gets, beside that of the plan. Without the earlier rounds, all its times
-/// differ.
-const OTHER_SEEDS: usize = 2;
+/// The number of seeds, besides the plan's own, with which `shrink` tries the failing round alone. Without the earlier
+/// rounds, its timing is completely different.
+const OTHER_SEED_COUNT: usize = 2;
 
-/// The fewest checks of a plan whose failing round `run` tries alone. A plan with long rounds has fewer.
-const CHECKS_MIN: usize = 6;
+/// The `run` command retries a plan's failing round alone only if the plan has at least this many `check` steps. Plans
+/// with a few long rounds stay below this.
+const CHECK_STEPS_MIN: usize = 6;
 
-/// Returns the last round of a failing plan alone, then that round with the steps before it halved, and then the plan
-/// without the steps that only count.
-pub fn smaller(plan: &Plan<Installed>, result: &RunResult) -> Vec<(String, Plan<Installed>)> {
-    let kinds = kinds(plan);
-    let mut all = Vec::new();
-    if let Some(round) = last_round(&kinds, &used::Notes::of(result).effective) {
-        let alone = only(plan, round.clone());
-        let seeds = [plan.seed].into_iter().chain((1..).filter(|seed| *seed != plan.seed).take(OTHER_SEEDS));
-        all.extend(seeds.map(|seed| ("the last round alone".to_owned(), Plan { seed, ..alone.clone() })));
-        let begins: Vec<usize> =
-            (0..round.start).filter(|at| kinds[*at] == Kind::Check).map(|at| at + 1).rev().collect();
-        for count in (1..).map(|doublings| 1 << doublings).take_while(|count| *count <= begins.len()) {
-            all.push((format!("the last {count} rounds"), only(plan, begins[count - 1]..round.end)));
+/// Returns variants of a failing plan with fewer rounds (groups of steps that end with a `check`). They keep the
+/// failing round alone, then the last 2, 4, 8 and more rounds up to it, and then all rounds up to it.
+///
+/// If the plan has `count` steps, which only serve statistics, a final candidate drops just those.
+pub fn fewer_rounds(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candidate> {
+    let kinds = step_kinds(plan);
+    let mut candidates = Vec::new();
+    if let Some(round) = last_active_round(&kinds, &used::Notes::of(result).effective) {
+        let round_alone = keep_steps(plan, round.clone());
+        for seed in seeds_to_try(plan, OTHER_SEED_COUNT) {
+            candidates.push(("the last round alone".to_owned(), Plan { seed, ..round_alone.clone() }));
         }
-        all.extend(
-            (round.end < kinds.len()).then(|| ("without the later rounds".to_owned(), only(plan, 0..round.end))),
-        );
+
+        // The first position of each round that follows a `check`, going backwards from the failing round.
+        let round_starts: Vec<usize> =
+            (0..round.start).rev().filter(|position| kinds[*position] == Kind::Check).map(|check| check + 1).collect();
+        let mut count = 2;
+        while count <= round_starts.len() {
+            let smaller = keep_steps(plan, round_starts[count - 1]..round.end);
+            candidates.push((format!("the last {count} rounds"), smaller));
+            count *= 2;
+        }
+
+        if round.end < kinds.len() {
+            candidates.push(("without the later rounds".to_owned(), keep_steps(plan, 0..round.end)));
+        }
     }
     if kinds.contains(&Kind::Count) {
-        all.push(("without the steps that only count".to_owned(), only(plan, 0..kinds.len())));
+        candidates.push(("without the steps that only count".to_owned(), keep_steps(plan, 0..kinds.len())));
     }
-    all
+    candidates
 }
 
-/// Returns the round in which a plan with many rounds has failed, as a plan of its own.
-pub fn failing(plan: &Plan<Installed>, result: &RunResult) -> Option<Plan<Installed>> {
-    let kinds =
-        Some(kinds(plan)).filter(|all| all.iter().filter(|kind| **kind == Kind::Check).count() >= CHECKS_MIN)?;
-    Some(only(plan, last_round(&kinds, &used::Notes::of(result).effective)?))
+/// For a failing plan with many rounds of faults, returns a plan with only the round in which it failed. Returns `None`
+/// if the plan has fewer than [`CHECK_STEPS_MIN`] rounds, or if no fault took effect.
+pub fn failing_round(plan: &Plan<Installed>, result: &RunResult) -> Option<Plan<Installed>> {
+    let kinds = step_kinds(plan);
+    let check_count = kinds.iter().filter(|kind| **kind == Kind::Check).count();
+    if check_count < CHECK_STEPS_MIN {
+        return None;
+    }
+    let round = last_active_round(&kinds, &used::Notes::of(result).effective)?;
+    Some(keep_steps(plan, round))
 }
 
-fn kinds(plan: &Plan<Installed>) -> Vec<Kind> {
+/// Returns the kind of each of the plan's steps, such as `kill` or `check`, in order.
+fn step_kinds(plan: &Plan<Installed>) -> Vec<Kind> {
     plan.steps.iter().map(|step| step.action.sort()).collect()
 }
 
-/// Returns the plan with the steps at these positions. The subject of its scenario may be gone, and so is its trigger.
-fn only(plan: &Plan<Installed>, kept: Range<usize>) -> Plan<Installed> {
-    let gone =
-        (0..plan.steps.len()).rev().filter(|at| plan.steps[*at].action.sort() == Kind::Count || !kept.contains(at));
-    gone.fold(Plan { trigger: Vec::new(), ..plan.clone() }, |plan, at| without_step(&plan, at))
+/// Returns a copy of the plan with only the steps at the `kept` positions, and without any `count` steps. It also drops
+/// the plan's triggers (the events that a pass must reach), because the steps that lead to them may be gone.
+fn keep_steps(plan: &Plan<Installed>, kept: Range<usize>) -> Plan<Installed> {
+    let mut smaller = Plan { trigger: Vec::new(), ..plan.clone() };
+    for (position, step) in plan.steps.iter().enumerate().rev() {
+        if step.action.sort() == Kind::Count || !kept.contains(&position) {
+            smaller = without_step(&smaller, position);
+        }
+    }
+    smaller
 }
 
-/// Returns the positions of the round with the last fault or admin step that took effect, unless it is the only round.
-fn last_round(kinds: &[Kind], effective: &[usize]) -> Option<Range<usize>> {
-    let last = effective.iter().copied().filter(|at| kinds.get(*at).is_some_and(|kind| !kind.is_passive())).max()?;
-    let is_check = |at: &usize| kinds[*at] == Kind::Check;
-    let begin = (0..last).rev().find(is_check).map_or(0, |at| at + 1);
-    let end = (last..kinds.len()).find(is_check).map_or(kinds.len(), |at| at + 1);
-    (end - begin < kinds.len()).then_some(begin..end)
+/// Returns the step positions of the last round in which a fault or an admin step took effect, including its closing
+/// `check`. Returns `None` if there is no such round, or if it is the whole plan.
+///
+/// `kinds` are the kinds of the plan's steps, and `effective` the positions of those that took effect.
+fn last_active_round(kinds: &[Kind], effective: &[usize]) -> Option<Range<usize>> {
+    let is_fault = |position: &usize| kinds.get(*position).is_some_and(|kind| !kind.is_passive());
+    let last_fault = effective.iter().copied().filter(is_fault).max()?;
+
+    let is_check = |position: &usize| kinds[*position] == Kind::Check;
+    let start = (0..last_fault).rev().find(is_check).map_or(0, |check| check + 1);
+    let end = (last_fault..kinds.len()).find(is_check).map_or(kinds.len(), |check| check + 1);
+    (end - start < kinds.len()).then_some(start..end)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Kind::*, last_round};
+    use super::{Kind::*, last_active_round};
 
     #[test]
-    fn the_last_round_has_the_last_step_that_took_effect() {
+    fn last_active_round_contains_the_last_fault_that_took_effect() {
         let kinds = [Mark, Kill, Check, Work, PowerLoss, Count, Check, Kill, Check];
-        assert_eq!(last_round(&kinds, &[0, 1, 2, 3, 4, 5, 6]), Some(3..7));
-        assert_eq!(last_round(&kinds, &[0, 1, 2, 3]), Some(0..3));
-        assert_eq!(last_round(&kinds[3..7], &[0, 1, 2, 3]), None);
-        assert_eq!(last_round(&kinds, &[0]), None);
+        assert_eq!(last_active_round(&kinds, &[0, 1, 2, 3, 4, 5, 6]), Some(3..7));
+        assert_eq!(last_active_round(&kinds, &[0, 1, 2, 3]), Some(0..3));
+        assert_eq!(last_active_round(&kinds[3..7], &[0, 1, 2, 3]), None);
+        assert_eq!(last_active_round(&kinds, &[0]), None);
     }
 }

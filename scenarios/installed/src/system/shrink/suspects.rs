@@ -1,46 +1,68 @@
-//! The first guesses of `shrink`: plans that have only the faults near the subject of the failure.
+//! Shrinks a plan to the faults that most likely caused its failure.
+//!
+//! [`InjectedFaults`] ranks the faults, starting with those that happened close to the item that the failure is about.
+//! If that ranking is right, `shrink` can drop most of the plan in a single run.
 
 use harness::{Plan, result::RunResult};
 
+use super::Candidate;
 use crate::{
     spec::{Installed, steps::Kind},
-    system::faults::Faults,
+    system::faults::InjectedFaults,
 };
 
-/// The most suspects that get a plan of their own.
-const SINGLES_MAX: usize = 2;
+/// The number of top-ranked faults that `shrink` tries as the only fault of a plan.
+const SINGLE_FAULT_CANDIDATES_MAX: usize = 2;
 
-/// The most faults of a plan that has only the last ones.
-const LAST_MAX: usize = 5;
+/// `shrink` tries the most likely fault together with the ones just before it, in groups of up to this many faults.
+const RECENT_FAULTS_MAX: usize = 5;
 
-type Guess = (String, Plan<Installed>);
-
-/// Returns each of the likeliest suspects alone, and then the plan that ends with the first of them.
-pub fn first(plan: &Plan<Installed>, result: &RunResult) -> Vec<Guess> {
-    let faults = Faults::of(plan, result);
-    let single = |number: &usize| ("with only the likeliest fault".to_owned(), faults.only(*number..=*number));
-    let singles = faults.suspects.iter().take(SINGLES_MAX).filter(|_| can_drop_waits(plan)).map(single);
-    let cut =
-        |number: &usize| ("without the steps after the likeliest fault".to_owned(), faults.cut_before(number + 1));
-    shorter(plan, singles.chain(faults.suspects.first().map(cut)))
+/// Returns the first guesses for `shrink`: a plan for each of the most likely faults alone, and then the original plan
+/// cut off after the most likely one.
+pub fn likeliest_faults(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candidate> {
+    let faults = InjectedFaults::new(plan, result);
+    let mut candidates = Vec::new();
+    if can_keep_only_faults(plan) {
+        for &suspect in faults.suspects.iter().take(SINGLE_FAULT_CANDIDATES_MAX) {
+            candidates.push(("with only the likeliest fault".to_owned(), faults.plan_with_only(suspect..=suspect)));
+        }
+    }
+    if let Some(suspect) = faults.suspects.first() {
+        let truncated = faults.plan_truncated_to(suspect + 1);
+        candidates.push(("without the steps after the likeliest fault".to_owned(), truncated));
+    }
+    shorter_than(plan, candidates)
 }
 
-/// Returns plans with the likeliest suspect and the faults just before it, and then those that end earlier.
-pub fn further(plan: &Plan<Installed>, result: &RunResult) -> Vec<Guess> {
-    let faults = Faults::of(plan, result);
-    let Some(end) = faults.suspects.first().map(|number| number + 1) else { return Vec::new() };
-    let last = |count: usize| (format!("with only {count} faults"), faults.only(end - count..end));
-    let lasts = (2..=end.min(LAST_MAX)).chain([end]).filter(|_| can_drop_waits(plan)).map(last);
-    let cut = |count: usize| (format!("with the first {count} faults"), faults.cut_before(count));
-    let counts = [faults.count() / 2, faults.count() * 3 / 4].into_iter().filter(|count| *count > 0);
-    shorter(plan, lasts.chain(counts.map(cut)))
+/// Returns the guesses for `shrink` in case no single fault is enough. These are plans with the most likely fault and a
+/// growing number of those before it, and then the original plan cut off after half and three quarters of its faults.
+pub fn fault_ranges(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candidate> {
+    let faults = InjectedFaults::new(plan, result);
+    let Some(suspect) = faults.suspects.first() else { return Vec::new() };
+    let end = suspect + 1;
+
+    let mut candidates = Vec::new();
+    if can_keep_only_faults(plan) {
+        for count in (2..=end.min(RECENT_FAULTS_MAX)).chain([end]) {
+            candidates.push((format!("with only {count} faults"), faults.plan_with_only(end - count..end)));
+        }
+    }
+    for count in [faults.count() / 2, faults.count() * 3 / 4] {
+        if count > 0 {
+            candidates.push((format!("with the first {count} faults"), faults.plan_truncated_to(count)));
+        }
+    }
+    shorter_than(plan, candidates)
 }
 
-/// Whether the steps between the faults only wait. Operations and sweeps are needed for a failure.
-fn can_drop_waits(plan: &Plan<Installed>) -> bool {
+/// Whether it makes sense to rebuild a plan from some of its faults alone, without its other steps. It does not if the
+/// plan applies operations, reads or compares state, or has a sweep, because the failure depends on those steps.
+fn can_keep_only_faults(plan: &Plan<Installed>) -> bool {
     plan.steps.iter().map(|step| step.action.sort()).all(|kind| !kind.is_of_state() && kind != Kind::Sweep)
 }
 
-fn shorter(plan: &Plan<Installed>, guesses: impl Iterator<Item = Guess>) -> Vec<Guess> {
-    guesses.filter(|(_, guess)| guess.steps.len() < plan.steps.len()).collect()
+/// Returns those shrink `candidates` that have fewer steps than `plan`.
+fn shorter_than(plan: &Plan<Installed>, mut candidates: Vec<Candidate>) -> Vec<Candidate> {
+    candidates.retain(|(_, candidate)| candidate.steps.len() < plan.steps.len());
+    candidates
 }

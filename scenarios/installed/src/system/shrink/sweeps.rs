@@ -1,10 +1,14 @@
-//! Shrinks the failure of a sweep to a plan with an ordinary power loss.
+//! Replaces a `sweep` step with the one power loss that fails.
+//!
+//! A sweep checks the effect of a power loss at many earlier points in a run. When it finds a bad point, Reenact
+//! confirms the failure with an ordinary `power-loss` step there, and notes that point in the result.
 
 use harness::{Plan, result::RunResult};
 
 use crate::{run::used, spec::Installed};
 
-/// Returns the plan with the ordinary power loss that has really failed, if a sweep has found the failure.
-pub fn ordinary(plan: &Plan<Installed>, result: &RunResult) -> Option<Plan<Installed>> {
-    used::Notes::of(result).swept.map(|moment| moment.ordinary(plan))
+/// If a `sweep` step found the run's failure, returns the plan that confirmed it, which has an ordinary power loss at
+/// the failing crash point instead of the sweep.
+pub fn with_single_power_loss(plan: &Plan<Installed>, result: &RunResult) -> Option<Plan<Installed>> {
+    used::Notes::of(result).swept.map(|crash_point| crash_point.ordinary(plan))
 }

@@ -1,26 +1,32 @@
-//! Guesses what a failure was about from its fingerprint, for plans of releases up to 0.5.0. They lack the table
-//! `[recorded.failure]`. No other file of this crate reads a fingerprint.
+//! Guesses what a failure was about from its fingerprint, for plans that release 0.5.0 or earlier saved.
+//!
+//! Those plans lack the `[recorded.failure]` table, which records this as data. No other file in this crate parses a
+//! fingerprint.
 
 use harness::verdict::normal;
 
 use crate::check::{parts::LOST_COPY, state};
 
-/// Whether a fingerprint names this kind of machine.
-pub fn is_of_machine(kind: &str, fingerprint: &str) -> bool {
-    [' ', '/'].iter().any(|before| fingerprint.contains(&format!("{before}{}:", normal(kind))))
+/// Whether an old plan's fingerprint attributes its failure to this `kind` of machine, by containing `KIND:` after a
+/// space or a slash.
+pub fn names_machine_kind(kind: &str, fingerprint: &str) -> bool {
+    [' ', '/'].iter().any(|separator| fingerprint.contains(&format!("{separator}{}:", normal(kind))))
 }
 
-/// Whether a fingerprint has the letters of a name. A fingerprint has no numbers, and lacks some punctuation.
-pub fn is_named(name: &str, fingerprint: &str) -> bool {
+/// Whether the site of an old plan's `CHECKER/RULE/SITE` fingerprint contains `name`, in which `*` is a wildcard. Only
+/// letters are compared, because fingerprints mask numbers and drop some punctuation.
+pub fn mentions_name(name: &str, fingerprint: &str) -> bool {
     let letters = |text: &str| text.chars().filter(|c| c.is_alphabetic()).collect::<String>();
     let site = fingerprint.splitn(3, '/').nth(2).unwrap_or_default();
     name.split('*').all(|part| letters(site).contains(&letters(part)))
 }
 
-pub fn is_of_lines(invariant: &str, kind: &str, fingerprint: &str) -> bool {
-    fingerprint.ends_with(&state::site(invariant, kind))
+/// Whether an old plan's fingerprint is about lines of the kind `line_kind` in the output of this `survives` invariant.
+pub fn names_lines(invariant: &str, line_kind: &str, fingerprint: &str) -> bool {
+    fingerprint.ends_with(&state::site(invariant, line_kind))
 }
 
-pub fn is_lost_copy(fingerprint: &str) -> bool {
+/// Whether an old plan's fingerprint names the `lost-copy` rule, which is violated when too few machines store a key.
+pub fn names_lost_replica(fingerprint: &str) -> bool {
     fingerprint.contains(LOST_COPY)
 }
