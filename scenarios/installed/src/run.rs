@@ -1,34 +1,38 @@
-//! Runs a plan in an isolated process.
+//! Runs a plan in an isolated process, along with the control runs that its verdict depends on.
 //!
-//! Each layer imports only from those below it.
+//! The calling process, usually a worker, prepares a [`Job`] and sends it to a new *isolated process*, which has its
+//! own namespaces. There, [`serve`] creates the simulated machines, executes the job and responds with JSON. Functions
+//! whose names end in `inside` run in the isolated process.
+//!
+//! The run itself consists of five layers. Each one imports only from those below it.
 //!
 //! | layer | contents |
 //! |---|---|
-//! | `workloads` | each workload, with its state and its part in each stage |
-//! | `script` | the course of a run: its phases, with their requests and waits |
-//! | `world` | the core with its parts, and the loop that lets time go on |
+//! | `workloads` | the workloads, each with its state and its actions in every stage |
+//! | `script` | takes a run through its phases, with their requests and waits |
+//! | `world` | joins the core and the parts, and contains the loop that advances time |
 //! | `parts` | servers, clients, operator, invariants, logs and others; each owns its state |
 //! | `core` | the cluster, the recorder and the agenda; the errors of commands, steps and isolated processes |
 //!
-//! The other modules work around a run.
+//! The other modules prepare runs, start them for various purposes, or process their results.
 //!
 //! | module | contents |
 //! |---|---|
-//! | `checked` | a run that checks a plan, inside its isolated process |
-//! | `observed` | runs for an observer, and runs that measure costs |
-//! | `controls` | further runs that answer a question about a run |
-//! | `generator` | runs the commands that draw operations without a model |
-//! | `test` | builds a team's own test, and runs it without the simulation |
-//! | `once` | prepares the disks of the key `once`, each for many runs |
-//! | `cache` | keeps the disks of `once` and recording runs between commands |
-//! | `users` | an ordinary user for programs that refuse root |
-//! | `failures` | adds the kind of machine and the step to the failures of a run |
-//! | `story` | tells what happened to the item that a failure is about |
-//! | `summary` | says what runs have checked and excused |
-//! | `used` | the state of a failing run, and the files that runs use |
-//! | `stalls` | says where the threads of a failing run have stalled |
-//! | `counts` | runs that count the entries of functions |
-//! | `halted` | names the processes of a run that a debugger can look at |
+//! | `checked` | executes a run that ends in a verdict, and assembles its result |
+//! | `observed` | executes runs without a verdict: recording runs and benchmark runs |
+//! | `counts` | executes runs that count how often functions are entered |
+//! | `controls` | extra runs that determine what caused a failure, or what a run should expect |
+//! | `generator` | runs the user's `learn` and `generate` commands, which generate operations |
+//! | `test` | compiles the user's own test, and runs it without the simulation |
+//! | `once` | runs the `once` commands, which prepare initial disks that many runs share |
+//! | `cache` | keeps those disks and the results of recording runs between commands |
+//! | `users` | retries as an ordinary user if the programs refuse to run as root |
+//! | `failures` | adds the kind of machine and the related step to each failure |
+//! | `story` | tells what happened to the value that was lost or duplicated |
+//! | `summary` | summarises what runs checked and excused |
+//! | `used` | the notes and disks that a failing run leaves, and the host files that runs use |
+//! | `stalls` | describes where the threads of a failing run stalled |
+//! | `halted` | prints `gdb` commands for the processes of a halted run |
 
 mod cache;
 mod checked;
@@ -52,7 +56,6 @@ pub mod workloads;
 mod world;
 
 use std::{
-    cell::RefCell,
     process::ExitCode,
     time::{Duration, Instant},
 };
@@ -69,8 +72,8 @@ use machine::{Watcher, cluster::PrivatePlaces};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use self::{
-    checked::Finished,
-    controls::{blame, foresight, sweeps, symptoms, watchdogs},
+    checked::{CheckedRun, OpenQuestions},
+    controls::{blame, expected_state, sweeps, symptoms, watchdogs},
     core::Stop,
     parts::disks::Disks,
     script::Props,
@@ -93,325 +96,414 @@ pub use self::{
     world::visit,
 };
 
-/// A run ends if its clock stands still for this share of its real time, which is 30 CPU seconds by default.
-const STANDSTILL_SHARE: u32 = 20;
+/// A run is stopped if simulated time hardly advances while the programs use a lot of CPU time. That amount is the
+/// run's real-time limit divided by this number, which gives 30 CPU seconds by default.
+const STANDSTILL_DIVISOR: u32 = 20;
+
+/// The CPU time that programs may always use while simulated time stands still, however short the run's time limit is.
 const STANDSTILL_MIN: Duration = Duration::from_secs(12);
 
-/// Lets commands show what an isolated process does, and stop it.
-const WATCHER: Watcher = Watcher::new(activity::set, interrupt::stops_runs);
+/// Connects an isolated process to the command line, which shows the process's progress and stops it on an interrupt.
+const PROGRESS_WATCHER: Watcher = Watcher::new(activity::set, interrupt::stops_runs);
 
-/// The purpose of a run.
+/// The reason for running a plan. It determines what the isolated process does, and the type of its response.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub enum Purpose {
-    /// To find failures.
+    /// Check the system, and reach a verdict.
     Test,
-    /// To measure the CPU time on simulated machines.
+    /// Measure the CPU time on simulated machines, for `bench`.
     Measure,
-    /// To measure the CPU time on the real kernel.
+    /// Measure the CPU time on the real kernel, for `bench`.
     MeasureRealKernel,
-    /// To count the CPU time, the operations and the faults of a run.
+    /// Measure the CPU time, operations and faults of a random plan, for `bench`. The faults may end the run early.
     Count,
-    /// To record the file operations and log lines at which plans can inject faults.
+    /// Record the file operations and log lines at which plans can inject faults.
     Recording,
-    /// To record the functions at which plans can hold threads.
+    /// Record the functions at which plans can hold threads.
     RecordingFunctions,
-    /// To record the places of a test that use only private memory.
+    /// Record which stall points of a test access only private memory, so that other runs can skip them.
     RecordingPlaces,
-    /// To learn the functions of the programs, and those that a plan reaches.
+    /// List the programs' functions, and find out which of them the plan reaches.
     Cover,
-    /// To learn the files that the system uses.
+    /// List the host files that the system uses.
     ListFiles,
-    /// To run the command `learn`.
+    /// Start the system, and run the user's `learn` command.
     Learn,
 }
 
-/// The request to an isolated process.
+/// The message that tells a new isolated process what to do. It is sent as JSON.
 #[derive(Serialize, Deserialize)]
-enum Work {
-    /// The process runs a plan.
+enum IsolatedRequest {
+    /// Run a plan.
     Run(Box<Request<Job>>),
-    /// The process prepares the disk of a node with the key `once`.
-    Once(once::Order),
-    /// The process compares the inputs of an entry of the cache with the present files.
-    Compare(cache::Comparison),
-    /// The process runs the command `generate`.
-    Generate(generator::Order),
+    /// Run a node's `once` command, and return the disk that it leaves.
+    Once(once::OnceRequest),
+    /// Check whether the host files that a cache entry depends on are unchanged.
+    Compare(cache::InputCheck),
+    /// Run the user's `generate` command.
+    Generate(generator::GenerateRequest),
 }
 
-/// The request for a run.
+/// Everything that an isolated process needs to run a plan, apart from the plan and its options: the purpose of the
+/// run, and the results of the work that was done for it in advance.
+///
+/// A job is sent as JSON, and that JSON is also part of the cache key.
 #[derive(Serialize, Deserialize)]
 pub struct Job {
-    /// The secrets that an answer for the cache must not contain.
+    /// Hides secret values in a response that will be cached. It is empty unless [`Job::run_cached`] sends the job.
     pub mask: secrets::Mask,
     pub purpose: Purpose,
     /// The real time that the run may take.
     limit: Option<Duration>,
-    /// Whether the programs of the system run as an ordinary user, in place of root.
-    has_user: bool,
+    /// Whether the nodes' programs run as an ordinary user instead of root.
+    #[serde(rename = "has_user")]
+    as_ordinary_user: bool,
+    /// The initial disks that the nodes' `once` commands prepared.
     disks: Disks,
-    /// The user who wants to run commands on the machines.
-    visit: Option<visit::Wish>,
-    /// The functions that a run with `Purpose::Cover` counts and describes.
-    counts: counts::Wish,
-    /// The commands of the test, or the reason why it does not compile.
+    /// For the `enter` command: on which machine and at what time the user wants to run commands.
+    #[serde(rename = "visit")]
+    enter_request: Option<visit::Wish>,
+    /// For [`Purpose::Cover`]: the files whose functions the run counts and describes.
+    #[serde(rename = "counts")]
+    coverage: counts::Wish,
+    /// The commands that run the user's test, or the reason why it does not compile. `None` if the run has no test.
     compiled: Option<Result<Commands, CompileError>>,
-    /// The power loss of a sweep that this run repeats as an ordinary step.
+    /// The power loss that failed in a sweep, if this run repeats it as an ordinary step.
     swept: Option<sweeps::Moment>,
-    foresight: Foresight,
-    /// The time of recovery, if a control has another one than the system file.
+    /// The state that each `begin` step's operation produces if no fault interrupts it, as control runs found it.
+    #[serde(rename = "foresight")]
+    expected_state: Foresight,
+    /// Overrides the system file's `recovery` time, for a control run that waits longer for a missing item.
     recovery_ns: Option<u64>,
-    /// The sites of the exits that a control has shown to be those of a watchdog.
+    /// The exits that this run allows because a control run attributed them to a watchdog. Each one is identified by
+    /// its site, which is the last part of its fingerprint.
     watchdogs: Vec<String>,
-    /// The places at which no thread stalls, or the reason why they are unknown.
+    /// The stall points that this run skips because they access only private memory, or the reason why the recording
+    /// run could not find them.
     private_places: Result<PrivatePlaces, sharing::RecordingError>,
 }
 
 impl Job {
-    pub fn new(plan: &Plan<Installed>, purpose: Purpose, has_user: bool, limit: Option<Duration>) -> Self {
-        let disks = once::disks(plan, has_user, limit);
-        let is_whole = !matches!(purpose, Purpose::Recording | Purpose::RecordingFunctions);
-        let test = plan.setup.test.as_ref().filter(|_| is_whole);
-        let job = Self {
+    /// Prepares a job for `plan`. This can be slow: it runs `once` commands, compiles the test, records its stall
+    /// points and runs a control for each `begin` step, as far as the plan needs these.
+    pub fn new(plan: &Plan<Installed>, purpose: Purpose, as_ordinary_user: bool, limit: Option<Duration>) -> Self {
+        let disks = once::prepare_disks(plan, as_ordinary_user, limit);
+        // These recording runs end after the faults, before the test would start.
+        let ends_before_test = matches!(purpose, Purpose::Recording | Purpose::RecordingFunctions);
+        let test = plan.setup.test.as_ref().filter(|_| !ends_before_test);
+        let mut job = Self {
             mask: secrets::Mask::default(),
             purpose,
             limit,
-            has_user,
+            as_ordinary_user,
             disks,
-            visit: None,
-            counts: counts::Wish::default(),
+            enter_request: None,
+            coverage: counts::Wish::default(),
             compiled: test.map(|test| compile::commands(&plan.setup, test)),
             swept: None,
-            foresight: Foresight::default(),
+            expected_state: Foresight::default(),
             recovery_ns: None,
             watchdogs: Vec::new(),
-            private_places: sharing::private(plan, has_user, limit),
+            private_places: sharing::private_stall_points(plan, as_ordinary_user, limit),
         };
-        Self { foresight: foresight::of(plan, &job), ..job }
+        job.expected_state = expected_state::find(plan, &job);
+        job
     }
 
-    /// Returns the job of a control that has this foresight.
-    fn control(&self, foresight: Foresight) -> Self {
+    /// Returns the job for a control run that finds the state after an operation. It reuses this job's disks, compiled
+    /// test and stall points. `expected_state` names the operation, and holds the states that are already known.
+    fn for_state_control(&self, expected_state: Foresight) -> Self {
         Self {
             mask: secrets::Mask::default(),
             purpose: Purpose::Test,
             disks: self.disks.clone(),
-            visit: None,
-            counts: counts::Wish::default(),
+            enter_request: None,
+            coverage: counts::Wish::default(),
             compiled: self.compiled.clone(),
             swept: None,
-            foresight,
+            expected_state,
             watchdogs: self.watchdogs.clone(),
             private_places: self.private_places.clone(),
             ..*self
         }
     }
 
-    /// Lets an isolated process carry out the job, and returns its answer.
+    // RENAME ask -> run_isolated
+    /// Executes the job in a new isolated process, and returns its response. `T` must match the job's purpose.
     pub fn ask<T: DeserializeOwned>(self, plan: &Plan<Installed>, options: &RunOptions) -> Result<T, RunError> {
         let disks = self.disks.clone();
-        let work = Work::Run(Box::new(Request::new(plan, options, self)));
-        machine::ask_watched(&work, &once::bytes(&disks), &[], WATCHER)
-            .map(|(answer, _)| answer)
-            .map_err(RunError::IsolatedProcess)
+        let request = IsolatedRequest::Run(Box::new(Request::new(plan, options, self)));
+        let (response, _) = machine::ask_watched(&request, &once::disk_bytes(&disks), &[], PROGRESS_WATCHER)
+            .map_err(RunError::IsolatedProcess)?;
+        Ok(response)
     }
 
-    /// Returns the answer to the job from the cache, or else from an isolated process. That process must answer with a
-    /// [`Computed`].
+    // RENAME ask_cache_first -> run_cached
+    /// Returns the job's response from the cache if it is there, and otherwise executes the job in a new isolated
+    /// process. That process must respond with a [`Cacheable`].
     pub fn ask_cache_first<T: Serialize + DeserializeOwned>(mut self, plan: &Plan<Installed>) -> Result<T, RunError> {
         self.mask = secrets::Mask::of(&plan.setup);
-        // With the values of the variables in it, the request is all that the process learns about the plan.
-        let plan = Plan { setup: secrets::revealed(&plan.setup).map_err(RunError::of_variables)?, ..plan.clone() };
+        // With the values of the variables filled in, the request holds everything that the process learns about the
+        // plan, so it can serve as the cache key.
+        let setup = secrets::revealed(&plan.setup).map_err(RunError::of_variables)?;
+        let plan = Plan { setup, ..plan.clone() };
         let disks = self.disks.clone();
         let limit = self.limit.unwrap_or(Installed::RUN_TIMEOUT);
-        let work = &Work::Run(Box::new(Request::new(&plan, &RunOptions::default(), self)));
-        let attached = &once::bytes(&disks);
-        let question = cache::Question { system: &plan.setup, here: &plan.setup.here(), work, attached, limit };
-        question.answer(work).map(|(answer, _)| answer)
+        let request = IsolatedRequest::Run(Box::new(Request::new(&plan, &RunOptions::default(), self)));
+
+        let attached = once::disk_bytes(&disks);
+        let here = plan.setup.here();
+        let cached =
+            cache::CachedRequest { system: &plan.setup, here: &here, request: &request, attached: &attached, limit };
+        let (response, _) = cached.get_or_compute(&request)?;
+        Ok(response)
     }
 
-    /// Makes the machines of a plan, in the isolated process.
-    fn world<'a>(&self, plan: &'a Plan<Installed>, options: &RunOptions) -> Result<World<'a>, Stop> {
-        let mut given = States::default();
-        given.add(self.foresight.clone());
-        self.compiled.iter().for_each(|commands| given.add(workloads::test::Compiled(commands.clone())));
-        let mut world = World::new(Machines::new(plan), options, given)?;
+    /// Creates the simulated machines for `plan`, and applies the job's limits and prepared inputs to them. Call it
+    /// only in the isolated process.
+    fn create_world<'a>(&self, plan: &'a Plan<Installed>, options: &RunOptions) -> Result<World<'a>, Stop> {
+        let mut workload_states = States::default();
+        workload_states.add(self.expected_state.clone());
+        if let Some(commands) = &self.compiled {
+            workload_states.add(workloads::test::Compiled(commands.clone()));
+        }
+        let mut world = World::new(Machines::new(plan), options, workload_states)?;
+
         world.cluster().limits.deadline = self.limit.and_then(|limit| Instant::now().checked_add(limit));
-        // A test may well compute for long, and then waits for no timer.
+        // A test may legitimately compute for a long time without waiting for a timer, so it has no standstill limit.
         let limit = self.limit.filter(|_| plan.setup.test.is_none());
-        world.cluster().limits.standstill = limit.map(|limit| (limit / STANDSTILL_SHARE).max(STANDSTILL_MIN));
+        world.cluster().limits.standstill = limit.map(|limit| (limit / STANDSTILL_DIVISOR).max(STANDSTILL_MIN));
+
         world.cluster().losses.wanted.clone_from(&options.losses);
         match &self.private_places {
             Ok(places) => world.cluster().leave_out_places(places.clone()),
             Err(why) => return core::fail("machine", format!("the recording run of the test has no result: {why}")),
         }
         world.allow_watchdogs(&self.watchdogs);
-        if self.has_user {
+        if self.as_ordinary_user {
             world.gap(Gap::Root);
         }
         Ok(world)
     }
 
-    fn props(&self, options: &RunOptions) -> Props<'_> {
+    /// Returns what the script needs besides the world: the initial disks, and the time at which to halt for a
+    /// debugger.
+    fn script_inputs(&self, options: &RunOptions) -> Props<'_> {
         Props { disks: &self.disks, halt: options.stop_at_ns.map(Nanos) }
     }
 }
 
-/// Runs a plan in an isolated process.
+// RENAME outside -> run_plan
+/// Runs a plan in an isolated process, along with any control runs that its verdict depends on. The result's texts
+/// hide the values of secret variables. `limit` is the real time that each of these runs may take.
 pub fn outside(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Duration>) -> RunResult {
-    let mut outcome = with_secrets(plan, options, limit);
+    let mut result = run_with_controls(plan, options, limit);
     let mask = secrets::Mask::of(&plan.setup);
     if !mask.is_empty() {
-        outcome.change_texts(&|text| mask.hide(text));
+        result.change_texts(&|text| mask.hide(text));
     }
-    outcome
+    result
 }
 
-fn with_secrets(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Duration>) -> RunResult {
-    if let Err(error) = is_complete(plan) {
+/// Runs a plan, and then the control runs that settle a sweep's suspect, a possible setup mistake, or which steps the
+/// failure needs. The result may still contain secrets.
+fn run_with_controls(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Duration>) -> RunResult {
+    if let Err(error) = ensure_variables_and_images(plan) {
         return RunResult::harness(error.check(), error.to_string());
     }
     if let Some(stop_at_ns) = options.stop_at_ns {
-        std::thread::spawn(move || halted::name_processes(Nanos(stop_at_ns)));
+        std::thread::spawn(move || halted::print_gdb_commands_when_halted(Nanos(stop_at_ns)));
     }
-    let suspect = RefCell::new(None);
-    let run_as = |plan: &Plan<Installed>, options: &RunOptions, swept: Option<&sweeps::Moment>, has_user| {
-        let job = |plan: &_| Job { swept: swept.cloned(), ..Job::new(plan, Purpose::Test, has_user, limit) };
-        let (mut finished, _) = with_watchdogs(plan, options, job);
-        if let Some(others) = foresight::with_other_draws(plan, &finished.result, &job) {
-            let varied = |plan: &_| foresight::with_others(plan, &others, &job);
-            (finished, _) = with_watchdogs(plan, options, varied);
-        }
-        finished.write_events(options);
-        suspect.replace(finished.open.suspect);
-        (finished.result, finished.open.doubt)
-    };
-    let run = |plan: &Plan<Installed>, options: &RunOptions, swept: Option<&sweeps::Moment>| {
-        users::with_fit_user(|user| run_as(plan, options, swept, user))
-    };
-    let (outcome, doubt) = run(plan, options, None);
-    if let Some(suspect) = suspect.take() {
-        return sweeps::decide(&suspect, |moment| run(&moment.ordinary(plan), options, Some(moment)).0);
+
+    let (mut result, questions) = run_checked(plan, options, limit, None);
+    if let Some(suspect) = questions.sweep_suspect {
+        let run_power_loss = |loss: &sweeps::Moment| run_checked(&loss.ordinary(plan), options, limit, Some(loss)).0;
+        return sweeps::confirm_suspect(&suspect, run_power_loss);
     }
-    if let Some(refusal) = (outcome.verdict.class == Class::Harness).then(machine::needs::refusal).flatten() {
+    // If the host lacks something that the simulation needs, that explains the missing verdict best.
+    if result.verdict.class == Class::Harness
+        && let Some(refusal) = machine::needs::refusal()
+    {
         return RunResult::harness("computer", refusal);
     }
-    let control = |control: &Plan<Installed>| run(control, &RunOptions::default(), None);
-    let mut outcome = match doubt {
-        Some(doubt) => blame::decide(plan, (outcome, doubt), control),
-        None => outcome,
+
+    let run_control = |control: &Plan<Installed>| {
+        let (result, questions) = run_checked(control, &RunOptions::default(), limit, None);
+        (result, questions.possible_mistake)
     };
-    symptoms::discount(plan, &mut outcome, |plan| control(plan).0);
-    let is_void = outcome.verdict.class == Class::Harness;
-    let hint = date::hint(&outcome.verdict.detail, plan.setup.date_ns).filter(|_| is_void);
-    hint.inspect(|hint| outcome.add_clause(hint));
-    outcome
+    if let Some(possible_mistake) = questions.possible_mistake {
+        result = blame::decide(plan, result, possible_mistake, run_control);
+    }
+    symptoms::mark_needless_steps(plan, &mut result, |control| run_control(control).0);
+
+    if result.verdict.class == Class::Harness
+        && let Some(hint) = date::hint(&result.verdict.detail, plan.setup.date_ns)
+    {
+        result.add_clause(&hint);
+    }
+    result
 }
 
-/// Runs a plan with another time of recovery, to see whether a missing item is only late.
-pub fn with_recovery(plan: &Plan<Installed>, recovery: Nanos) -> RunResult {
-    let run = |has_user| {
-        let job = |plan: &_| Job {
-            recovery_ns: Some(recovery.0),
-            ..Job::new(plan, Purpose::Test, has_user, Some(Installed::RUN_TIMEOUT))
-        };
-        (with_watchdogs(plan, &RunOptions::default(), job).0.result, ())
-    };
-    users::with_fit_user(run).0
-}
-
-/// Runs a plan, and again with each exit allowed that turns out to be that of a watchdog. Also returns their sites.
-/// `job` makes the job of each run.
-fn with_watchdogs(
+/// Runs a plan to a verdict, and writes its event file if `options` ask for one. Also returns the questions that only
+/// further control runs can settle. `swept` is the sweep's power loss that `plan` repeats, if there is one.
+///
+/// The plan is run again if its programs refuse root, if an exit came from a watchdog, or if the state after an
+/// interrupted operation may depend on random numbers.
+fn run_checked(
     plan: &Plan<Installed>,
     options: &RunOptions,
-    job: impl Fn(&Plan<Installed>) -> Job,
-) -> (Finished, Vec<String>) {
-    let run = |plan: &Plan<Installed>, options: &RunOptions, watchdogs| {
-        let answer = Job { watchdogs, ..job(plan) }.ask(plan, options);
-        answer.unwrap_or_else(|error| Finished::without_verdict(error.check(), error.to_string()))
+    limit: Option<Duration>,
+    swept: Option<&sweeps::Moment>,
+) -> (RunResult, OpenQuestions) {
+    users::run_as_root_or_user(|as_ordinary_user| {
+        let new_job =
+            |plan: &_| Job { swept: swept.cloned(), ..Job::new(plan, Purpose::Test, as_ordinary_user, limit) };
+        let (mut run, _) = run_allowing_watchdogs(plan, options, new_job);
+        if let Some(reseeded) = expected_state::find_reseeded(plan, &run.result, &new_job) {
+            let new_reseeded_job = |plan: &_| expected_state::job_with_reseeded(plan, &reseeded, &new_job);
+            (run, _) = run_allowing_watchdogs(plan, options, new_reseeded_job);
+        }
+        run.write_events(options);
+        (run.result, run.questions)
+    })
+}
+
+// RENAME with_recovery -> run_with_recovery_time
+/// Runs a plan with `recovery` instead of the system file's recovery time, to see whether a missing item is only late.
+pub fn with_recovery(plan: &Plan<Installed>, recovery: Nanos) -> RunResult {
+    let (result, ()) = users::run_as_root_or_user(|as_ordinary_user| {
+        let new_job = |plan: &_| Job {
+            recovery_ns: Some(recovery.0),
+            ..Job::new(plan, Purpose::Test, as_ordinary_user, Some(Installed::RUN_TIMEOUT))
+        };
+        let (run, _) = run_allowing_watchdogs(plan, &RunOptions::default(), new_job);
+        (run.result, ())
+    });
+    result
+}
+
+/// Runs a plan. If a program exits during a long hold (a suspended thread), and a control run attributes that exit to
+/// the program's watchdog, runs the plan again with the exit allowed.
+///
+/// Returns the last run of the plan, and the sites of the exits that it allowed. `new_job` creates the job for each
+/// run.
+fn run_allowing_watchdogs(
+    plan: &Plan<Installed>,
+    options: &RunOptions,
+    new_job: impl Fn(&Plan<Installed>) -> Job,
+) -> (CheckedRun, Vec<String>) {
+    let run_allowing = |plan: &Plan<Installed>, options: &RunOptions, watchdogs| {
+        let response = Job { watchdogs, ..new_job(plan) }.ask(plan, options);
+        response.unwrap_or_else(|error| CheckedRun::without_verdict(error.check(), error.to_string()))
     };
+
     let mut allowed = Vec::new();
     loop {
-        let finished = run(plan, options, allowed.clone());
-        let Some(stall) = finished.open.stall.as_ref().filter(|_| allowed.len() < watchdogs::WATCHDOGS_MAX) else {
-            return (finished, allowed);
-        };
-        let control = run(&watchdogs::control(plan, stall), &RunOptions::default(), allowed.clone());
-        if control.open.stall.is_none_or(|alone| !watchdogs::is_confirmed(stall, &alone)) {
-            return (finished, allowed);
+        let run = run_allowing(plan, options, allowed.clone());
+        let Some(exit) = &run.questions.exit_during_hold else { return (run, allowed) };
+        if allowed.len() >= watchdogs::WATCHDOGS_MAX {
+            return (run, allowed);
         }
-        allowed.push(stall.site.clone());
+
+        let control = run_allowing(&watchdogs::control_plan(plan, exit), &RunOptions::default(), allowed.clone());
+        let control_exit = control.questions.exit_during_hold;
+        if !control_exit.is_some_and(|control_exit| watchdogs::is_caused_by_hold(exit, &control_exit)) {
+            return (run, allowed);
+        }
+        allowed.push(exit.site.clone());
     }
 }
 
-/// Runs a plan with the commands of a user. Returns whether one of them has failed.
-pub fn visit(plan: &Plan<Installed>, wish: &visit::Wish) -> Result<bool, RunError> {
-    /// The run answers with an outcome if it cannot go on.
+// RENAME visit -> enter
+/// Replays a plan for the `enter` command, which lets the user run commands on its machines. Returns whether one of
+/// those commands failed.
+pub fn visit(plan: &Plan<Installed>, request: &visit::Wish) -> Result<bool, RunError> {
+    /// The isolated process's response to the `enter` command.
     #[derive(Deserialize)]
     #[serde(untagged)]
     enum Visited {
+        /// The user left. The value says whether one of their commands failed.
         HasFailed(bool),
-        Ended(Box<Finished>),
+        /// The simulation could not continue. The run's verdict gives the reason.
+        Ended(Box<CheckedRun>),
     }
-    is_complete(plan)?;
-    let visit_as = |has_user| {
-        let job = |plan: &_| Job::new(plan, Purpose::Test, has_user, None);
-        let watchdogs = watchdogs::may_trip(plan).then(|| with_watchdogs(plan, &RunOptions::default(), job).1);
-        let job = Job { visit: Some(wish.clone()), watchdogs: watchdogs.unwrap_or_default(), ..job(plan) };
+
+    ensure_variables_and_images(plan)?;
+    users::try_as_root_or_user(|as_ordinary_user| {
+        let new_job = |plan: &_| Job::new(plan, Purpose::Test, as_ordinary_user, None);
+        // The user must see the same run as `replay` shows, so first find the watchdog exits that it allows.
+        let watchdogs = if watchdogs::may_trip(plan) {
+            run_allowing_watchdogs(plan, &RunOptions::default(), new_job).1
+        } else {
+            Vec::new()
+        };
+        let job = Job { enter_request: Some(request.clone()), watchdogs, ..new_job(plan) };
         match job.ask(plan, &RunOptions::default())? {
             Visited::HasFailed(has_failed) => Ok(has_failed),
-            Visited::Ended(answer) => {
-                let Verdict { check, detail, .. } = answer.result.verdict;
+            Visited::Ended(run) => {
+                let Verdict { check, detail, .. } = run.result.verdict;
                 Err(RunError::Stopped { check, detail })
             }
-        }
-    };
-    users::or_as_user(visit_as)
-}
-
-/// The `main` function of the isolated process. `other` answers for the purposes of the layers above.
-pub fn serve(other: fn(&Plan<Installed>, &Job) -> std::convert::Infallible) -> ExitCode {
-    machine::serve(|work| {
-        let mut request = match work {
-            Work::Run(request) => request,
-            Work::Once(order) => once::answer(order),
-            Work::Compare(comparison) => cache::compare(&comparison),
-            Work::Generate(order) => generator::answer(&order),
-        };
-        once::receive(&mut request.purpose.disks);
-        let job = &request.purpose;
-        let plan = match request.plan() {
-            Ok(plan) => plan,
-            Err(error) => return Finished::without_verdict("plan", error.to_string()),
-        };
-        match job.purpose {
-            Purpose::Test => checked::run(&plan, &request.options, job).unwrap_or_else(|stop| match stop {
-                Stop::Failed(failure) => Finished::without_verdict(failure.check, failure.detail),
-                _ => unreachable!("only a run that has begun ends in another way"),
-            }),
-            _ => match other(&prepared(&plan, job), job) {},
         }
     })
 }
 
-/// Ends the isolated process with a result.
-pub fn answer(result: &impl Serialize) -> ! {
-    machine::answer(&serde_json::to_string(result).expect("an answer is plain data"))
+/// The `main` function of the isolated process: reads one request, executes it and responds.
+///
+/// `run_other_purpose` executes every job whose purpose is not [`Purpose::Test`], and must end the process with
+/// [`respond_and_exit`]. It is a parameter because some purposes belong to layers that this module may not import.
+pub fn serve(run_other_purpose: fn(&Plan<Installed>, &Job) -> std::convert::Infallible) -> ExitCode {
+    machine::serve(|request| {
+        let mut request = match request {
+            IsolatedRequest::Run(request) => request,
+            IsolatedRequest::Once(request) => once::serve(request),
+            IsolatedRequest::Compare(request) => cache::serve_input_check(&request),
+            IsolatedRequest::Generate(request) => generator::serve(&request),
+        };
+        once::receive_disk_bytes(&mut request.purpose.disks);
+        let job = &request.purpose;
+        let plan = match request.plan() {
+            Ok(plan) => plan,
+            Err(error) => return CheckedRun::without_verdict("plan", error.to_string()),
+        };
+
+        match job.purpose {
+            Purpose::Test => match checked::run_inside(&plan, &request.options, job) {
+                Ok(run) => run,
+                Err(Stop::Failed(failure)) => CheckedRun::without_verdict(failure.check, failure.detail),
+                Err(_) => unreachable!("only a run that has begun ends in another way"),
+            },
+            _ => match run_other_purpose(&resolve_plan(&plan, job), job) {},
+        }
+    })
 }
 
-/// The plan with the values of its variables, the user of the job, and the time of its knob in place of that of the
-/// system file. [`is_complete`] has reported missing values.
-fn prepared(plan: &Plan<Installed>, job: &Job) -> Plan<Installed> {
+// RENAME answer -> respond_and_exit
+/// Sends `response` as JSON to the process that started this isolated process, and exits.
+pub fn answer(response: &impl Serialize) -> ! {
+    machine::answer(&serde_json::to_string(response).expect("an answer is plain data"))
+}
+
+/// Returns the plan as the isolated process executes it: variables are replaced by their values, the job's user and
+/// recovery time apply, and the plan's `time` knob caps the system file's run time.
+///
+/// Missing variables are ignored here, because [`ensure_variables_and_images`] reports them before the run.
+fn resolve_plan(plan: &Plan<Installed>, job: &Job) -> Plan<Installed> {
     let mut plan = plan.clone();
     secrets::reveal_operations(&mut plan);
-    plan.setup = users::system_of_run(secrets::revealed(&plan.setup).unwrap_or(plan.setup), job.has_user);
-    plan.setup.limits.time = plan.setup.limits.time.min(plan.knobs.get(knobs::TIME));
-    plan.setup.limits.recovery = job.recovery_ns.map_or(plan.setup.limits.recovery, Nanos);
+    let revealed = secrets::revealed(&plan.setup).unwrap_or(plan.setup);
+    plan.setup = users::apply_user(revealed, job.as_ordinary_user);
+
+    let limits = &mut plan.setup.limits;
+    limits.time = limits.time.min(plan.knobs.get(knobs::TIME));
+    if let Some(recovery_ns) = job.recovery_ns {
+        limits.recovery = Nanos(recovery_ns);
+    }
     plan
 }
 
-/// Makes sure that this host has the images and the variables of a plan.
-fn is_complete(plan: &Plan<Installed>) -> Result<(), RunError> {
+/// Checks that the environment variables that the plan refers to are set, and fetches its container images.
+fn ensure_variables_and_images(plan: &Plan<Installed>) -> Result<(), RunError> {
     secrets::revealed(&plan.setup).map_err(RunError::of_variables)?;
     images::fetch(&plan.setup).map_err(RunError::of_images)
 }

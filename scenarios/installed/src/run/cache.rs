@@ -1,13 +1,14 @@
-//! Keeps the answers of isolated processes between commands: recording runs, and the disks of `once`.
+//! Caches the responses of isolated processes between commands: recording runs, the output of `learn`, and the disks
+//! that `once` commands prepare.
 //!
-//! Such a run has a fixed seed, so its inputs decide its answer. A stale answer would give a wrong verdict, so an entry
-//! counts only while all inputs are the same. There are two kinds:
+//! These runs use a fixed seed, so their inputs determine their response. A stale response would lead to a wrong
+//! verdict, so an entry is used only if all of its inputs are unchanged. There are two kinds of inputs:
 //!
-//! * Those that are known before the run make the key: the request, the variables, the mounts, and this program.
-//! * The files that programs look up are known only afterwards. The entry has their [`Inputs`], and an isolated process
-//!   compares these with the present files.
+//! * Those that are known before the run form the key: the request, the variables, the mounts and the Reenact binary.
+//! * The host files that the programs look up are known only after the run. The entry stores them as [`Inputs`], and on
+//!   each hit, an isolated process compares them with the current files.
 //!
-//! The module `store` keeps the entries in files.
+//! The `store` module keeps the entries on disk.
 
 mod store;
 
@@ -27,112 +28,142 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use xxhash_rust::xxh3::xxh3_128;
 
 use self::store::Store;
-use super::{RunError, Work, parts::assertions};
+use super::{IsolatedRequest, RunError, parts::assertions};
 use crate::spec::{SystemFile, container::Source, files, secrets};
 
-/// The answer of an isolated process.
+/// While another process computes the same cache entry, a request waits at most its time limit divided by this number.
+const LOCK_WAIT_DIVISOR: u32 = 4;
+
+// RENAME Computed -> Cacheable
+/// An isolated process's response to a request that can be cached, along with the host files that it depends on.
 #[derive(Serialize, Deserialize)]
 pub struct Computed<T> {
     pub value: T,
-    /// `None` if the value must not be kept.
+    /// The host files that the run looked up, and their hash. `None` if the value must not be cached.
     pub inputs: Option<Inputs>,
 }
 
-/// A request whose answer may be in the cache.
-pub(super) struct Question<'a> {
+/// A request to an isolated process that is sent only if the cache has no valid response to it.
+pub(super) struct CachedRequest<'a> {
     pub system: &'a SystemFile,
-    /// The files that programs see in `/here`.
+    /// The project files that programs see in `/here`.
     pub here: &'a [PathBuf],
-    pub work: &'a Work,
-    /// The bytes that follow the request, such as the disks of `once`.
+    pub request: &'a IsolatedRequest,
+    /// The raw bytes that are sent after the request's JSON, such as the disks that `once` prepared.
     pub attached: &'a [&'a [u8]],
-    /// The real time that the answer may take.
+    /// The real time that computing the response may take.
     pub limit: Duration,
 }
 
-impl Question<'_> {
-    /// Returns the answer and the bytes behind it. `request` has all parts of the work that the answer depends on.
-    pub fn answer<T: Serialize + DeserializeOwned>(&self, request: &impl Serialize) -> Result<(T, Vec<u8>), RunError> {
+impl CachedRequest<'_> {
+    /// Returns the response and the raw bytes that follow it. On a cache miss, it runs an isolated process, and stores
+    /// the response if it may be cached.
+    ///
+    /// `identity` goes into the cache key, and must include every part of the request that affects the response.
+    pub fn get_or_compute<T: Serialize + DeserializeOwned>(
+        &self,
+        identity: &impl Serialize,
+    ) -> Result<(T, Vec<u8>), RunError> {
         let compute = || {
-            machine::ask_watched::<Computed<T>>(self.work, self.attached, &[], super::WATCHER)
+            machine::ask_watched::<Computed<T>>(self.request, self.attached, &[], super::PROGRESS_WATCHER)
                 .map_err(RunError::IsolatedProcess)
         };
-        let cache = Store::of_user().and_then(|store| Some((store, self.snapshot()?)));
-        let Some((store, before)) = cache else { return compute().map(|(computed, bytes)| (computed.value, bytes)) };
-        let key = self.key(request, &before);
-        // Workers begin together, and need the same disk. One makes it, and the others find it.
-        let _lock = store.lock(&key, self.limit / 4);
+        let cache = Store::open().and_then(|store| Some((store, self.host_snapshot()?)));
+        let Some((store, snapshot)) = cache else {
+            let (response, bytes) = compute()?;
+            return Ok((response.value, bytes));
+        };
+
+        let key = self.key(identity, &snapshot);
+        // Workers start together and need the same entry. One of them computes it, while the others wait and load it.
+        let _lock = store.lock(&key, self.limit / LOCK_WAIT_DIVISOR);
         if let Some((Computed { value, inputs: Some(inputs) }, bytes)) = store.load(&key)
-            && self.has(inputs)
+            && self.are_inputs_unchanged(inputs)
         {
             return Ok((value, bytes));
         }
-        let (computed, bytes) = compute()?;
-        if computed.inputs.is_some() && self.snapshot() == Some(before) {
-            store.save(&key, &computed, &bytes);
+
+        let (response, bytes) = compute()?;
+        // If the host changed during the run, the response may not belong to the key.
+        if response.inputs.is_some() && self.host_snapshot() == Some(snapshot) {
+            store.save(&key, &response, &bytes);
         }
-        Ok((computed.value, bytes))
+        Ok((response.value, bytes))
     }
 
-    /// The name of the entry. It is a hash, because requests and variables can have secrets.
-    fn key(&self, request: &impl Serialize, snapshot: &Snapshot) -> String {
-        // Command clients inherit Reenact's own variables. The inputs cover the listing of `/here` where it matters.
+    /// Returns the file name of the cache entry. It is a hash, because the request and the variables can contain
+    /// secrets.
+    fn key(&self, identity: &impl Serialize, snapshot: &Snapshot) -> String {
+        // Command clients inherit the `REENACT_` variables. The listing of `/here` is left out, because the entry's
+        // `Inputs` cover it wherever it matters.
         let is_input = |name: &str| name.starts_with("REENACT_") && ![SIZE, files::LISTING].contains(&name);
         let variables: BTreeMap<_, _> = secrets::environment().into_iter().filter(|(name, _)| is_input(name)).collect();
-        // Below `/tmp`, machines have a link at the real place of the directory.
+        // If the project is below `/tmp`, the machines have a link at its real path, so programs can see that path.
         let directory = format!("{:?}", fs::canonicalize(&self.system.folder).ok());
-        let attached: Vec<u128> = self.attached.iter().map(|bytes| xxh3_128(bytes)).collect();
-        let all = serde_json::to_vec(&(request, attached, variables, directory, &snapshot.hash));
-        images::digest_of(&all.expect("a request is plain data")).replace(':', "-")
+        let attached_hashes: Vec<u128> = self.attached.iter().map(|bytes| xxh3_128(bytes)).collect();
+
+        let json = serde_json::to_vec(&(identity, attached_hashes, variables, directory, &snapshot.hash));
+        images::digest_of(&json.expect("a request is plain data")).replace(':', "-")
     }
 
-    /// The snapshot of the host with all that machines with an image mount.
-    fn snapshot(&self) -> Option<Snapshot> {
+    /// Hashes the parts of the host that affect a run although no program looks them up, including everything that is
+    /// mounted into containers. Returns `None` if the mounts are too large, in which case nothing is cached.
+    fn host_snapshot(&self) -> Option<Snapshot> {
         let system = self.system;
-        let folder = Path::new(&system.folder);
+        let project = Path::new(&system.folder);
         let logins = system.nodes.iter().map(|node| &node.login).chain([&system.client.login]);
+        let mounts = logins.flat_map(|login| &login.container).flat_map(|container| &container.mounts);
+
         let mut trees = Vec::new();
-        for mount in logins.flat_map(|login| &login.container).flat_map(|container| &container.mounts) {
+        for mount in mounts {
             let Source::Path(path) = &mount.source else { continue };
-            let path = folder.join(path);
-            if real(&path) == real(folder) {
-                // This mount is `/here`. Commands write their results to `target`, so only lookups count there.
-                trees.extend(self.here.iter().filter(|path| !path.ends_with(files::OUTPUT)).map(|path| real(path)));
+            let path = project.join(path);
+            if resolve_links(&path) == resolve_links(project) {
+                // This mount is `/here`. Reenact writes its results to `target`, so the snapshot leaves that directory
+                // out, and only the files that programs look up in it count.
+                let entries = self.here.iter().filter(|entry| !entry.ends_with(files::OUTPUT));
+                trees.extend(entries.map(|entry| resolve_links(entry)));
             } else {
-                trees.push(real(&path));
+                trees.push(resolve_links(&path));
             }
         }
         Snapshot::take(&trees)
     }
 
-    /// Whether the host has these inputs now.
-    fn has(&self, inputs: Inputs) -> bool {
-        machine::ask(&Work::Compare(Comparison { here: self.here.to_vec(), inputs }), &[]) == Ok(true)
+    /// Asks an isolated process whether the host files that a cache entry depends on still have the same contents.
+    fn are_inputs_unchanged(&self, inputs: Inputs) -> bool {
+        let request = IsolatedRequest::Compare(InputCheck { here: self.here.to_vec(), inputs });
+        machine::ask(&request, &[]) == Ok(true)
     }
 }
 
-/// A path without links, if it exists.
-fn real(path: &Path) -> PathBuf {
+/// Returns the canonical form of `path`, or `path` itself if it does not exist.
+fn resolve_links(path: &Path) -> PathBuf {
     path.canonicalize().unwrap_or_else(|_| path.to_owned())
 }
 
-/// Lets a new cluster note its inputs, unless the command bypasses the cache.
-pub(super) fn note_inputs(cluster: &mut Cluster) {
-    if matches!(size(), Ok(1..)) {
+/// Tells a new cluster to track the host files that its programs look up, so that the run's response can be cached. It
+/// does nothing if the cache is disabled.
+pub(super) fn track_inputs(cluster: &mut Cluster) {
+    let is_cache_enabled = size().is_ok_and(|bytes_max| bytes_max > 0);
+    if is_cache_enabled {
         cluster.note_inputs();
     }
 }
 
-/// The request to compare the inputs of an entry with the present files.
+/// Asks an isolated process whether the host files that a cache entry depends on are unchanged.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Comparison {
+pub(super) struct InputCheck {
+    /// The project files that programs see in `/here`.
     here: Vec<PathBuf>,
+    /// The paths that the cached run looked up, and a hash of what it found.
     inputs: Inputs,
 }
 
-/// Compares the inputs of a cache entry with the present files, and answers whether they are equal. It runs in the
-/// isolated process, with the root that a run would have.
-pub(super) fn compare(Comparison { here, inputs }: &Comparison) -> ! {
+/// Responds with whether a cache entry's input files are unchanged, and exits. It runs in an isolated process, because
+/// the paths must be resolved in the root file system that a run would have.
+pub(super) fn serve_input_check(InputCheck { here, inputs }: &InputCheck) -> ! {
     let cluster = Cluster::new(BootOptions::default(), here);
-    super::answer(&cluster.is_ok_and(|cluster| assertions::make_files().is_ok() && cluster.has_inputs(inputs)))
+    let is_unchanged = cluster.is_ok_and(|cluster| assertions::make_files().is_ok() && cluster.has_inputs(inputs));
+    super::answer(&is_unchanged)
 }

@@ -1,4 +1,8 @@
-//! A run that checks a plan, inside its isolated process.
+//! Executes a run that ends in a verdict, and assembles its result. All of this happens in the isolated process,
+//! except for writing the event file.
+//!
+//! Some failures cannot be classified from a single run. The response lists these as [`OpenQuestions`], and the calling
+//! process settles them with control runs.
 
 use std::{fs::File, path::Path};
 
@@ -15,9 +19,9 @@ use super::{
     Job,
     controls::{sweeps, watchdogs::Stall},
     core::{Doubt, Stop, fail},
-    failures, prepared,
+    failures, resolve_plan,
     script::{self, Props, evidence::Releases},
-    story, summary,
+    stalls, story, summary,
     used::{self, Notes, State},
     users, visit,
     workloads::{self, operations::Reading},
@@ -25,22 +29,25 @@ use super::{
 };
 use crate::spec::Installed;
 
-/// The answer of an isolated process to a job with [`Purpose::Test`].
+/// An isolated process's response to a job with [`Purpose::Test`](super::Purpose::Test): the run's result, and what
+/// remains for the calling process to do.
 #[derive(Serialize, Deserialize)]
-pub struct Finished {
+pub struct CheckedRun {
     pub result: RunResult,
-    /// The contents of the event file, if the options ask for one. The isolated process cannot write the user's files.
+    /// The contents of the event file, if the options ask for one. The calling process writes it, because the isolated
+    /// process cannot reach the user's files.
     events: Option<Vec<u8>>,
-    pub open: Open,
+    pub questions: OpenQuestions,
 }
 
-impl Finished {
-    /// The answer for a run that never began.
+impl CheckedRun {
+    /// Returns the response for a run that could not be executed. `check` names what failed, and `detail` is the
+    /// message.
     pub fn without_verdict(check: &str, detail: String) -> Self {
-        Self { result: RunResult::harness(check, detail), events: None, open: Open::default() }
+        Self { result: RunResult::harness(check, detail), events: None, questions: OpenQuestions::default() }
     }
 
-    /// Writes the event file. If that fails, the run has no verdict.
+    /// Writes the event file, if the options ask for one. If that fails, the error replaces the run's result.
     pub fn write_events(&mut self, options: &RunOptions) {
         if let Some((path, events)) = options.events.as_ref().zip(self.events.take())
             && let Err(error) = std::fs::write(path, events)
@@ -50,154 +57,198 @@ impl Finished {
     }
 }
 
-/// The questions of a run that only a control can answer.
+/// The findings of a run that need a control run (a rerun with a changed plan) before the verdict is final. For a
+/// control run, it also carries the state that the control was asked to find.
 #[derive(Default, Serialize, Deserialize)]
-pub struct Open {
-    pub doubt: Option<Doubt>,
-    pub suspect: Option<sweeps::Moment>,
-    pub stall: Option<Stall>,
-    /// The states after the operation of a control.
-    pub result: Option<Reading>,
+pub struct OpenQuestions {
+    /// A command failed that has never succeeded, so the cause may be a mistake in the system file instead of a bug.
+    pub possible_mistake: Option<Doubt>,
+    /// The first simulated power loss whose disk state failed in a sweep. An ordinary power loss must confirm it.
+    pub sweep_suspect: Option<sweeps::Moment>,
+    /// A program exited cleanly while one of its threads was suspended for long, so its watchdog may have stopped it.
+    pub exit_during_hold: Option<Stall>,
+    /// The state after the operation of a `begin` step, if this run is the control that was asked to find it.
+    pub state_after_operation: Option<Reading>,
 }
 
-/// How the script of a run has ended.
-struct Ending {
-    /// Whether the run got through all phases.
-    is_whole: bool,
+/// How the script of a run ended. A violation is not included, because the recorder holds it.
+struct ScriptEnd {
+    /// Whether the run got through all of its phases.
+    is_complete: bool,
     /// The reason why the run has no verdict.
     failure: Option<Failure>,
-    doubt: Option<Doubt>,
-    suspect: Option<sweeps::Moment>,
+    /// Set if the violation may be a mistake in the system file.
+    possible_mistake: Option<Doubt>,
+    /// The first simulated power loss whose disk state failed in a sweep.
+    sweep_suspect: Option<sweeps::Moment>,
 }
 
-/// The names that a run must look up on the host before its machines hide the real paths.
-struct OfHost {
+/// File listings that a run's result needs from the host. They are read before the run, because creating the machines
+/// replaces this process's root file system.
+struct HostListings {
+    /// The files in the directories of the system's first release and of the one that it upgrades to.
     releases: Releases,
-    /// The names of the files that machines with an image mount.
+    /// The names of the files and directories that are mounted into containers.
     mounted: Vec<String>,
-    /// The names beside the system file.
-    listing: Vec<String>,
+    /// The names of the entries in the system file's directory that programs see in `/here`.
+    project: Vec<String>,
 }
 
-/// Runs a plan. If a user has asked for a visit, the process ends with that.
-pub fn run(kept: &Plan<Installed>, options: &RunOptions, job: &Job) -> Result<Finished, Stop> {
-    let plan = &prepared(kept, job);
-    // A trace can be larger than the memory, so this process writes it, and opens it before it gets another root.
-    let trace = options.record.as_deref().map(create).transpose()?;
-    let of_host = OfHost {
+/// Runs a plan to a verdict in this isolated process. `original_plan` still has references in place of its variables'
+/// values, and is the plan that the result records.
+///
+/// For the `enter` command, the process exits when the user leaves, and this returns only on an error.
+pub fn run_inside(original_plan: &Plan<Installed>, options: &RunOptions, job: &Job) -> Result<CheckedRun, Stop> {
+    let plan = &resolve_plan(original_plan, job);
+
+    // Everything that needs the host's file system comes before `create_world`. That includes the transcript, which
+    // this process writes itself because it can be too large for memory.
+    let transcript = options.record.as_deref().map(create_file).transpose()?;
+    let listings = HostListings {
         releases: Releases::list(&plan.setup.paths),
-        mounted: used::mounted(&plan.setup),
-        listing: used::listing(&plan.setup),
+        mounted: used::mounted_files(&plan.setup),
+        project: used::listing(&plan.setup),
     };
-    let visit = job.visit.as_ref().map(visit::Visit::new).transpose();
-    let visit = visit.or_else(|error| fail("files", format!("cannot reach the user: {error}")))?;
-    let mut world = job.world(plan, options)?;
-    world.admit(visit);
+    let user_session = job.enter_request.as_ref().map(visit::Visit::new).transpose();
+    let user_session = user_session.or_else(|error| fail("files", format!("cannot reach the user: {error}")))?;
+
+    let mut world = job.create_world(plan, options)?;
+    world.admit(user_session);
     if plan.setup.has_servers() {
         world.cluster().limits.loop_patience_ns = script::loops::PATIENCE.0;
     }
-    trace.into_iter().for_each(|file| world.cluster().transcribe(file));
-    let ending = play(&mut world, job.props(options));
-    if world.has_visit() {
-        return Err(Stop::Failed(stay(&mut world, ending)));
+    if let Some(file) = transcript {
+        world.cluster().transcribe(file);
     }
-    conclude(&mut world, kept, job, ending, of_host)
+
+    let end = run_script(&mut world, job.script_inputs(options));
+    if world.has_visit() {
+        return Err(Stop::Failed(serve_user_after_run(&mut world, end)));
+    }
+    build_response(&mut world, original_plan, job, end, listings)
 }
 
-fn create(path: &Path) -> Result<File, Stop> {
+/// Creates a file on the host. If that fails, the run ends without a verdict.
+fn create_file(path: &Path) -> Result<File, Stop> {
     File::create(path).or_else(|error| fail("files", format!("cannot write {}: {error}", path.display())))
 }
 
-fn play(world: &mut World<'_>, props: Props<'_>) -> Ending {
-    let played = script::play(world, props);
-    let mut ending = Ending { is_whole: played.is_ok(), failure: None, doubt: None, suspect: None };
-    match played.and_then(|()| script::proof::demand_proof(world)).and_then(|()| script::sweep::check_all(world)) {
-        Ok(suspect) => ending.suspect = suspect,
+/// Takes the run through all of its phases. If it passes, checks that it tested enough, and then checks the disk states
+/// of its sweeps.
+fn run_script(world: &mut World<'_>, inputs: Props<'_>) -> ScriptEnd {
+    let played = script::play(world, inputs);
+    let mut end = ScriptEnd { is_complete: played.is_ok(), failure: None, possible_mistake: None, sweep_suspect: None };
+
+    let checked =
+        played.and_then(|()| script::proof::demand_proof(world)).and_then(|()| script::sweep::check_all(world));
+    match checked {
+        Ok(suspect) => end.sweep_suspect = suspect,
         Err(Stop::Violated | Stop::Observed) => {}
-        Err(Stop::Doubted(doubt)) => ending.doubt = Some(doubt).filter(|_| world.recorder().has_violation()),
+        Err(Stop::Doubted(possible_mistake)) => {
+            if world.recorder().has_violation() {
+                end.possible_mistake = Some(possible_mistake);
+            }
+        }
         Err(Stop::Failed(failure)) => {
-            ending.failure =
-                script::loops::report(world, failure).err().map(|failure| users::blame_root(world, failure));
+            // An endless loop in a server that was ready becomes a violation. Any other failure leaves no verdict.
+            if let Err(failure) = script::loops::report(world, failure) {
+                end.failure = Some(users::flag_root_refusal(world, failure));
+            }
         }
     }
-    ending
+    end
 }
 
-/// Serves the user after the end of the run. Returns only if that is impossible.
-fn stay(world: &mut World<'_>, ending: Ending) -> Failure {
-    let how = match ending.failure {
+/// Tells the user of the `enter` command how the run ended, and keeps executing their commands until they leave.
+/// Returns only if the simulation cannot continue, or if the run must be repeated as an ordinary user.
+fn serve_user_after_run(world: &mut World<'_>, end: ScriptEnd) -> Failure {
+    let outcome = match end.failure {
         Some(failure) if failure.check == users::NEEDS_USER => return failure,
         Some(failure) => format!("has no verdict ({})", failure.detail),
-        None if world.recorder().has_violation() || ending.suspect.is_some() => "has failed".to_owned(),
+        None if world.recorder().has_violation() || end.sweep_suspect.is_some() => "has failed".to_owned(),
         None => "has passed".to_owned(),
     };
-    visit::stay(world, &how)
+    visit::stay(world, &outcome)
 }
 
-/// Makes the result of a run that has ended.
-fn conclude(
+/// Assembles the response for a run whose script has ended: the verdict, the evidence, the open questions and, after a
+/// violation, the notes and the disks.
+fn build_response(
     world: &mut World<'_>,
-    kept: &Plan<Installed>,
+    original_plan: &Plan<Installed>,
     job: &Job,
-    Ending { is_whole, failure, doubt, suspect }: Ending,
-    OfHost { releases, mounted, listing }: OfHost,
-) -> Result<Finished, Stop> {
+    end: ScriptEnd,
+    listings: HostListings,
+) -> Result<CheckedRun, Stop> {
     let stamp = world.stamp();
     world.recorder().finish(stamp);
     let mut record = world.recorder().take_record();
-    failures::complete(world.core(), &mut record);
-    story::tell(world.core(), &job.mask, &mut record);
+    failures::add_machine_kind_and_step(world.core(), &mut record);
+    story::add_item_story(world.core(), &job.mask, &mut record);
     record.run.operations += world.unrecorded_operations();
-    let used = [used::of_run(world, job), mounted].concat();
-    record.evidence.extend(script::evidence::rows(world, &releases, is_whole));
+
+    let used_files = [used::files_used_by_run(world, job), listings.mounted].concat();
+    record.evidence.extend(script::evidence::rows(world, &listings.releases, end.is_complete));
     record.evidence.extend(script::aims::rows(world));
-    record.evidence.extend(summary::rows(world));
-    record.evidence.extend(used.iter().map(|name| (Row::Used(name.clone()), 1)));
+    record.evidence.extend(summary::evidence_rows(world));
+    record.evidence.extend(used_files.iter().map(|name| (Row::Used(name.clone()), 1)));
+
     world.cluster().end_transcript().or_else(|error| fail("files", error.to_string()))?;
     let trace_hash = world.cluster().trace().0.hash;
     let failed_node = record.run.violation.as_ref().and_then(|record| record.violation.node);
     let events = record.run.file.take();
-    let ended = Ended { steps: stamp.step, trace_hash, simulated_ns: stamp.time_ns, failure };
-    let mut result = RunResult::new(kept, ended, record);
+    let ended = Ended { steps: stamp.step, trace_hash, simulated_ns: stamp.time_ns, failure: end.failure };
+    let mut result = RunResult::new(original_plan, ended, record);
     result.cases = workloads::test::cases(world);
-    // Real time decides where a loop is stopped, so two runs agree only in their failure.
+    // Real time determines where an endless loop is stopped, so two such runs agree only on the failure itself.
     if world.cluster().endless_loop().is_some() {
-        (result.verdict.step, result.verdict.trace, result.trace_hash) = (0, 0, 0);
+        result.verdict.step = 0;
+        result.verdict.trace = 0;
+        result.trace_hash = 0;
     }
+
     if result.verdict.class.is_violation() {
-        let notes = Notes { used, listing, swept: job.swept.clone(), ..notes(world) };
+        let notes =
+            Notes { used: used_files, listing: listings.project, swept: job.swept.clone(), ..failure_notes(world) };
         result.notes = result::Notes::new(&notes);
-        let failed = failed_node.and_then(|node| world.system().nodes.get(usize::from(node))).map(|it| it.name.clone());
+        let failed_node = failed_node.and_then(|node| world.system().nodes.get(usize::from(node)));
+        let failed = failed_node.map(|node| node.name.clone());
         let disks = world.machines().nodes().map(|node| (world.name(node), world.cluster().image(node as HostId)));
-        result.keep_state(&State { plan: kept.to_string(), disks: disks.collect(), failed, notes });
-    } else if let compared @ [_, ..] = &workloads::operations::compared_lines(world)[..] {
-        result.notes = result::Notes::new(&Notes { compared: compared.to_vec(), ..Notes::default() });
+        result.keep_state(&State { plan: original_plan.to_string(), disks: disks.collect(), failed, notes });
+    } else {
+        let compared = workloads::operations::compared_lines(world);
+        if !compared.is_empty() {
+            result.notes = result::Notes::new(&Notes { compared, ..Notes::default() });
+        }
     }
     result.losses = std::mem::take(&mut world.cluster().losses.happened);
-    let open = Open {
-        doubt,
-        suspect,
-        stall: world.servers().stall().cloned(),
-        result: workloads::operations::foreseen(world),
+
+    let questions = OpenQuestions {
+        possible_mistake: end.possible_mistake,
+        sweep_suspect: end.sweep_suspect,
+        exit_during_hold: world.servers().stall().cloned(),
+        state_after_operation: workloads::operations::foreseen(world),
     };
-    Ok(Finished { result, events, open })
+    Ok(CheckedRun { result, events, questions })
 }
 
-/// The facts of the world about a failure, for later commands.
-fn notes(world: &mut World<'_>) -> Notes {
-    let (totals, stalls) = (world.cluster().stall_totals(), super::stalls::describe(world));
-    let steps = 0..world.plan().steps.len();
+/// Collects what later commands need to shrink and explain a failure, such as the steps that took effect and the
+/// threads' delays. The caller fills in the notes that do not come from the world.
+fn failure_notes(world: &mut World<'_>) -> Notes {
+    let stall_totals = world.cluster().stall_totals();
+    let stalls = stalls::describe(world);
+    let positions = 0..world.plan().steps.len();
     let now = world.stamp();
     Notes {
-        effective: steps.clone().filter(|position| world.core().has_had_effect(*position)).collect(),
-        targets: steps.filter_map(|position| Some((position, world.core().target(position)?))).collect(),
+        effective: positions.clone().filter(|position| world.core().has_had_effect(*position)).collect(),
+        targets: positions.filter_map(|position| Some((position, world.core().target(position)?))).collect(),
         timings: world.core().timings().collect(),
         has_lost_writes: world.core().journal.has_lost_writes(),
         recovery: world.core().journal.recovery(now),
         function: world.servers().crashed_in().map(str::to_owned),
-        delays: world.delays().count() + totals.count,
-        longest_delay_ns: world.delays().longest_ns().max(totals.longest_ns),
-        groups_of_delays: totals.groups,
+        delays: world.delays().count() + stall_totals.count,
+        longest_delay_ns: world.delays().longest_ns().max(stall_totals.longest_ns),
+        groups_of_delays: stall_totals.groups,
         stalls,
         test: workloads::test::notes(world),
         ..Notes::default()

@@ -1,15 +1,16 @@
-//! Control runs: further runs of a plan, or of a variant of it, that answer a question about its own run.
+//! Control runs: extra runs of a plan, usually with one possible cause removed, that show how to interpret the plan's
+//! own run. They work because runs are deterministic, so a control differs only in what was changed.
 //!
-//! | module | contents |
+//! | module | the question that its control settles |
 //! |---|---|
-//! | `blame` | decides by a control whether a failing command is a mistake of the system file |
-//! | `symptoms` | decides by a control whether a failure needs the steps that wait for its own message |
-//! | `sweeps` | decides by a control whether a state that has failed in a sweep shows a bug |
-//! | `foresight` | finds by a control the state after an operation that a crash interrupts |
-//! | `watchdogs` | decides by a control whether a long hold alone lets a program exit |
+//! | `blame` | Does a command fail because of a bug, or because of a mistake in the system file? |
+//! | `symptoms` | Does a failure need the steps that wait for the failure's own log line? |
+//! | `sweeps` | Does a disk state that failed in a sweep also fail after an ordinary power loss? |
+//! | `expected_state` | Which state would an operation have produced if no crash had interrupted it? |
+//! | `watchdogs` | Did a program exit only because one of its threads was suspended for long? |
 
 pub mod blame;
-pub mod foresight;
+pub mod expected_state;
 pub mod sweeps;
 pub mod symptoms;
 pub mod watchdogs;

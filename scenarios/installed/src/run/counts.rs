@@ -1,4 +1,8 @@
-//! Runs that count the entries of functions: for coverage, for the list of functions, and for plans with holds.
+//! Runs that count how often the programs enter their functions, using a breakpoint at each entry.
+//!
+//! There are two kinds. A *coverage run* describes the functions and reports those that a plan reaches, for the
+//! `coverage` command and for listing functions. A *recording run* notes when each function is entered, so that the
+//! search can choose where to suspend threads.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,149 +14,203 @@ use serde::{Deserialize, Serialize};
 use super::{
     Job, Observed, Observer, Purpose, RunError,
     core::{Phase, Stop},
-    is_complete,
-    observed::{ending, play_for},
+    ensure_variables_and_images,
+    observed::{outcome_after_setup, play_with_observer},
     script, users,
+    world::World,
 };
 use crate::spec::Installed;
 
-/// A recording run counts at most this many entries of a function. Each entry costs two signals.
+// RENAME COUNT_MAX -> RECORDED_ENTRIES_MAX
+/// The maximum number of times that a recording run notes entering the same function after the steps begin. It is
+/// limited because each entry costs two signals.
 pub const COUNT_MAX: u8 = 32;
 
-/// The message for a system without functions.
+/// The error message for a system in which Reenact finds no functions, because none of its programs is compiled.
 pub const NO_CODE: &str =
     "the nodes run no compiled program; functions of Java, Python and shell scripts are not visible";
 
-/// The message for a system that starts only without breakpoints.
-const CHECKS_ITS_CODE: &str = "the system starts only without breakpoints, which change the code of its programs in \
-                               memory; if a program checks its own code, as a FIPS module does, build it \
-                               without that check";
+/// The error message for a system that fails to start with breakpoints in its code, but starts without them.
+const REJECTS_BREAKPOINTS: &str = "the system starts only without breakpoints, which change the code of its programs \
+                                   in memory; if a program checks its own code, as a FIPS module does, build it \
+                                   without that check";
 
-/// A file with code: its path on its machine, and its length.
+/// Identifies an executable or a library by its path on the simulated machine and its size in bytes.
 pub type FileId = (String, u64);
 
-/// The request for a run with [`Purpose::Cover`]: which files to count and to describe.
+// RENAME Wish -> CoverageRequest
+/// The options of a coverage run ([`Purpose::Cover`]): the files whose functions it counts and describes, and how far
+/// it runs.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Wish {
-    /// The patterns of the files that count beside the code of the system.
+    // RENAME further -> extra_file_patterns
+    /// Patterns for files, such as libraries, whose functions are counted in addition to those of the system's own
+    /// code.
+    #[serde(rename = "further")]
     pub further: Vec<String>,
-    /// The files that need no description.
+    // RENAME known -> already_described
+    /// The files whose functions the caller already knows from an earlier run. They are not described again.
+    #[serde(rename = "known")]
     pub known: BTreeSet<FileId>,
-    /// Whether only the descriptions are wanted. The run then ends after the first start.
+    // RENAME is_list -> is_list_only
+    /// Whether the caller only wants the list of functions. The run then counts no entries, and skips the recovery and
+    /// the final checks.
+    #[serde(rename = "is_list")]
     pub is_list: bool,
-    /// Whether the run is a control without breakpoints.
+    /// Whether this is a control run without breakpoints, which shows whether they keep the system from starting.
     pub is_control: bool,
 }
 
-/// The result of a run with `Purpose::Cover`: the functions of the programs, and those that were reached.
+// RENAME Covered -> RunCoverage
+/// The result of a coverage run: the functions in the programs' files, and which of them the run entered.
 #[derive(Default, Serialize, Deserialize)]
 pub struct Covered {
+    /// The functions in each counted file, except for the files that the request marked as already described.
     pub described: Vec<(FileId, Vec<Function>)>,
-    /// The addresses of the functions that were entered.
+    /// For each counted file, the addresses of the functions that were entered.
     pub reached: Vec<(FileId, Vec<u64>)>,
-    /// The paths of the other programs and libraries, except for the runtime of C.
+    /// The paths of the programs and libraries that ran without being counted, except for the C and C++ runtimes.
     pub left_out: BTreeSet<String>,
-    /// Whether a checker has ended the run.
+    /// Whether a checker reported a violation, which ended the run early.
     pub has_failed: bool,
     /// The reason why the run has no verdict.
     pub problem: Option<String>,
+    /// Whether the programs seem to refuse root, so that the run should be repeated as an ordinary user.
     needs_user: bool,
+    /// Whether the system started and the run reached its steps.
     has_started: bool,
 }
 
-/// A function of a file.
+// RENAME Function -> FunctionInfo
+/// Describes one function in an executable or a library, for coverage reports and function lists.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Function {
-    /// The name of the function in steps. `is_named` says whether the name comes from a symbol.
+    /// The name by which a plan's steps refer to the function.
     pub name: String,
+    /// Whether the function has a symbol. Otherwise, Reenact made up its `name`.
     pub is_named: bool,
-    /// The further names of the function. Steps accept those, too.
+    /// The function's other symbols. Steps accept these too.
     pub aliases: Vec<String>,
     pub address: u64,
     pub package: String,
+    /// The source file and the line number, if they are known.
     pub source: Option<(String, u32)>,
-    /// Whether the function belongs to the program itself (`is_own`), or to the runtime of its language
-    /// (`is_of_runtime`).
+    // RENAME is_own -> is_in_program
+    /// Whether the function belongs to the program itself, as opposed to a dependency or the language runtime.
     pub is_own: bool,
+    // RENAME is_of_runtime -> is_in_runtime
+    /// Whether the function belongs to the runtime of the program's language.
     pub is_of_runtime: bool,
-    /// Whether the code of the function also runs inside of other functions, where no breakpoint sees it.
+    /// Whether the function is also inlined into other functions, where its breakpoint does not see it run.
     pub is_inlined: bool,
 }
 
-/// The entries of a function in a recording run.
+// RENAME Counted -> FunctionEntryTimes
+/// The times at which a recording run entered one function, and the function's properties that the search uses to
+/// decide whether to suspend threads there. It is stored in the cache.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Counted {
+    // RENAME is_own -> is_in_program
+    /// Whether the function belongs to the program itself, as opposed to a dependency or the language runtime.
+    #[serde(rename = "is_own")]
     pub is_own: bool,
+    // RENAME is_of_first_start -> is_entered_before_steps
+    /// Whether the function was already entered before the steps began, such as during the first start.
+    #[serde(rename = "is_of_first_start")]
     pub is_of_first_start: bool,
-    /// Whether a hold at the entry stops only a goroutine.
+    // RENAME is_of_go -> runs_on_goroutine
+    /// Whether a `hold` step at the function's entry suspends only a goroutine, instead of a whole thread.
+    #[serde(rename = "is_of_go")]
     pub is_of_go: bool,
-    /// The times of the first [`COUNT_MAX`] entries since the steps began.
+    /// The times of the first [`RECORDED_ENTRIES_MAX`] entries after the steps began, measured from that moment.
     pub times_ns: Vec<u64>,
 }
 
-/// Runs a plan in an isolated process, and returns the functions that it has reached.
-pub fn cover(plan: &Plan<Installed>, wish: &Wish) -> Covered {
-    let broken = |error: RunError| Covered { problem: Some(error.to_string()), ..Covered::default() };
-    if let Err(error) = is_complete(plan) {
-        return broken(error);
+// RENAME cover -> run_coverage
+/// Runs a plan in an isolated process, and returns the functions that it reached. If the system does not start, a
+/// control run checks whether the breakpoints are to blame, and the result's `problem` then says so.
+pub fn cover(plan: &Plan<Installed>, request: &Wish) -> Covered {
+    let from_error = |error: RunError| Covered { problem: Some(error.to_string()), ..Covered::default() };
+    if let Err(error) = ensure_variables_and_images(plan) {
+        return from_error(error);
     }
-    let run_as = |wish: &Wish, has_user| {
-        let job = Job::new(plan, Purpose::Cover, has_user, Some(Installed::RUN_TIMEOUT));
-        Job { counts: wish.clone(), ..job }.ask(plan, &RunOptions::default()).unwrap_or_else(broken)
+    let run_as = |request: &Wish, as_ordinary_user| {
+        let job = Job::new(plan, Purpose::Cover, as_ordinary_user, Some(Installed::RUN_TIMEOUT));
+        Job { coverage: request.clone(), ..job }.ask(plan, &RunOptions::default()).unwrap_or_else(from_error)
     };
-    let run = |wish: &Wish| {
-        let as_root = run_as(wish, false);
-        if as_root.needs_user { run_as(wish, true) } else { as_root }
+    let run = |request: &Wish| {
+        let as_root = run_as(request, false);
+        if as_root.needs_user { run_as(request, true) } else { as_root }
     };
-    let mut covered = run(wish);
-    if let Some(problem) = covered.problem.as_mut().filter(|_| !covered.has_started)
+
+    let mut coverage = run(request);
+    if !coverage.has_started
+        && let Some(problem) = &mut coverage.problem
         && run(&Wish { is_control: true, ..Wish::default() }).has_started
     {
-        *problem = format!("{CHECKS_ITS_CODE}; with them, {problem}");
+        *problem = format!("{REJECTS_BREAKPOINTS}; with them, {problem}");
     }
-    covered
+    coverage
 }
 
-/// Runs a plan in this isolated process, and returns the functions that it has reached.
+// RENAME inside -> run_coverage_inside
+/// Executes a coverage run in this isolated process, and returns the functions that it reached.
 pub fn inside(plan: &Plan<Installed>, job: &Job) -> Covered {
-    let wish = &job.counts;
+    let request = &job.coverage;
     let options = RunOptions::default();
-    let mut world = match job.world(plan, &options) {
+    let mut world = match job.create_world(plan, &options) {
         Ok(world) => world,
         Err(stop) => return Covered { problem: Some(stop.to_string()), ..Covered::default() },
     };
-    if !wish.is_control {
-        world.count_entries(wish.further.clone(), (u8::from(!wish.is_list), None));
+    if !request.is_control {
+        // The first entry of a function is enough to cover it.
+        let entries_max = if request.is_list { 0 } else { 1 };
+        world.count_entries(request.further.clone(), (entries_max, None));
     }
-    let played = match wish.is_list || wish.is_control {
-        true => script::play_faults(&mut world, job.props(&options)),
-        false => script::play(&mut world, job.props(&options)).map(drop),
+    let played = if request.is_list || request.is_control {
+        script::play_faults(&mut world, job.script_inputs(&options))
+    } else {
+        script::play(&mut world, job.script_inputs(&options))
     };
+
     let has_failed = world.recorder().has_violation();
     let has_started = world.phase() >= Phase::Work;
-    let mut covered = Covered { has_failed, has_started, ..Covered::default() };
+    let mut coverage = Covered { has_failed, has_started, ..Covered::default() };
     if let Err(Stop::Failed(failure)) = played {
-        let failure = users::blame_root(&world, failure);
-        (covered.needs_user, covered.problem) = (failure.check == users::NEEDS_USER, Some(failure.detail));
+        let failure = users::flag_root_refusal(&world, failure);
+        coverage.needs_user = failure.check == users::NEEDS_USER;
+        coverage.problem = Some(failure.detail);
     }
-    let mut reached = BTreeMap::<usize, Vec<u64>>::new();
-    for entry in world.cluster().counted_entries() {
-        reached.entry(entry.file).or_default().push(entry.address);
-    }
-    let others = world.cluster().code_files().iter().filter(|file| !file.is_counted && !file.is_runtime());
-    covered.left_out = others.map(|file| file.path.to_string_lossy().into_owned()).collect();
-    let mut known = wish.known.clone();
-    for (position, file) in world.cluster().code_files().iter().enumerate().filter(|(_, file)| file.is_counted) {
-        let id = (file.path.to_string_lossy().into_owned(), file.bytes());
-        covered.described.extend(known.insert(id.clone()).then(|| (id.clone(), describe(file))));
-        covered.reached.push((id, reached.remove(&position).unwrap_or_default()));
-    }
-    covered
+    add_functions(&mut world, request, &mut coverage);
+    coverage
 }
 
-fn describe(file: &CodeFile) -> Vec<Function> {
+/// Fills in `coverage` after a run: the files that were not counted, and for each counted file, the functions that were
+/// entered and, unless the caller already has it, the list of all its functions.
+fn add_functions(world: &mut World<'_>, request: &Wish, coverage: &mut Covered) {
+    let mut reached_by_file = BTreeMap::<usize, Vec<u64>>::new();
+    for entry in world.cluster().counted_entries() {
+        reached_by_file.entry(entry.file).or_default().push(entry.address);
+    }
+
+    let uncounted = world.cluster().code_files().iter().filter(|file| !file.is_counted && !file.is_runtime());
+    coverage.left_out = uncounted.map(|file| file.path.to_string_lossy().into_owned()).collect();
+
+    let mut described_files = request.known.clone();
+    for (position, file) in world.cluster().code_files().iter().enumerate().filter(|(_, file)| file.is_counted) {
+        let id = (file.path.to_string_lossy().into_owned(), file.bytes());
+        if described_files.insert(id.clone()) {
+            coverage.described.push((id.clone(), describe_functions(file)));
+        }
+        coverage.reached.push((id, reached_by_file.remove(&position).unwrap_or_default()));
+    }
+}
+
+/// Describes every function in an executable or a library, except for the wrappers that a compiler generates, which
+/// only lead to another function.
+fn describe_functions(file: &CodeFile) -> Vec<Function> {
     let description = file.describe();
-    let function = |function: &functions::Function| Function {
+    let describe = |function: &functions::Function| Function {
         name: file.name_of(function),
         is_named: !function.names.is_empty(),
         aliases: function.names.iter().skip(1).cloned().collect(),
@@ -163,35 +221,54 @@ fn describe(file: &CodeFile) -> Vec<Function> {
         is_of_runtime: function.owner == Owner::Runtime,
         is_inlined: function.names.iter().any(|name| description.inlined.contains(name)),
     };
-    description.functions.iter().filter(|function| function.role != Role::Wrapper).map(function).collect()
+    description.functions.iter().filter(|function| function.role != Role::Wrapper).map(describe).collect()
 }
 
-/// Makes a recording run in this isolated process. Returns the functions of the files that the first start has run,
-/// because each plan has those. A program that checks its own code may not start with breakpoints, and has none.
+// RENAME observe -> record_functions_inside
+/// Executes a recording run with breakpoints in this isolated process. Returns how it ended, and when each function was
+/// entered, by name.
+///
+/// A program that checks its own code may not start with breakpoints. That is not an error, and yields no functions.
 pub fn observe(plan: &Plan<Installed>, job: &Job, observer: Observer<'_>) -> (Observed, BTreeMap<String, Counted>) {
-    let mut all = BTreeMap::<String, Counted>::new();
-    let mut world = match job.world(plan, &RunOptions::default()) {
+    let mut world = match job.create_world(plan, &RunOptions::default()) {
         Ok(world) => world,
-        Err(stop) => return (Observed::Broken(stop.to_string()), all),
+        Err(stop) => return (Observed::Broken(stop.to_string()), BTreeMap::new()),
     };
+    // Count one entry per function before the steps begin, and more afterwards.
     world.count_entries(Vec::new(), (1, Some(COUNT_MAX)));
-    let observed = match play_for(&mut world, job, observer) {
-        Some(failure) if failure.check == users::NEEDS_USER => return (Observed::NeedsUser, all),
-        Some(failure) if failure.check == RUN_TIMEOUT => return (Observed::Broken(failure.detail), all),
-        _ if world.phase() < Phase::Work => return (Observed::Ended, all),
-        failure => ending(&mut world, failure),
+
+    let outcome = match play_with_observer(&mut world, job, observer) {
+        Some(failure) if failure.check == users::NEEDS_USER => return (Observed::NeedsUser, BTreeMap::new()),
+        Some(failure) if failure.check == RUN_TIMEOUT => return (Observed::Broken(failure.detail), BTreeMap::new()),
+        _ if world.phase() < Phase::Work => return (Observed::Ended, BTreeMap::new()),
+        failure => outcome_after_setup(&mut world, failure),
     };
-    let began_ns = world.core().began_ns();
-    let mut files = BTreeSet::new();
+    (outcome, recorded_functions(&mut world))
+}
+
+/// Groups the function entries of a finished recording run by function name. It keeps only the functions in files that
+/// already ran before the steps began, because every plan runs those files.
+fn recorded_functions(world: &mut World<'_>) -> BTreeMap<String, Counted> {
+    let steps_began_ns = world.core().began_ns();
+    let mut startup_files = BTreeSet::new();
+    let mut functions = BTreeMap::<String, Counted>::new();
     for Entry { at_ns, file, function, owner, is_goroutine, .. } in world.cluster().counted_entries() {
-        files.extend((at_ns < began_ns).then_some(file));
-        if files.contains(&file) {
-            let counted = all.entry(function).or_default();
-            counted.is_own = owner == Owner::Program;
-            counted.is_of_go = is_goroutine;
-            counted.is_of_first_start |= at_ns < began_ns;
-            counted.times_ns.extend(at_ns.checked_sub(began_ns));
+        let is_before_steps = at_ns < steps_began_ns;
+        if is_before_steps {
+            startup_files.insert(file);
+        }
+        if !startup_files.contains(&file) {
+            continue;
+        }
+
+        let recorded = functions.entry(function).or_default();
+        recorded.is_own = owner == Owner::Program;
+        recorded.is_of_go = is_goroutine;
+        if is_before_steps {
+            recorded.is_of_first_start = true;
+        } else {
+            recorded.times_ns.push(at_ns - steps_began_ns);
         }
     }
-    (observed, all)
+    functions
 }

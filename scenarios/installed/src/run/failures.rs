@@ -1,4 +1,5 @@
-//! Completes the failures of a run with what no checker sees: the kind of their machine, and the step concerned.
+//! Adds two fields to a run's failures that checkers cannot fill in, because they see only events: the kind of the
+//! failing machine, and the step that the failure most likely relates to.
 
 use harness::{
     failure::{About, SubjectKind},
@@ -8,26 +9,38 @@ use harness::{
 use super::core::Core;
 use crate::spec::steps::Action;
 
-/// Adds the kind of machine and the step to each failure of a record.
-pub fn complete(core: &Core<'_>, record: &mut Record) {
+/// Sets the machine kind and the number of the related step in each failure of `record`. It does nothing if the run had
+/// no violation.
+pub fn add_machine_kind_and_step(core: &Core<'_>, record: &mut Record) {
     let Some(violation) = &record.run.violation else { return };
-    // A crash that is reported at the end of the run has its earlier time.
-    let positions = Vec::from_iter(core.effective_until(violation.time_ns));
-    for about in record.failures.iter_mut().map(|failure| &mut failure.about) {
+    // A crash can be reported at the end of the run. Its violation has the time of the crash, so later steps drop out.
+    let effective_steps: Vec<usize> = core.effective_until(violation.time_ns).collect();
+
+    for failure in &mut record.failures {
+        let about = &mut failure.about;
         let node = core.system.nodes.iter().position(|node| about.machine.as_ref() == Some(&node.name));
         about.machine_kind = node.map(|node| core.system.nodes[node].kind.clone());
-        about.step = concerned_step(core, &positions, about, node).map(|position| position + 1);
+        about.step = related_step(core, &effective_steps, about, node).map(|position| position + 1);
     }
 }
 
-/// Returns the last of these steps that began the failed admin command, or else that hit the node, or else that was a
-/// fault or a command at all.
-fn concerned_step(core: &Core<'_>, positions: &[usize], about: &About, node: Option<usize>) -> Option<usize> {
+/// Returns the position of the step that a failure most likely relates to: the last one that started the failing admin
+/// command, or else the last one that targeted the failing `node`, or else the last fault or command of any kind.
+///
+/// `effective_steps` lists the positions of the steps that took effect before the failure, in that order.
+fn related_step(core: &Core<'_>, effective_steps: &[usize], about: &About, node: Option<usize>) -> Option<usize> {
     let action = |position: usize| &core.plan.steps[position].action;
-    let mut latest_first = positions.iter().rev().copied().filter(|position| !action(*position).sort().is_passive());
-    let admin = about.subject.as_ref().filter(|subject| subject.kind == SubjectKind::Admin).map(|it| &it.name);
-    let is_of_admin = |position: &usize| matches!(action(*position), Action::Admin { name, .. } if Some(name) == admin);
-    let is_on_node = |position: &usize| node.is_some() && core.target(*position) == node;
-    let of_admin = latest_first.clone().find(is_of_admin);
-    of_admin.or_else(|| latest_first.clone().find(is_on_node)).or_else(|| latest_first.next())
+    let latest_first =
+        || effective_steps.iter().rev().copied().filter(|position| !action(*position).sort().is_passive());
+
+    let admin_subject = about.subject.as_ref().filter(|subject| subject.kind == SubjectKind::Admin);
+    let failing_admin = admin_subject.map(|subject| &subject.name);
+    let starts_failing_admin =
+        |position: &usize| matches!(action(*position), Action::Admin { name, .. } if Some(name) == failing_admin);
+    let targets_failing_node = |position: &usize| node.is_some() && core.target(*position) == node;
+
+    latest_first()
+        .find(starts_failing_admin)
+        .or_else(|| latest_first().find(targets_failing_node))
+        .or_else(|| latest_first().next())
 }

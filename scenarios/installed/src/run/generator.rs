@@ -1,6 +1,7 @@
-//! Runs the commands `learn` and `generate` of the workload `operations`, each in an isolated process.
+//! Runs the user's `learn` and `generate` commands from `[workload.operations]`, each in an isolated process.
 //!
-//! They run on simulated machines, so that a seed always gives the same operations.
+//! `learn` runs once against the started system, for example to fetch its API description. `generate` reads that output
+//! and prints the operations for one plan. Both run on simulated machines, so a seed always yields the same operations.
 
 use std::time::Instant;
 
@@ -8,7 +9,7 @@ use harness::{Plan, RunOptions, System as _, plan::Vocabulary};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Computed, Job, Purpose, RunError, WATCHER, Work, cache,
+    Computed, IsolatedRequest, Job, PROGRESS_WATCHER, Purpose, RunError, cache,
     core::{Stop, fail},
     parts::{assertions, commands::of_client},
     script::{self, SETUP_MAX},
@@ -17,83 +18,113 @@ use super::{
 };
 use crate::spec::{Installed, SystemFile, images, machines::Machines, operations::Source, secrets};
 
-/// The request to run `generate`.
+/// Asks an isolated process to run the user's `generate` command, which prints the operations for one plan.
 #[derive(Serialize, Deserialize)]
-pub struct Order {
-    /// A plan without steps, with the values of its variables. Its seed is that of the command.
+pub struct GenerateRequest {
+    /// The text of a plan without steps, with the values of its variables filled in. The command receives its seed.
     plan: String,
-    /// The output of `learn`.
+    /// The output of `learn`, which the command reads on standard input.
     learned: String,
 }
 
-/// The output of `learn` or of `generate`.
+/// The standard output of the user's `learn` or `generate` command, or the reason why it failed.
 pub type Output = Result<String, RunError>;
 
-/// Returns the output of `learn` for a plan without steps, from the cache if that has it.
-pub fn learn(plan: &Plan<Installed>) -> Output {
-    images::fetch(&plan.setup).map_err(RunError::of_images)?;
-    users::or_as_user(|has_user| Job::new(plan, Purpose::Learn, has_user, None).ask_cache_first::<Output>(plan)?)
+/// The user's commands that generate operations. A command that the system file does not define is empty.
+#[derive(Default)]
+struct GeneratorCommands<'a> {
+    learn: &'a str,
+    generate: &'a str,
 }
 
-/// Starts the system, and runs `learn`, in this isolated process.
+impl<'a> GeneratorCommands<'a> {
+    fn from_system(system: &'a SystemFile) -> Self {
+        match system.operator.operations.as_ref().map(|table| &table.source) {
+            Some(Source::Generator { generate, learn }) => {
+                Self { learn: learn.as_deref().unwrap_or_default(), generate }
+            }
+            Some(Source::Files(_)) | None => Self::default(),
+        }
+    }
+}
+
+/// Returns the output of the user's `learn` command for the system of `plan`, which has no steps. It comes from the
+/// cache if possible.
+pub fn learn(plan: &Plan<Installed>) -> Output {
+    images::fetch(&plan.setup).map_err(RunError::of_images)?;
+    users::try_as_root_or_user(|as_ordinary_user| {
+        Job::new(plan, Purpose::Learn, as_ordinary_user, None).ask_cache_first::<Output>(plan)?
+    })
+}
+
+/// Starts the system and runs the user's `learn` command, in this isolated process. The output goes into the cache, so
+/// secret values in it are replaced by references to their variables, or hidden. Errors are not cached.
 pub fn learn_inside(plan: &Plan<Installed>, job: &Job) -> Computed<Output> {
     let options = RunOptions::default();
-    let mut world = match job.world(plan, &options) {
+    let mut world = match job.create_world(plan, &options) {
         Ok(world) => world,
         Err(stop) => return Computed { value: Err(stop.into()), inputs: None },
     };
-    cache::note_inputs(world.cluster());
-    let (_, learn) = commands(&plan.setup);
-    let output = script::start_all(&mut world, &job.disks).and_then(|()| run(&mut world, ("learn", learn), ""));
-    let value = output.map(|output| job.mask.hide(&job.mask.with_references(&output))).map_err(|stop| match stop {
-        Stop::Failed(failure) => users::blame_root(&world, failure).into(),
+    cache::track_inputs(world.cluster());
+
+    let command = GeneratorCommands::from_system(&plan.setup).learn;
+    let output = script::start_all(&mut world, &job.disks).and_then(|()| run_command(&mut world, "learn", command, ""));
+    let value = match output {
+        Ok(output) => Ok(job.mask.hide(&job.mask.with_references(&output))),
+        Err(stop) => Err(learn_error(&mut world, stop).masked(&job.mask)),
+    };
+    let inputs = world.cluster().inputs().filter(|_| value.is_ok());
+    Computed { value, inputs }
+}
+
+/// Converts the reason why the run for the `learn` command ended early into an error for the user.
+fn learn_error(world: &mut World<'_>, stop: Stop) -> RunError {
+    match stop {
+        Stop::Failed(failure) => users::flag_root_refusal(world, failure).into(),
         _ => {
             let violation = world.recorder().recorded().violation.map(|record| record.violation.detail);
             RunError::ViolatedInLearn(violation.unwrap_or_default())
         }
-    });
-    let value = value.map_err(|error| error.masked(&job.mask));
-    Computed { inputs: world.cluster().inputs().filter(|_| value.is_ok()), value }
+    }
 }
 
-/// Returns the output of `generate` for the seed of a plan without steps. It may contain secrets.
+/// Runs the user's `generate` command with the seed of `plan`, which has no steps, and with `learned` as its input. The
+/// output may contain secrets, but an error does not.
 pub fn generate(plan: &Plan<Installed>, learned: &str) -> Output {
     images::fetch(&plan.setup).map_err(RunError::of_images)?;
     let revealed = Plan { setup: secrets::revealed(&plan.setup).map_err(RunError::of_variables)?, ..plan.clone() };
-    let work =
-        Work::Generate(Order { plan: revealed.to_string(), learned: secrets::in_plain_text(learned, &plan.setup) });
-    let (output, _): (Output, _) = machine::ask_watched(&work, &[], &[], WATCHER).map_err(RunError::IsolatedProcess)?;
+    let request = GenerateRequest { plan: revealed.to_string(), learned: secrets::in_plain_text(learned, &plan.setup) };
+
+    let (output, _): (Output, _) =
+        machine::ask_watched(&IsolatedRequest::Generate(request), &[], &[], PROGRESS_WATCHER)
+            .map_err(RunError::IsolatedProcess)?;
     let mask = secrets::Mask::of(&plan.setup);
     output.map_err(|error| error.masked(&mask))
 }
 
-/// Runs `generate` in this isolated process, and answers with its output.
-pub fn answer(order: &Order) -> ! {
-    super::answer(&generate_inside(order).map_err(RunError::from))
+/// Runs the user's `generate` command in this isolated process, responds with its output, and exits.
+pub fn serve(request: &GenerateRequest) -> ! {
+    super::answer(&generate_inside(request).map_err(RunError::from))
 }
 
-fn generate_inside(order: &Order) -> Result<String, Stop> {
-    let plan = Plan::<Installed>::parse(&order.plan, &Vocabulary::of::<Installed>());
+/// Creates the machines, without starting any server, and runs the user's `generate` command on them.
+fn generate_inside(request: &GenerateRequest) -> Result<String, Stop> {
+    let plan = Plan::<Installed>::parse(&request.plan, &Vocabulary::of::<Installed>());
     let plan = plan.or_else(|error| fail("plan", error.to_string()))?;
     let mut world = World::new(Machines::new(&plan), &RunOptions::default(), States::default())?;
     assertions::make_files()
         .or_else(|error| fail("files", format!("cannot make the files for assertions: {error}")))?;
-    run(&mut world, ("generate", commands(&plan.setup).0), &order.learned)
+
+    let command = GeneratorCommands::from_system(&plan.setup).generate;
+    run_command(&mut world, "generate", command, &request.learned)
 }
 
-/// The commands `generate` and `learn`. A missing one is empty.
-fn commands(system: &SystemFile) -> (&str, &str) {
-    match system.operator.operations.as_ref().map(|table| &table.source) {
-        Some(Source::Generator { generate, learn }) => (generate, learn.as_deref().unwrap_or_default()),
-        Some(Source::Files(_)) | None => ("", ""),
-    }
-}
-
-/// Runs a command on the machine of the operator, and returns its output.
-fn run(world: &mut World<'_>, (key, command): (&str, &str), input: &str) -> Result<String, Stop> {
+/// Runs `command` on the operator's machine with `input` as its standard input, and returns its output. `key` is the
+/// command's key in the system file, for the error message.
+fn run_command(world: &mut World<'_>, key: &str, command: &str, input: &str) -> Result<String, Stop> {
     world.cluster().limits.deadline = Instant::now().checked_add(Installed::RUN_TIMEOUT);
     let mut program = of_client(world.machines(), command, 0);
     input.clone_into(&mut program.input);
-    let reply = world.ask(world.machines().operator(), &program, SETUP_MAX)?;
-    reply.or_else(|why| fail("operations", format!("`{key}` fails: {why}")))
+    let output = world.ask(world.machines().operator(), &program, SETUP_MAX)?;
+    output.or_else(|why| fail("operations", format!("`{key}` fails: {why}")))
 }

@@ -1,7 +1,7 @@
-//! Names the processes of a run that has halted, so that a debugger can look at them.
+//! Prints a `gdb` command for each program of a run that has halted for debugging.
 //!
-//! The programs are in a namespace of their own, where they have other numbers. Only this side knows
-//! those that a debugger needs.
+//! The programs run in their own PID namespace, so the isolated process does not know the PIDs that a debugger needs. A
+//! thread in the calling process therefore polls `/proc` until the run halts, and looks them up there.
 
 use std::{
     collections::BTreeMap,
@@ -16,65 +16,83 @@ use harness::{
     recorder::halt::{HALTED, say},
 };
 
-/// The time between two checks whether the run has halted.
-const AGAIN: Duration = Duration::from_millis(200);
+/// The time between two scans of `/proc` for a halted run.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The place of the script with which gdb sees through the shim.
-const FOLDER: &str = "target/reenact";
-const SCRIPT: &str = "target/reenact/stack.gdb";
+/// The directory that contains [`GDB_SCRIPT_PATH`].
+const GDB_SCRIPT_DIRECTORY: &str = "target/reenact";
 
-/// A process of this host.
+/// The path to which Reenact writes the gdb script that shows a program's stack beyond the shim's frames.
+const GDB_SCRIPT_PATH: &str = "target/reenact/stack.gdb";
+
+/// A process on the host, as `/proc/PID/stat` describes it.
 struct Process {
-    parent: u32,
+    parent_pid: u32,
     name: String,
 }
 
-/// Waits until the run of this process halts, and prints its processes.
-pub fn name_processes(at: Nanos) {
-    loop {
-        thread::sleep(AGAIN);
-        let all = processes();
-        let is_ours = |number: u32| {
-            let mut line = std::iter::successors(Some(number), |number| all.get(number).map(|process| process.parent));
-            line.any(|number| number == std::process::id())
-        };
-        let ours: BTreeMap<u32, &Process> =
-            all.iter().filter(|(number, _)| is_ours(**number)).map(|(number, process)| (*number, process)).collect();
-        if !ours.values().any(|process| process.name == HALTED) {
-            continue;
+/// Blocks until a run that this process started has halted, and then prints a `gdb` command for each of its programs to
+/// standard error. `at` is the simulated time of the halt.
+pub fn print_gdb_commands_when_halted(at: Nanos) {
+    let descendants = wait_for_halt();
+    let script =
+        fs::create_dir_all(GDB_SCRIPT_DIRECTORY).and_then(|()| fs::write(GDB_SCRIPT_PATH, include_str!("stack.gdb")));
+    let script_option = if script.is_ok() { format!(" -x {GDB_SCRIPT_PATH}") } else { String::new() };
+    say(at, &[]);
+
+    let mut commands = String::new();
+    for (pid, Process { name, .. }) in descendants {
+        if let Some(machine) = machine_name(pid) {
+            commands += &format!("  gdb -p {pid}{script_option}    # {name} on {machine}\n");
         }
-        let programs =
-            ours.iter().filter_map(|(number, process)| Some((*number, machine(*number)?, &process.name[..])));
-        let script = fs::create_dir_all(FOLDER).and_then(|()| fs::write(SCRIPT, include_str!("stack.gdb")));
-        let option = if script.is_ok() { format!(" -x {SCRIPT}") } else { String::new() };
-        let lines =
-            programs.map(|(number, machine, name)| format!("  gdb -p {number}{option}    # {name} on {machine}\n"));
-        say(at, &[]);
-        // If standard error is closed, there is no reader.
-        let _ = io::stderr().write_all(lines.collect::<String>().as_bytes());
-        return;
+    }
+    // Writing fails only if standard error is closed, and then nobody would read the commands.
+    let _ = io::stderr().write_all(commands.as_bytes());
+}
+
+/// Blocks until a descendant of this process renames itself to signal that its run has halted. Returns this process and
+/// all of its descendants, by PID.
+fn wait_for_halt() -> BTreeMap<u32, Process> {
+    loop {
+        thread::sleep(POLL_INTERVAL);
+        let mut processes = host_processes();
+        let our_pids: Vec<u32> = processes.keys().copied().filter(|pid| is_in_our_tree(*pid, &processes)).collect();
+        processes.retain(|pid, _| our_pids.contains(pid));
+        if processes.values().any(|process| process.name == HALTED) {
+            return processes;
+        }
     }
 }
 
-fn processes() -> BTreeMap<u32, Process> {
-    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-    let read = |entry: fs::DirEntry| {
-        let number = entry.file_name().to_string_lossy().parse().ok()?;
-        let stat = fs::read_to_string(entry.path().join("stat")).ok()?;
-        // The name is in brackets, and may contain some.
-        let (start, end) = (stat.find('(')?, stat.rfind(')')?);
-        let parent = stat[end + 1..].split_whitespace().nth(1)?.parse().ok()?;
-        Some((number, Process { parent, name: stat[start + 1..end].to_owned() }))
-    };
-    entries.filter_map(read).collect()
+/// Whether `pid` is this process or one of its descendants.
+fn is_in_our_tree(pid: u32, processes: &BTreeMap<u32, Process>) -> bool {
+    let mut ancestors = std::iter::successors(Some(pid), |pid| processes.get(pid).map(|process| process.parent_pid));
+    ancestors.any(|ancestor| ancestor == std::process::id())
 }
 
-/// The simulated machine of a program. Each machine mounts its `/etc/hostname` from a directory with its name.
-fn machine(number: u32) -> Option<String> {
-    let mounts = fs::read_to_string(format!("/proc/{number}/mountinfo")).ok()?;
-    let mut own = mounts.lines().filter_map(|line| match line.split(' ').collect::<Vec<_>>()[..] {
-        [_, _, _, folder, "/etc/hostname", ..] => folder.split('/').nth(1)?.rsplit_once('.'),
+/// Returns all processes that are listed in `/proc`, by PID.
+fn host_processes() -> BTreeMap<u32, Process> {
+    let read = |entry: fs::DirEntry| {
+        let pid = entry.file_name().to_string_lossy().parse().ok()?;
+        let stat = fs::read_to_string(entry.path().join("stat")).ok()?;
+        // The name is in parentheses, and may itself contain parentheses. The state and the parent's PID follow it.
+        let name_start = stat.find('(')? + 1;
+        let name_end = stat.rfind(')')?;
+        let parent_pid = stat[name_end + 1..].split_whitespace().nth(1)?.parse().ok()?;
+        Some((pid, Process { parent_pid, name: stat[name_start..name_end].to_owned() }))
+    };
+    fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(read).collect()
+}
+
+/// Returns the name of the simulated machine on which the process `pid` runs, or `None` if it runs on none.
+///
+/// Each machine mounts its `/etc/hostname` from a directory that is named after it, so the mount table reveals the
+/// name.
+fn machine_name(pid: u32) -> Option<String> {
+    let mounts = fs::read_to_string(format!("/proc/{pid}/mountinfo")).ok()?;
+    let mut hostname_mounts = mounts.lines().filter_map(|line| match line.split(' ').collect::<Vec<_>>()[..] {
+        [_, _, _, source, "/etc/hostname", ..] => source.split('/').nth(1)?.rsplit_once('.'),
         _ => None,
     });
-    own.next_back().map(|(name, _)| name.to_owned())
+    hostname_mounts.next_back().map(|(name, _)| name.to_owned())
 }

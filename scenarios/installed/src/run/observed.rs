@@ -1,4 +1,5 @@
-//! Runs without a verdict, inside their isolated process: those for an observer, and those that measure costs.
+//! Executes runs that reach no verdict, in their isolated process: recording runs, which pass their events to an
+//! [`Observer`] so that the search can aim faults at them, and the runs that `bench` measures.
 
 use std::time::Instant;
 
@@ -10,60 +11,70 @@ use harness::{
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Job, Observer, Purpose, RunError, STANDSTILL_SHARE, cache,
+    Job, Observer, Purpose, RunError, STANDSTILL_DIVISOR, cache,
     core::{Phase, Stop},
     script, users,
     world::World,
 };
 use crate::spec::Installed;
 
-/// The checks that can fail because of the host's load or memory, so that the same run may pass the next time.
-const OF_THE_HOST: [&str; 4] = [RUN_TIMEOUT, "machine", DISK_SPACE, "files"];
+/// The checks that can fail because of the host's load or memory. The same run may pass the next time, so a recording
+/// run that fails one of them is not cached.
+const HOST_DEPENDENT_CHECKS: [&str; 4] = [RUN_TIMEOUT, "machine", DISK_SPACE, "files"];
 
-/// How the run of an observer has ended.
+/// The simulated time for which a recording run continues after its steps have ended.
+const RECORDING_TAIL: Nanos = Nanos::secs(1);
+
+// RENAME Observed -> RecordingOutcome
+/// How a recording run ended.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Observed {
-    /// The run has ended without a failure.
+    /// The run ended without a failure.
     #[default]
     Ended,
-    /// The run has ended with the violation that has this fingerprint.
+    /// A checker reported a violation with this fingerprint.
     Violated(String),
-    /// The run has ended without a verdict, for this reason, which depends only on the plan.
+    /// The run ended without a verdict after its setup succeeded. The reason, which is given, depends only on the plan.
     Stopped(String),
-    /// The system has refused to start as root.
+    /// The programs seem to refuse root, so the run should be repeated as an ordinary user.
     NeedsUser,
-    /// The set-up of the run has failed, or the host has ended the run.
+    /// The run's setup failed, or it ran out of real time. The text is the error message.
     Broken(String),
 }
 
-/// The costs and the work of a run.
+// RENAME Measured -> Measurement
+/// The CPU time that a run used, and how much testing it did in that time. `bench` reports these numbers.
 #[derive(Default, Serialize, Deserialize)]
 pub struct Measured {
     /// The CPU time of the harness and of all programs.
     pub seconds: f64,
-    /// The operations that have succeeded, and the faults that have taken effect.
+    /// The number of client operations that succeeded.
     pub operations: u64,
+    /// The number of faults that took effect.
     pub faults: u64,
 }
 
-/// Runs a plan for an observer, until a second after its faults, in this isolated process.
+// RENAME observe -> record_events_inside
+/// Executes a recording run in this isolated process, and passes its events to `observer`. The run ends one simulated
+/// second after its steps, without the recovery and the final checks.
 pub fn observe(plan: &Plan<Installed>, job: &Job, observer: Observer<'_>) -> Observed {
     let options = RunOptions::default();
-    let mut world = match job.world(plan, &options) {
+    let mut world = match job.create_world(plan, &options) {
         Ok(world) => world,
         Err(stop) => return Observed::Broken(stop.to_string()),
     };
-    match play_for(&mut world, job, observer) {
+    match play_with_observer(&mut world, job, observer) {
         Some(failure) if failure.check == users::NEEDS_USER => Observed::NeedsUser,
         Some(failure) if failure.check == RUN_TIMEOUT || world.phase() < Phase::Work => {
             Observed::Broken(failure.detail)
         }
-        failure => ending(&mut world, failure),
+        failure => outcome_after_setup(&mut world, failure),
     }
 }
 
-/// Returns how the run of an observer has ended. Its set-up must have worked.
-pub(super) fn ending(world: &mut World<'_>, failure: Option<Failure>) -> Observed {
+/// Classifies how a recording run ended, given that its setup succeeded. `failure` is the error that stopped it, if
+/// any. A violation takes precedence over that error.
+pub(super) fn outcome_after_setup(world: &mut World<'_>, failure: Option<Failure>) -> Observed {
     match (world.recorder().recorded().violation, failure) {
         (Some(record), _) => Observed::Violated(record.violation.fingerprint()),
         (None, Some(failure)) => Observed::Stopped(failure.detail),
@@ -71,38 +82,44 @@ pub(super) fn ending(world: &mut World<'_>, failure: Option<Failure>) -> Observe
     }
 }
 
-/// Runs a plan for an observer on these machines. Returns the failure that ends the run without a verdict.
-pub(super) fn play_for<'a>(world: &mut World<'a>, job: &Job, observer: Observer<'a>) -> Option<Failure> {
+/// Executes a recording run's steps in `world`, and passes the events to `observer`. If the run may be cached, the
+/// observer also receives the host files that it depends on.
+///
+/// Returns the error that stopped the run without a verdict, if there was one.
+pub(super) fn play_with_observer<'a>(world: &mut World<'a>, job: &Job, observer: Observer<'a>) -> Option<Failure> {
     world.attach_observer(observer);
     world.cluster().limits.deadline = Instant::now().checked_add(Installed::RUN_TIMEOUT);
-    world.cluster().limits.standstill = Some(Installed::RUN_TIMEOUT / STANDSTILL_SHARE);
-    cache::note_inputs(world.cluster());
-    let played = script::play_faults(world, job.props(&RunOptions::default()));
-    let failure = match played.and_then(|()| world.pause(Nanos::secs(1))) {
-        Err(Stop::Failed(failure)) => Some(users::blame_root(world, failure)),
+    world.cluster().limits.standstill = Some(Installed::RUN_TIMEOUT / STANDSTILL_DIVISOR);
+    cache::track_inputs(world.cluster());
+
+    let played = script::play_faults(world, job.script_inputs(&RunOptions::default()));
+    let failure = match played.and_then(|()| world.pause(RECORDING_TAIL)) {
+        Err(Stop::Failed(failure)) => Some(users::flag_root_refusal(world, failure)),
         _ => None,
     };
-    if failure.as_ref().is_none_or(|failure| !OF_THE_HOST.contains(&failure.check))
-        && let (Some(observer), Some(inputs)) = (world.detach_observer(), world.cluster().inputs())
-    {
+
+    let is_repeatable = failure.as_ref().is_none_or(|failure| !HOST_DEPENDENT_CHECKS.contains(&failure.check));
+    if is_repeatable && let (Some(observer), Some(inputs)) = (world.detach_observer(), world.cluster().inputs()) {
         (observer.on_inputs)(inputs);
     }
     failure
 }
 
-/// Measures a plan in this isolated process, and gives no verdict.
+/// Runs a plan on simulated machines in this isolated process, and returns its CPU time and how much it did.
 pub fn measure(plan: &Plan<Installed>, job: &Job) -> Result<Measured, RunError> {
     let options = RunOptions::default();
-    let mut world = job.world(plan, &options)?;
-    let played = script::play(&mut world, job.props(&options));
-    // A campaign also pays for the runs that its faults end early.
-    if !(matches!(job.purpose, Purpose::Count) && world.phase() >= Phase::Work) {
+    let mut world = job.create_world(plan, &options)?;
+    let played = script::play(&mut world, job.script_inputs(&options));
+    // A campaign also pays for the runs that its faults end early, so these count when measuring random plans.
+    let may_end_early = matches!(job.purpose, Purpose::Count) && world.phase() >= Phase::Work;
+    if !may_end_early {
         played?;
     }
-    let seconds = world.cluster().stop().0.iter().sum();
+
+    let (cpu_seconds, _) = world.cluster().stop();
     let recorded = world.recorder().recorded();
     Ok(Measured {
-        seconds,
+        seconds: cpu_seconds.iter().sum(),
         operations: recorded.operations + world.unrecorded_operations(),
         faults: recorded.faults.values().sum(),
     })

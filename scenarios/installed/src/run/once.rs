@@ -1,8 +1,8 @@
-//! The key `once`: a command whose files are the first ones of a machine in every run.
+//! Runs a node's `once` command, such as `initdb`. The files that it leaves are the node's initial disk in every run.
 //!
-//! It runs with a fixed seed, in a process that gets only a [`Recipe`] and no plan. So equal recipes give equal disks,
-//! whichever plan has needed one first, and a process keeps each disk for all of its runs. Other processes find it in
-//! the cache.
+//! The command runs with a fixed seed, in an isolated process that receives only a [`Recipe`] and not the plan. Equal
+//! recipes therefore produce equal disks, no matter which plan needed one first. Each process keeps the disks in memory
+//! for all of its runs, and other processes load them from the cache.
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
@@ -23,129 +23,167 @@ use machine::{
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Work,
-    cache::{self, Computed, Question},
+    IsolatedRequest,
+    cache::{self, CachedRequest, Computed},
     core::{CommandError, OutputTail, RunError, Stop, fail},
     parts::{
         assertions, commands,
         disks::{Disks, Kept},
     },
     script::SETUP_MAX,
+    users,
     world::{World, workload::States},
 };
 use crate::spec::{Installed, SystemFile, kernel, machines::Machines, secrets, settings::Variables};
 
-/// Everything that a disk depends on, besides the files of the host. It has the values of secret variables.
+/// Everything that determines the disk that a `once` command prepares, apart from the host's files. It is the key under
+/// which the disk is reused. It contains the values of secret variables.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 struct Recipe {
-    /// The arguments of the shell.
+    /// The arguments of the shell that runs the command.
     arguments: Vec<String>,
     environment: Variables,
-    machine: Machine,
+    machine: OnceMachine,
 }
 
-/// The machine on which the command runs.
+/// The simulated machine on which a `once` command runs.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-enum Machine {
-    /// The only machine of a cluster, with a limit for the bytes of all files.
-    Alone { user: u32, disk_space: u64, kernel: u32, has_epoll_wakes: bool, date_ns: u64 },
-    /// A node with an image. It sees the names of the other machines and shares volumes with them, so it needs the
-    /// whole system, which is that of a plan without steps.
+enum OnceMachine {
+    /// For a node without a container image: the only machine of an otherwise empty cluster.
+    Alone {
+        /// The ID of the user who runs the command.
+        user: u32,
+        /// The limit on the total size of all files, in bytes.
+        disk_space: u64,
+        /// The version of the simulated kernel.
+        kernel: u32,
+        /// Whether `epoll_ctl` wakes the threads that are in `epoll_wait`.
+        has_epoll_wakes: bool,
+        date_ns: u64,
+    },
+    /// For a node with a container image: that node's machine. It sees the other machines' names and shares volumes
+    /// with them, so it needs the whole system. `plan` provides that, as the text of a plan without steps.
     InImage { plan: String, node: usize },
 }
 
-/// The request for a disk.
+/// Asks an isolated process to run a `once` command, and to return the disk that it leaves.
 #[derive(Serialize, Deserialize)]
-pub struct Order {
+pub struct OnceRequest {
     recipe: Recipe,
-    /// The files that programs see in `/here`.
+    /// The project files that programs see in `/here`.
     here: Vec<PathBuf>,
     /// The real time that the command may take.
     limit: Duration,
 }
 
-/// The used files of the host, and the lines that the command has sent through an SDK.
-type Usage = (Vec<PathBuf>, Vec<String>);
+/// The JSON part of the response to a [`OnceRequest`]: the host files that the command used, and the lines that it sent
+/// through an assertion SDK. The disk follows as raw bytes.
+type UsedFilesAndSdkLines = (Vec<PathBuf>, Vec<String>);
 
-/// The result of the command `once`: the files of the host that it has used, the lines that it has sent through an SDK,
-/// and its disk.
-type Made = (Computed<Usage>, Image);
-
-/// Returns the disks of `once` for a plan. It prepares those that neither this process nor the cache has, each within
-/// `limit`.
-pub fn disks(plan: &Plan<Installed>, has_user: bool, limit: Option<Duration>) -> Disks {
-    if plan.setup.nodes.iter().all(|node| node.once.is_none()) {
-        return Disks::new();
-    }
-    let system = secrets::revealed(&plan.setup).unwrap_or_else(|_| plan.setup.clone());
-    let system = super::users::system_of_run(system, has_user);
-    let disk = |node: usize| {
-        let Program { arguments, environment, .. } = commands::once(&system, node)?;
-        let login = &system.nodes[node].login;
-        let knobs = kernel::of_once(&plan.knobs);
-        let (system, machine) = if login.container.is_some() {
-            // The command gets the variables of `choices` only through its own, so all their values share a disk.
-            let plan = Plan { knobs, ..Plan::<Installed>::new(HAND_WRITTEN, 0, system.with_only_counts()) };
-            let machine = Machine::InImage { plan: plan.to_string(), node };
-            (plan.setup, machine)
-        } else {
-            let machine = Machine::Alone {
-                user: login.user,
-                disk_space: system.limits.disk_space.0,
-                kernel: kernel::version(&knobs),
-                has_epoll_wakes: kernel::has_epoll_wakes(&knobs),
-                date_ns: if kernel::once_has_date(&knobs) { system.date_ns } else { 0 },
-            };
-            (system.clone(), machine)
-        };
-        let recipe = Recipe { arguments, environment, machine };
-        Some((system.nodes[node].kind.clone(), disk(&system, recipe, limit.unwrap_or(Installed::RUN_TIMEOUT))))
-    };
-    let is_first = |node: &usize| *node == 0 || system.nodes[*node - 1].kind != system.nodes[*node].kind;
-    (0..system.nodes.len()).filter(is_first).filter_map(disk).collect()
+/// Everything that a successful `once` command leaves behind.
+struct OnceOutput {
+    /// The host files that the command used, its SDK lines, and the inputs that the cache must check.
+    response: Computed<UsedFilesAndSdkLines>,
+    disk: Image,
 }
 
-fn disk(system: &SystemFile, recipe: Recipe, limit: Duration) -> Result<Kept, RunError> {
-    static KNOWN: Mutex<BTreeMap<(Recipe, Vec<PathBuf>), Kept>> = Mutex::new(BTreeMap::new());
-    let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
-    let entry = match known.entry((recipe, system.here())) {
+/// Returns the initial disk for each kind of node in `plan` that has a `once` command. It runs the commands whose disks
+/// are neither in this process's memory nor in the cache, each within the real time `limit`.
+pub fn prepare_disks(plan: &Plan<Installed>, as_ordinary_user: bool, limit: Option<Duration>) -> Disks {
+    let mut disks = Disks::new();
+    if plan.setup.nodes.iter().all(|node| node.once.is_none()) {
+        return disks;
+    }
+    let system = secrets::revealed(&plan.setup).unwrap_or_else(|_| plan.setup.clone());
+    let system = users::apply_user(system, as_ordinary_user);
+    let limit = limit.unwrap_or(Installed::RUN_TIMEOUT);
+
+    // Nodes of the same kind are adjacent, and share the disk of the first one.
+    let is_first_of_kind = |node: &usize| *node == 0 || system.nodes[*node - 1].kind != system.nodes[*node].kind;
+    for node in (0..system.nodes.len()).filter(is_first_of_kind) {
+        if let Some((recipe, recipe_system)) = recipe_for_node(plan, &system, node) {
+            disks.insert(system.nodes[node].kind.clone(), get_or_prepare_disk(&recipe_system, recipe, limit));
+        }
+    }
+    disks
+}
+
+/// Returns the recipe for the disk of `node`, and the system in which its `once` command runs. Returns `None` if the
+/// node has no such command. `system` is that of `plan`, with its variables and its user filled in.
+fn recipe_for_node(plan: &Plan<Installed>, system: &SystemFile, node: usize) -> Option<(Recipe, SystemFile)> {
+    let Program { arguments, environment, .. } = commands::once(system, node)?;
+    let login = &system.nodes[node].login;
+    let knobs = kernel::of_once(&plan.knobs);
+
+    if login.container.is_some() {
+        // The values of `choices` reach the command only through its own variables, which are in the recipe. Leaving
+        // them out of the system lets plans with different values share a disk.
+        let plan = Plan { knobs, ..Plan::<Installed>::new(HAND_WRITTEN, 0, system.with_only_counts()) };
+        let machine = OnceMachine::InImage { plan: plan.to_string(), node };
+        return Some((Recipe { arguments, environment, machine }, plan.setup));
+    }
+
+    let machine = OnceMachine::Alone {
+        user: login.user,
+        disk_space: system.limits.disk_space.0,
+        kernel: kernel::version(&knobs),
+        has_epoll_wakes: kernel::has_epoll_wakes(&knobs),
+        date_ns: if kernel::once_has_date(&knobs) { system.date_ns } else { 0 },
+    };
+    Some((Recipe { arguments, environment, machine }, system.clone()))
+}
+
+/// Returns the disk for `recipe` from this process's memory, or else from the cache, or else by running the `once`
+/// command in an isolated process. Failures are not remembered.
+fn get_or_prepare_disk(system: &SystemFile, recipe: Recipe, limit: Duration) -> Result<Kept, RunError> {
+    /// The disks that this process has already obtained, by their recipe and the project files in `/here`.
+    static PREPARED: Mutex<BTreeMap<(Recipe, Vec<PathBuf>), Kept>> = Mutex::new(BTreeMap::new());
+
+    let mut prepared = PREPARED.lock().unwrap_or_else(PoisonError::into_inner);
+    let entry = match prepared.entry((recipe, system.here())) {
         Entry::Occupied(entry) => return Ok(entry.get().clone()),
         Entry::Vacant(entry) => entry,
     };
+
     let (recipe, here) = entry.key();
-    let work = &Work::Once(Order { recipe: recipe.clone(), here: here.clone(), limit });
-    let (told, bytes): (Result<Usage, RunError>, _) =
-        Question { system, here, work, attached: &[], limit }.answer(recipe)?;
-    let (used, notes) = told?;
-    Ok(entry.insert(Kept { length: bytes.len(), bytes: Arc::new(bytes), used, notes }).clone())
+    let request = &IsolatedRequest::Once(OnceRequest { recipe: recipe.clone(), here: here.clone(), limit });
+    let cached = CachedRequest { system, here, request, attached: &[], limit };
+    let (response, image_bytes) = cached.get_or_compute::<Result<UsedFilesAndSdkLines, RunError>>(recipe)?;
+    let (used_files, sdk_lines) = response?;
+    let disk = Kept { length: image_bytes.len(), bytes: Arc::new(image_bytes), used: used_files, notes: sdk_lines };
+    Ok(entry.insert(disk).clone())
 }
 
-/// Returns the bytes of these disks, which follow a request to the isolated process.
-pub fn bytes(disks: &Disks) -> Vec<&[u8]> {
-    disks.values().flatten().map(|kept| &kept.bytes[..]).collect()
+/// Returns the raw bytes of each successfully prepared disk. They are sent to the isolated process after the JSON of a
+/// job, and [`receive_disk_bytes`] reads them in the same order.
+pub fn disk_bytes(disks: &Disks) -> Vec<&[u8]> {
+    disks.values().flatten().map(|disk| &disk.bytes[..]).collect()
 }
 
-/// Reads the bytes of the disks, which follow the request, in the isolated process.
-pub fn receive(disks: &mut Disks) {
-    for kept in disks.values_mut().flatten() {
-        kept.bytes = Arc::new(machine::attached(kept.length).unwrap_or_default());
+/// Fills in the contents of a job's `disks` from the raw bytes that follow its JSON. It runs in the isolated process.
+pub fn receive_disk_bytes(disks: &mut Disks) {
+    for disk in disks.values_mut().flatten() {
+        disk.bytes = Arc::new(machine::attached(disk.length).unwrap_or_default());
     }
 }
 
-/// Runs the command in this isolated process, and answers with its disk.
-pub fn answer(order: Order) -> ! {
-    let (told, bytes) = match make(order) {
-        Ok((Computed { value, inputs }, image)) => (Computed { value: Ok(value), inputs }, image.to_bytes()),
+/// Runs a `once` command in this isolated process, responds with its disk, and exits. An error is not cached.
+pub fn serve(request: OnceRequest) -> ! {
+    let (response, image_bytes) = match run_inside(request) {
+        Ok(OnceOutput { response: Computed { value, inputs }, disk }) => {
+            (Computed { value: Ok(value), inputs }, disk.to_bytes())
+        }
         Err(stop) => (Computed { value: Err(RunError::from(stop)), inputs: None }, Vec::new()),
     };
-    machine::answer_with(&serde_json::to_string(&told).expect("paths and texts are plain data"), &bytes)
+    machine::answer_with(&serde_json::to_string(&response).expect("paths and texts are plain data"), &image_bytes)
 }
 
-fn make(Order { recipe, here, limit }: Order) -> Result<Made, Stop> {
+/// Creates the machine that the request's recipe describes, and runs the `once` command on it.
+fn run_inside(OnceRequest { recipe, here, limit }: OnceRequest) -> Result<OnceOutput, Stop> {
     let Recipe { arguments, environment, machine } = recipe;
-    let mut program = Program { arguments, environment, ..Program::shell("", "") };
-    let (mut cluster, user) = match machine {
-        Machine::Alone { user, disk_space, kernel, has_epoll_wakes, date_ns } => {
+    let program = Program { arguments, environment, ..Program::shell("", "") };
+    match machine {
+        OnceMachine::Alone { user, disk_space, kernel, has_epoll_wakes, date_ns } => {
             let mut cluster = Cluster::new(BootOptions::default(), &here)?;
             cluster.limits.space = Some(disk_space);
             cluster.set_kernel_version(kernel);
@@ -153,58 +191,83 @@ fn make(Order { recipe, here, limit }: Order) -> Result<Made, Stop> {
             if has_epoll_wakes {
                 cluster.wake_at_epoll_ctl();
             }
-            (cluster, user)
+            run_on_single_machine(cluster, program, user, limit)
         }
-        Machine::InImage { plan, node } => return make_in_image(&plan, node, &program, limit),
-    };
-    program.environment.splice(..0, assertions::variables());
-    let host = cluster.host("once")?;
-    let mut notes = Vec::new();
-    prepare(&mut cluster, limit)?;
-    for (program, user) in [(Program::shell(&format!("chown {user}:{user} ."), ""), 0), (program, user)] {
-        finish(&mut cluster, host, &program, user, &mut notes)?;
+        OnceMachine::InImage { plan, node } => run_in_container(&plan, node, &program, limit),
     }
-    cluster.kill(host);
-    notes.extend(cluster.take_notes().into_iter().map(|note| note.line));
-    let used = cluster.used_files().into_iter().filter(|path| path.to_str().is_some()).collect();
-    Ok((Computed { value: (used, notes), inputs: cluster.inputs() }, cluster.image(host)))
 }
 
-/// Runs the command `once` of a node with an image, and returns its disk. That disk has the node's root and its
-/// volumes, so the command needs the machines of a run.
-fn make_in_image(plan: &str, node: usize, program: &Program, limit: Duration) -> Result<Made, Stop> {
+/// Adds one machine to the empty `cluster`, and runs the `once` command `program` on it as `user`.
+fn run_on_single_machine(
+    mut cluster: Cluster,
+    mut program: Program,
+    user: u32,
+    limit: Duration,
+) -> Result<OnceOutput, Stop> {
+    program.environment.splice(..0, assertions::variables());
+    let host = cluster.host("once")?;
+    prepare_cluster(&mut cluster, limit)?;
+
+    // Root first hands the working directory over to the user.
+    let mut sdk_lines = Vec::new();
+    let chown = Program::shell(&format!("chown {user}:{user} ."), "");
+    run_to_completion(&mut cluster, host, &chown, 0, &mut sdk_lines)?;
+    run_to_completion(&mut cluster, host, &program, user, &mut sdk_lines)?;
+    cluster.kill(host);
+    sdk_lines.extend(cluster.take_notes().into_iter().map(|note| note.line));
+
+    let used_files = only_utf8(cluster.used_files());
+    let response = Computed { value: (used_files, sdk_lines), inputs: cluster.inputs() };
+    Ok(OnceOutput { response, disk: cluster.image(host) })
+}
+
+/// Runs the `once` command `program` for a node with a container image. That node's disk holds its root file system and
+/// its volumes, so this creates the same machines as a run of `plan` would.
+fn run_in_container(plan: &str, node: usize, program: &Program, limit: Duration) -> Result<OnceOutput, Stop> {
     let plan = Plan::<Installed>::parse(plan, &Vocabulary::of::<Installed>());
     let plan = plan.or_else(|error| fail("plan", error.to_string()))?;
     let mut world = World::new(Machines::new(&plan), &RunOptions::default(), States::default())?;
-    prepare(world.cluster(), limit)?;
+    prepare_cluster(world.cluster(), limit)?;
+
     world.ask(node, program, SETUP_MAX)?.or_else(|why| fail("node-setup", why.to_string()))?;
-    let used = world.used_paths().into_iter().filter(|path| path.to_str().is_some()).collect();
+    let used_files = only_utf8(world.used_paths());
     let cluster = world.cluster();
     cluster.kill(node as HostId);
-    Ok((Computed { value: (used, Vec::new()), inputs: cluster.inputs() }, cluster.image(node as HostId)))
+
+    let response = Computed { value: (used_files, Vec::new()), inputs: cluster.inputs() };
+    Ok(OnceOutput { response, disk: cluster.image(node as HostId) })
 }
 
-fn prepare(cluster: &mut Cluster, limit: Duration) -> Result<(), Stop> {
+/// Drops the paths that are not valid UTF-8, because they cannot be sent as JSON.
+fn only_utf8(paths: impl IntoIterator<Item = PathBuf>) -> Vec<PathBuf> {
+    paths.into_iter().filter(|path| path.to_str().is_some()).collect()
+}
+
+/// Gets a cluster ready for a `once` command: sets the real time `limit`, starts tracking inputs for the cache, and
+/// creates the files that assertion SDKs use.
+fn prepare_cluster(cluster: &mut Cluster, limit: Duration) -> Result<(), Stop> {
     cluster.limits.deadline = Instant::now().checked_add(limit);
-    cache::note_inputs(cluster);
+    cache::track_inputs(cluster);
     assertions::make_files().or_else(|error| fail("files", format!("cannot make the files for assertions: {error}")))
 }
 
-/// Runs a program to its end. Stops the run if the program fails.
-fn finish(
+/// Runs `program` as `user` on the machine `host` until it exits, and appends the lines that it sends through an
+/// assertion SDK to `sdk_lines`. Returns an error with the end of its output if it fails or times out.
+fn run_to_completion(
     cluster: &mut Cluster,
     host: HostId,
     program: &Program,
     user: u32,
-    notes: &mut Vec<String>,
+    sdk_lines: &mut Vec<String>,
 ) -> Result<(), Stop> {
-    let until_ns = cluster.now_ns() + SETUP_MAX.0;
+    let deadline_ns = cluster.now_ns() + SETUP_MAX.0;
     let mut output = String::new();
     let id = cluster.start_as(host, program, user)?;
-    while cluster.now_ns() < until_ns {
-        cluster.go_on(until_ns)?;
+    while cluster.now_ns() < deadline_ns {
+        cluster.go_on(deadline_ns)?;
         drop(cluster.take_deaths());
-        notes.extend(cluster.take_notes().into_iter().map(|note| note.line));
+        sdk_lines.extend(cluster.take_notes().into_iter().map(|note| note.line));
+
         for event in cluster.take_events().into_iter().filter(|event| event.program == id) {
             match event.what {
                 Happened::Printed(text) | Happened::Complained(text) => output += &text,

@@ -1,4 +1,7 @@
-//! Says where the threads of a failing run have stalled, and what the others did meanwhile.
+//! Describes where the threads of a failing run stalled, and what the other threads did in the meantime.
+//!
+//! A stall is a period in which the simulator keeps one thread from running, to provoke a race. The isolated process
+//! collects the descriptions, the run's notes store them as JSON, and the failure report prints them.
 
 use std::path::Path;
 
@@ -9,106 +12,148 @@ use serde::{Deserialize, Serialize};
 use super::world::World;
 use crate::last_words::shown;
 
-/// More stalls than these tell a reader nothing, and describing them takes time.
-const DESCRIBED_MAX: u64 = 12;
+/// If a run has more thread stalls than this, none of them is described. A long list would not help the reader, and
+/// describing a stall takes time.
+const DESCRIBED_STALLS_MAX: u64 = 12;
 
-/// The most threads that a stall names, and the most points for each.
-const OTHERS_MAX: usize = 3;
-const POINTS_MAX: usize = 6;
+/// The maximum number of other threads that a report lists as having run during one stall.
+const OTHER_THREADS_SHOWN_MAX: usize = 3;
 
-/// The stalls of a run.
+/// The maximum number of code locations or system calls that a report lists for each thread that ran during a stall.
+const SITES_SHOWN_MAX: usize = 6;
+
+/// The thread stalls of a failing run, as its report shows them.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Stalls {
+    /// The total number of stalls in the run.
     count: u64,
-    /// All of them, or none if there are too many.
-    described: Vec<Stall>,
+    /// All of the stalls, or none if there are more than [`DESCRIBED_STALLS_MAX`].
+    described: Vec<StallDescription>,
 }
 
+/// One period in which a thread was kept from running: when and where it stalled, and what other threads did meanwhile.
 #[derive(Serialize, Deserialize)]
-struct Stall {
-    /// The time since the steps began.
+struct StallDescription {
+    /// The time at which the stall began, measured from the start of the plan's steps.
     at_ns: u64,
     lasting_ns: u64,
-    /// The length of another thread's timed wait that it has outlasted, or zero.
+    /// If the stall lasted until another thread's timed wait expired, the length of that wait. Otherwise zero.
     outlasted_ns: u64,
-    /// The name of the machine, if the system has servers.
+    /// The name of the thread's machine. `None` for a standalone test, which has only one.
     machine: Option<String>,
     tid: u32,
+    /// The thread's name, which is usually that of its program.
     thread: String,
     site: Site,
-    /// The other threads that have run meanwhile, each with the points that it has passed.
+    /// The IDs of the other threads that ran during the stall, each with the sites that it passed.
     meanwhile: Vec<(u32, Vec<Site>)>,
 }
 
-/// See [`cluster::Site`].
+/// A point in a thread's execution at which it stalled, or which it passed while another thread stalled. This is a
+/// serializable copy of [`cluster::Site`], with the names shortened for reports.
 #[derive(PartialEq, Serialize, Deserialize)]
 enum Site {
+    /// Before an instruction in `function`. `line` is the source file's name and the line number.
     Code { function: String, line: Option<(String, u32)> },
+    /// Between two Python bytecodes.
     Bytecode,
+    /// Before the thread's first system call.
     Start,
+    /// At the end of the system call with this name.
     Call(String),
+    /// Before the thread's process exits.
     Exit,
+    /// In a futex wait that returns although no thread woke it.
     SpuriousWakeUp,
 }
 
-/// Returns the stalls of a run that has ended.
+/// Collects the thread stalls of a run that has ended.
 pub(super) fn describe(world: &mut World<'_>) -> Stalls {
     let count = world.cluster().stall_totals().count;
-    let all = if count <= DESCRIBED_MAX { world.cluster().stalls() } else { Vec::new() };
-    let describe = |stall: cluster::Stall| Stall {
+    let stalls = if count <= DESCRIBED_STALLS_MAX { world.cluster().stalls() } else { Vec::new() };
+    let describe_stall = |stall: cluster::Stall| StallDescription {
         at_ns: stall.at_ns.saturating_sub(world.core().began_ns()),
         lasting_ns: stall.lasting_ns,
         outlasted_ns: stall.outlasted_ns,
         machine: world.system().has_servers().then(|| world.name(stall.host as usize)),
         tid: stall.tid,
         thread: shown(&stall.thread),
-        site: Site::of(stall.site),
-        meanwhile: by_thread(stall.meanwhile),
+        site: Site::from(stall.site),
+        meanwhile: group_by_thread(stall.meanwhile),
     };
-    Stalls { count, described: all.into_iter().map(describe).collect() }
+    Stalls { count, described: stalls.into_iter().map(describe_stall).collect() }
 }
 
-fn by_thread(points: Vec<(u32, cluster::Site)>) -> Vec<(u32, Vec<Site>)> {
-    let mut all: Vec<(u32, Vec<Site>)> = Vec::new();
-    for (tid, site) in points.into_iter().map(|(tid, site)| (tid, Site::of(site))) {
-        match all.iter_mut().find(|(known, _)| *known == tid) {
-            Some((_, sites)) => sites.extend((!sites.contains(&site)).then_some(site)),
-            None => all.push((tid, vec![site])),
+/// Groups the sites that threads passed during a stall by thread ID, in order of first appearance and without
+/// duplicates. If any of the sites is in the program's code, all others, such as system calls, are dropped.
+fn group_by_thread(passed: Vec<(u32, cluster::Site)>) -> Vec<(u32, Vec<Site>)> {
+    let mut threads: Vec<(u32, Vec<Site>)> = Vec::new();
+    for (tid, site) in passed {
+        let site = Site::from(site);
+        match threads.iter_mut().find(|(known_tid, _)| *known_tid == tid) {
+            Some((_, sites)) if sites.contains(&site) => {}
+            Some((_, sites)) => sites.push(site),
+            None => threads.push((tid, vec![site])),
         }
     }
-    // The code of the program says more than its calls, of which runtimes make many.
-    let is_code = |site: &Site| matches!(site, Site::Code { .. } | Site::Bytecode);
-    if all.iter().any(|(_, sites)| sites.iter().any(is_code)) {
-        all.iter_mut().for_each(|(_, sites)| sites.retain(is_code));
-        all.retain(|(_, sites)| !sites.is_empty());
+
+    // The program's code is more informative than its system calls, many of which come from the language runtime.
+    if threads.iter().any(|(_, sites)| sites.iter().any(Site::is_in_code)) {
+        for (_, sites) in &mut threads {
+            sites.retain(Site::is_in_code);
+        }
+        threads.retain(|(_, sites)| !sites.is_empty());
     }
-    all
+    threads
 }
 
 impl Stalls {
-    /// Returns the lines for a report. Beside the steps of a plan, many stalls are no likely cause, and get no line.
+    /// Returns the section of a failure report that lists the stalls.
+    ///
+    /// If there are too many to describe, it only gives their number. If the plan also `has_steps`, it is empty,
+    /// because the steps are the more likely cause.
     pub fn lines(&self, has_steps: bool) -> Vec<String> {
-        match self.count {
-            0 => Vec::new(),
-            _ if self.described.is_empty() && has_steps => Vec::new(),
-            count if self.described.is_empty() => {
-                vec![format!("threads stall {count} times; `shrink` leaves out the stalls that do not matter")]
-            }
-            _ => ["the stalls of threads:".to_owned()]
-                .into_iter()
-                .chain(self.described.iter().flat_map(Stall::lines))
-                .collect(),
+        let count = self.count;
+        let are_too_many = self.described.is_empty();
+        if count == 0 || (are_too_many && has_steps) {
+            return Vec::new();
         }
+        if are_too_many {
+            return vec![format!("threads stall {count} times; `shrink` leaves out the stalls that do not matter")];
+        }
+
+        let mut lines = vec!["the stalls of threads:".to_owned()];
+        lines.extend(self.described.iter().flat_map(StallDescription::lines));
+        lines
     }
 }
 
-impl Stall {
+impl StallDescription {
+    /// Returns the report lines for this stall: one for the stalled thread, and one for each of the first few threads
+    /// that ran in the meantime.
     fn lines(&self) -> Vec<String> {
+        let mut lines = vec![self.headline()];
+        for (tid, sites) in self.meanwhile.iter().take(OTHER_THREADS_SHOWN_MAX) {
+            let verb = if sites[0].is_in_code() { "runs" } else { "passes" };
+            let shown_sites = &sites[..sites.len().min(SITES_SHOWN_MAX)];
+            let ellipsis = if sites.len() > SITES_SHOWN_MAX { ", …" } else { "" };
+            lines.push(format!("    meanwhile, thread {tid} {verb} {}{ellipsis}", format_sites(shown_sites)));
+        }
+
+        let omitted_threads = self.meanwhile.len().saturating_sub(OTHER_THREADS_SHOWN_MAX) as u64;
+        if omitted_threads > 0 {
+            lines.push(format!("    … and {}", counted(omitted_threads, "further thread")));
+        }
+        lines
+    }
+
+    /// Returns the report line that says which thread stalled, when, where and for how long.
+    fn headline(&self) -> String {
         let Self { tid, thread, .. } = self;
         let machine = self.machine.as_ref().map(|name| format!(" on {name}")).unwrap_or_default();
-        let lasting = length(self.lasting_ns);
-        let what = match &self.site {
+        let lasting = format_duration(self.lasting_ns);
+        let action = match &self.site {
             Site::Code { .. } => format!("stalls for {lasting} in {}", self.site.name()),
             Site::Bytecode => format!("stalls for {lasting} between two bytecodes of Python"),
             Site::Start => format!("stalls for {lasting} at its start"),
@@ -118,27 +163,19 @@ impl Stall {
         };
         let until = match self.outlasted_ns {
             0 => String::new(),
-            ns => format!(", until another thread's wait of {} is over", length(ns)),
+            wait_ns => format!(", until another thread's wait of {} is over", format_duration(wait_ns)),
         };
-        let first = format!("  {:.6}s  thread {tid} of `{thread}`{machine} {what}{until}", self.at_ns as f64 / 1e9);
-        let other = |(tid, sites): &(u32, Vec<Site>)| {
-            let verb = if matches!(sites[0], Site::Code { .. } | Site::Bytecode) { "runs" } else { "passes" };
-            let more = if sites.len() > POINTS_MAX { ", …" } else { "" };
-            format!("    meanwhile, thread {tid} {verb} {}{more}", listed(&sites[..sites.len().min(POINTS_MAX)]))
-        };
-        let further = self.meanwhile.len().saturating_sub(OTHERS_MAX) as u64;
-        let further = (further > 0).then(|| format!("    … and {}", counted(further, "further thread")));
-        [first].into_iter().chain(self.meanwhile.iter().take(OTHERS_MAX).map(other)).chain(further).collect()
+        format!("  {:.6}s  thread {tid} of `{thread}`{machine} {action}{until}", self.at_ns as f64 / 1e9)
     }
 }
 
-impl Site {
-    fn of(site: cluster::Site) -> Self {
-        let name = |file: &str| shown(&Path::new(file).file_name().unwrap_or_default().to_string_lossy());
+impl From<cluster::Site> for Site {
+    fn from(site: cluster::Site) -> Self {
+        let file_name = |path: &str| shown(&Path::new(path).file_name().unwrap_or_default().to_string_lossy());
         match site {
             cluster::Site::Code { function, line } => Self::Code {
                 function: shown(without_import_path(&function)),
-                line: line.map(|(file, line)| (name(&file), line)),
+                line: line.map(|(path, line)| (file_name(&path), line)),
             },
             cluster::Site::Bytecode => Self::Bytecode,
             cluster::Site::Start => Self::Start,
@@ -147,7 +184,15 @@ impl Site {
             cluster::Site::SpuriousWakeUp => Self::SpuriousWakeUp,
         }
     }
+}
 
+impl Site {
+    /// Whether the site is in compiled code or Python code, as opposed to at a system call.
+    fn is_in_code(&self) -> bool {
+        matches!(self, Self::Code { .. } | Self::Bytecode)
+    }
+
+    /// Returns the words by which a report refers to the site, such as a function name with its file and line.
     fn name(&self) -> String {
         match self {
             Self::Code { function, line: Some((file, line)) } => format!("`{function}` at {file}:{line}"),
@@ -160,23 +205,31 @@ impl Site {
     }
 }
 
-/// Lists points. A further line of the same function needs only its number.
-fn listed(sites: &[Site]) -> String {
-    let name = |(position, site): (usize, &Site)| match (site, position.checked_sub(1).map(|before| &sites[before])) {
-        (
-            Site::Code { function, line: Some((file, line)) },
-            Some(Site::Code { function: last, line: Some((last_file, _)) }),
-        ) if (function, file) == (last, last_file) => line.to_string(),
-        _ => site.name(),
-    };
-    Vec::from_iter(sites.iter().enumerate().map(name)).join(", ")
+/// Joins the names of `sites` with commas. A site in the same function and file as the previous one is shown only by
+/// its line number.
+fn format_sites(sites: &[Site]) -> String {
+    let mut names = Vec::new();
+    let mut previous = None;
+    for site in sites {
+        if let Site::Code { function, line: Some((file, line)) } = site {
+            let is_same_function = previous == Some((function, file));
+            names.push(if is_same_function { line.to_string() } else { site.name() });
+            previous = Some((function, file));
+        } else {
+            names.push(site.name());
+            previous = None;
+        }
+    }
+    names.join(", ")
 }
 
-/// Returns `wal.(*WAL).cut` for `go.etcd.io/etcd/wal.(*WAL).cut`. `operator/` of C++ stays as it is.
+/// Removes the import path from the name of a Go function: `go.etcd.io/etcd/wal.(*WAL).cut` becomes `wal.(*WAL).cut`.
+/// Other names with a slash, such as C++'s `operator/`, are unchanged.
 fn without_import_path(function: &str) -> &str {
     function.rsplit('/').next().filter(|last| last.contains('.')).unwrap_or(function)
 }
 
-fn length(ns: u64) -> String {
+/// Formats a duration in whole microseconds, rounded up, if it is below a millisecond, and in milliseconds otherwise.
+fn format_duration(ns: u64) -> String {
     if ns < 1_000_000 { format!("{}us", ns.div_ceil(1000)) } else { format!("{:.1}ms", ns as f64 / 1e6) }
 }

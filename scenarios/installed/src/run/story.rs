@@ -1,12 +1,13 @@
-//! Tells what happened to the item that a failure is about: a value of a key, an element, a message or a job.
+//! Tells the *story* of a lost or duplicated *item*: a key's value, a set element, a log entry, a message or a job.
 //!
-//! The story has the acknowledgement of the item, the machines that got its bytes, the last read that was right, and
-//! the faults between that read and the first wrong one. These faults are the suspects with which `shrink` begins.
+//! The story is a section of the failure report. It shows when the item was acknowledged, which machines received its
+//! bytes, the last read that was correct, and the faults between that read and the first wrong one. These faults are
+//! also the suspects that `shrink` tries first.
 //!
 //! | module | contents |
 //! |---|---|
-//! | `item` | finds the item among the operations of the clients, and the reads that concern it |
-//! | `trail` | finds its bytes in messages, files and logs |
+//! | `item` | finds the client operation that wrote the item, and the later reads |
+//! | `trail` | follows the item's bytes through messages, files and logs |
 
 mod item;
 mod trail;
@@ -25,131 +26,176 @@ use crate::{
     },
 };
 
-/// The most faults that a story shows.
-const FAULTS_MAX: usize = 6;
+/// The maximum number of faults that a report lists in the story of a lost or duplicated item.
+const FAULTS_SHOWN_MAX: usize = 6;
 
-/// The kinds of steps that end a process, which then forgets what it had in memory.
-const ENDS: [Kind; 5] = [Kind::Kill, Kind::PowerLoss, Kind::Restart, Kind::KillProcess, Kind::Upgrade];
+/// The kinds of steps that terminate a process, so that it loses what it had in memory.
+const TERMINATING_STEPS: [Kind; 5] = [Kind::Kill, Kind::PowerLoss, Kind::Restart, Kind::KillProcess, Kind::Upgrade];
 
-/// A line of the story, with its time.
-type Line = (u64, String);
-
-/// A fault or an admin step that has taken effect.
-struct Fault {
-    position: usize,
+/// One event in the story of a lost or duplicated item.
+struct StoryLine {
+    /// The simulated time of the event.
     at_ns: u64,
-    ends_ns: u64,
-    node: Option<usize>,
-    action: Action,
-    /// For a power loss, the number of the writes that it has lost, and that of all unsynced ones.
-    loss: Option<(u64, u64)>,
+    text: String,
 }
 
-/// The relation of a fault to the item, the likeliest cause first.
+/// A fault or an admin step that took effect, and that may therefore have caused the failure.
+struct Fault {
+    /// The step's position in the plan, counted from zero.
+    position: usize,
+    at_ns: u64,
+    /// The time at which the fault ended, either as planned or because a `heal` step ended all faults.
+    ends_ns: u64,
+    /// The node that the step hit. `None` if it targets no single node, as in a partition.
+    node: Option<usize>,
+    /// The step's action, with the name of `node` as its target.
+    action: Action,
+    /// For a power loss, how many writes were lost.
+    write_loss: Option<WriteLoss>,
+}
+
+/// The number of unsynced writes on a disk when it lost power, and how many of them were lost.
+#[derive(Clone, Copy)]
+struct WriteLoss {
+    lost: u64,
+    unsynced: u64,
+}
+
+/// How closely a fault is related to the lost or duplicated item. The likeliest cause sorts first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Distance {
+    /// The fault terminated a process on a machine that had the item.
     CrashWithItem,
-    /// Another fault on a machine with the item, or a fault of the network.
+    /// The fault hit a machine that had the item in some other way, or it hit the network.
     NearItem,
+    /// The fault terminated a process on a machine that did not have the item.
     CrashElsewhere,
+    /// The fault hit a machine that did not have the item in some other way.
     Elsewhere,
 }
 
-/// Completes the story in the record of a run for a report, if the failure is about an item.
-pub fn tell(core: &Core<'_>, mask: &Mask, record: &mut Record) {
-    let (Some(story), Some(found), Some(failure)) = (&mut record.story, &record.run.violation, record.failures.first())
-    else {
-        return;
-    };
-    let Some(item) = Item::of(core, failure, &found.violation) else { return };
-    let (mut lines, mut holders) = trail::follow(core, mask, &item);
+/// If the run's first failure is about a lost or duplicated item, adds that item's story to `record`, and ranks the
+/// faults as suspects. It does nothing unless the run is collecting a story for a report.
+pub fn add_item_story(core: &Core<'_>, mask: &Mask, record: &mut Record) {
+    let Some(story) = &mut record.story else { return };
+    let Some(violation) = &record.run.violation else { return };
+    let Some(failure) = record.failures.first() else { return };
+    let Some(item) = Item::from_failure(core, failure, &violation.violation) else { return };
+    let failed_ns = violation.time_ns;
+
+    let trail::Trail { mut lines, mut holders } = trail::follow(core, mask, &item);
     if holders.is_empty() {
+        // The item left no trail, so any machine that stores data may have had it.
         holders.extend(core.machines.holders());
     }
-    let (since_ns, until_ns) = item.window(found.time_ns);
-    let mut faults = faults(core);
-    faults.retain(|fault| fault.ends_ns >= since_ns && fault.at_ns <= until_ns);
-    faults.sort_by_key(|fault| (fault.distance(&holders, since_ns), fault.at_ns));
-    lines.extend(item.lines(core, found.time_ns));
-    // Once a machine with the item has crashed, the faults of the other machines only distract.
-    let has_crash = faults.first().is_some_and(|fault| fault.distance(&holders, since_ns) == Distance::CrashWithItem);
-    let is_near = |fault: &&Fault| !has_crash || fault.distance(&holders, since_ns) <= Distance::NearItem;
-    let shown = Vec::from_iter(faults.iter().filter(is_near).take(FAULTS_MAX));
-    lines.extend(shown.iter().map(|fault| (fault.at_ns, fault.in_words())));
-    lines.sort_by_key(|(at_ns, _)| *at_ns);
-    story.lines = lines.into_iter().map(|line| timed(core, &line)).collect();
-    story.lines.extend(match faults.len() {
-        0 => Some("no fault took effect between these times".to_owned()),
-        count if count > shown.len() => {
-            Some(format!("{} took effect in between", counted((count - shown.len()) as u64, "less likely fault")))
-        }
-        _ => None,
-    });
+
+    let (since_ns, until_ns) = item.failure_window(failed_ns);
+    let distance = |fault: &Fault| fault.distance(&holders, since_ns);
+    let mut suspects = effective_faults(core);
+    suspects.retain(|fault| fault.ends_ns >= since_ns && fault.at_ns <= until_ns);
+    suspects.sort_by_key(|fault| (distance(fault), fault.at_ns));
+
+    // If a machine with the item crashed, the faults on other machines would only distract.
+    let has_crash_with_item = suspects.first().is_some_and(|fault| distance(fault) == Distance::CrashWithItem);
+    let is_relevant = |fault: &&Fault| !has_crash_with_item || distance(fault) <= Distance::NearItem;
+    let shown: Vec<&Fault> = suspects.iter().filter(is_relevant).take(FAULTS_SHOWN_MAX).collect();
+
+    lines.extend(item.client_lines(core, failed_ns));
+    lines.extend(shown.iter().map(|fault| StoryLine { at_ns: fault.at_ns, text: fault.describe() }));
+    lines.sort_by_key(|line| line.at_ns);
+    story.lines = lines.iter().map(|line| line.format(core.began_ns())).collect();
+
+    let omitted = suspects.len() - shown.len();
+    if suspects.is_empty() {
+        story.lines.push("no fault took effect between these times".to_owned());
+    } else if omitted > 0 {
+        story.lines.push(format!("{} took effect in between", counted(omitted as u64, "less likely fault")));
+    }
     if item.was_never_read() && core.healed_ns() > 0 {
-        let waited = Nanos::millis(found.time_ns.saturating_sub(core.healed_ns()) / 1_000_000);
-        story
-            .lines
-            .push(format!("no read ever returned it; Reenact waited {waited} after the faults, as `recovery` allows"));
+        let waited = Nanos::millis(failed_ns.saturating_sub(core.healed_ns()) / 1_000_000);
+        let line = format!("no read ever returned it; Reenact waited {waited} after the faults, as `recovery` allows");
+        story.lines.push(line);
         story.may_be_late = item.others_were_late;
     }
-    story.suspects = faults.iter().map(|fault| fault.position).collect();
+    story.suspects = suspects.iter().map(|fault| fault.position).collect();
     story.subject = item.name;
 }
 
-fn timed(core: &Core<'_>, (at_ns, text): &Line) -> String {
-    let time = at_ns
-        .checked_sub(core.began_ns())
-        .map(|since_ns| format!("{}.{:03}s", since_ns / 1_000_000_000, since_ns / 1_000_000 % 1000));
-    format!("{:>9}  {text}", time.unwrap_or_else(|| "set-up".to_owned()))
-}
-
-fn faults(core: &Core<'_>) -> Vec<Fault> {
-    let is_heal = |position: usize| core.plan.steps[position].action == Action::Heal { node: None };
-    let heals = Vec::from_iter(core.timings().filter(|it| is_heal(it.position)).map(|it| it.at_ns + core.began_ns()));
-    let mut all = Vec::new();
-    for timing in core.timings().filter(|it| !core.plan.steps[it.position].action.sort().is_passive()) {
-        let (position, at_ns) = (timing.position, timing.at_ns + core.began_ns());
-        let node = core.target(position);
-        let planned = &core.plan.steps[position].action;
-        let mut action = node.map_or_else(|| planned.clone(), |node| planned.aimed_at(&core.name(node)));
-        let planned_end_ns = at_ns.saturating_add(action.lasting_mut().map_or(0, |lasting| lasting.0));
-        let ends_ns = heals.iter().copied().filter(|heal_ns| *heal_ns >= at_ns).fold(planned_end_ns, u64::min);
-        let loss = (action.sort() == Kind::PowerLoss).then(|| loss_at(core, at_ns, node)).flatten();
-        all.push(Fault { position, at_ns, ends_ns, node, action, loss });
+impl StoryLine {
+    /// Formats the line for the report, with its time since `steps_began_ns`, or `set-up` if it is earlier.
+    fn format(&self, steps_began_ns: u64) -> String {
+        let Self { at_ns, text } = self;
+        let time = match at_ns.checked_sub(steps_began_ns) {
+            Some(since_ns) => format!("{}.{:03}s", since_ns / 1_000_000_000, since_ns / 1_000_000 % 1000),
+            None => "set-up".to_owned(),
+        };
+        format!("{time:>9}  {text}")
     }
-    all
 }
 
-fn loss_at(core: &Core<'_>, at_ns: u64, node: Option<usize>) -> Option<(u64, u64)> {
+/// Returns the faults and admin steps that took effect in the run, in that order.
+fn effective_faults(core: &Core<'_>) -> Vec<Fault> {
+    let heals = core.timings().filter(|timing| core.plan.steps[timing.position].action == Action::Heal { node: None });
+    let heal_times_ns: Vec<u64> = heals.map(|timing| timing.at_ns + core.began_ns()).collect();
+
+    let mut faults = Vec::new();
+    for timing in core.timings() {
+        let position = timing.position;
+        let planned = &core.plan.steps[position].action;
+        if planned.sort().is_passive() {
+            continue;
+        }
+        let node = core.target(position);
+        let mut action = match node {
+            Some(node) => planned.aimed_at(&core.name(node)),
+            None => planned.clone(),
+        };
+
+        let at_ns = timing.at_ns + core.began_ns();
+        let planned_end_ns = at_ns.saturating_add(action.lasting_mut().map_or(0, |lasting| lasting.0));
+        let later_heals_ns = heal_times_ns.iter().copied().filter(|heal_ns| *heal_ns >= at_ns);
+        let ends_ns = later_heals_ns.fold(planned_end_ns, u64::min);
+
+        let write_loss = if action.sort() == Kind::PowerLoss { write_loss_at(core, at_ns, node) } else { None };
+        faults.push(Fault { position, at_ns, ends_ns, node, action, write_loss });
+    }
+    faults
+}
+
+/// Looks up how many unsynced writes `node` lost in its power loss at `at_ns`.
+fn write_loss_at(core: &Core<'_>, at_ns: u64, node: Option<usize>) -> Option<WriteLoss> {
     core.journal.entries().iter().find_map(|entry| match entry.body {
         Body::Node(Fact::PowerLost { changes, lost }) if entry.at_ns == at_ns && Some(entry.host) == node => {
-            Some((lost, changes))
+            Some(WriteLoss { lost, unsynced: changes })
         }
         _ => None,
     })
 }
 
 impl Fault {
-    /// Ranks the fault as a cause. `holders` are the machines that had the item,
-    /// and the item was last right at `since_ns`.
+    /// Ranks the fault as a cause of the item's loss or duplication. `holders` are the machines that had the item, and
+    /// `since_ns` is the last time at which it was known to be correct. An earlier crash does not count as a crash.
     fn distance(&self, holders: &BTreeSet<usize>, since_ns: u64) -> Distance {
-        let had_item = self.node.is_some_and(|node| holders.contains(&node));
-        let ends_process = ENDS.contains(&self.action.sort()) && self.at_ns >= since_ns;
-        match (had_item, ends_process) {
+        // A network fault targets no single machine.
+        let Some(node) = self.node else { return Distance::NearItem };
+        let had_item = holders.contains(&node);
+        let is_crash = TERMINATING_STEPS.contains(&self.action.sort()) && self.at_ns >= since_ns;
+        match (had_item, is_crash) {
             (true, true) => Distance::CrashWithItem,
             (true, false) => Distance::NearItem,
-            // A fault of the network names no single machine.
-            (false, _) if self.node.is_none() => Distance::NearItem,
             (false, true) => Distance::CrashElsewhere,
             (false, false) => Distance::Elsewhere,
         }
     }
 
-    fn in_words(&self) -> String {
-        let loss = self
-            .loss
-            .filter(|(_, all)| *all > 0)
-            .map(|(lost, all)| format!("; {lost} of {all} unsynced writes are lost"));
-        format!("step {}: {}{}", self.position + 1, self.action.in_words(), loss.unwrap_or_default())
+    /// Returns the fault's text in the story: its step number, its action and, for a power loss, the lost writes.
+    fn describe(&self) -> String {
+        let loss = match self.write_loss {
+            Some(WriteLoss { lost, unsynced }) if unsynced > 0 => {
+                format!("; {lost} of {unsynced} unsynced writes are lost")
+            }
+            _ => String::new(),
+        };
+        format!("step {}: {}{loss}", self.position + 1, self.action.in_words())
     }
 }

@@ -1,6 +1,8 @@
-//! The summary of runs: how their operations ended, what each checker checked, and what none could.
+//! Summarises a set of runs for the user: how the client operations ended, how much each checker checked, what was
+//! excused, and what could not be checked.
 //!
-//! A run reports these numbers as evidence, which the harness adds up.
+//! Each run reports its numbers as evidence rows. The harness adds up the rows of all runs, and [`lines`] turns the
+//! totals into text.
 
 use harness::{
     cli::output::counted,
@@ -8,7 +10,7 @@ use harness::{
     run::Coverage,
 };
 
-use super::{controls::sweeps, parts::clients::Counts, world::World};
+use super::{controls::sweeps::SWEEP_STATES_ROW, parts::clients::Counts, world::World};
 use crate::{
     check,
     spec::{
@@ -17,46 +19,72 @@ use crate::{
     },
 };
 
-/// Returns the rows of one run that the summary needs.
-pub(super) fn rows(world: &mut World<'_>) -> Vec<(Row, u64)> {
-    let sum = |count: fn(&Counts) -> u64| world.clients().counts().values().map(count).sum();
+/// Returns the counts that one finished run contributes to the summary: its operations by outcome, the number of items
+/// that each checker checked, its excuses and gaps, its assertions, and the disk states that its sweeps checked.
+pub(super) fn evidence_rows(world: &mut World<'_>) -> Vec<(Row, u64)> {
+    let total = |count: fn(&Counts) -> u64| world.clients().counts().values().map(count).sum();
     let mut rows = vec![
-        (Row::Operations(Ending::Succeeded), sum(|all| all.succeeded)),
-        (Row::Operations(Ending::Failed), sum(|all| all.failed)),
-        (Row::Operations(Ending::Unknown), sum(|all| all.begun - all.succeeded - all.failed)),
+        (Row::Operations(Ending::Succeeded), total(|counts| counts.succeeded)),
+        (Row::Operations(Ending::Failed), total(|counts| counts.failed)),
+        (Row::Operations(Ending::Unknown), total(|counts| counts.begun - counts.succeeded - counts.failed)),
     ];
+
     let tallies = world.recorder().tallies();
     rows.extend(tallies.into_iter().map(|tally| (Row::Checked(tally.check.to_string()), tally.reached)));
     rows.extend(world.core().reservations().iter().map(|(row, count)| (row.clone(), *count)));
     rows.extend(world.assertions().rows());
-    rows.extend(
-        (world.sweep().passed() > 0).then(|| (Row::Checked(sweeps::STATES.to_owned()), world.sweep().passed())),
-    );
+
+    let sweep_states = world.sweep().passed();
+    if sweep_states > 0 {
+        rows.push((Row::Checked(SWEEP_STATES_ROW.to_owned()), sweep_states));
+    }
     rows
 }
 
-/// Returns the lines for the sum of some runs.
+/// Returns the summary that is printed after a set of runs: what they checked, what they excused, and what they could
+/// not check. `coverage` and `evidence` are the totals over all of the runs.
 pub fn lines(system: &SystemFile, coverage: &Coverage, evidence: &Evidence) -> Vec<String> {
+    let mut lines = checked_lines(system, coverage, evidence);
+    lines.extend(harness::properties::lines_of_evidence(evidence));
+    lines.extend(excuse_and_gap_lines(evidence));
+    if let Some(kills) = coverage.facts.get("not-stopped") {
+        lines.push(format!("{} ended with a kill, because a process ignored SIGTERM", counted(*kills, "stop")));
+    }
+    lines
+}
+
+/// Returns the summary lines that count the client operations, and what the checkers, `check` steps and sweeps checked.
+fn checked_lines(system: &SystemFile, coverage: &Coverage, evidence: &Evidence) -> Vec<String> {
     let [succeeded, failed, unknown] =
         [Ending::Succeeded, Ending::Failed, Ending::Unknown].map(|ending| evidence.count(&Row::Operations(ending)));
     let mut lines =
         vec![format!("operations: {succeeded} succeeded, {failed} failed, {unknown} with an unknown outcome")];
-    let has_work = |name: &str| name != check::NO_ALARMS || !system.alarms.is_empty();
-    for row in check::TABLE.iter().filter(|row| has_work(row.name)) {
-        let checked = evidence.count(&Row::Checked(row.name.to_owned()));
-        lines.extend((checked > 0).then(|| format!("`{}` checked {}", row.name, counted(checked, row.thing))));
+
+    for checker in check::TABLE.iter() {
+        // Without any `alarms` in the system file, that checker has nothing to look for.
+        if checker.name == check::NO_ALARMS && system.alarms.is_empty() {
+            continue;
+        }
+        let checked = evidence.count(&Row::Checked(checker.name.to_owned()));
+        if checked > 0 {
+            lines.push(format!("`{}` checked {}", checker.name, counted(checked, checker.thing)));
+        }
     }
-    lines.extend(
-        coverage
-            .facts
-            .get("checked")
-            .map(|checks| format!("the data was also verified {} between faults", counted(*checks, "time"))),
-    );
-    if let states @ 1.. = evidence.count(&Row::Checked(sweeps::STATES.to_owned())) {
-        lines.push(format!("sweeps checked {} after a power loss", counted(states, "state")));
+    if let Some(checks) = coverage.facts.get("checked") {
+        lines.push(format!("the data was also verified {} between faults", counted(*checks, "time")));
     }
-    lines.extend(harness::properties::lines_of_evidence(evidence));
-    let words = |term: &Term| terms::words(term).unwrap_or_else(|| term.plain_words());
+    let sweep_states = evidence.count(&Row::Checked(SWEEP_STATES_ROW.to_owned()));
+    if sweep_states > 0 {
+        lines.push(format!("sweeps checked {} after a power loss", counted(sweep_states, "state")));
+    }
+    lines
+}
+
+/// Returns the summary lines about the limits of the runs: how many ended early, how often a checker's rule was relaxed
+/// (an excuse), and what could not be checked at all (a gap).
+fn excuse_and_gap_lines(evidence: &Evidence) -> Vec<String> {
+    let describe = |term: &Term| terms::words(term).unwrap_or_else(|| term.plain_words());
+    let mut lines = Vec::new();
     let mut excuses = Vec::new();
     let mut gaps = Vec::new();
     for (row, count) in evidence.rows() {
@@ -66,17 +94,15 @@ pub fn lines(system: &SystemFile, coverage: &Coverage, evidence: &Evidence) -> V
                  for late failures",
                 counted(count, "run")
             )),
-            Row::Excuse(excuse) => excuses.push((words(excuse), count)),
-            Row::Gap(gap) => gaps.push(words(gap)),
+            Row::Excuse(excuse) => excuses.push((describe(excuse), count)),
+            Row::Gap(gap) => gaps.push(describe(gap)),
             _ => {}
         }
     }
+
     excuses.sort();
     gaps.sort();
     lines.extend(excuses.iter().map(|(excuse, count)| format!("excused {}: {excuse}", counted(*count, "time"))));
     lines.extend(gaps.iter().map(|gap| format!("not checked: {gap}")));
-    if let Some(kills) = coverage.facts.get("not-stopped") {
-        lines.push(format!("{} ended with a kill, because a process ignored SIGTERM", counted(*kills, "stop")));
-    }
     lines
 }

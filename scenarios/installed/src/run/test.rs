@@ -1,10 +1,11 @@
-//! The work that `reenact test` does outside the simulated runs of a test. The runs are in `workloads::test`.
+//! The work that `reenact test` does for the user's own test, apart from the simulated runs that check it. Those are in
+//! `workloads::test`.
 //!
 //! | module | purpose |
 //! |---|---|
 //! | `compile` | compiles Go and Rust tests on the host, once for all seeds |
 //! | `baseline` | runs the test without the simulation, for comparison |
-//! | `sharing` | records which instructions access shared memory, so that seeds stall threads only there |
+//! | `sharing` | records which instructions access shared memory, so that most seeds stall threads only there |
 
 pub mod baseline;
 pub mod compile;

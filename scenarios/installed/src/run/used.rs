@@ -1,4 +1,8 @@
-//! The state of a failing run: its disks, and the files that it has used, under the names that its plan keeps.
+//! The data that a failing run leaves for later commands, and the list of host files that runs use.
+//!
+//! [`RunNotes`] help to shrink and explain a failure, and [`FailureState`] holds its disks. A saved plan records the
+//! files that its run used. It refers to them by *names* that also work on another host: a project file is named by its
+//! path below `/here`, and [`host_path`] maps a name back to this host.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,141 +14,206 @@ use machine::{HERE, disk::Image, kernel::delays::GROUPINGS};
 use serde::{Deserialize, Serialize};
 
 pub use super::core::Timing;
-use super::{Job, Purpose, script, users, workloads::test, world::World};
+use super::{Job, Purpose, controls::sweeps, core::Stop, script, stalls::Stalls, users, workloads::test, world::World};
 use crate::spec::{Installed, SystemFile, container::Source, files, knobs};
 
-/// The disks at the end of a run that failed.
+// RENAME State -> FailureState
+/// The machines' disks at the end of a failing run. It is saved as JSON, so that the `open` command can show them.
 #[derive(Serialize, Deserialize)]
 pub struct State {
-    /// The plan.
+    /// The text of the plan that failed.
     pub plan: String,
-    /// The disk of each machine.
+    /// The disk of each node, by its name.
     pub disks: BTreeMap<String, Image>,
-    /// The node whose event has shown the violation. The event of a client names none.
+    /// The name of the node whose event revealed the violation. `None` if a client's event revealed it.
     #[serde(default)]
     pub failed: Option<String>,
-    /// A copy of the notes, for the released functions that get only an `Outcome`.
+    /// A copy of the run's notes. The released API passes only an `Outcome`, which has a field for this state but none
+    /// for notes.
     #[serde(flatten, skip_deserializing)]
     pub notes: Notes,
 }
 
-/// The files and the effective steps of a failing run.
+// RENAME Notes -> RunNotes
+/// The details of a failing run that later commands need to shrink the plan, explain the failure and save it as a
+/// regression test. They travel as JSON in [`RunResult::notes`]. A passing run sets only `compared`.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Notes {
-    /// The names of the files that the run has used.
+    /// The host-independent names of the host files that the run used.
     pub used: Vec<String>,
-    /// The names that programs saw in `/here`, as [`listing`] returns them.
+    /// The names of the entries that programs saw in `/here`, as [`project_listing`] returns them.
     pub listing: Vec<String>,
-    /// The positions of the steps that have had an effect.
+    /// The positions of the steps that took effect, in ascending order.
     pub effective: Vec<usize>,
-    /// For some positions, the node that the step has hit.
+    /// Maps the position of each step that targets a node to the node that it hit.
     pub targets: BTreeMap<usize, usize>,
-    /// The same steps with their times, in the order in which they took effect.
+    /// The steps that took effect, with their times, in the order in which they did so.
     pub timings: Vec<Timing>,
-    /// Whether a power loss has lost a write.
+    /// Whether any power loss in the run discarded an unsynced write.
     pub has_lost_writes: bool,
-    /// The system calls and the simulated time since the faults ended.
+    /// The number of system calls, and the simulated nanoseconds, from the end of the faults to the end of the run.
     pub recovery: (u64, u64),
-    /// The kinds of lines that a passing run has compared, each after the name of its invariant.
+    /// For a passing run: the kinds of state lines that it compared, as pairs of an invariant's name and a kind.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub compared: Vec<(String, String)>,
-    /// The function in which the program crashed, if that has failed the run.
+    /// The function in which a program crashed, if that crash is the run's failure.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub function: Option<String>,
-    /// The number of the delays of threads.
+    /// The number of times that the simulator delayed or stalled a thread.
     pub delays: u64,
+    /// The length of the longest thread delay or stall.
     pub longest_delay_ns: u64,
-    /// The groups of those delays, as bits.
+    /// For each way of grouping thread delays and stalls, a bit mask of the groups in which at least one occurred.
+    /// `shrink` disables these groups to find the delays that matter.
     pub groups_of_delays: [u64; GROUPINGS],
-    pub stalls: super::stalls::Stalls,
-    /// The power loss of a sweep that this run has repeated as an ordinary step.
+    /// Where the threads stalled, for the failure report.
+    pub stalls: Stalls,
+    /// The power loss that failed in a sweep, if this run repeated it as an ordinary step.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub swept: Option<super::controls::sweeps::Moment>,
-    /// The output of the test, if the system file has one.
+    pub swept: Option<sweeps::Moment>,
+    /// The output of the user's own test, if the system file has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub test: Option<test::state::Notes>,
 }
 
 impl Notes {
+    // RENAME of -> from_result
+    /// Parses the notes in `result`. If it has none, all fields have their default values.
     pub fn of(result: &RunResult) -> Self {
         result.notes.typed()
     }
 }
 
-/// The names of the files that the runs of a system use: those of a start without steps, and those that the system file
-/// names for later, such as the scripts of admin commands, the files of operations and the other release.
+// RENAME of_system -> files_used_by_system
+/// Returns the names of the host files that runs of `system` use, without needing a particular plan.
+///
+/// It starts the system once and lists the files that it uses. It then adds those that only later steps would use: the
+/// files that the system file mentions, such as admin scripts and the programs of the other release, and the files
+/// with operations.
 pub fn of_system(system: &SystemFile) -> Vec<String> {
+    let operations = operation_files(system);
+
     let mut plan = Plan::<Installed>::new(Installed::swarm().name, 0, system.clone());
     plan.knobs.set(knobs::TIME, Nanos::millis(1));
-    let list = |has_user| -> Option<Vec<String>> {
-        let job = Job::new(&plan, Purpose::ListFiles, has_user, Some(Installed::RUN_TIMEOUT));
+    let used_at_start = |as_ordinary_user| -> Option<Vec<String>> {
+        let job = Job::new(&plan, Purpose::ListFiles, as_ordinary_user, Some(Installed::RUN_TIMEOUT));
         job.ask(&plan, &RunOptions::default()).unwrap_or_else(|_| Some(Vec::new()))
     };
-    // Comments may name any file.
+    let mut names = used_at_start(false).or_else(|| used_at_start(true)).unwrap_or_default();
+    names.extend(mentioned_files(system));
+    names.extend(operations);
+    names
+}
+
+/// Returns the names of the existing files, in the project or in a release directory, that match a word in the text of
+/// the system file.
+fn mentioned_files(system: &SystemFile) -> Vec<String> {
+    // Skip comments, because they may mention any file.
     let lines =
         system.text.lines().map(|line| line.split(" #").next().unwrap_or(line)).filter(|line| !line.starts_with('#'));
     let words: BTreeSet<&str> = lines.flat_map(|line| line.split(|c: char| " \t'\"=;|&()".contains(c))).collect();
-    let here = words.iter().map(|word| Path::new(HERE).join(word.trim_start_matches("./")));
-    let released = system.paths.all().flat_map(|folder| words.iter().map(move |word| Path::new(folder).join(word)));
-    let named = here.chain(released).filter_map(|path| path.into_os_string().into_string().ok());
-    let is_own = |name: &String| name.starts_with(HERE) || system.paths.all().any(|folder| name.starts_with(folder));
-    let named = named.filter(|name| is_own(name) && place(system, name).is_file());
-    let table = system.operator.operations.as_ref();
-    let inputs = table.and_then(|table| table.files(Path::new(&system.folder)).ok()).unwrap_or_default();
-    let inputs = inputs.into_iter().filter_map(|name| Path::new(HERE).join(name).into_os_string().into_string().ok());
-    list(false).or_else(|| list(true)).into_iter().flatten().chain(named).chain(inputs).collect()
+
+    let in_project = words.iter().map(|word| Path::new(HERE).join(word.trim_start_matches("./")));
+    let in_releases =
+        system.paths.all().flat_map(|directory| words.iter().map(move |word| Path::new(directory).join(word)));
+    let candidates = in_project.chain(in_releases).filter_map(into_utf8);
+
+    // If a word is an absolute path, `join` returns it unchanged, so it may lie anywhere.
+    let is_in_project_or_release =
+        |name: &String| name.starts_with(HERE) || system.paths.all().any(|directory| name.starts_with(directory));
+    candidates.filter(|name| is_in_project_or_release(name) && place(system, name).is_file()).collect()
 }
 
-/// Answers for [`of_system`] in the isolated process. `None` if the system refuses root.
+/// Returns the names of the files from which `[workload.operations]` reads its operations.
+fn operation_files(system: &SystemFile) -> Vec<String> {
+    let Some(table) = &system.operator.operations else { return Vec::new() };
+    let relative_paths = table.files(Path::new(&system.folder)).unwrap_or_default();
+    relative_paths.into_iter().filter_map(|path| into_utf8(Path::new(HERE).join(path))).collect()
+}
+
+/// Converts a path to a string, or returns `None` if it is not valid UTF-8.
+fn into_utf8(path: PathBuf) -> Option<String> {
+    path.into_os_string().into_string().ok()
+}
+
+// RENAME inside -> list_files_inside
+/// Starts the system in this isolated process, and returns the names of the host files that it used, even if the start
+/// fails. Returns `None` if the programs seem to refuse root, so that the caller retries as an ordinary user.
 pub fn inside(plan: &Plan<Installed>, job: &Job) -> Option<Vec<String>> {
     let options = RunOptions::default();
-    let mounted = mounted(&plan.setup);
-    let Ok(mut world) = job.world(plan, &options) else { return Some(mounted) };
-    match script::play_faults(&mut world, job.props(&options)) {
-        Err(super::Stop::Failed(failure)) if users::blame_root(&world, failure.clone()).check == users::NEEDS_USER => {
-            None
-        }
-        _ => Some([of_run(&mut world, job), mounted].concat()),
+    let mounted = mounted_files(&plan.setup);
+    let Ok(mut world) = job.create_world(plan, &options) else { return Some(mounted) };
+
+    if let Err(Stop::Failed(failure)) = script::play_faults(&mut world, job.script_inputs(&options))
+        && users::flag_root_refusal(&world, failure.clone()).check == users::NEEDS_USER
+    {
+        return None;
     }
+    Some([files_used_by_run(&mut world, job), mounted].concat())
 }
 
-/// The names of the files that a run has used so far.
-pub(super) fn of_run(world: &mut World<'_>, job: &Job) -> Vec<String> {
-    let of_once = job.disks.values().flatten().flat_map(|kept| kept.used.clone());
-    let copied = Vec::from_iter(world.workloads().flat_map(|workload| workload.used_files(world)));
-    // The workload has those of a test in a shell, under names that also fit another host.
-    let paths =
-        if world.system().has_servers() || world.system().shell().is_none() { world.used_paths() } else { Vec::new() };
-    files::grouped(paths.into_iter().chain(of_once).collect()).into_iter().chain(copied).collect()
+/// Returns the names of the host files that the run's programs, its `once` commands and its workloads have used so far.
+/// Several modules in one directory are collapsed into a single pattern.
+pub(super) fn files_used_by_run(world: &mut World<'_>, job: &Job) -> Vec<String> {
+    let used_by_once = job.disks.values().flatten().flat_map(|disk| disk.used.clone());
+    let used_by_workloads: Vec<String> = world.workloads().flat_map(|workload| workload.used_files(world)).collect();
+    // For a standalone test that runs in the user's shell environment, the workload already lists these files, under
+    // names that also work on another host.
+    let is_shell_test = !world.system().has_servers() && world.system().shell().is_some();
+    let used_by_programs = if is_shell_test { Vec::new() } else { world.used_paths() };
+
+    let mut names = files::grouped(used_by_programs.into_iter().chain(used_by_once).collect());
+    names.extend(used_by_workloads);
+    names
 }
 
-/// The names of the files and directories that machines with an image mount. It looks at them, so it comes before the
-/// run.
-pub(super) fn mounted(system: &SystemFile) -> Vec<String> {
-    let folder = Path::new(&system.folder);
+/// Returns the names of the host files and directories that are mounted into the system's containers. A directory's
+/// name ends in `/**`.
+///
+/// This looks at the host's file system, so in an isolated process it must be called before the machines are created.
+pub(super) fn mounted_files(system: &SystemFile) -> Vec<String> {
     let logins = system.nodes.iter().map(|node| &node.login).chain([&system.client.login]);
-    let name = |source: &Source| {
-        let Source::Path(path) = source else { return None };
-        let real = folder.join(path).canonicalize().ok()?;
-        let name = Path::new(HERE).join(path);
-        // A directory around the system file also has the results of Reenact, so `paths` names its used files.
-        let name = if real.is_dir() { name.join("**") } else { name };
-        let name: PathBuf = name.components().collect();
-        (!folder.canonicalize().ok()?.starts_with(real)).then(|| name.into_os_string().into_string().ok())?
-    };
-    logins.flat_map(|login| &login.container).flat_map(|own| &own.mounts).filter_map(|it| name(&it.source)).collect()
+    let mounts = logins.flat_map(|login| &login.container).flat_map(|container| &container.mounts);
+    mounts.filter_map(|mount| mount_name(Path::new(&system.folder), &mount.source)).collect()
 }
 
-/// The names that programs see in `/here`.
+/// Returns the name under which a plan records a container mount. Returns `None` if the source is not an existing host
+/// path, or if it contains the `project` directory.
+fn mount_name(project: &Path, source: &Source) -> Option<String> {
+    let Source::Path(path) = source else { return None };
+    let real_path = project.join(path).canonicalize().ok()?;
+    let mut name = Path::new(HERE).join(path);
+    if real_path.is_dir() {
+        name.push("**");
+    }
+    // A directory that contains the system file also contains Reenact's results. So only the files that programs use in
+    // it are recorded, and not the whole mount.
+    if project.canonicalize().ok()?.starts_with(real_path) {
+        return None;
+    }
+    // Collecting the components removes `.` and repeated slashes.
+    into_utf8(name.components().collect())
+}
+
+// RENAME listing -> project_listing
+/// Returns the file names of the entries in the system file's directory that programs see in `/here`.
 pub fn listing(system: &SystemFile) -> Vec<String> {
     system.here().iter().filter_map(|path| Some(path.file_name()?.to_string_lossy().into_owned())).collect()
 }
 
-/// The place of a name on this host.
+// RENAME place -> host_path
+/// Converts the name under which a plan records a file to the file's path on this host. It replaces the placeholder for
+/// the home directory, and replaces `/here` with the system file's directory.
 pub fn place(system: &SystemFile, name: &str) -> PathBuf {
-    if let Some((home, inside)) = std::env::home_dir().zip(Path::new(name).strip_prefix(files::HOME).ok()) {
-        return home.join(inside);
+    let name = Path::new(name);
+    if let Some(home) = std::env::home_dir()
+        && let Ok(relative) = name.strip_prefix(files::HOME)
+    {
+        return home.join(relative);
     }
-    Path::new(name).strip_prefix(HERE).map_or(name.into(), |inside| Path::new(&system.folder).join(inside))
+    match name.strip_prefix(HERE) {
+        Ok(relative) => Path::new(&system.folder).join(relative),
+        Err(_) => name.to_owned(),
+    }
 }

@@ -1,48 +1,61 @@
-//! An ordinary user for programs that refuse root.
+//! Repeats a run as an ordinary user if its programs refuse to run as root.
 //!
-//! Programs run as root unless the system file names a user. PostgreSQL, Galera and others then fail to start, as on a
-//! real machine. If their log says so, the run begins anew with an ordinary user. The same plan always does the same.
+//! Programs run as root unless the system file names a user. PostgreSQL, Galera and others then fail to start, as they
+//! would on a real machine. If their log points to root as the cause, the run starts over as an ordinary user. The
+//! decision depends only on the first attempt, so a plan always takes the same path.
 
 use harness::{result::RunResult, run::Failure};
 
 use super::{RunError, world::World};
 use crate::spec::SystemFile;
 
-/// The name in reports if a system starts neither as root nor as the ordinary user.
+/// The check name for a failed start that running as root may have caused. It tells the caller to retry as an ordinary
+/// user, and appears in reports only if the system does not start as that user either.
 pub const NEEDS_USER: &str = "system-starts-as-root";
 
-/// The checks that fail if a system does not start.
-const OF_START: [&str; 2] = ["system-starts", "client-setup"];
+/// The names of the checks that fail if a server does not start, or if the client's setup command fails.
+const STARTUP_CHECKS: [&str; 2] = ["system-starts", "client-setup"];
 
-/// The number of the account `user`.
-pub const USER: u32 = 1000;
+/// The user ID of the account `user` on the simulated machines, under which programs run if they refuse root.
+const ORDINARY_USER_ID: u32 = 1000;
 
-/// Makes a run as root, and again as the ordinary user if it needs one.
-pub fn with_fit_user<T>(run: impl Fn(bool) -> (RunResult, T)) -> (RunResult, T) {
-    let first = run(false);
-    let second = (first.0.verdict.check == NEEDS_USER).then(|| run(true));
-    second.filter(|second| !OF_START.contains(&&second.0.verdict.check[..])).unwrap_or(first)
+/// Calls `run(false)` to run as root, and then `run(true)` to run as an ordinary user if the programs seem to refuse
+/// root. If the system does not start as that user either, returns the first attempt.
+pub fn run_as_root_or_user<T>(run: impl Fn(bool) -> (RunResult, T)) -> (RunResult, T) {
+    let as_root = run(false);
+    if as_root.0.verdict.check != NEEDS_USER {
+        return as_root;
+    }
+    let as_user = run(true);
+    let failed_to_start = STARTUP_CHECKS.contains(&as_user.0.verdict.check.as_str());
+    if failed_to_start { as_root } else { as_user }
 }
 
-/// Makes an attempt as root, and again as the ordinary user if the system refuses root.
-pub fn or_as_user<T>(attempt: impl Fn(bool) -> Result<T, RunError>) -> Result<T, RunError> {
+/// Calls `attempt(false)` to run as root. If its error says that the programs seem to refuse root, returns the result
+/// of `attempt(true)`, which runs as an ordinary user.
+pub fn try_as_root_or_user<T>(attempt: impl Fn(bool) -> Result<T, RunError>) -> Result<T, RunError> {
     match attempt(false) {
         Err(error) if error.check() == NEEDS_USER => attempt(true),
         result => result,
     }
 }
 
-/// Returns the system of a run. With `has_user`, the programs of all nodes run as the ordinary user.
-pub fn system_of_run(mut system: SystemFile, has_user: bool) -> SystemFile {
-    if has_user {
-        system.nodes.iter_mut().for_each(|node| node.login.user = USER);
+/// Returns `system` with every node's programs running as the ordinary user if `as_ordinary_user` is set, and unchanged
+/// otherwise.
+pub fn apply_user(mut system: SystemFile, as_ordinary_user: bool) -> SystemFile {
+    if as_ordinary_user {
+        for node in &mut system.nodes {
+            node.login.user = ORDINARY_USER_ID;
+        }
     }
     system
 }
 
-/// Marks the failure of a start whose cause may be root.
-pub fn blame_root(world: &World<'_>, failure: Failure) -> Failure {
-    let has_no_user = world.system().nodes.iter().all(|node| node.login.user == 0 && node.login.container.is_none());
-    let is_blamed = world.logs().doubts_root() && has_no_user && OF_START.contains(&failure.check);
-    if is_blamed { Failure { check: NEEDS_USER, ..failure } } else { failure }
+/// Changes the check of a startup failure to [`NEEDS_USER`] if running as root may be its cause: a program complained
+/// about root or a permission, and every node runs as root and outside a container. Other failures are returned as is.
+pub fn flag_root_refusal(world: &World<'_>, failure: Failure) -> Failure {
+    let all_run_as_root =
+        world.system().nodes.iter().all(|node| node.login.user == 0 && node.login.container.is_none());
+    let may_refuse_root = world.logs().doubts_root() && all_run_as_root && STARTUP_CHECKS.contains(&failure.check);
+    if may_refuse_root { Failure { check: NEEDS_USER, ..failure } } else { failure }
 }

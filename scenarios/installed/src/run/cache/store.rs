@@ -1,11 +1,14 @@
-//! The files of the cache, one for each entry, in a directory that only the user can enter.
+//! Stores the cache entries on disk, one file each, in a directory that only the user can access.
 //!
-//! A file has a line of JSON, further bytes, and a checksum. It gets its name by a rename, so commands can share the
-//! directory. Its time of modification is that of its last use. Each error only means that a process computes more.
+//! A file consists of a line of JSON, raw bytes and a checksum. It is written under a temporary name and then renamed,
+//! so several commands can share the directory. Its modification time is the time of its last use, which determines
+//! the eviction order.
+//!
+//! All errors are ignored, because the worst consequence is that a process computes an entry again.
 
 use std::{
     fs::{self, DirBuilder, File, Permissions, TryLockError},
-    io::{BufRead as _, Write as _},
+    io::{self, BufRead as _, Write as _},
     os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _},
     path::PathBuf,
     time::{Duration, Instant, SystemTime},
@@ -15,117 +18,148 @@ use rustix::process::{Resource, geteuid, getrlimit};
 use serde::{Serialize, de::DeserializeOwned};
 use xxhash_rust::xxh3::xxh3_128;
 
-/// The longest wait for another process that computes the same entry. That process may be stopped, or hang.
-const WAIT_MAX: Duration = Duration::from_secs(60);
+/// The longest wait for another process that is computing the same entry. That process may be suspended or hung.
+const LOCK_WAIT_MAX: Duration = Duration::from_secs(60);
 
-/// The time between two attempts to get a lock.
-const AGAIN: Duration = Duration::from_millis(20);
+/// The time between two attempts to lock a cache entry.
+const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
-/// A checksum is a hash of 128 bits.
+/// The length of the 128-bit checksum at the end of each entry's file.
 const CHECKSUM_BYTES: usize = 16;
 
-/// The directory, and the most bytes in it.
+/// The permissions of the cache directory. Entries can contain passwords, so only the owner has access.
+const PRIVATE_DIRECTORY_MODE: u32 = 0o700;
+
+/// The permission bits that give the group or other users any access.
+const GROUP_AND_OTHERS_BITS: u32 = 0o077;
+
+/// The directory that holds the cached responses, with a size limit that is enforced by evicting the least recently
+/// used entries.
 pub struct Store {
     directory: PathBuf,
+    /// The limit on the total size of the entries.
     bytes_max: u64,
 }
 
-/// The lock that lets one process compute an entry while the others wait.
-pub struct Lock {
+/// A file lock on one cache entry, which lets one process compute the entry while the others wait. Dropping it releases
+/// the lock and removes the lock file.
+pub struct EntryLock {
     path: PathBuf,
     _file: File,
 }
 
-impl Drop for Lock {
+impl Drop for EntryLock {
     fn drop(&mut self) {
-        // Then two processes may hold locks of the same name, which only costs time.
+        // A waiting process can still lock the removed file while another one locks a new file with the same name. They
+        // may then both compute the entry, which only costs time.
         let _ = fs::remove_file(&self.path);
     }
 }
 
 impl Store {
-    /// The store beside the cache of images. `None` if the command bypasses it, or if it cannot be private.
-    pub fn of_user() -> Option<Self> {
+    /// Opens the user's cache directory, which is next to the image cache, and creates it if necessary. Returns `None`
+    /// if the cache is disabled, or if the directory cannot be made private to the user.
+    pub fn open() -> Option<Self> {
         let bytes_max = harness::cli::cache::size().ok().filter(|bytes| *bytes > 0)?;
         let directory = images::cache_directory().join("runs");
-        DirBuilder::new().recursive(true).mode(0o700).create(&directory).ok()?;
-        let found = directory.metadata().ok().filter(|found| found.uid() == geteuid().as_raw())?;
-        if found.mode() & 0o077 != 0 {
-            fs::set_permissions(&directory, Permissions::from_mode(0o700)).ok()?;
+        DirBuilder::new().recursive(true).mode(PRIVATE_DIRECTORY_MODE).create(&directory).ok()?;
+
+        let metadata = directory.metadata().ok()?;
+        if metadata.uid() != geteuid().as_raw() {
+            return None;
+        }
+        if metadata.mode() & GROUP_AND_OTHERS_BITS != 0 {
+            fs::set_permissions(&directory, Permissions::from_mode(PRIVATE_DIRECTORY_MODE)).ok()?;
         }
         Some(Self { directory, bytes_max })
     }
 
-    /// Waits until no other process works on an entry, but at most for a time.
-    pub fn lock(&self, key: &str, time: Duration) -> Option<Lock> {
-        let (path, until) = (self.directory.join(format!("{key}.lock")), Instant::now() + time.min(WAIT_MAX));
+    /// Locks the entry `key`, and waits if another process holds the lock. Returns `None` if the lock file cannot be
+    /// opened, or after `timeout`, which is capped at [`LOCK_WAIT_MAX`].
+    pub fn lock(&self, key: &str, timeout: Duration) -> Option<EntryLock> {
+        let path = self.directory.join(format!("{key}.lock"));
+        let deadline = Instant::now() + timeout.min(LOCK_WAIT_MAX);
         let file = File::options().append(true).create(true).mode(0o600).open(&path).ok()?;
         while matches!(file.try_lock(), Err(TryLockError::WouldBlock)) {
-            if Instant::now() >= until {
+            if Instant::now() >= deadline {
                 return None;
             }
-            std::thread::sleep(AGAIN);
+            std::thread::sleep(LOCK_RETRY_INTERVAL);
         }
-        Some(Lock { path, _file: file })
+        Some(EntryLock { path, _file: file })
     }
 
-    /// Reads an entry, unless it is missing or damaged.
+    /// Reads the value and the raw bytes of the entry `key`, and marks it as recently used. Returns `None` if the entry
+    /// is missing or corrupted.
     pub fn load<T: DeserializeOwned>(&self, key: &str) -> Option<(T, Vec<u8>)> {
         let path = self.directory.join(key);
-        let mut bytes = fs::read(&path).ok()?;
-        let stored = bytes.split_off(bytes.len().checked_sub(CHECKSUM_BYTES)?);
-        let length = bytes.as_slice().skip_until(b'\n').ok()?;
-        let (line, rest) = bytes.split_at(length);
-        if stored != checksum(key, line, rest) {
+        let mut contents = fs::read(&path).ok()?;
+        let stored_checksum = contents.split_off(contents.len().checked_sub(CHECKSUM_BYTES)?);
+        let json_length = contents.as_slice().skip_until(b'\n').ok()?;
+        let (json_line, raw_bytes) = contents.split_at(json_length);
+        if stored_checksum != checksum(key, json_line, raw_bytes) {
             return None;
         }
-        let value = serde_json::from_slice(line).ok()?;
+        let value = serde_json::from_slice(json_line).ok()?;
+
         let _ = File::open(path).and_then(|file| file.set_modified(SystemTime::now()));
-        bytes.drain(..length);
-        Some((value, bytes))
+        contents.drain(..json_length);
+        Some((value, contents))
     }
 
-    /// Writes an entry, if it fits and the directory takes it.
-    pub fn save(&self, key: &str, value: &impl Serialize, bytes: &[u8]) {
-        let line = serde_json::to_string(value).expect("an entry is plain data") + "\n";
-        let parts = [line.as_bytes(), bytes, &checksum(key, line.as_bytes(), bytes)];
+    /// Writes the entry `key`, and evicts old entries to make up for it. An entry that is too large or cannot be
+    /// written is silently dropped.
+    pub fn save(&self, key: &str, value: &impl Serialize, raw_bytes: &[u8]) {
+        let json_line = serde_json::to_string(value).expect("an entry is plain data") + "\n";
+        let parts = [json_line.as_bytes(), raw_bytes, &checksum(key, json_line.as_bytes(), raw_bytes)];
         let length = parts.iter().map(|part| part.len() as u64).sum::<u64>();
-        // A write beyond the limit of the process would kill it.
-        if length > self.bytes_max.min(getrlimit(Resource::Fsize).current.unwrap_or(u64::MAX)) {
+        // Writing beyond `RLIMIT_FSIZE` would kill this process.
+        let file_size_limit = getrlimit(Resource::Fsize).current.unwrap_or(u64::MAX);
+        if length > self.bytes_max.min(file_size_limit) {
             return;
         }
-        let _ = tempfile::NamedTempFile::new_in(&self.directory).and_then(|mut file| {
-            parts.iter().try_for_each(|part| file.write_all(part))?;
-            // The kernel's own times are too coarse to order the uses.
-            file.as_file().set_modified(SystemTime::now())?;
-            Ok(file.persist(self.directory.join(key))?)
-        });
+
+        let _ = self.write_atomically(key, &parts);
         self.evict();
     }
 
-    /// Removes the least recently used files until the others fit. So it also removes those of killed processes.
+    /// Writes `parts` to a temporary file, and renames it to `key`, so that no reader sees a partial entry.
+    fn write_atomically(&self, key: &str, parts: &[&[u8]]) -> io::Result<()> {
+        let mut file = tempfile::NamedTempFile::new_in(&self.directory)?;
+        for part in parts {
+            file.write_all(part)?;
+        }
+        // The kernel's own timestamps are too coarse to tell which entry was used last.
+        file.as_file().set_modified(SystemTime::now())?;
+        file.persist(self.directory.join(key))?;
+        Ok(())
+    }
+
+    /// Removes the least recently used files until the rest fit within the size limit. This eventually also removes the
+    /// temporary files that killed processes left behind.
     fn evict(&self) {
         let describe = |entry: fs::DirEntry| {
-            let file = entry.metadata().ok()?;
-            Some((file.modified().ok()?, file.len(), entry.path()))
+            let metadata = entry.metadata().ok()?;
+            Some((metadata.modified().ok()?, metadata.len(), entry.path()))
         };
-        let mut all: Vec<_> =
-            fs::read_dir(&self.directory).into_iter().flatten().flatten().filter_map(describe).collect();
-        all.sort();
-        let mut bytes: u64 = all.iter().map(|(_, length, _)| length).sum();
-        for (_, length, path) in all {
-            if bytes <= self.bytes_max {
+        let entries = fs::read_dir(&self.directory).into_iter().flatten().flatten();
+        let mut oldest_first: Vec<_> = entries.filter_map(describe).collect();
+        oldest_first.sort();
+
+        let mut total_bytes: u64 = oldest_first.iter().map(|(_, length, _)| length).sum();
+        for (_, length, path) in oldest_first {
+            if total_bytes <= self.bytes_max {
                 break;
             }
-            // Another process may have removed it.
+            // Another process may have removed the file already.
             let _ = fs::remove_file(path);
-            bytes -= length;
+            total_bytes -= length;
         }
     }
 }
 
-/// Returns the checksum of an entry. It covers the key, so an entry under another name counts as damaged.
-fn checksum(key: &str, line: &[u8], bytes: &[u8]) -> [u8; CHECKSUM_BYTES] {
-    let hashes = [key.as_bytes(), line, bytes].map(|part| xxh3_128(part).to_le_bytes());
+/// Returns the checksum of a cache entry. It covers the key, so a file under the wrong name counts as corrupted.
+fn checksum(key: &str, json_line: &[u8], raw_bytes: &[u8]) -> [u8; CHECKSUM_BYTES] {
+    let hashes = [key.as_bytes(), json_line, raw_bytes].map(|part| xxh3_128(part).to_le_bytes());
     xxh3_128(hashes.as_flattened()).to_le_bytes()
 }

@@ -1,7 +1,9 @@
-//! Decides by a control whether a state that has failed in a sweep shows a bug.
+//! Decides whether a disk state that failed in a sweep reveals a bug.
 //!
-//! Runs repeat exactly, so the same plan with an ordinary power loss at the time of that state has the same disks. Its
-//! run takes the place of the sweep. So a sweep adds no rule of its own, and its failures have the usual fingerprints.
+//! A sweep rewinds the disks to many earlier times, and checks what a power loss would have left. It only finds
+//! suspects. Runs are deterministic, so the same plan with an ordinary power loss at the suspect's time produces the
+//! same disks, and the result of that control run replaces the sweep's. Sweeps therefore need no rules of their own,
+//! and their failures have the usual fingerprints.
 
 use harness::{
     Plan,
@@ -18,37 +20,55 @@ use crate::spec::{
 
 pub use crate::run::parts::sweep::Moment;
 
-/// The name under which runs count the states of their sweeps.
-pub const STATES: &str = "sweep-states";
+/// The name of the evidence row that counts how many disk states passed a run's sweeps.
+pub const SWEEP_STATES_ROW: &str = "sweep-states";
 
 impl Moment {
-    /// The plan with this power loss in the place of its sweeps. The other steps keep their numbers.
+    // RENAME ordinary -> to_ordinary_plan
+    /// Returns `plan` with this power loss as ordinary steps, instead of its sweeps. If only one machine loses power,
+    /// the other running machines are killed at the same time. The existing steps keep their numbers.
     pub fn ordinary(&self, plan: &Plan<Installed>) -> Plan<Installed> {
         let mut plan = Plan { trigger: Vec::new(), ..plan.clone() };
-        let sweeps = plan.steps.iter_mut().filter(|step| step.action.sort() == Kind::Sweep);
-        sweeps.for_each(|step| step.action = Action::Mark {});
-        let end = |name: &String| match (Target::new(name), self.only.as_ref().is_none_or(|only| only == name)) {
-            (node, true) => Action::PowerLoss { node, down: Nanos::secs(1), disk: None, draw: self.draw },
-            (node, false) => Action::Kill { node, down: Nanos::millis(500) },
-        };
-        // Later writes would hide a lost one.
-        let actions = self.members.iter().map(end).chain([Action::Finish {}]);
-        plan.steps.extend(actions.map(|action| Step { when: When::At(Nanos(self.at_ns)), action }));
+        for step in &mut plan.steps {
+            if step.action.sort() == Kind::Sweep {
+                step.action = Action::Mark {};
+            }
+        }
+
+        let at_power_loss = |action| Step { when: When::At(Nanos(self.at_ns)), action };
+        for name in &self.members {
+            let node = Target::new(name);
+            let loses_power = self.only.as_ref().is_none_or(|only| only == name);
+            let crash = if loses_power {
+                Action::PowerLoss { node, down: Nanos::secs(1), disk: None, draw: self.draw }
+            } else {
+                Action::Kill { node, down: Nanos::millis(500) }
+            };
+            plan.steps.push(at_power_loss(crash));
+        }
+        // The clients must stop here, because later writes would hide a lost one.
+        plan.steps.push(at_power_loss(Action::Finish {}));
         plan
     }
 }
 
-/// The outcome of a plan whose sweep has failed at the power loss `suspect`. `run` runs the control for a power loss.
-pub fn decide(suspect: &Moment, run: impl Fn(&Moment) -> RunResult) -> RunResult {
-    // If a timer has woken the thread at this very time, a step comes before its operation.
-    let later = Moment { at_ns: suspect.at_ns + 1, ..suspect.clone() };
-    let first = run(suspect);
-    let (moment, mut result) =
-        if first.verdict.class.is_violation() { (suspect, first) } else { (&later, run(&later)) };
+/// Repeats the power loss that failed in a sweep as an ordinary step, and returns that run's result in place of the
+/// sweep's. If the failure does not recur, the result records that the sweep was left unfinished.
+///
+/// `run_power_loss` runs the plan with the given power loss instead of its sweeps.
+pub fn confirm_suspect(suspect: &Moment, run_power_loss: impl Fn(&Moment) -> RunResult) -> RunResult {
+    let mut power_loss = suspect.clone();
+    let mut result = run_power_loss(&power_loss);
+    if !result.verdict.class.is_violation() {
+        // If a timer woke the thread at exactly this time, the step ran before the thread's file operation.
+        power_loss.at_ns += 1;
+        result = run_power_loss(&power_loss);
+    }
+
     if result.verdict.class.is_violation() {
-        let whom = moment.only.as_deref().unwrap_or("every machine");
-        let at = Nanos(moment.at_ns);
-        result.add_clause(&format!("the sweep has found this with a power loss of {whom} at {at}"));
+        let machines = power_loss.only.as_deref().unwrap_or("every machine");
+        let at = Nanos(power_loss.at_ns);
+        result.add_clause(&format!("the sweep has found this with a power loss of {machines} at {at}"));
     } else {
         result.stats.idle_steps.clear();
         result.evidence.set(Row::Gap(Gap::UnfinishedSweep.into()), 1);

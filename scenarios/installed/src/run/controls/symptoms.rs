@@ -1,8 +1,10 @@
-//! Decides by experiment whether a failure needs the steps that wait for its own message.
+//! Decides whether a failure needs the steps that wait for the failure's own log line.
 //!
-//! A recording run can meet a bug, and plans then aim faults at the bug's log line. A fix takes that line away. If such
-//! a step counted as needed, the plan would prove nothing after the fix. But the report may also quote a harmless line
-//! that a needed step waits for. So a control runs in which the line never comes.
+//! A recording run can hit a bug, and plans then aim faults at the line that the bug logs. A fix removes that line. If
+//! such a step counted as a condition of the failure, a pass of the saved plan would prove nothing after the fix.
+//!
+//! However, the failure may also quote a harmless line, and a step that really is needed may wait for that one. To tell
+//! the two cases apart, a control run repeats the plan with these steps waiting for a line that never comes.
 
 use harness::{
     Plan,
@@ -13,45 +15,55 @@ use harness::{
 
 use crate::spec::{Installed, steps::Action};
 
-/// The field of the fact `log`.
-const LINE: &str = "line";
+/// The field in which a step that waits for a `log` event gives the pattern for the line.
+const LINE_FIELD: &str = "line";
 
-/// No line matches this pattern, because facts have no control characters.
-const NEVER: &str = "\u{1}";
+/// A pattern that no log line matches, because events never contain control characters.
+const UNMATCHABLE_PATTERN: &str = "\u{1}";
 
-/// Runs a control if steps wait for a log line that the failure quotes. If the control fails in the same way, `result`
-/// names as needless the steps that have done nothing in the control.
-pub fn discount(plan: &Plan<Installed>, result: &mut RunResult, run: impl FnOnce(&Plan<Installed>) -> RunResult) {
-    let Some(control) = control(plan, result).map(|control| run(&control)) else { return };
-    if control.verdict.fingerprint != result.verdict.fingerprint {
+/// If steps wait for a log line that the failure in `result` quotes, runs a control in which they never fire. If the
+/// control fails with the same fingerprint, `result` takes over its list of the steps that the failure does not need.
+pub fn mark_needless_steps(
+    plan: &Plan<Installed>,
+    result: &mut RunResult,
+    run_control: impl FnOnce(&Plan<Installed>) -> RunResult,
+) {
+    let Some(control) = control_plan(plan, result) else { return };
+    let control_result = run_control(&control);
+    if control_result.verdict.fingerprint != result.verdict.fingerprint {
         return;
     }
     for row in (1..=plan.steps.len()).map(Row::Needless) {
-        result.evidence.set(row.clone(), control.evidence.count(&row));
+        result.evidence.set(row.clone(), control_result.evidence.count(&row));
     }
 }
 
-/// Returns the plan whose steps never see the lines that the failure quotes, if such a step has taken effect.
-fn control(plan: &Plan<Installed>, result: &RunResult) -> Option<Plan<Installed>> {
+/// Returns a copy of `plan` in which the steps that wait for a log line quoted by the failure never fire. Returns
+/// `None` if `result` is not a violation, or if none of these steps took effect.
+fn control_plan(plan: &Plan<Installed>, result: &RunResult) -> Option<Plan<Installed>> {
     if !result.verdict.class.is_violation() {
         return None;
     }
-    // Unlike `wildcard::find`, this accepts the parts in any order, and ignores the spaces around them.
+    // Unlike `wildcard::find`, this accepts the pattern's parts in any order, and ignores the spaces around them.
     let is_quoted = |pattern: &str| pattern.split('*').all(|part| result.quoted().contains(part.trim()));
+
     let mut control = plan.clone();
-    let mut has_effect = false;
+    let mut any_took_effect = false;
     for (number, step) in (1..).zip(&mut control.steps) {
-        if let Some(pattern) = awaited_line(step).filter(|pattern| is_quoted(pattern)) {
-            NEVER.clone_into(pattern);
-            has_effect |= result.evidence.count(&Row::Needless(number)) == 0;
+        if let Some(pattern) = awaited_line_pattern(step)
+            && is_quoted(pattern)
+        {
+            UNMATCHABLE_PATTERN.clone_into(pattern);
+            any_took_effect |= result.evidence.count(&Row::Needless(number)) == 0;
         }
     }
-    has_effect.then_some(control)
+    any_took_effect.then_some(control)
 }
 
-fn awaited_line(step: &mut Step<Action>) -> Option<&mut String> {
+/// Returns the pattern of the log line that `step` waits for, if it waits for one.
+fn awaited_line_pattern(step: &mut Step<Action>) -> Option<&mut String> {
     let When::On(on) = &mut step.when else { return None };
-    match on.fields.get_mut(LINE) {
+    match on.fields.get_mut(LINE_FIELD) {
         Some(FactValue::Text(pattern)) => Some(pattern),
         _ => None,
     }

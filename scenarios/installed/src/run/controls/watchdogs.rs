@@ -1,8 +1,8 @@
-//! Decides by a control whether an exit during a long hold is that of a watchdog.
+//! Decides whether a program's watchdog caused its exit during a long hold, which is a step that suspends one thread.
 //!
-//! The control is the same run up to the hold, and then nothing else happens. If the program exits in the same way
-//! while its thread is still held, the stall alone is the cause, and the plan runs again with that exit allowed. A race
-//! needs the steps during the hold, or it needs the thread to go on, so it stays a failure.
+//! The control run is the same as the original run up to the hold, and after that, nothing else happens. If the program
+//! exits in the same way while its thread is still suspended, the hold alone is the cause, and the plan runs again with
+//! that exit allowed. A race needs either the steps during the hold or the thread to resume, so it remains a failure.
 
 use harness::{Plan, plan::Nanos};
 
@@ -13,32 +13,38 @@ use crate::{
 
 pub use crate::run::parts::servers::Stall;
 
-/// The most different watchdogs in one run.
+/// The maximum number of different exits that one run may attribute to watchdogs. Any further exit is a failure.
 pub const WATCHDOGS_MAX: usize = 4;
 
-/// Returns the plan in which no step acts after the hold. The steps keep their numbers and their events.
-pub fn control(plan: &Plan<Installed>, stall: &Stall) -> Plan<Installed> {
+/// Returns the control plan for an exit during a hold: the hold lasts longer, and the steps that had not taken effect
+/// before it do nothing. All steps keep their numbers, and wait for the same events.
+pub fn control_plan(plan: &Plan<Installed>, exit: &Stall) -> Plan<Installed> {
     let mut control = Plan { trigger: Vec::new(), ..plan.clone() };
-    // A watchdog that has fired just after the hold now fires during it.
-    if let Action::Hold { lasting } = &mut control.steps[stall.hold].action {
+    // Extend the hold, so that a watchdog that fired just after it fires during it.
+    if let Action::Hold { lasting } = &mut control.steps[exit.hold].action {
         *lasting = Nanos(lasting.0.saturating_add(2 * WATCHDOG.0));
     }
-    let steps = control.steps.iter_mut().enumerate();
-    for (_, step) in steps.filter(|(position, _)| *position != stall.hold && !stall.earlier.contains(position)) {
-        // These steps begin before their effect counts, so they may have begun before the hold.
-        if !matches!(step.action, Action::Work { .. } | Action::Idle { .. } | Action::Check { .. } | Action::Await {}) {
+
+    for (position, step) in control.steps.iter_mut().enumerate() {
+        let is_up_to_hold = position == exit.hold || exit.earlier.contains(&position);
+        // These steps start some time before they count as having taken effect, so they may have started before the
+        // hold.
+        let may_have_started =
+            matches!(step.action, Action::Work { .. } | Action::Idle { .. } | Action::Check { .. } | Action::Await {});
+        if !is_up_to_hold && !may_have_started {
             step.action = Action::Mark {};
         }
     }
     control
 }
 
-/// Whether the exit in a control shows that the hold alone has caused the one of `stall`.
-pub fn is_confirmed(stall: &Stall, alone: &Stall) -> bool {
-    alone.is_held && (alone.hold, &alone.site) == (stall.hold, &stall.site)
+/// Whether the control run shows that suspending a thread was enough to cause `exit`: the program exited in the same
+/// way during the same hold, before the thread resumed.
+pub fn is_caused_by_hold(exit: &Stall, control_exit: &Stall) -> bool {
+    control_exit.is_held && control_exit.hold == exit.hold && control_exit.site == exit.site
 }
 
-/// Whether a plan has a hold that can trip a watchdog.
+/// Whether a plan suspends a thread for long enough to trip a program's watchdog.
 pub fn may_trip(plan: &Plan<Installed>) -> bool {
     plan.steps.iter().any(|step| matches!(step.action, Action::Hold { lasting } if lasting >= WATCHDOG))
 }

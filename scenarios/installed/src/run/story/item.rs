@@ -1,4 +1,5 @@
-//! Finds the item of a failure among the operations of the clients, and the reads that concern it.
+//! Finds the client operation that wrote a lost or duplicated item, and the later reads that should have returned it.
+//! These reads narrow down when the item went wrong.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +11,7 @@ use harness::{
 use histories::workload::Kind;
 use serde_json::Value;
 
-use super::Line;
+use super::StoryLine;
 use crate::{
     check::{ACKNOWLEDGED, ledger},
     facts::{self, Answer, Fact, Operation},
@@ -18,96 +19,118 @@ use crate::{
     spec::workloads::{self, Function},
 };
 
-/// The most bytes of a value that are searched for. Longer values differ in their beginnings.
-const TEXT_MAX: usize = 16;
+/// The number of leading characters of a key's value that are searched for in messages, files and logs. That is enough,
+/// because values already differ at the start.
+const SEARCH_TEXT_CHARS_MAX: usize = 16;
 
-/// The thing that a client has written, and that is lost or doubled.
+/// A piece of data that a client wrote and that the system lost or duplicated, along with the reads that followed. It
+/// is a key's value or removal, a set element, a log entry, a message or a job.
 pub struct Item {
-    /// The item in words, such as `job 14`.
+    /// The name by which the report refers to the item, such as `job 14`.
     pub name: String,
-    /// The bytes by which it can be recognised. Empty for a removal.
-    pub text: String,
+    /// The text by which the item can be recognised in messages, files and logs. It is empty for a key's removal.
+    pub search_text: String,
+    /// The client call that wrote the item.
     pub write: Call,
-    /// The successful reads since, each with the number of times that it has returned the item.
-    reads: Vec<(Call, usize)>,
-    /// Whether a read returns all items, so that it shows that one is missing.
+    /// The successful reads since the write, in the order in which they began.
+    reads: Vec<Read>,
+    /// Whether every read returns all of the items that exist, so that a read without this one proves that it is
+    /// missing. That is not so for logs and queues.
     are_reads_complete: bool,
-    /// Whether the final reads wait for a missing item. Those of keys may not ask for it before.
+    /// Whether the run's final reads wait for the item to appear. This is false for a key, which may not have been read
+    /// at all before the check that fails.
     is_awaited: bool,
-    /// Whether other items were missing from a read after their acknowledgement, and came later.
+    /// Whether some acknowledged item of the run was missing from one read, and appeared in a later one. If so, this
+    /// item may only be late too.
     pub others_were_late: bool,
 }
 
-/// An operation of a client.
+/// The machine and the simulated times of one client operation.
 #[derive(Clone, Copy)]
 pub struct Call {
+    /// The machine on which the client runs.
     pub client: usize,
     pub began_ns: u64,
-    /// The time of its success.
+    /// The time at which the operation was acknowledged. `None` if it failed or its outcome is unknown.
     succeeded_ns: Option<u64>,
 }
 
-/// An operation with its beginning, and with its result if it has succeeded.
-struct Paired<'j> {
+/// A successful read that could have returned the item.
+struct Read {
+    call: Call,
+    /// The number of times that the read returned the item: 0 if it was missing, and more than 1 if it was duplicated.
+    occurrences: usize,
+}
+
+/// A client's request from the run's journal, paired with its response.
+struct PairedOperation<'j> {
     call: Call,
     request: &'j Operation,
+    /// The value that the operation returned, as JSON. `None` unless it succeeded.
     result: Option<&'j str>,
-    /// The number of the event of its answer.
-    seq: u64,
+    /// The sequence number of the response's event, or 0 unless the operation succeeded.
+    response_seq: u64,
 }
 
 impl Item {
-    /// Returns the item of a failure, if it has one that a client has written.
-    pub fn of(core: &Core<'_>, failure: &Failure, violation: &Violation) -> Option<Self> {
+    /// Returns the item that a failure is about. Returns `None` unless the failure is the loss or duplication of a
+    /// single item that a client wrote.
+    pub fn from_failure(core: &Core<'_>, failure: &Failure, violation: &Violation) -> Option<Self> {
         let subject = failure.about.subject.as_ref()?;
-        let operations = paired(core.journal.entries());
+        let operations = pair_operations(core.journal.entries());
         match subject.kind {
             SubjectKind::Key if failure.check == ACKNOWLEDGED => {
-                Self::of_key(core, &operations, violation.contradicts.first()?.seq)
+                Self::from_key_write(core, &operations, violation.contradicts.first()?.seq)
             }
             SubjectKind::Element => {
                 let kind = workloads::drawn(core.plan)?.kind;
-                // A wrong order, for example, concerns several items.
-                let is_about_one = match failure.about.rule.as_deref()? {
+                // Other violations, such as a wrong order, involve several items.
+                let is_about_one_item = match failure.about.rule.as_deref()? {
                     "lost" => true,
                     "doubled" => matches!(kind, Kind::Set | Kind::Jobs),
                     _ => false,
                 };
-                is_about_one.then(|| Self::of_element(kind, &operations, &subject.name))?
+                if is_about_one_item { Self::from_element(kind, &operations, &subject.name) } else { None }
             }
             _ => None,
         }
     }
 
-    /// Returns the value of the write whose answer is the event `seq`.
-    fn of_key(core: &Core<'_>, operations: &[Paired<'_>], seq: u64) -> Option<Self> {
-        let write = operations.iter().find(|operation| operation.seq == seq)?;
+    /// Returns the item for a key's value or removal. `response_seq` is the sequence number of the event that
+    /// acknowledged the write.
+    fn from_key_write(core: &Core<'_>, operations: &[PairedOperation<'_>], response_seq: u64) -> Option<Self> {
+        let write = operations.iter().find(|operation| operation.response_seq == response_seq)?;
         let Operation::Begins { function: facts::Function::Write, key, value, .. } = write.request else { return None };
-        let is_later = |call: &Call| Some(call.began_ns) >= write.call.succeeded_ns;
-        let read = |operation: &Paired<'_>| match operation.request {
-            Operation::Begins { function: facts::Function::Read, key: own, .. } if own == key => {
-                Some((operation.call, usize::from(compared(operation.result?) == compared(value))))
+        let written = normalize(value);
+
+        let mut reads = Vec::new();
+        for operation in operations {
+            if let Operation::Begins { function: facts::Function::Read, key: read_key, .. } = operation.request
+                && read_key == key
+                && let Some(result) = operation.result
+            {
+                reads.push(Read { call: operation.call, occurrences: usize::from(normalize(result) == written) });
             }
-            _ => None,
+        }
+        // A `check` step compares all keys, so it counts as a read that returned the item.
+        for entry in core.journal.entries() {
+            if matches!(entry.body, Body::Node(Fact::Checked {})) {
+                let call =
+                    Call { client: core.machines.operator(), began_ns: entry.at_ns, succeeded_ns: Some(entry.at_ns) };
+                reads.push(Read { call, occurrences: 1 });
+            }
+        }
+        reads.retain(|read| Some(read.call.began_ns) >= write.call.succeeded_ns);
+        reads.sort_by_key(|read| read.call.began_ns);
+
+        let name = if written.is_empty() {
+            format!("the removal of {key}")
+        } else {
+            format!("the value {} of {key}", ledger::short(&written))
         };
-        // A step `check` compares all keys.
-        let checks = core.journal.entries().iter().filter(|entry| matches!(entry.body, Body::Node(Fact::Checked {})));
-        let check = |entry: &Entry| {
-            (Call { client: core.machines.operator(), began_ns: entry.at_ns, succeeded_ns: Some(entry.at_ns) }, 1)
-        };
-        let mut reads = Vec::from_iter(
-            operations.iter().filter_map(read).chain(checks.map(check)).filter(|(call, _)| is_later(call)),
-        );
-        reads.sort_by_key(|(call, _)| call.began_ns);
-        let text = compared(value);
-        let name = match &text[..] {
-            "" => format!("the removal of {key}"),
-            _ => format!("the value {} of {key}", ledger::short(&text)),
-        };
-        let text = text.chars().take(TEXT_MAX).collect();
         Some(Self {
             name,
-            text,
+            search_text: written.chars().take(SEARCH_TEXT_CHARS_MAX).collect(),
             write: write.call,
             reads,
             are_reads_complete: true,
@@ -116,7 +139,8 @@ impl Item {
         })
     }
 
-    fn of_element(kind: Kind, operations: &[Paired<'_>], element: &str) -> Option<Self> {
+    /// Returns the item for an element of a set, job, log or queue workload. `element` is its number, as text.
+    fn from_element(kind: Kind, operations: &[PairedOperation<'_>], element: &str) -> Option<Self> {
         let noun = match kind {
             Kind::Set => "the element",
             Kind::Jobs => "job",
@@ -125,25 +149,37 @@ impl Item {
             _ => return None,
         };
         let number: i64 = element.parse().ok()?;
-        let (mut writes, mut reads) = (BTreeMap::new(), Vec::new());
-        for Paired { call, request, result, .. } in operations {
+
+        // Each of these workloads lists the function that adds an element first, and the one that reads second.
+        let add_function = Function::of(kind)[0];
+        let read_function = Function::of(kind)[1];
+        let mut writes = BTreeMap::new();
+        let mut read_results = Vec::new();
+        for PairedOperation { call, request, result, .. } in operations {
             let Operation::Calls { function, value, .. } = request else { continue };
-            if *function == Function::of(kind)[0] {
-                writes.extend(value.parse::<i64>().ok().map(|number| (number, *call)));
-            } else if *function == Function::of(kind)[1] {
-                reads.extend(result.map(|result| (*call, elements(result))));
+            if *function == add_function {
+                if let Ok(added) = value.parse::<i64>() {
+                    writes.insert(added, *call);
+                }
+            } else if *function == read_function
+                && let Some(result) = result
+            {
+                read_results.push((*call, parse_elements(result)));
             }
         }
+
         let write = *writes.get(&number)?;
         let are_reads_complete = matches!(kind, Kind::Set | Kind::Jobs);
-        let others_were_late = are_reads_complete && were_some_late(&writes, &reads);
-        let count = |(call, found): (Call, Vec<i64>)| (call, found.iter().filter(|it| **it == number).count());
-        let reads =
-            reads.into_iter().filter(|(call, _)| call.succeeded_ns >= Some(write.began_ns)).map(count).collect();
-        let name = format!("{noun} {element}");
+        let others_were_late = are_reads_complete && any_element_was_late(&writes, &read_results);
+        let mut reads = Vec::new();
+        for (call, elements) in read_results {
+            if call.succeeded_ns >= Some(write.began_ns) {
+                reads.push(Read { call, occurrences: elements.iter().filter(|found| **found == number).count() });
+            }
+        }
         Some(Self {
-            name,
-            text: element.to_owned(),
+            name: format!("{noun} {element}"),
+            search_text: element.to_owned(),
             write,
             reads,
             are_reads_complete,
@@ -152,113 +188,133 @@ impl Item {
         })
     }
 
-    /// The first read that has the item twice.
-    fn doubling(&self) -> Option<&Call> {
-        self.reads.iter().find(|(_, count)| *count > 1).map(|(call, _)| call)
+    /// Returns the first read that returned the item more than once.
+    fn first_read_with_duplicate(&self) -> Option<&Call> {
+        self.reads.iter().find(|read| read.occurrences > 1).map(|read| &read.call)
     }
 
-    fn reads_with_it(&self) -> impl DoubleEndedIterator<Item = &Call> {
-        self.reads.iter().filter(|(_, count)| *count > 0).map(|(call, _)| call)
+    /// Returns the last read that returned the item.
+    fn last_read_with_item(&self) -> Option<&Call> {
+        self.reads.iter().rfind(|read| read.occurrences > 0).map(|read| &read.call)
     }
 
-    /// The last read that has the item, and the next one, if that shows that the item is gone.
-    fn loss(&self) -> Option<(&Call, &Call)> {
-        let last = self.reads.iter().rposition(|(_, count)| *count > 0).filter(|_| self.are_reads_complete)?;
-        Some((&self.reads[last].0, &self.reads.get(last + 1)?.0))
-    }
-
-    pub fn was_never_read(&self) -> bool {
-        self.is_awaited && self.write.succeeded_ns.is_some() && self.reads_with_it().next().is_none()
-    }
-
-    /// Returns the times between which the item has gone wrong, in a run that has failed at `failed_ns`.
-    pub fn window(&self, failed_ns: u64) -> (u64, u64) {
-        let end = |call: &Call| call.succeeded_ns.unwrap_or(failed_ns);
-        match (self.doubling(), self.loss()) {
-            // The cause of a second copy may be much older than that copy.
-            (Some(twice), _) => (self.write.began_ns, end(twice)),
-            (None, Some((with, without))) => (with.began_ns, end(without)),
-            (None, None) => {
-                let last = self.reads_with_it().next_back().filter(|_| self.are_reads_complete);
-                (last.unwrap_or(&self.write).began_ns, failed_ns)
-            }
+    /// Returns the read right after the last one that returned the item, provided that it proves that the item is gone.
+    fn first_read_after_loss(&self) -> Option<&Call> {
+        if !self.are_reads_complete {
+            return None;
         }
+        let last_with_item = self.reads.iter().rposition(|read| read.occurrences > 0)?;
+        self.reads.get(last_with_item + 1).map(|read| &read.call)
     }
 
-    /// Returns the lines about the operations.
-    pub fn lines(&self, core: &Core<'_>, failed_ns: u64) -> Vec<Line> {
+    /// Whether the item was acknowledged but no read ever returned it, although the final reads waited for it. It is
+    /// always false for a key.
+    pub fn was_never_read(&self) -> bool {
+        self.is_awaited && self.write.succeeded_ns.is_some() && self.last_read_with_item().is_none()
+    }
+
+    /// Returns the start and the end of the period in which the item must have been lost or duplicated. `failed_ns` is
+    /// the time of the run's violation.
+    pub fn failure_window(&self, failed_ns: u64) -> (u64, u64) {
+        let end_of = |read: &Call| read.succeeded_ns.unwrap_or(failed_ns);
+        if let Some(read) = self.first_read_with_duplicate() {
+            // The cause of a duplicate may be much older than the duplicate itself.
+            return (self.write.began_ns, end_of(read));
+        }
+        let last_intact = self.last_read_with_item().filter(|_| self.are_reads_complete).unwrap_or(&self.write);
+        (last_intact.began_ns, self.first_read_after_loss().map_or(failed_ns, end_of))
+    }
+
+    /// Returns the story's lines about what the clients saw: the write, its acknowledgement, and the reads before and
+    /// after the item went wrong. `failed_ns` is the time of the run's violation.
+    pub fn client_lines(&self, core: &Core<'_>, failed_ns: u64) -> Vec<StoryLine> {
         let client = core.name(self.write.client);
-        let answer = match self.write.succeeded_ns {
-            Some(at_ns) => (at_ns, format!("{client} gets the acknowledgement")),
-            None => (self.write.began_ns, format!("{client} never gets an acknowledgement")),
+        let sent = StoryLine { at_ns: self.write.began_ns, text: format!("{client} sends it") };
+        let response = match self.write.succeeded_ns {
+            Some(at_ns) => StoryLine { at_ns, text: format!("{client} gets the acknowledgement") },
+            None => StoryLine { at_ns: self.write.began_ns, text: format!("{client} never gets an acknowledgement") },
         };
-        let mut lines = vec![(self.write.began_ns, format!("{client} sends it")), answer];
-        let mut add = |call: Option<&Call>, text: &str| {
-            lines.extend(call.and_then(|call| call.succeeded_ns).map(|at_ns| (at_ns, text.to_owned())))
+
+        let mut lines = vec![sent, response];
+        let mut add_read = |read: Option<&Call>, text: &str| {
+            if let Some(at_ns) = read.and_then(|read| read.succeeded_ns) {
+                lines.push(StoryLine { at_ns, text: text.to_owned() });
+            }
         };
-        match self.doubling() {
-            Some(twice) => {
-                add(self.reads.iter().find(|(_, count)| *count == 1).map(|(call, _)| call), "a read first returns it");
-                add(Some(twice), "a read returns it twice");
-            }
-            None => {
-                add(self.reads_with_it().next_back(), "last seen intact");
-                add(
-                    self.loss().map(|(_, without)| without).filter(|call| call.succeeded_ns < Some(failed_ns)),
-                    "missing from the next read",
-                );
-                lines.push((failed_ns, "the check fails".to_owned()));
-            }
+        if let Some(with_duplicate) = self.first_read_with_duplicate() {
+            let first_correct = self.reads.iter().find(|read| read.occurrences == 1).map(|read| &read.call);
+            add_read(first_correct, "a read first returns it");
+            add_read(Some(with_duplicate), "a read returns it twice");
+        } else {
+            let after_loss = self.first_read_after_loss().filter(|read| read.succeeded_ns < Some(failed_ns));
+            add_read(self.last_read_with_item(), "last seen intact");
+            add_read(after_loss, "missing from the next read");
+            lines.push(StoryLine { at_ns: failed_ns, text: "the check fails".to_owned() });
         }
         lines
     }
 }
 
-/// Converts a value in JSON to the form in which values are compared.
-fn compared(json: &str) -> String {
+/// Converts a key's value from JSON to the plain text form in which the checker compares values.
+fn normalize(json: &str) -> String {
     ledger::plain(&facts::text(&json.parse().unwrap_or_default()))
 }
 
-/// Returns the operations of the clients in the order of their beginnings.
-fn paired(entries: &[Entry]) -> Vec<Paired<'_>> {
-    let (mut all, mut open) = (Vec::<Paired<'_>>::new(), BTreeMap::new());
+/// Pairs each client request in the journal with its response, if it succeeded. The operations are returned in the
+/// order in which they began.
+fn pair_operations(entries: &[Entry]) -> Vec<PairedOperation<'_>> {
+    let mut operations = Vec::<PairedOperation<'_>>::new();
+    // Maps the number of each operation that awaits its response to its index in `operations`.
+    let mut pending = BTreeMap::new();
     for Entry { seq, at_ns, host, body } in entries {
-        let Body::Client(request) = body else { continue };
-        match request {
+        let Body::Client(event) = body else { continue };
+        match event {
             Operation::Begins { number, .. } | Operation::Calls { number, .. } => {
-                open.insert(*number, all.len());
+                pending.insert(*number, operations.len());
                 let call = Call { client: *host, began_ns: *at_ns, succeeded_ns: None };
-                all.push(Paired { call, request, result: None, seq: 0 });
+                operations.push(PairedOperation { call, request: event, result: None, response_seq: 0 });
             }
             Operation::Ends { number, answer, value, .. } | Operation::Returns { number, answer, value, .. } => {
-                let Some(position) = open.remove(number).filter(|_| *answer == Answer::Ok) else { continue };
-                let operation = &mut all[position];
-                (operation.call.succeeded_ns, operation.result, operation.seq) = (Some(*at_ns), Some(&value[..]), *seq);
+                let Some(index) = pending.remove(number) else { continue };
+                if *answer == Answer::Ok {
+                    let operation = &mut operations[index];
+                    operation.call.succeeded_ns = Some(*at_ns);
+                    operation.result = Some(&value[..]);
+                    operation.response_seq = *seq;
+                }
             }
         }
     }
-    all
+    operations
 }
 
-/// Returns the elements in the result of a read: a number, a list of numbers, or pairs of a position and a number.
-fn elements(result: &str) -> Vec<i64> {
-    let number = |value: &Value| value.get(1).unwrap_or(value).as_i64();
+/// Parses the elements in a read's JSON result, which is a number, a list of numbers, or a list of `[position, number]`
+/// pairs.
+fn parse_elements(result: &str) -> Vec<i64> {
+    let element = |value: &Value| value.get(1).unwrap_or(value).as_i64();
     match serde_json::from_str(result).unwrap_or_default() {
-        Value::Array(all) => all.iter().filter_map(number).collect(),
-        single => Vec::from_iter(single.as_i64()),
+        Value::Array(values) => values.iter().filter_map(element).collect(),
+        single => single.as_i64().into_iter().collect(),
     }
 }
 
-/// Whether a read has returned an element for the first time although an earlier one, which began after its
-/// acknowledgement, has lacked it.
-fn were_some_late(writes: &BTreeMap<i64, Call>, reads: &[(Call, Vec<i64>)]) -> bool {
+/// Whether some element appeared late: a read returned it for the first time, although it was already acknowledged when
+/// the previous read began. `writes` maps each element to the call that added it, and `reads` lists what each read
+/// returned.
+fn any_element_was_late(writes: &BTreeMap<i64, Call>, reads: &[(Call, Vec<i64>)]) -> bool {
     let mut seen = BTreeSet::new();
-    let mut last_began_ns = 0;
-    reads.iter().any(|(read, found)| {
-        let earlier_ns = std::mem::replace(&mut last_began_ns, read.began_ns);
-        let mut new = found.iter().filter(|element| seen.insert(**element));
-        new.any(|element| {
-            writes.get(element).and_then(|write| write.succeeded_ns).is_some_and(|at_ns| at_ns < earlier_ns)
-        })
-    })
+    let mut previous_read_began_ns = 0;
+    for (read, elements) in reads {
+        for element in elements {
+            if !seen.insert(*element) {
+                continue;
+            }
+            let acknowledged_ns = writes.get(element).and_then(|write| write.succeeded_ns);
+            if acknowledged_ns.is_some_and(|at_ns| at_ns < previous_read_began_ns) {
+                return true;
+            }
+        }
+        previous_read_began_ns = read.began_ns;
+    }
+    false
 }

@@ -1,127 +1,184 @@
-//! Finds the bytes of an item in the messages, the files and the logs of the machines.
+//! Follows the bytes of a lost or duplicated item through the machines' messages, files and logs.
 //!
-//! An item is often a small number, and other things have such numbers, too. So a place counts only if it never had the
-//! number before the client sent it, and if its machine has received the number from one that had it. An item that
-//! travels in binary or encrypted form leaves no trail.
+//! An item is often a small number, and unrelated data contains such numbers too. So a match counts only if the same
+//! connection, file or log never contained the number before the client sent it, and if its machine received the number
+//! from a machine that already had it. An item that travels in binary or encrypted form leaves no trail.
 
 use std::collections::BTreeSet;
 
 use harness::Body;
 use machine::payloads::Channel;
 
-use super::{Line, item::Item};
+use super::{StoryLine, item::Item};
 use crate::{facts::Fact, run::core::Core, spec::secrets::Mask};
 
-/// The most lines of a trail.
-const LINES_MAX: usize = 12;
+/// The maximum number of lines in a report that say where an item's bytes were received, written or logged.
+const TRAIL_LINES_MAX: usize = 12;
 
-/// The characters of a log line that are shown before the item, and behind it.
-const CONTEXT: usize = 45;
+/// The number of bytes of a log line that a report quotes on each side of the item.
+const LOG_CONTEXT_BYTES: usize = 45;
 
-/// A place in a machine at which bytes can be seen.
+/// The text that precedes a length in the redis protocol, or in HTTP's `Content-Length` header.
+const LENGTH_PREFIXES: [&[u8]; 3] = [b"$", b"*", b"ength: "];
+
+/// The path that a lost or duplicated item took through the cluster.
+pub struct Trail {
+    /// One line for the first time that each node received the item, wrote it to a file, and logged it.
+    pub lines: Vec<StoryLine>,
+    /// The nodes that the item reached.
+    pub holders: BTreeSet<usize>,
+}
+
+/// The part of a machine in which an item's bytes appeared.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-enum Place {
+enum Location {
+    /// The messages that the machine received from one peer, or its writes to one file.
     Channel(Channel),
+    /// The machine's log.
     Log,
 }
 
-/// Returns a line for the first time that each node has received, written and logged an item, and all these nodes.
-pub fn follow(core: &Core<'_>, mask: &Mask, item: &Item) -> (Vec<Line>, BTreeSet<usize>) {
-    let mut holders = BTreeSet::from([item.write.client]);
-    let (mut ambiguous, mut told) = (BTreeSet::new(), BTreeSet::new());
-    let mut lines = Vec::new();
-    for (at_ns, host, place, quoted) in sightings(core, mask, &item.text) {
-        if at_ns < item.write.began_ns {
-            ambiguous.insert((host, place));
-            continue;
-        }
-        let (source, verb, rest) = match &place {
-            Place::Channel(Channel::From(peer)) => (*peer as usize, "receives it from", core.name(*peer as usize)),
-            Place::Channel(Channel::File(path)) => (host, "writes it to", format!("`{path}`")),
-            Place::Log => (host, "logs", format!("`{quoted}`")),
-        };
-        if core.machines.nodes().contains(&host) && holders.contains(&source) && !ambiguous.contains(&(host, place)) {
-            holders.insert(host);
-            lines.extend(told.insert((host, verb)).then(|| (at_ns, format!("{} {verb} {rest}", core.name(host)))));
-        }
-    }
-    holders.remove(&item.write.client);
-    lines.truncate(LINES_MAX);
-    (lines, holders)
+/// One appearance of an item's text in a message, a file write or a log line.
+struct Occurrence {
+    at_ns: u64,
+    /// The machine that received, wrote or logged the text.
+    host: usize,
+    location: Location,
+    /// For a log line, the part of it around the text. Otherwise empty.
+    log_excerpt: String,
 }
 
-/// Returns the time, the machine and the place of each occurrence of a text, and for a log the words around it.
-fn sightings(core: &Core<'_>, mask: &Mask, text: &str) -> Vec<(u64, usize, Place, String)> {
+/// Traces `item` from the client that sent it to every node that received, stored or logged it. `mask` hides secrets in
+/// the quoted log lines.
+pub fn follow(core: &Core<'_>, mask: &Mask, item: &Item) -> Trail {
+    let mut holders = BTreeSet::from([item.write.client]);
+    // The locations that contained the text before the client sent it, so that a match there proves nothing.
+    let mut ambiguous = BTreeSet::new();
+    let mut reported = BTreeSet::new();
+    let mut lines = Vec::new();
+    for Occurrence { at_ns, host, location, log_excerpt } in find_occurrences(core, mask, &item.search_text) {
+        if at_ns < item.write.began_ns {
+            ambiguous.insert((host, location));
+            continue;
+        }
+        let (source, verb, object) = match &location {
+            Location::Channel(Channel::From(peer)) => (*peer as usize, "receives it from", core.name(*peer as usize)),
+            Location::Channel(Channel::File(path)) => (host, "writes it to", format!("`{path}`")),
+            Location::Log => (host, "logs", format!("`{log_excerpt}`")),
+        };
+        let is_node = core.machines.nodes().contains(&host);
+        if !is_node || !holders.contains(&source) || ambiguous.contains(&(host, location)) {
+            continue;
+        }
+
+        holders.insert(host);
+        if reported.insert((host, verb)) {
+            lines.push(StoryLine { at_ns, text: format!("{} {verb} {object}", core.name(host)) });
+        }
+    }
+
+    holders.remove(&item.write.client);
+    lines.truncate(TRAIL_LINES_MAX);
+    Trail { lines, holders }
+}
+
+/// Finds `text` in all messages, file writes and log lines of the run, and returns the matches in order of time.
+fn find_occurrences(core: &Core<'_>, mask: &Mask, text: &str) -> Vec<Occurrence> {
     if text.is_empty() {
         return Vec::new();
     }
-    let of_bytes = core.cluster.sightings(text.as_bytes(), if is_number(text) { is_whole_number } else { is_whole });
-    let of_bytes =
-        of_bytes.into_iter().map(|it| (it.at_ns, it.host as usize, Place::Channel(it.channel), String::new()));
-    let of_logs = core.journal.entries().iter().filter_map(|entry| {
-        let Body::Node(Fact::Log { line }) = &entry.body else { return None };
-        // The mask would not recognise a secret whose beginning is cut off.
-        let line = line.contains(text).then(|| mask.hide(line))?;
-        Some((entry.at_ns, entry.host, Place::Log, around(&line, text)?))
-    });
-    let mut all = Vec::from_iter(of_bytes.chain(of_logs).filter(|(_, host, place, _)| is_known(core, *host, place)));
-    all.sort_by_key(|(at_ns, ..)| *at_ns);
-    all
+
+    let mut occurrences = Vec::new();
+    for sighting in core.cluster.sightings(text.as_bytes(), boundary_test(text)) {
+        occurrences.push(Occurrence {
+            at_ns: sighting.at_ns,
+            host: sighting.host as usize,
+            location: Location::Channel(sighting.channel),
+            log_excerpt: String::new(),
+        });
+    }
+    for entry in core.journal.entries() {
+        // Hide secrets before cutting the line, because the mask would not recognise one whose start is missing.
+        if let Body::Node(Fact::Log { line }) = &entry.body
+            && line.contains(text)
+            && let Some(log_excerpt) = excerpt_around(&mask.hide(line), text)
+        {
+            occurrences.push(Occurrence { at_ns: entry.at_ns, host: entry.host, location: Location::Log, log_excerpt });
+        }
+    }
+
+    occurrences.retain(|occurrence| involves_only_known_machines(core, occurrence));
+    occurrences.sort_by_key(|occurrence| occurrence.at_ns);
+    occurrences
 }
 
-/// Whether both ends of a place are machines of the run. A program can send to any address.
-fn is_known(core: &Core<'_>, host: usize, place: &Place) -> bool {
-    let peer = if let Place::Channel(Channel::From(peer)) = place { *peer as usize } else { host };
-    host.max(peer) < core.machines.names().len()
-}
-
-/// Returns the part of a line around the first whole occurrence of a text.
-fn around(line: &str, text: &str) -> Option<String> {
-    let counts = if is_number(text) { is_whole_number } else { is_whole };
-    let bytes = line.as_bytes();
-    let (at, _) = line.match_indices(text).find(|(at, _)| counts(&bytes[..*at], &bytes[at + text.len()..]))?;
-    let (start, end) =
-        (line.floor_char_boundary(at.saturating_sub(CONTEXT)), line.ceil_char_boundary(at + text.len() + CONTEXT));
-    let dots = |is_cut: bool| if is_cut { "…" } else { "" };
-    Some(format!("{}{}{}", dots(start > 0), line[start..end].trim(), dots(end < line.len())))
-}
-
-fn is_number(text: &str) -> bool {
-    text.bytes().all(|byte| byte.is_ascii_digit())
-}
-
-/// Whether a value of a key ends here. It ends with a number, or with filling.
-fn is_whole(_before: &[u8], behind: &[u8]) -> bool {
-    !behind.first().is_some_and(u8::is_ascii_digit)
-}
-
-/// Whether a number stands by itself. It is then no part of a word, a date, a time or an address, and no length in HTTP
-/// or in the protocol of redis.
-fn is_whole_number(before: &[u8], behind: &[u8]) -> bool {
-    let joins = |mut bytes: std::slice::Iter<'_, u8>, next: fn(&mut std::slice::Iter<'_, u8>) -> Option<u8>| match next(
-        &mut bytes,
-    ) {
-        Some(b'.' | b':' | b'-') => next(&mut bytes).is_some_and(|byte| byte.is_ascii_alphanumeric()),
-        byte => byte.is_some_and(|byte| byte.is_ascii_alphanumeric() || byte == b'_'),
+/// Whether the machine of `occurrence` and, for a message, its sender both belong to the run. They may not, because a
+/// program can send to any address.
+fn involves_only_known_machines(core: &Core<'_>, occurrence: &Occurrence) -> bool {
+    let machine_count = core.machines.names().len();
+    let source = match occurrence.location {
+        Location::Channel(Channel::From(peer)) => peer as usize,
+        _ => occurrence.host,
     };
-    let is_length = [&b"$"[..], b"*", b"ength: "].iter().any(|start| before.ends_with(start));
-    !is_length
-        && !joins(before.iter(), |bytes| bytes.next_back().copied())
-        && !joins(behind.iter(), |bytes| bytes.next().copied())
+    occurrence.host < machine_count && source < machine_count
+}
+
+/// Returns the part of a log line around the first match of `text` that is not merely part of a longer value. An
+/// ellipsis marks each end at which the line was cut.
+fn excerpt_around(line: &str, text: &str) -> Option<String> {
+    let is_whole = boundary_test(text);
+    let bytes = line.as_bytes();
+    let (at, _) = line.match_indices(text).find(|(at, _)| is_whole(&bytes[..*at], &bytes[at + text.len()..]))?;
+
+    let start = line.floor_char_boundary(at.saturating_sub(LOG_CONTEXT_BYTES));
+    let end = line.ceil_char_boundary(at + text.len() + LOG_CONTEXT_BYTES);
+    let ellipsis = |is_cut: bool| if is_cut { "…" } else { "" };
+    Some(format!("{}{}{}", ellipsis(start > 0), line[start..end].trim(), ellipsis(end < line.len())))
+}
+
+/// Returns the function that decides, from the bytes before and after a match of `text`, whether the match is the item
+/// itself or only part of something longer.
+fn boundary_test(text: &str) -> fn(&[u8], &[u8]) -> bool {
+    let is_number = text.bytes().all(|byte| byte.is_ascii_digit());
+    if is_number { is_whole_number } else { is_whole_value }
+}
+
+/// Whether a match of a key's value is that value, and not the start of another one, as `v0-1` is of `v0-15`. A value
+/// ends with a number or with padding, so no digit may follow the match.
+fn is_whole_value(_before: &[u8], after: &[u8]) -> bool {
+    !after.first().is_some_and(u8::is_ascii_digit)
+}
+
+/// Whether a number between the bytes `before` and `after` stands alone. It must not be part of a word, a date, a time
+/// or an address, and must not be a length in HTTP or the redis protocol.
+fn is_whole_number(before: &[u8], after: &[u8]) -> bool {
+    let is_length = LENGTH_PREFIXES.iter().any(|prefix| before.ends_with(prefix));
+    !is_length && !continues_token(before.iter().rev().copied()) && !continues_token(after.iter().copied())
+}
+
+/// Whether the bytes next to a number, nearest first, make it part of a longer token. They do if they start with a word
+/// character, or with `.`, `:` or `-` followed by a letter or a digit.
+fn continues_token(mut neighbours: impl Iterator<Item = u8>) -> bool {
+    match neighbours.next() {
+        Some(b'.' | b':' | b'-') => neighbours.next().is_some_and(|byte| byte.is_ascii_alphanumeric()),
+        Some(byte) => byte.is_ascii_alphanumeric() || byte == b'_',
+        None => false,
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::around;
+    use super::excerpt_around;
 
     #[test]
-    fn a_number_counts_only_if_it_stands_by_itself() {
+    fn an_item_matches_only_if_it_is_not_part_of_a_longer_token() {
         for line in ["POST /orders/14 HTTP", "values (14)", "charged 14.", "{\"id\":14}", "14", "id=14,"] {
-            assert_eq!(around(line, "14").as_deref(), Some(line));
+            assert_eq!(excerpt_around(line, "14").as_deref(), Some(line));
         }
         for line in ["at 07:14:02", "2023-11-14 22", "10.0.0.14", "a14", "140", "Content-Length: 14", "$14", "14ms"] {
-            assert_eq!(around(line, "14"), None, "{line}");
+            assert_eq!(excerpt_around(line, "14"), None, "{line}");
         }
-        assert_eq!((around("set k v0-15", "v0-1"), around("xv0-1.", "v0-1").is_some()), (None, true));
+        assert_eq!(excerpt_around("set k v0-15", "v0-1"), None);
+        assert!(excerpt_around("xv0-1.", "v0-1").is_some());
     }
 }

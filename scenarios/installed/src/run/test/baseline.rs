@@ -1,7 +1,8 @@
-//! Runs a test without the simulation, with the user, the variables and the files of the present shell.
+//! Runs the user's test on the real kernel, as the current user and with the current shell's variables and files.
+//! `reenact test` compares this baseline with a simulated run before it tries any seeds.
 //!
-//! The test must not harm real data there either. So it sees the host through overlays, and reaches no server. Its
-//! output and its reports may show secrets, so they stay in memory.
+//! The test must not damage real data here either. So it runs in a sandbox, in which it sees the host through overlays
+//! and cannot reach any server. Its output and reports may contain secrets, so they are kept in memory.
 
 use std::{
     fs, io,
@@ -26,117 +27,176 @@ use crate::{
     },
 };
 
-/// A shell reports the signal that has ended a program as this number and that of the signal.
-const SIGNALLED: i32 = 128;
+/// If a signal kills a program, the shell reports this number plus the signal's number as the exit status.
+const SIGNAL_STATUS_OFFSET: i32 = 128;
 
-/// The remedy for a host on which [`can_replace_directories`] is false.
+/// The advice that is shown to the user if [`can_replace_directories`] is false on this host.
 pub const OVERLAY_REMEDY: &str =
     "before Linux 6.6, overlays need a disk; set TMPDIR to a directory on ext4, XFS or btrfs";
 
-/// A test with the limits of its runs.
+/// The shell script that runs one part of a test in the sandbox. Its arguments are a directory and the part's number
+/// `N`. It runs `N.sh`, and writes the output to `N.out` and the exit status to `N.status`.
+///
+/// It traps signals because a test that calls `kill 0` also signals this script.
+const RUN_PART_SCRIPT: &str =
+    "trap : INT TERM HUP\nsh \"$1/$2.sh\" >\"$1/$2.out\" 2>&1 </dev/null\necho $? >\"$1/$2.status\"\n";
+
+// RENAME Native -> NativeTest
+/// The user's test, compiled and ready to run in a sandbox on the real kernel instead of in the simulation.
 pub struct Native {
     test: Test,
+    /// The shell commands that run the test.
     pub commands: Commands,
-    limits: Confined,
+    /// The sandbox's scratch directories and time limit.
+    sandbox: Confined,
+    /// The canonical path of the project directory, in which the test runs.
     project: PathBuf,
-    /// The variables that it gets beside those of this process.
-    variables: Variables,
+    /// The environment variables that the test receives in addition to those of this process.
+    added_variables: Variables,
 }
 
-/// The exit status of a line, if it has ended in time, and its output.
-pub type Ended = (Option<i32>, String);
+/// The exit status and the combined output of a shell command in the sandbox. The status is `None` if the command did
+/// not finish within the time limit.
+pub type StatusAndOutput = (Option<i32>, String);
 
 impl Native {
+    /// Compiles `test` if necessary, and prepares its environment and sandbox. Each run may take up to `time_max`.
     pub fn new(system: &SystemFile, test: &Test, time_max: Duration) -> io::Result<Self> {
         let project = Path::new(&system.folder).canonicalize()?;
+        // Outside the simulation, the project is only available at its real path.
         let directory = test.directory.as_ref().map(|_| project.display().to_string());
         let test = Test { directory, ..test.clone() };
         let commands = compile::commands(system, &test).map_err(io::Error::other)?;
-        let mut all = Vec::from_iter(secrets::environment());
-        let inherited = all.len();
-        all.extend(std::env::var_os(PROJECT).is_none().then(|| (PROJECT.to_owned(), project.display().to_string())));
-        all.extend(system.choices.iter().cloned());
-        add(&mut all, &test.env);
+
+        let mut variables: Variables = secrets::environment().into_iter().collect();
+        let inherited_count = variables.len();
+        if std::env::var_os(PROJECT).is_none() {
+            variables.push((PROJECT.to_owned(), project.display().to_string()));
+        }
+        variables.extend(system.choices.iter().cloned());
+        add(&mut variables, &test.env);
+
+        // The test may write to the same directories as in the simulation, and those writes are discarded.
         let mut shell = machine::Shell::default();
         shell.project.clone_from(&project);
-        shell.named = surroundings::named_paths(all.iter().map(|(_, value)| value.as_str()).chain([&*test.line]));
-        let mut limits = Confined::default();
-        limits.scratch = shell.writable().into_iter().collect();
-        limits.time_max = Some(time_max);
-        Ok(Self { test, commands, limits, project, variables: all.split_off(inherited) })
+        shell.named = surroundings::named_paths(variables.iter().map(|(_, value)| value.as_str()).chain([&*test.line]));
+        let mut sandbox = Confined::default();
+        sandbox.scratch = shell.writable().into_iter().collect();
+        sandbox.time_max = Some(time_max);
+
+        Ok(Self { test, commands, sandbox, project, added_variables: variables.split_off(inherited_count) })
     }
 
-    /// Runs the test, and asks its runner for results. Also returns whether all its programs have exited with 0.
+    // RENAME report -> run_and_report
+    /// Runs the test, and returns the results that its test runner reported. The flag says whether every part of the
+    /// test that started exited with status 0.
     pub fn report(&self) -> io::Result<(Report, bool)> {
         let directory = tempfile::tempdir()?;
         runners::prepare(directory.path())?;
-        let lines =
-            Vec::from_iter(self.commands.parts.iter().map(|part| format!("export PYTHONUNBUFFERED=1; {}", part.line)));
+        let lines: Vec<String> =
+            self.commands.parts.iter().map(|part| format!("export PYTHONUNBUFFERED=1; {}", part.line)).collect();
         let mut results = Results::new(&self.test, &self.commands);
-        let (all, files) = self.run(&lines, directory.path())?;
-        for (part, ended) in all.iter().enumerate() {
-            let Some((code, output)) = ended else { continue };
+        let (outcomes, files) = self.run_lines(&lines, directory.path())?;
+
+        for (part, outcome) in outcomes.iter().enumerate() {
+            let Some((shell_status, output)) = outcome else { continue };
             results.start(part);
-            output.lines().for_each(|line| _ = results.printed(part, line));
-            let signal = code.filter(|code| *code > SIGNALLED).map(|code| code - SIGNALLED);
-            code.inspect(|_| results.end(part, Status { code: code.filter(|_| signal.is_none()), signal }));
+            for line in output.lines() {
+                _ = results.printed(part, line);
+            }
+            if let Some(shell_status) = shell_status {
+                results.end(part, decode_shell_status(*shell_status));
+            }
         }
-        let limit = Nanos::secs(self.limits.time_max.unwrap_or_default().as_secs());
-        Ok((results.conclude(&files, &limit.to_string()), all.iter().flatten().all(|it| it.0 == Some(0))))
+
+        let limit = Nanos::secs(self.sandbox.time_max.unwrap_or_default().as_secs());
+        let report = results.conclude(&files, &limit.to_string());
+        let all_succeeded = outcomes.iter().flatten().all(|(shell_status, _)| *shell_status == Some(0));
+        Ok((report, all_succeeded))
     }
 
-    /// Runs a line as it is.
-    pub fn line(&self, line: &str) -> io::Result<Ended> {
+    // RENAME line -> run_line
+    /// Runs one shell command in the test's sandbox and environment, without collecting results from a test runner.
+    pub fn line(&self, line: &str) -> io::Result<StatusAndOutput> {
         let directory = tempfile::tempdir()?;
-        Ok(self.run(&[line.to_owned()], directory.path())?.0.pop().flatten().unwrap_or_default())
+        let (mut outcomes, _) = self.run_lines(&[line.to_owned()], directory.path())?;
+        Ok(outcomes.pop().flatten().unwrap_or_default())
     }
 
-    /// Runs lines, as many at a time as the test allows. One that has never begun has no result. The directory for
-    /// results starts as a copy of `directory`, and its files are returned.
-    fn run(&self, lines: &[String], directory: &Path) -> io::Result<(Vec<Option<Ended>>, Files)> {
+    /// Runs shell commands in one sandbox, as many at a time as the test allows. The sandbox's in-memory results
+    /// directory starts as a copy of `directory`.
+    ///
+    /// Returns the outcome of each command, or `None` if it never started, and the files in the results directory.
+    fn run_lines(&self, lines: &[String], directory: &Path) -> io::Result<(Vec<Option<StatusAndOutput>>, Files)> {
         let directory = directory.canonicalize()?;
-        let file = |part: usize, ending: &str| PathBuf::from(format!("{part}.{ending}"));
-        let parallel =
-            thread::available_parallelism().map_or(1, |cpus| cpus.get() as u64).min(self.commands.parallel_max);
-        lines.iter().enumerate().try_for_each(|(part, line)| fs::write(directory.join(file(part, "sh")), line))?;
-        // With `kill 0`, a test also signals these scripts.
-        let one = "trap : INT TERM HUP\nsh \"$1/$2.sh\" >\"$1/$2.out\" 2>&1 </dev/null\necho $? >\"$1/$2.status\"\n";
-        fs::write(directory.join("one.sh"), one)?;
-        let parts = Vec::from_iter((0..lines.len()).map(|part| part.to_string())).join(" ");
-        // A program that a shell starts with `&` would ignore SIGINT.
-        let all = match parallel.min(lines.len() as u64) {
+        let main_script = self.write_scripts(lines, &directory)?;
+
+        let mut command = Command::new("/bin/sh");
+        command.arg(main_script).arg(Confined::MEMORY).current_dir(&self.project);
+        command.envs(self.added_variables.iter().cloned()).env(DIRECTORY, Confined::MEMORY);
+        let mut sandbox = self.sandbox.clone();
+        sandbox.writable.push(directory);
+        let mut files = sandbox.run(&command).map_err(io::Error::other)?.files;
+        // Without this check, a test that never started would look like one without failures.
+        if !lines.is_empty() && !files.contains_key(&part_file(0, "out")) {
+            return Err(io::Error::other("the test did not start; check that `sh`, `cp` and `xargs` are installed"));
+        }
+
+        let take_outcome = |part: usize| {
+            let output = files.remove(&part_file(part, "out"))?;
+            let status = files.get(&part_file(part, "status")).and_then(|text| text.trim().parse().ok());
+            Some((status, output))
+        };
+        let outcomes = (0..lines.len()).map(take_outcome).collect();
+        Ok((outcomes, files))
+    }
+
+    /// Writes one script for each of `lines` to `directory`, along with a main script, whose path it returns. The main
+    /// script copies `directory` to the directory in its first argument, and runs the other scripts from there.
+    fn write_scripts(&self, lines: &[String], directory: &Path) -> io::Result<PathBuf> {
+        let cpus = thread::available_parallelism().map_or(1, |cpus| cpus.get() as u64);
+        for (part, line) in lines.iter().enumerate() {
+            fs::write(directory.join(part_file(part, "sh")), line)?;
+        }
+        fs::write(directory.join("one.sh"), RUN_PART_SCRIPT)?;
+
+        let parts = (0..lines.len()).map(|part| part.to_string()).collect::<Vec<_>>().join(" ");
+        // Parallel parts use `xargs`, because a program that a shell starts with `&` would ignore SIGINT.
+        let run_parts = match cpus.min(self.commands.parallel_max).min(lines.len() as u64) {
             0 | 1 => format!(r#"for part in {parts}; do sh "$1/one.sh" "$1" $part; done"#),
             count => format!(r#"echo {parts} | xargs -n 1 -P {count} sh "$1/one.sh" "$1""#),
         };
         let copy = r#"(umask 0; command -p cp -R "${0%/*}"/* "$1") || exit"#;
-        fs::write(directory.join("all.sh"), format!("trap : INT TERM HUP\n{copy}\n{all}\n"))?;
-        let mut command = Command::new("/bin/sh");
-        command.arg(directory.join("all.sh")).arg(Confined::MEMORY).current_dir(&self.project);
-        command.envs(self.variables.iter().cloned()).env(DIRECTORY, Confined::MEMORY);
-        let mut limits = self.limits.clone();
-        limits.writable.push(directory);
-        let mut files = limits.run(&command).map_err(io::Error::other)?.files;
-        // Otherwise, a test that never started would look like one without failures.
-        if !lines.is_empty() && !files.contains_key(&file(0, "out")) {
-            return Err(io::Error::other("the test did not start; check that `sh`, `cp` and `xargs` are installed"));
-        }
-        let ended = |part: usize| {
-            let output = files.remove(&file(part, "out"))?;
-            Some((files.get(&file(part, "status")).and_then(|text| text.trim().parse().ok()), output))
-        };
-        let all = (0..lines.len()).map(ended).collect();
-        Ok((all, files))
+        let main_script = directory.join("all.sh");
+        fs::write(&main_script, format!("trap : INT TERM HUP\n{copy}\n{run_parts}\n"))?;
+        Ok(main_script)
     }
 }
 
-/// Whether a test can replace an existing directory through an overlay. Before Linux 6.6, that needs a suitable disk.
+/// Returns the name of the script, output or status file for one part of a test, such as `0.out`.
+fn part_file(part: usize, extension: &str) -> PathBuf {
+    PathBuf::from(format!("{part}.{extension}"))
+}
+
+/// Converts a shell's `$?` into either an exit code or the signal that killed the program.
+fn decode_shell_status(shell_status: i32) -> Status {
+    if shell_status > SIGNAL_STATUS_OFFSET {
+        Status { code: None, signal: Some(shell_status - SIGNAL_STATUS_OFFSET) }
+    } else {
+        Status { code: Some(shell_status), signal: None }
+    }
+}
+
+/// Probes whether a sandboxed test on this host can remove an existing directory and create it again through an
+/// overlay. Before Linux 6.6, that works only if `TMPDIR` is on a suitable disk file system.
 pub fn can_replace_directories() -> io::Result<bool> {
     let scratch = tempfile::tempdir()?;
     let directory = scratch.path().canonicalize()?;
     fs::create_dir(directory.join("old"))?;
-    let mut limits = Confined::default();
-    limits.scratch.push(directory.clone());
+
+    let mut sandbox = Confined::default();
+    sandbox.scratch.push(directory.clone());
     let mut command = Command::new("/bin/sh");
     command.args(["-c", "command -p rmdir old && command -p mkdir old"]).current_dir(directory);
-    Ok(limits.run(&command).map_err(io::Error::other)?.is_success)
+    Ok(sandbox.run(&command).map_err(io::Error::other)?.is_success)
 }

@@ -1,24 +1,30 @@
-//! Compiles `go test` and `cargo test` on the host, so that runs only start the test programs.
+//! Compiles the tests of `go test` and `cargo test` on the host, so that simulated runs only start the test programs.
 //!
-//! Both tools can hand each test program to another command. That command only records the call. So the tools
-//! themselves interpret their options, and a run repeats the recorded calls. nextest runs in the simulation, and only
-//! finds its programs built.
+//! Both tools can hand each test program to another command instead of running it. Reenact passes them the *recorder*,
+//! a script that only saves how it was called. The tools therefore interpret their own options, and a run repeats the
+//! recorded calls. nextest is different: it runs in the simulation, and only its programs are built in advance.
 //!
-//! Each command compiles once: its first run holds a lock and stores the calls for the others. The next command asks
-//! the tool again, because only the tool knows which files a build depends on.
+//! Each Reenact command compiles once: its first run takes a lock, builds, and stores the calls for the other runs. The
+//! next command invokes the tool again, because only the tool knows which files a build depends on.
 //!
-//! A build may write only to the tool's build directory and caches. Its writes to the project, such as `Cargo.lock` or
-//! the file of `-coverprofile`, are discarded. It can run code of the project, so it has no network. If it fails, the
-//! tool downloads the dependencies in a command of its own, and the build runs once more.
+//! A build runs in a sandbox, and may write only to the tool's build directory and caches. Its writes to the project,
+//! such as `Cargo.lock` or the file of `-coverprofile`, are discarded. It has no network, because it can run the
+//! project's code. If it fails, a separate command downloads the dependencies, and the build is tried once more.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `recorder` | the recorder script, and reading the calls that it saved |
+//! | `cargo`, `go` | the parts of a build that are specific to each tool |
+//! | `runner` | finds the wrapper program that a cargo project configures for its tests |
 
 mod cargo;
 mod go;
+mod recorder;
 mod runner;
 
 use std::{
-    collections::BTreeMap,
     fs::{self, File},
-    os::unix::{fs::PermissionsExt as _, process::parent_id},
+    os::unix::process::parent_id,
     path::{Path, PathBuf},
     process::Command,
     time::Duration,
@@ -28,6 +34,7 @@ use harness::cli::{called::word, is_worker};
 use machine::native::{Confined, Finished};
 use xxhash_rust::xxh3::xxh3_128;
 
+use self::recorder::{RECORDER_NAME, RecordedCall};
 use crate::{
     run::{
         core::{IoError, WithPath as _},
@@ -40,237 +47,273 @@ use crate::{
     },
 };
 
-/// The directory below `target` that has the test programs of Go, and the calls of the last commands.
-const DIRECTORY: &str = "reenact-tests";
+/// The directory below the project's `target` in which Reenact keeps compiled Go test programs, and the results of
+/// recent builds.
+const OUTPUT_SUBDIRECTORY: &str = "reenact-tests";
 
-/// The age at which files in `DIRECTORY` are removed.
-const AGE_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
+/// The age after which a build removes a stored test program or build result from `target/reenact-tests`.
+const STORED_FILE_AGE_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// The name of the recorder, which the tools find in their `PATH`.
-const RECORD: &str = "reenact-record";
+/// The prefix for the name of a build's temporary directory, which holds the recorder and the calls that it saves.
+const TEMPORARY_PREFIX: &str = ".tmp";
 
-/// The names of the temporary directories with the records of a build start with this text.
-const RECORDS_PREFIX: &str = ".tmp";
+/// The options of `go test` and `cargo test` that Reenact rejects. With them, the tool would either start no test
+/// program, or run it on the host instead of handing it to the recorder.
+const UNSUPPORTED_OPTIONS: [&str; 4] = ["-c", "-fuzz", "--no-run", "--doc"];
 
-/// Writes the directory and the arguments of a call into a new directory. Go removes its test programs afterwards, so
-/// they get a second name. Go reports the name of that directory as the output of a package.
-///
-/// The variables include the user's secrets, so they go to a file of the same name in [`Confined::MEMORY`].
-const RECORDER: &str = r#"#!/bin/sh
-set -e
-record=$(mktemp -d "${0%/*}/calls/XXXXXX")
-env -0 >"@MEMORY@/${record##*/}"
-printf '%s\0' "$(pwd -P)" "$@" >"$record/call"
-case $1 in *.test) ln "$1" "$record/program" 2>&- || cp "$1" "$record/program" ;; esac
-! grep -qF RUST_TEST_TIME_UNIT "$1" || : >"$record/libtest"
-echo "${0##*/} ${record##*/}"
-"#;
+/// The number of lines from the end of a failed build's output that the error message includes.
+const ERROR_TAIL_LINES: usize = 30;
 
-/// With these options, a tool would start no test program, or would start it on the host.
-const REFUSED: [&str; 4] = ["-c", "-fuzz", "--no-run", "--doc"];
-
-/// The variables that the recorder's shell sets, or that belong to the host.
-const OF_RECORDER: [&str; 6] = ["PATH", "PWD", "OLDPWD", "SHLVL", "_", "GOCOVERDIR"];
-
-/// The lines of the tool's output that an error shows.
-const LINES_SHOWN: usize = 30;
-
-/// Returns the commands that run a test, and compiles it first if its runner needs that.
+/// Returns the shell commands that run `test`. For a Go or Rust test, it first compiles the test programs on the host,
+/// unless another run of the same Reenact command already did.
 pub fn commands(system: &SystemFile, test: &Test) -> Result<Commands, CompileError> {
-    let (runner, at) = Runner::of(test);
-    // Saved plans of these tables must repeat their runs, in which the tool may have compiled.
-    let was_compiled = || test.words[at] == "test" && test.words[1..at].iter().all(|word| word.starts_with('+'));
-    let Some(tool) = runner.tool.filter(|_| test.surroundings != Surroundings::Released || was_compiled()) else {
+    let (runner, subcommand_index) = Runner::of(test);
+    let Some(tool) = runner.tool.filter(|_| may_compile_on_host(test, subcommand_index)) else {
         return Ok(Commands::of_line(Runner::asking(test)));
     };
-    let commands = Build::new(system, test, tool, at).and_then(|build| build.once());
+    let commands = Build::new(system, test, tool, subcommand_index).and_then(|build| build.load_or_compile());
     commands.map_err(|source| CompileError { command: test.line.clone(), source })
 }
 
-/// A call of a test program that the recorder has seen.
-struct Call {
-    /// The directory of its record.
-    record: PathBuf,
-    directory: String,
-    /// The variables that the tool has added, as `NAME=VALUE`.
-    variables: Vec<String>,
-    words: Vec<String>,
+/// Whether a Go or Rust test may be compiled on the host, instead of by the tool inside the simulation.
+///
+/// That is always so, except for a `[test]` table in the format of release 0.5.0. Its saved plans must replay exactly,
+/// so only the forms that were already compiled on the host qualify: `go test`, and `cargo [+toolchain] test`.
+fn may_compile_on_host(test: &Test, subcommand_index: usize) -> bool {
+    if test.surroundings != Surroundings::Released {
+        return true;
+    }
+    test.words[subcommand_index] == "test" && test.words[1..subcommand_index].iter().all(|word| word.starts_with('+'))
 }
 
+/// The compilation of one Go or Rust test on the host: the user's command, and the directories that it uses.
 struct Build<'a> {
     test: &'a Test,
     tool: Tool,
-    /// The position of the word `test`.
-    at: usize,
+    /// The index, in the words of the user's command, of the subcommand that runs the tests: `test`, or nextest's
+    /// `run`.
+    subcommand_index: usize,
+    /// The canonical path of the project directory.
     project: PathBuf,
-    directory: PathBuf,
+    /// The directory `target/reenact-tests` in the project, which holds the lock, the results and Go's test programs.
+    output_directory: PathBuf,
 }
 
 impl<'a> Build<'a> {
-    fn new(system: &SystemFile, test: &'a Test, tool: Tool, at: usize) -> Result<Self, BuildError> {
+    /// Prepares a build, and creates its output directory.
+    fn new(system: &SystemFile, test: &'a Test, tool: Tool, subcommand_index: usize) -> Result<Self, BuildError> {
         let project = Path::new(&system.folder).canonicalize().with_path(&system.folder)?;
-        let directory = project.join(files::OUTPUT).join(DIRECTORY);
-        fs::create_dir_all(&directory).with_path(&directory)?;
-        Ok(Self { test, tool, at, project, directory })
+        let output_directory = project.join(files::OUTPUT).join(OUTPUT_SUBDIRECTORY);
+        fs::create_dir_all(&output_directory).with_path(&output_directory)?;
+        Ok(Self { test, tool, subcommand_index, project, output_directory })
     }
 
-    fn once(&self) -> Result<Commands, BuildError> {
-        let lock_path = self.directory.join("lock");
+    /// Returns the commands that another run of the same Reenact command stored for this test. If there are none, it
+    /// compiles the test and stores them. A file lock lets only one process per project build at a time.
+    fn load_or_compile(&self) -> Result<Commands, BuildError> {
+        let lock_path = self.output_directory.join("lock");
         let lock = File::create(&lock_path).with_path(&lock_path)?;
         lock.lock().with_path(&lock_path)?;
+
         let Test { words, env, directory, surroundings, .. } = self.test;
-        let key = format!("{:?}", (this_command()?, words, env, directory, surroundings, self.variables()));
-        let stored = self.directory.join(format!("{:032x}.json", xxh3_128(key.as_bytes())));
-        if let Ok(text) = fs::read_to_string(&stored) {
-            return Ok(serde_json::from_str(&text)?);
+        let key = format!("{:?}", (invocation_id()?, words, env, directory, surroundings, self.tool_variables()));
+        let stored = self.output_directory.join(format!("{:032x}.json", xxh3_128(key.as_bytes())));
+        if let Ok(json) = fs::read_to_string(&stored) {
+            return Ok(serde_json::from_str(&json)?);
         }
-        self.remove_old_files();
+
+        self.remove_stale_files();
         let commands = self.compile()?;
-        // Another run must not find a part of the file.
+        // Write and then rename, so that no other run can read a partial file.
         let partial = stored.with_extension("new");
         fs::write(&partial, serde_json::to_string(&commands)?).with_path(&partial)?;
         fs::rename(&partial, &stored).with_path(&stored)?;
         Ok(commands)
     }
 
+    /// Runs the user's command with the recorder in place of the test programs, and turns the recorded calls into shell
+    /// commands for the runs.
     fn compile(&self) -> Result<Commands, BuildError> {
-        if let Some(option) = self.options().find(|word| REFUSED.contains(&word.split('=').next().unwrap_or(word))) {
+        let is_unsupported = |word: &&str| UNSUPPORTED_OPTIONS.contains(&word.split('=').next().unwrap_or(word));
+        if let Some(option) = self.tool_words().find(is_unsupported) {
             return Err(BuildError::UnsupportedOption { option: option.to_owned() });
         }
-        let records =
-            tempfile::TempDir::with_prefix_in(RECORDS_PREFIX, &self.directory).map_err(|error| IoError::new(&error))?;
-        let calls_directory = records.path().join("calls");
-        for directory in [&calls_directory, &records.path().join("tmp")] {
+
+        let temporary = tempfile::TempDir::with_prefix_in(TEMPORARY_PREFIX, &self.output_directory)
+            .map_err(|error| IoError::new(&error))?;
+        let calls_directory = temporary.path().join("calls");
+        for directory in [&calls_directory, &temporary.path().join("tmp")] {
             fs::create_dir(directory).with_path(directory)?;
         }
-        let recorder = records.path().join(RECORD);
-        fs::write(&recorder, RECORDER.replace("@MEMORY@", Confined::MEMORY)).with_path(&recorder)?;
-        fs::set_permissions(&recorder, fs::Permissions::from_mode(0o755)).with_path(&recorder)?;
+        recorder::install(temporary.path())?;
 
-        let command = self.command(records.path());
-        let (finished, metadata) = self.build(&command, &calls_directory)?;
+        let command = self.recording_command(temporary.path());
+        let (finished, cargo_metadata) = self.run_in_sandbox(&command, &calls_directory)?;
         if self.tool == Tool::Nextest {
             return Ok(Commands::of_line(Runner::asking(self.test)));
         }
+
         let mut calls = Vec::new();
-        for record in fs::read_dir(&calls_directory).with_path(&calls_directory)? {
-            calls.push(self.call(record.with_path(&calls_directory)?.path(), &command, &finished.files)?);
+        for entry in fs::read_dir(&calls_directory).with_path(&calls_directory)? {
+            let record = entry.with_path(&calls_directory)?.path();
+            calls.push(RecordedCall::read(self, record, &command, &finished.files)?);
         }
         if self.test.surroundings == Surroundings::Released {
-            return self.in_one_line(&calls).map(Commands::of_line);
+            return self.single_script(&calls).map(Commands::of_line);
         }
-        let (mut parts, parallel_max, doctests) = match metadata {
-            None => (go::parts(self, calls, &finished.output), go::parallel_max(self), None),
-            Some(metadata) => (cargo::parts(self, calls), 1, metadata.doctests(self)),
+
+        let mut commands = match cargo_metadata {
+            None => Commands {
+                parts: go::test_parts(self, calls, &finished.output),
+                parallel_max: go::parallel_max(self),
+                doctests: None,
+            },
+            Some(metadata) => Commands {
+                parts: cargo::test_parts(self, calls),
+                parallel_max: 1,
+                doctests: metadata.doctest_line(self),
+            },
         };
-        parts.sort_by(|one, other| (&one.name, &one.line).cmp(&(&other.name, &other.line)));
-        Ok(Commands { parts, parallel_max, doctests })
+        commands.parts.sort_by(|left, right| (&left.name, &left.line).cmp(&(&right.name, &right.line)));
+        Ok(commands)
     }
 
-    /// Returns one line that makes all calls, for a table that does not ask for results.
-    fn in_one_line(&self, calls: &[Call]) -> Result<String, BuildError> {
-        let mut lines = Vec::from_iter(calls.iter().map(|call| format!("({})", self.line(call))));
-        if lines.is_empty() {
+    /// Returns one shell script that runs all of the recorded test programs in turn, and fails if any of them does. It
+    /// is for a `[test]` table in the format of release 0.5.0, which collects no results for single test cases.
+    fn single_script(&self, calls: &[RecordedCall]) -> Result<String, BuildError> {
+        let mut subshells: Vec<String> = calls.iter().map(|call| format!("({})", self.shell_line(call))).collect();
+        if subshells.is_empty() {
             return Err(BuildError::NoTestProgram);
         }
-        lines.sort();
-        // A known failure of one program must not hide those of the others.
-        let lines: String = lines.iter().map(|call| format!("{call} || status=$?\n")).collect();
+        subshells.sort();
+        // Keep going after a failure, so that a known failure in one program does not hide those in the others.
+        let lines: String = subshells.iter().map(|subshell| format!("{subshell} || status=$?\n")).collect();
         Ok(format!("status=0\n{lines}exit $status"))
     }
 
-    /// Returns a call as a command for the shell. It names the project by the path that the plan has recorded.
-    fn line(&self, Call { directory, variables, words, .. }: &Call) -> String {
-        let recorded = self.test.directory.as_deref().filter(|_| self.test.shell.is_some());
-        let real = self.project.to_string_lossy();
-        let moved = |text: &String| match recorded {
-            Some(recorded) if text.ends_with(&*real) || text.contains(&format!("{real}/")) => {
-                text.replace(&*real, recorded)
+    /// Returns the shell command that repeats a recorded call of a test program. If the test runs in a recorded shell
+    /// environment, the project's real path is replaced by the path that the plan recorded for it.
+    fn shell_line(&self, call: &RecordedCall) -> String {
+        let recorded_path = self.test.directory.as_deref().filter(|_| self.test.shell.is_some());
+        let real_path = self.project.to_string_lossy();
+        let relocate = |text: &String| match recorded_path {
+            Some(recorded_path) if text.ends_with(&*real_path) || text.contains(&format!("{real_path}/")) => {
+                text.replace(&*real_path, recorded_path)
             }
             _ => text.clone(),
         };
-        let words = Vec::from_iter(variables.iter().chain(words).map(moved));
-        format!("cd {} && exec env {}", word(Path::new(&moved(directory))), test::line(&words))
+
+        let env_arguments: Vec<String> = call.variables.iter().chain(&call.words).map(relocate).collect();
+        let directory = relocate(&call.working_directory);
+        format!("cd {} && exec env {}", word(Path::new(&directory)), test::line(&env_arguments))
     }
 
-    fn part(&self, name: String, call: &Call, has_cases: bool) -> Part {
-        Part { name, line: self.line(call), has_cases }
+    /// Returns the part of the test that repeats `call`. `has_cases` says whether the program reports its test cases
+    /// individually. Otherwise, the whole program counts as one case.
+    fn test_part(&self, name: String, call: &RecordedCall, has_cases: bool) -> Part {
+        Part { name, line: self.shell_line(call), has_cases }
     }
 
-    /// Runs the command of the build, whose recorder writes to the directory `calls`.
-    fn build(&self, command: &Command, calls: &Path) -> Result<(Finished, Option<cargo::Metadata>), BuildError> {
-        let mut limits = Confined::default();
-        limits.scratch.push(self.project.clone());
-        limits.writable.push(self.directory.canonicalize().with_path(&self.directory)?);
-        let (download, metadata) = match self.tool {
+    /// Runs the build `command` in a sandbox without a network. If it fails, downloads the dependencies and tries once
+    /// more. Each attempt first empties `calls_directory`, to which the recorder writes.
+    ///
+    /// Returns the successful attempt's output and, unless the tool is Go, cargo's metadata.
+    fn run_in_sandbox(
+        &self,
+        command: &Command,
+        calls_directory: &Path,
+    ) -> Result<(Finished, Option<cargo::Metadata>), BuildError> {
+        let mut sandbox = Confined::default();
+        sandbox.scratch.push(self.project.clone());
+        sandbox.writable.push(self.output_directory.canonicalize().with_path(&self.output_directory)?);
+        let (download_command, cargo_metadata) = match self.tool {
             Tool::Go => {
-                go::add_caches(self, &mut limits)?;
-                let mut download = self.tool();
-                download.args(["mod", "download"]);
-                (download, None)
+                go::allow_cache_writes(self, &mut sandbox)?;
+                let mut download_command = self.tool_command();
+                download_command.args(["mod", "download"]);
+                (download_command, None)
             }
             Tool::Cargo | Tool::Nextest => {
-                (cargo::command(self, &["fetch"]), Some(cargo::Metadata::ask(self, &mut limits)?))
+                let download_command = cargo::workspace_command(self, &["fetch"]);
+                (download_command, Some(cargo::Metadata::query(self, &mut sandbox)?))
             }
         };
+
         let attempt = || -> Result<Finished, BuildError> {
-            fs::remove_dir_all(calls).and_then(|()| fs::create_dir(calls)).with_path(calls)?;
-            let finished = limits.run(command)?;
-            metadata.iter().for_each(|metadata| metadata.forget_scripts(&finished.discarded));
+            fs::remove_dir_all(calls_directory).with_path(calls_directory)?;
+            fs::create_dir(calls_directory).with_path(calls_directory)?;
+            let finished = sandbox.run(command)?;
+            if let Some(metadata) = &cargo_metadata {
+                metadata.invalidate_build_scripts(&finished.discarded);
+            }
             Ok(finished)
         };
         let first = attempt()?;
         if first.is_success {
-            return Ok((first, metadata));
+            return Ok((first, cargo_metadata));
         }
-        let downloaded = online(&limits).run(&download)?;
-        if !downloaded.is_success {
+
+        let download = with_network(&sandbox).run(&download_command)?;
+        if !download.is_success {
             return Err(BuildError::DownloadFailed {
                 build_output: output_tail(&first),
-                download_output: output_tail(&downloaded),
+                download_output: output_tail(&download),
             });
         }
         let second = attempt()?;
-        if second.is_success { Ok((second, metadata)) } else { Err(failure(&second)) }
+        if second.is_success { Ok((second, cargo_metadata)) } else { Err(tool_error(&second)) }
     }
 
-    /// Returns the user's command, with the recorder in the place of each test program.
-    fn command(&self, records: &Path) -> Command {
-        let mut command = self.tool();
-        command.env("PATH", format!("{}:{}", records.display(), self.variable("PATH").unwrap_or_default()));
-        // Discarded files would take memory.
-        command.envs(["TMPDIR", "GOTMPDIR"].map(|name| (name, records.join("tmp"))));
+    /// Returns the user's command, changed so that it builds the test programs but does not run them: Go and cargo hand
+    /// them to the recorder in `temporary_directory`, and nextest stops after the build.
+    fn recording_command(&self, temporary_directory: &Path) -> Command {
+        let mut command = self.tool_command();
+        let path = format!("{}:{}", temporary_directory.display(), self.variable("PATH").unwrap_or_default());
+        command.env("PATH", path);
+        // Put temporary files on disk, because the sandbox would keep them in memory until it discards them.
+        command.envs(["TMPDIR", "GOTMPDIR"].map(|name| (name, temporary_directory.join("tmp"))));
+
         let words = &self.test.words;
+        let user_arguments = &words[self.subcommand_index + 1..];
         match self.tool {
-            Tool::Go => go::add_arguments(self, &mut command),
-            Tool::Cargo => cargo::add_recorder(self, command.arg("test")),
-            Tool::Nextest => {
-                _ = command.args(&words[self.own_words()..=self.at]).arg("--no-run").env("CARGO_NET_OFFLINE", "true")
+            Tool::Go => go::add_test_arguments(self, &mut command),
+            Tool::Cargo => {
+                command.arg("test");
+                cargo::add_recorder(self, &mut command);
+                command.args(user_arguments);
             }
-        }
-        if self.tool != Tool::Go {
-            command.args(&words[self.at + 1..]);
+            Tool::Nextest => {
+                command.args(&words[self.first_subcommand_index()..=self.subcommand_index]);
+                command.arg("--no-run").env("CARGO_NET_OFFLINE", "true");
+                command.args(user_arguments);
+            }
         }
         command
     }
 
-    /// The number of words before the tool's subcommand.
-    fn own_words(&self) -> usize {
-        self.test.words[..self.at].iter().position(|word| word == "nextest").unwrap_or(self.at)
+    /// Returns the index of the first subcommand in the user's command, which is `nextest` or else `test`. The words
+    /// before it are the tool and its global options.
+    fn first_subcommand_index(&self) -> usize {
+        let leading_words = &self.test.words[..self.subcommand_index];
+        leading_words.iter().position(|word| word == "nextest").unwrap_or(self.subcommand_index)
     }
 
-    /// The variables of the tool. Those of the recorded shell count unless they name a path, which another host lacks.
-    fn variables(&self) -> Vec<(String, String)> {
+    /// Returns the environment variables to set for the build tool: those of the recorded shell, followed by the test's
+    /// `env`. Recorded variables that contain a path are left out, because that path may not exist on this host.
+    fn tool_variables(&self) -> Vec<(String, String)> {
         let recorded =
             self.test.shell.iter().flat_map(|shell| &shell.recorded).filter(|(_, value)| !value.contains('/'));
-        recorded.chain(&self.test.env).map(|(name, text)| (name.clone(), self.with_project(text))).collect()
+        recorded.chain(&self.test.env).map(|(name, value)| (name.clone(), self.expand_project(value))).collect()
     }
 
-    /// Returns the tool with the words before its subcommand, and with the directory and the variables of the test.
-    fn tool(&self) -> Command {
+    /// Returns a command for `go` or `cargo` that has no subcommand yet. It has the user's global options, runs in the
+    /// project directory, and sets the test's variables.
+    fn tool_command(&self) -> Command {
         let mut command = Command::new(&self.test.words[0]);
-        command.args(&self.test.words[1..self.own_words()]).current_dir(&self.project).envs(self.variables());
-        // In a shared directory, the two builds that `confirm` compares would replace each other.
+        command.args(&self.test.words[1..self.first_subcommand_index()]);
+        command.current_dir(&self.project).envs(self.tool_variables());
+        // A copy of the project needs its own target directory. In a shared one, the two builds that `confirm` compares
+        // would overwrite each other.
         let is_copy = self.test.directory.as_ref().is_some_and(|directory| self.project != Path::new(directory));
         if self.tool != Tool::Go && is_copy {
             command.env("CARGO_TARGET_DIR", self.project.join(files::OUTPUT));
@@ -278,124 +321,91 @@ impl<'a> Build<'a> {
         command
     }
 
-    /// Returns the value that a variable has for the tool.
+    /// Returns the value that the build tool sees for an environment variable: the test's value if it sets one, and
+    /// otherwise that of this process.
     fn variable(&self, name: &str) -> Option<String> {
-        self.variables()
-            .into_iter()
-            .rfind(|(own, _)| own == name)
-            .map(|(_, value)| value)
-            .or_else(|| std::env::var(name).ok())
+        match self.tool_variables().into_iter().rfind(|(set_name, _)| set_name == name) {
+            Some((_, value)) => Some(value),
+            None => std::env::var(name).ok(),
+        }
     }
 
-    fn with_project(&self, text: &str) -> String {
+    /// Replaces `$PROJECT` in `text` with the project's path on this host.
+    fn expand_project(&self, text: &str) -> String {
         text.replace(&format!("${PROJECT}"), &self.project.to_string_lossy())
     }
 
-    /// Returns the words of the user's command that are meant for the tool, and not for the test programs.
-    fn options(&self) -> impl Iterator<Item = &'a str> + use<'a> {
+    /// Returns the words of the user's command up to `--` or `-args`. The words after those are meant for the test
+    /// programs, and not for the build tool.
+    fn tool_words(&self) -> impl Iterator<Item = &'a str> + use<'a> {
         self.test.words.iter().map(String::as_str).take_while(|word| !["--", "-args"].contains(word))
     }
 
-    /// Returns the values of an option of the tool, from `OPTION VALUE` and from `OPTION=VALUE`.
-    fn values(&self, option: &'a str) -> impl Iterator<Item = &'a str> + use<'a> {
-        self.options().zip(self.options().skip(1)).filter_map(move |(before, word)| {
-            if before == option { Some(word) } else { word.strip_prefix(option)?.strip_prefix('=') }
+    /// Returns every value that the user's command gives to an option of the build tool, either as `OPTION VALUE` or as
+    /// `OPTION=VALUE`.
+    fn option_values(&self, option: &'a str) -> impl Iterator<Item = &'a str> + use<'a> {
+        self.tool_words().zip(self.tool_words().skip(1)).filter_map(move |(previous, word)| {
+            if previous == option { Some(word) } else { word.strip_prefix(option)?.strip_prefix('=') }
         })
     }
 
-    /// Reads a recorded call. It has the variables that the tool has added to `given`.
-    fn call(
-        &self,
-        record: PathBuf,
-        given: &Command,
-        environments: &BTreeMap<PathBuf, String>,
-    ) -> Result<Call, BuildError> {
-        let split = |text: &str| Vec::from_iter(text.split_terminator('\0').map(str::to_owned));
-        let call_file = record.join("call");
-        let mut words = split(&String::from_utf8_lossy(&fs::read(&call_file).with_path(&call_file)?));
-        let environment = record.file_name().and_then(|name| environments.get(Path::new(name)));
-        let environment =
-            environment.ok_or_else(|| BuildError::MissingVariables { record: record.display().to_string() })?;
-        let directory = words.remove(0);
-        if self.tool == Tool::Go {
-            words[0] = self.keep(&record.join("program"), &words[0])?.display().to_string();
-            words.retain(|word| !go::is_output(word));
-        }
-        // The recorded text has lost its invalid bytes, so these must lose them too.
-        let inherited =
-            Vec::from_iter(std::env::vars_os().map(|(name, value)| format!("{}={}", name.display(), value.display())));
-        let is_of_tool = |variable: &String| {
-            let (name, value) = variable.split_once('=').unwrap_or((variable, ""));
-            let is_given = given.get_envs().any(|(own, text)| own == name && text == Some(value.as_ref()));
-            // Cargo may have started this program, too, with the same values.
-            let is_inherited = inherited.contains(variable) && !test::describes_cargo_package(name);
-            !is_given && !is_inherited && !OF_RECORDER.contains(&name)
+    /// Removes the test programs and build results that are older than [`STORED_FILE_AGE_MAX`].
+    ///
+    /// It also removes the temporary directories of interrupted builds, because earlier releases saved all variables
+    /// there, including secrets. The caller must hold the lock, so that no build is using them.
+    fn remove_stale_files(&self) {
+        let is_stale = |entry: &fs::DirEntry| {
+            let modified = entry.metadata().and_then(|metadata| metadata.modified()).ok();
+            let age = modified.and_then(|time| time.elapsed().ok());
+            age.is_some_and(|age| age > STORED_FILE_AGE_MAX)
+                || entry.file_name().to_string_lossy().starts_with(TEMPORARY_PREFIX)
         };
-        let mut variables: Vec<String> = split(environment).into_iter().filter(is_of_tool).collect();
-        variables.sort();
-        Ok(Call { record, directory, variables, words })
-    }
-
-    /// Stores a test program of Go under the hash of its contents, so that another build cannot replace it.
-    fn keep(&self, program: &Path, name: &str) -> Result<PathBuf, IoError> {
-        let directory = self.directory.join(format!("{:032x}", xxh3_128(&fs::read(program).with_path(program)?)));
-        fs::create_dir_all(&directory).with_path(&directory)?;
-        let path = directory.join(Path::new(name).file_name().unwrap_or_default());
-        if !path.exists() {
-            fs::rename(program, &path).with_path(&path)?;
-        }
-        File::open(&directory)
-            .and_then(|file| file.set_modified(std::time::SystemTime::now()))
-            .with_path(&directory)?;
-        Ok(path)
-    }
-
-    /// Also removes the records of interrupted builds, in which earlier releases left all variables. The caller holds
-    /// the lock, so no build is using them.
-    fn remove_old_files(&self) {
-        let is_old = |entry: &fs::DirEntry| {
-            let age = entry.metadata().and_then(|file| file.modified()).ok().and_then(|time| time.elapsed().ok());
-            age.is_some_and(|age| age > AGE_MAX) || entry.file_name().to_string_lossy().starts_with(RECORDS_PREFIX)
-        };
-        for entry in fs::read_dir(&self.directory).into_iter().flatten().flatten().filter(is_old) {
-            // A file that stays only takes space.
+        for entry in fs::read_dir(&self.output_directory).into_iter().flatten().flatten().filter(is_stale) {
+            // A file that cannot be removed only takes up space.
             let _ = fs::remove_dir_all(entry.path()).or_else(|_| fs::remove_file(entry.path()));
         }
     }
 }
 
-/// Returns the same limits with the network of the host, for a command that runs no code of the project.
-fn online(limits: &Confined) -> Confined {
-    let mut limits = limits.clone();
-    limits.has_network = true;
-    limits
+/// Returns a copy of `sandbox` that can use the host's network. Use it only for commands that run none of the project's
+/// code.
+fn with_network(sandbox: &Confined) -> Confined {
+    let mut sandbox = sandbox.clone();
+    sandbox.has_network = true;
+    sandbox
 }
 
-/// Creates a directory if it is missing, and returns its path without links.
-fn created(directory: &Path) -> Result<PathBuf, IoError> {
+/// Creates a directory if it is missing, and returns its canonical path.
+fn ensure_directory(directory: &Path) -> Result<PathBuf, IoError> {
     fs::create_dir_all(directory).and_then(|()| directory.canonicalize()).with_path(directory)
 }
 
-/// Returns the last lines of a failed command as an error.
-fn failure(finished: &Finished) -> BuildError {
+/// Returns the error for a failed `go` or `cargo` command. It quotes the end of the command's output.
+fn tool_error(finished: &Finished) -> BuildError {
     BuildError::ToolFailed { output: output_tail(finished) }
 }
 
-/// Returns the last lines that a tool printed, without those of the recorder.
+/// Returns the last lines of a build tool's standard output and standard error, without those that the recorder
+/// printed.
 fn output_tail(finished: &Finished) -> String {
-    let output = go::as_text(&finished.output);
+    let output = go::json_to_plain_output(&finished.output);
     let lines: Vec<&str> =
-        output.lines().chain(finished.errors.lines()).filter(|line| !line.starts_with(RECORD)).collect();
-    lines[lines.len().saturating_sub(LINES_SHOWN)..].join("\n")
+        output.lines().chain(finished.errors.lines()).filter(|line| !line.starts_with(RECORDER_NAME)).collect();
+    lines[lines.len().saturating_sub(ERROR_TAIL_LINES)..].join("\n")
 }
 
-/// Returns a text that no other command has: the boot of the host, the process, and the time of its start.
-fn this_command() -> Result<String, IoError> {
-    const START_TIME: usize = 19;
-    const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
+/// Returns a text that uniquely identifies the running Reenact command, and is the same in all of its workers. It
+/// consists of the host's boot ID, and the PID and start time of the main process.
+fn invocation_id() -> Result<String, IoError> {
+    /// The index of `starttime` among the fields of `/proc/PID/stat` that follow the process's name.
+    const START_TIME_FIELD: usize = 19;
+    const BOOT_ID_PATH: &str = "/proc/sys/kernel/random/boot_id";
+
     let pid = if is_worker() { parent_id() } else { std::process::id() };
     let stat_path = format!("/proc/{pid}/stat");
     let stat = fs::read_to_string(&stat_path).with_path(&stat_path)?;
-    let started = stat.rsplit(')').next().and_then(|rest| rest.split_whitespace().nth(START_TIME)).unwrap_or_default();
-    Ok(format!("{} {pid} {started}", fs::read_to_string(BOOT_ID).with_path(BOOT_ID)?))
+    let after_name = stat.rsplit(')').next().unwrap_or_default();
+    let start_time = after_name.split_whitespace().nth(START_TIME_FIELD).unwrap_or_default();
+    let boot_id = fs::read_to_string(BOOT_ID_PATH).with_path(BOOT_ID_PATH)?;
+    Ok(format!("{boot_id} {pid} {start_time}"))
 }

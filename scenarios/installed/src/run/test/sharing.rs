@@ -1,7 +1,10 @@
-//! A short recording run of a test, which shows the places that use only private memory. Threads need not stall there.
+//! Finds the stall points of a test that access only private memory, using a short recording run.
 //!
-//! That run has a fixed seed. So a plan still depends only on the test and its own seed, and a changed test is aimed
-//! at as well as the old one. Each process makes it once.
+//! A stall point is an instruction before which a thread can be stalled. A race needs shared memory, so most seeds skip
+//! the private ones, and spend their stalls where they matter.
+//!
+//! The recording run has a fixed seed. So a plan still depends only on the test and on its own seed, and stalls are
+//! aimed just as well after the test changes. The result is kept in memory for later plans.
 
 use std::{
     cell::RefCell,
@@ -18,60 +21,74 @@ use crate::{
     spec::{Installed, knobs},
 };
 
-/// The recording run sees only some schedules. So one in so many seeds stalls at all places, as its own seed 0 does.
-const UNAIMED_ONE_IN: u64 = 5;
+/// Seeds that are multiples of this number may stall threads at every stall point, including those that seemed to
+/// access only private memory, because the recording run sees only some thread schedules. The recording run's seed, 0,
+/// is one of them.
+const UNFILTERED_SEED_INTERVAL: u64 = 5;
 
-/// The knobs of the recording run.
-const STALL: Nanos = Nanos::millis(1);
-const THREADS: u64 = 4;
+/// The longest thread stall in the recording run that finds which instructions share memory.
+const RECORDING_STALL: Nanos = Nanos::millis(1);
 
-/// The reason why the recording run of a test has no result.
+/// The number of threads that Go, tokio and Rust tests use in the recording run that finds which instructions share
+/// memory.
+const RECORDING_TEST_THREADS: u64 = 4;
+
+/// The reason why the recording run that looks for a test's private stall points has no result.
 #[derive(Clone, Debug, thiserror::Error, Serialize, Deserialize)]
 pub enum RecordingError {
     #[error(transparent)]
     Run(#[from] RunError),
+    /// The run reached its real-time limit, so its result would differ from one attempt to the next.
     #[error("it took too long; raise `--run-timeout`")]
     TimedOut,
 }
 
 thread_local! {
-    /// The results by the directory and the text of the system file.
+    /// The private stall points of the tests that this thread has recorded, by the system file's directory and text.
     static RECORDED: RefCell<BTreeMap<(String, String), PrivatePlaces>> = RefCell::default();
 }
 
-/// Returns the places that a run of this plan leaves out. If real time has decided about them, the run must have no
-/// verdict, because it would not repeat. The error says why.
-pub(in crate::run) fn private(
+/// Returns the stall points that a run of `plan` skips because they access only private memory, and performs the
+/// recording run if necessary. The set is empty unless the plan stalls the threads of a standalone test.
+///
+/// If this returns an error, the plan's run must end without a verdict, because it would not be repeatable.
+pub(in crate::run) fn private_stall_points(
     plan: &Plan<Installed>,
-    has_user: bool,
+    as_ordinary_user: bool,
     limit: Option<Duration>,
 ) -> Result<PrivatePlaces, RecordingError> {
-    let is_aimed = plan.knobs.get(knobs::STALL) > Nanos::ZERO && !plan.seed.is_multiple_of(UNAIMED_ONE_IN);
-    if !is_aimed || plan.setup.lone_test().is_none() {
+    let skips_private_points =
+        plan.knobs.get(knobs::STALL) > Nanos::ZERO && !plan.seed.is_multiple_of(UNFILTERED_SEED_INTERVAL);
+    if !skips_private_points || plan.setup.lone_test().is_none() {
         return Ok(PrivatePlaces::default());
     }
     let key = (plan.setup.folder.clone(), plan.setup.text.clone());
-    if let Some(known) = RECORDED.with_borrow(|all| all.get(&key).cloned()) {
-        return Ok(known);
+    if let Some(points) = RECORDED.with_borrow(|recorded| recorded.get(&key).cloned()) {
+        return Ok(points);
     }
+
     let mut recording = Plan { knobs: plan.default_knobs(), ..Plan::new(&plan.scenario, 0, plan.setup.clone()) };
-    recording.knobs.set(knobs::STALL, STALL);
-    recording.knobs.set(knobs::TEST_THREADS, THREADS);
-    let job = Job::new(&recording, Purpose::RecordingPlaces, has_user, limit);
-    let answer = job.ask::<Option<PrivatePlaces>>(&recording, &RunOptions::default());
-    let places = answer?.ok_or(RecordingError::TimedOut)?;
-    RECORDED.with_borrow_mut(|all| all.insert(key, places.clone()));
-    Ok(places)
+    recording.knobs.set(knobs::STALL, RECORDING_STALL);
+    recording.knobs.set(knobs::TEST_THREADS, RECORDING_TEST_THREADS);
+    let job = Job::new(&recording, Purpose::RecordingPlaces, as_ordinary_user, limit);
+    let response = job.ask::<Option<PrivatePlaces>>(&recording, &RunOptions::default())?;
+    let points = response.ok_or(RecordingError::TimedOut)?;
+
+    RECORDED.with_borrow_mut(|recorded| recorded.insert(key, points.clone()));
+    Ok(points)
 }
 
-/// Answers for [`private`] in the isolated process. `None` if the real time was over first.
+// RENAME inside -> record_inside
+/// Runs the test in this isolated process, and returns the stall points that accessed only private memory. Returns
+/// `None` if the run reached its real-time limit.
 pub fn inside(plan: &Plan<Installed>, job: &Job) -> Option<PrivatePlaces> {
     let options = RunOptions::default();
-    // The run of the plan cannot make its machine either, and says why.
-    let Ok(mut world) = job.world(plan, &options) else { return Some(PrivatePlaces::default()) };
+    // If the machine cannot be created, the plan's own run fails in the same way, and reports the reason.
+    let Ok(mut world) = job.create_world(plan, &options) else { return Some(PrivatePlaces::default()) };
     world.cluster().record_sharing();
-    // The test may fail, and a long one is ended early.
-    let _ = script::play(&mut world, job.props(&options));
-    let is_late = world.cluster().limits.deadline.is_some_and(|deadline| Instant::now() >= deadline);
-    (!is_late).then(|| world.cluster().private_places())
+    // The outcome does not matter: the test may fail, and a long one is stopped once enough has been recorded.
+    let _ = script::play(&mut world, job.script_inputs(&options));
+
+    let has_timed_out = world.cluster().limits.deadline.is_some_and(|deadline| Instant::now() >= deadline);
+    if has_timed_out { None } else { Some(world.cluster().private_places()) }
 }

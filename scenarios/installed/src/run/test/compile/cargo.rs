@@ -1,4 +1,4 @@
-//! The parts of a build that are special to cargo: its directories, its options and its build scripts.
+//! The parts of compiling a test that are specific to cargo: its directories, its options and its build scripts.
 
 use std::{
     fs,
@@ -9,164 +9,216 @@ use std::{
 use machine::native::Confined;
 use serde::Deserialize;
 
-use super::{Build, Call, RECORD, failure, runner};
+use super::{Build, RECORDER_NAME, RecordedCall, ensure_directory, runner, tool_error, with_network};
 use crate::{
     run::{core::WithPath as _, workloads::test::compile_error::BuildError},
     runners::{Part, program_of_rust},
     spec::test::line,
 };
 
-/// The variables that name cargo's runner for a single target. They take precedence over the runner for all targets.
-const RUNNERS: [&str; 2] =
+/// The environment variables that tell cargo which program should start the tests for a particular target triple. They
+/// take precedence over the `cfg(all())` setting that installs Reenact's recorder, so a build overrides them too.
+const RUNNER_VARIABLES: [&str; 2] =
     ["CARGO_TARGET_X86_64_UNKNOWN_LINUX_GNU_RUNNER", "CARGO_TARGET_X86_64_UNKNOWN_LINUX_MUSL_RUNNER"];
 
-/// The options of cargo that choose targets. Without one, it would also run the doctests, on the host.
-const TARGETS: [&str; 9] =
+/// The options of `cargo test` that select which targets to test. Without one of them, cargo would also run the
+/// doctests, and would do so on the host.
+const TARGET_SELECTION_OPTIONS: [&str; 9] =
     ["--lib", "--bin", "--bins", "--test", "--tests", "--example", "--examples", "--bench", "--all-targets"];
 
-/// The variables that name the caches of cargo and rustup, each with its default in the home directory.
-const HOMES: [(&str, &str); 2] = [("CARGO_HOME", ".cargo"), ("RUSTUP_HOME", ".rustup")];
+/// The environment variables that name the cache directories of cargo and rustup, each with its default relative to the
+/// user's home directory.
+const HOME_VARIABLES: [(&str, &str); 2] = [("CARGO_HOME", ".cargo"), ("RUSTUP_HOME", ".rustup")];
 
-/// A part of the output of `cargo metadata`.
+/// The fields of the output of `cargo metadata` that a build needs: the workspace's directories and packages.
 #[derive(Deserialize)]
 pub struct Metadata {
     workspace_root: PathBuf,
     target_directory: PathBuf,
-    /// Older releases of cargo have only the target directory.
+    /// The directory for intermediate build files. Older releases of cargo keep those in the target directory, and do
+    /// not report this field.
     build_directory: Option<PathBuf>,
     packages: Vec<Package>,
 }
 
+/// A workspace member in the output of `cargo metadata`.
 #[derive(Deserialize)]
 struct Package {
     name: String,
     targets: Vec<Target>,
 }
 
+/// A library, binary, test or other target of a package in the output of `cargo metadata`.
 #[derive(Deserialize)]
 struct Target {
+    /// Whether `cargo test` runs the target's doctests.
     doctest: bool,
 }
 
 impl Metadata {
-    /// Asks cargo for its directories, and adds them to the limits of the build.
-    pub fn ask(build: &Build<'_>, limits: &mut Confined) -> Result<Self, BuildError> {
-        for (name, default) in HOMES {
-            let home = build.variable(name).map(PathBuf::from).or_else(|| Some(std::env::home_dir()?.join(default)));
-            // A host may have no rustup.
-            let home = home.map(|home| build.project.join(home)).filter(|home| name == "CARGO_HOME" || home.exists());
-            limits.writable.extend(home.and_then(|home| super::created(&home).ok()));
-        }
-        // Rustup may have to download the toolchain first.
-        let finished = super::online(limits).run(&command(build, &["metadata", "--no-deps", "--format-version=1"]))?;
+    /// Runs `cargo metadata`, and lets the build's `sandbox` write to the directories that cargo needs: the caches of
+    /// cargo and rustup, the target and build directories, and the workspace root, where writes are discarded.
+    pub fn query(build: &Build<'_>, sandbox: &mut Confined) -> Result<Self, BuildError> {
+        allow_cache_writes(build, sandbox);
+        // This command may use the network, because rustup may have to download the toolchain first.
+        let command = workspace_command(build, &["metadata", "--no-deps", "--format-version=1"]);
+        let finished = with_network(sandbox).run(&command)?;
         if !finished.is_success {
-            return Err(failure(&finished));
+            return Err(tool_error(&finished));
         }
+
         let mut metadata: Self = serde_json::from_str(&finished.output)?;
-        if let Some(directory) = build.values("--target-dir").last() {
-            metadata.build_directory.take_if(|own| *own == metadata.target_directory);
+        if let Some(directory) = build.option_values("--target-dir").last() {
+            // Unless it is configured separately, the build directory moves along with the target directory.
+            if metadata.build_directory.as_ref() == Some(&metadata.target_directory) {
+                metadata.build_directory = None;
+            }
             metadata.target_directory = build.project.join(directory);
         }
+
         for directory in [&metadata.target_directory].into_iter().chain(&metadata.build_directory) {
-            limits.writable.push(super::created(directory)?);
+            sandbox.writable.push(ensure_directory(directory)?);
         }
-        // Cargo writes `Cargo.lock` there.
-        limits.scratch.push(metadata.workspace_root.canonicalize().with_path(&metadata.workspace_root)?);
+        // Cargo writes `Cargo.lock` to the workspace root.
+        sandbox.scratch.push(metadata.workspace_root.canonicalize().with_path(&metadata.workspace_root)?);
         Ok(metadata)
     }
 
-    /// Returns the line that runs the doctests, if the user's command would run any.
-    pub fn doctests(&self, build: &Build<'_>) -> Option<String> {
-        let has_any = self.packages.iter().flat_map(|package| &package.targets).any(|target| target.doctest);
-        let (before, after) = build.test.words.split_at(build.at + 1);
-        (has_any && !has_target(build))
-            .then(|| format!("CARGO_NET_OFFLINE=true {} --doc {}", line(before), line(after)))
+    /// Returns the shell command that runs the doctests, if the user's command would run any. Only the unsimulated
+    /// baseline run executes it.
+    pub fn doctest_line(&self, build: &Build<'_>) -> Option<String> {
+        let has_doctests = self.packages.iter().flat_map(|package| &package.targets).any(|target| target.doctest);
+        if !has_doctests || selects_targets(build) {
+            return None;
+        }
+        let (cargo_test, arguments) = build.test.words.split_at(build.subcommand_index + 1);
+        Some(format!("CARGO_NET_OFFLINE=true {} --doc {}", line(cargo_test), line(arguments)))
     }
 
-    /// Lets cargo forget that it ran the build scripts of the workspace, if new files were discarded. Otherwise the
-    /// next build, which may be the user's own, would miss those files. Any script may have written them.
-    pub fn forget_scripts(&self, discarded: &[PathBuf]) {
+    /// Makes cargo rerun the workspace's build scripts next time, if the sandbox `discarded` any file other than
+    /// `Cargo.lock`.
+    ///
+    /// Otherwise the next build, which may be the user's own, would assume that those files exist. Any script may have
+    /// written them, so this removes the fingerprints of all of them.
+    pub fn invalidate_build_scripts(&self, discarded: &[PathBuf]) {
         if discarded.iter().all(|file| file.ends_with("Cargo.lock")) {
             return;
         }
-        let top = self.build_directory.as_ref().unwrap_or(&self.target_directory);
+        let build_directory = self.build_directory.as_ref().unwrap_or(&self.target_directory);
         for package in &self.packages {
-            // With `--target`, the directories of the profiles lie one level deeper.
-            let profiles = entries(top).flat_map(|path| entries(&path).chain([path]));
-            let units = profiles.flat_map(|profile| entries(&profile.join(".fingerprint")));
-            let units = units.filter(|unit| name(unit).rsplit_once('-').is_some_and(|(own, _)| own == package.name));
-            for file in units.flat_map(|unit| entries(&unit)).filter(|file| name(file).starts_with("run-build-script"))
-            {
-                // Another cargo may have removed it.
-                let _ = fs::remove_file(file);
+            // With `--target`, the profile directories lie one level deeper, so search both levels.
+            let profiles = list_directory(build_directory).flat_map(|path| list_directory(&path).chain([path]));
+            let units = profiles.flat_map(|profile| list_directory(&profile.join(".fingerprint")));
+            let package_units = units.filter(|unit| without_hash(file_name(unit)) == Some(&package.name));
+            for file in package_units.flat_map(|unit| list_directory(&unit)) {
+                if file_name(&file).starts_with("run-build-script") {
+                    // Another cargo process may have removed the file already.
+                    let _ = fs::remove_file(file);
+                }
             }
         }
     }
 }
 
-/// Returns a command of cargo for the same workspace as the user's command.
-pub fn command(build: &Build<'_>, arguments: &[&str]) -> Command {
-    let mut command = build.tool();
+/// Lets the build's `sandbox` write to the cache directories of cargo and rustup.
+fn allow_cache_writes(build: &Build<'_>, sandbox: &mut Confined) {
+    for (variable, default) in HOME_VARIABLES {
+        let home = build.variable(variable).map(PathBuf::from).or_else(|| Some(std::env::home_dir()?.join(default)));
+        let Some(home) = home else { continue };
+        let home = build.project.join(home);
+        // The host may not use rustup, so only cargo's directory is created if it is missing.
+        if (variable == "CARGO_HOME" || home.exists())
+            && let Ok(home) = ensure_directory(&home)
+        {
+            sandbox.writable.push(home);
+        }
+    }
+}
+
+/// Returns a cargo command with these `arguments`, plus those of the user's options that select the workspace, its
+/// configuration, and whether cargo may use the network or change `Cargo.lock`.
+pub fn workspace_command(build: &Build<'_>, arguments: &[&str]) -> Command {
+    let mut command = build.tool_command();
     command.args(arguments);
     for option in ["--manifest-path", "--config"] {
-        command.args(build.values(option).flat_map(|value| [option, value]));
+        command.args(build.option_values(option).flat_map(|value| [option, value]));
     }
-    command.args(build.options().filter(|word| ["--frozen", "--locked", "--offline"].contains(word)));
+    command.args(build.tool_words().filter(|word| ["--frozen", "--locked", "--offline"].contains(word)));
     command
 }
 
-/// Adds the options of `cargo test` with which the recorder takes the place of each test program.
+/// Configures a `cargo test` command to call the recorder script instead of each test program, to stay offline, and to
+/// skip the doctests.
 pub fn add_recorder(build: &Build<'_>, command: &mut Command) {
-    command.envs(RUNNERS.map(|name| (name, RECORD)));
-    // The build has no network, and cargo would try for a long time.
+    command.envs(RUNNER_VARIABLES.map(|name| (name, RECORDER_NAME)));
+    // The sandbox has no network, and cargo would keep retrying for a long time.
     command.env("CARGO_NET_OFFLINE", "true");
-    command.arg("--config").arg(format!("target.'cfg(all())'.runner='{RECORD}'"));
-    command.args((!has_target(build)).then_some("--tests"));
+    command.arg("--config").arg(format!("target.'cfg(all())'.runner='{RECORDER_NAME}'"));
+    if !selects_targets(build) {
+        command.arg("--tests");
+    }
 }
 
-fn has_target(build: &Build<'_>) -> bool {
-    build.options().filter_map(|word| word.split('=').next()).any(|option| TARGETS.contains(&option))
+/// Whether the user's `cargo test` command has an option, such as `--lib`, that selects which targets to test.
+fn selects_targets(build: &Build<'_>) -> bool {
+    let mut options = build.tool_words().filter_map(|word| word.split('=').next());
+    options.any(|option| TARGET_SELECTION_OPTIONS.contains(&option))
 }
 
-/// Returns a part for each test program. One with a harness of its own counts as a single case.
-pub fn parts(build: &Build<'_>, calls: Vec<Call>) -> Vec<Part> {
-    let wrapper = runner::of(build);
-    let part = |mut call: Call| {
+/// Turns each recorded call of a Rust test program into a part of the test, which a run can start on its own. A program
+/// that has a custom test harness instead of libtest counts as a single test case.
+pub fn test_parts(build: &Build<'_>, calls: Vec<RecordedCall>) -> Vec<Part> {
+    let wrapper = runner::configured_runner(build);
+    let mut parts = Vec::new();
+    for mut call in calls {
         let package = call.variables.iter().find_map(|variable| variable.strip_prefix("CARGO_PKG_NAME="));
-        let file = name(Path::new(&call.words[0]));
-        let name =
-            program_of_rust(package.unwrap_or_default(), file.rsplit_once('-').map_or(file, |(target, _)| target));
-        let has_cases = call.record.join("libtest").exists();
-        if has_cases {
-            ask_for_events(&mut call);
+        let program = file_name(Path::new(&call.words[0]));
+        let name = program_of_rust(package.unwrap_or_default(), without_hash(program).unwrap_or(program));
+
+        let uses_libtest = call.record.join("libtest").exists();
+        if uses_libtest {
+            request_json_events(&mut call);
         }
         call.words.splice(..0, wrapper.clone());
-        build.part(name, &call, has_cases)
-    };
-    calls.into_iter().map(part).collect()
+        parts.push(build.test_part(name, &call, uses_libtest));
+    }
+    parts
 }
 
-/// Lets libtest print its events as JSON. It refuses an option that comes twice, so these replace the user's.
-fn ask_for_events(call: &mut Call) {
-    let mut words = call.words.split_off(1).into_iter();
+/// Changes the call of a libtest program so that it prints its events as JSON. libtest rejects repeated options, so
+/// this also removes the user's own `--format` and `-Z` options.
+fn request_json_events(call: &mut RecordedCall) {
+    let mut arguments = call.words.split_off(1).into_iter();
     call.words.extend(["-Zunstable-options", "--format=json"].map(str::to_owned));
-    while let Some(word) = words.next() {
-        match &*word {
-            "--format" | "-Z" => _ = words.next(),
-            _ if word.starts_with("--format=") || word.starts_with("-Z") => {}
-            _ => call.words.push(word),
+    while let Some(argument) = arguments.next() {
+        match &*argument {
+            "--format" | "-Z" => {
+                // Skip the option's value too.
+                arguments.next();
+            }
+            _ if argument.starts_with("--format=") || argument.starts_with("-Z") => {}
+            _ => call.words.push(argument),
         }
     }
-    // libtest accepts any value. For a compiler that a test starts, this one names a crate that does not exist.
+
+    // libtest allows unstable options if this variable has any value. If the test starts a compiler, that one reads the
+    // value as the name of a crate, which does not exist, so it unlocks nothing.
     if std::env::var_os("RUSTC_BOOTSTRAP").is_none() {
         call.variables.push("RUSTC_BOOTSTRAP=reenact_asks_for_json".to_owned());
     }
 }
 
-fn entries(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+/// Removes the hash from a name that cargo generated, such as `my-crate-1f2e3d`. Returns `None` if it has no hyphen.
+fn without_hash(name: &str) -> Option<&str> {
+    name.rsplit_once('-').map(|(name, _hash)| name)
+}
+
+/// Returns the paths of a directory's entries, or nothing if it cannot be read.
+fn list_directory(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path())
 }
 
-fn name(path: &Path) -> &str {
+/// Returns the last component of `path`, or an empty string if there is none or it is not valid UTF-8.
+fn file_name(path: &Path) -> &str {
     path.file_name().and_then(|name| name.to_str()).unwrap_or_default()
 }

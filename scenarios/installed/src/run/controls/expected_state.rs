@@ -1,0 +1,104 @@
+//! Finds the state that the operation of each `begin` step produces if no fault interrupts it.
+//!
+//! After a crash in the middle of an operation, the system must be in the state before it or in the state after it.
+//! Reenact has no model of the user's operations, so it gets the second state from a control run: the same plan, whose
+//! faults end when the operation begins. Runs are deterministic, so the control has the same state before the
+//! operation. This works even if the operation uses random numbers or reads the clock.
+//!
+//! If the system executes the operation again after the crash, it can pick other random values. So before a wrong state
+//! is reported, *reseeded* controls run with another seed and a later start. The words that differ between the two
+//! controls are allowed to vary.
+
+use std::collections::BTreeMap;
+
+use harness::{Plan, RunOptions, Seed, result::RunResult};
+
+use crate::{
+    check::SURVIVES,
+    facts::Change,
+    run::{
+        CheckedRun, Job,
+        workloads::operations::{Foresight, Reading},
+    },
+    spec::{Installed, steps::Kind},
+};
+
+/// Runs one control for each `begin` step in `plan`, and returns the states after their operations. The controls reuse
+/// the prepared inputs of `job`, which is the job of the plan's own run.
+pub fn find(plan: &Plan<Installed>, job: &Job) -> Foresight {
+    run_controls(plan, job, Foresight::default())
+}
+
+/// Runs the control for each `begin` step again, with another seed and a later start, and returns the states after the
+/// operations by step position. Comparing them with the first controls shows which words depend on chance or time.
+///
+/// Returns `None`, and runs nothing, unless `result` is a `survives` failure that such words could explain. `new_job`
+/// creates the job for a plan.
+pub fn find_reseeded(
+    plan: &Plan<Installed>,
+    result: &RunResult,
+    new_job: &dyn Fn(&Plan<Installed>) -> Job,
+) -> Option<BTreeMap<usize, Reading>> {
+    let has_begin_step = begin_positions(plan).next().is_some();
+    // Different random values show up as a changed line, or as an additional one. They do not explain a lost line.
+    let is_line_lost = result.about().and_then(|about| about.rule.as_deref()) == Some(Change::Lost.as_str());
+    if !has_begin_step || result.verdict.check != SURVIVES || is_line_lost {
+        return None;
+    }
+
+    let reseeded_plan = Plan { seed: Seed::new(plan.seed).split("other draws").value(), ..plan.clone() };
+    let job = job_without_controls(&reseeded_plan, new_job);
+    let mut states = BTreeMap::new();
+    for position in begin_positions(plan) {
+        // The control expects no state after the earlier operations, so different values in those cannot make it fail.
+        let request = Foresight { wanted: Some(position), is_late: true, ..Foresight::default() };
+        if let Some(state) = run_control(&reseeded_plan, &job, request) {
+            states.insert(position, state);
+        }
+    }
+    Some(states)
+}
+
+/// Returns a job for `plan` that tolerates the words that vary between the ordinary controls and the `reseeded` ones
+/// from [`find_reseeded`]. The ordinary controls are run again, with the same tolerance for earlier operations.
+pub fn job_with_reseeded(
+    plan: &Plan<Installed>,
+    reseeded: &BTreeMap<usize, Reading>,
+    new_job: &dyn Fn(&Plan<Installed>) -> Job,
+) -> Job {
+    let job = job_without_controls(plan, new_job);
+    let known = Foresight { others: reseeded.clone(), ..Foresight::default() };
+    Job { expected_state: run_controls(plan, &job, known), ..job }
+}
+
+/// Creates the job for `plan` without running the controls for its `begin` steps, which [`Job::new`] would do if it saw
+/// the steps.
+fn job_without_controls(plan: &Plan<Installed>, new_job: &dyn Fn(&Plan<Installed>) -> Job) -> Job {
+    new_job(&Plan { steps: Vec::new(), ..plan.clone() })
+}
+
+/// Runs one control for each `begin` step, in order, and adds the state after its operation to `known`. Each control is
+/// given the states of the earlier ones, so that it behaves like the plan's own run up to its operation.
+fn run_controls(plan: &Plan<Installed>, job: &Job, mut known: Foresight) -> Foresight {
+    for position in begin_positions(plan) {
+        let request = Foresight { wanted: Some(position), ..known.clone() };
+        if let Some(state) = run_control(plan, job, request) {
+            known.results.insert(position, state);
+        }
+    }
+    known
+}
+
+/// Returns the positions of the plan's `begin` steps. Such a step starts an operation that a fault may interrupt.
+fn begin_positions(plan: &Plan<Installed>) -> impl Iterator<Item = usize> {
+    (0..plan.steps.len()).filter(|position| plan.steps[*position].action.sort() == Kind::Begin)
+}
+
+/// Runs `plan` up to the end of the operation that `request` names, and returns the state after it.
+///
+/// Returns `None` if the control ends earlier. There is no need to report why, because the plan's own run will hit the
+/// same problem.
+fn run_control(plan: &Plan<Installed>, job: &Job, request: Foresight) -> Option<Reading> {
+    let control: CheckedRun = job.for_state_control(request).ask(plan, &RunOptions::default()).ok()?;
+    control.questions.state_after_operation
+}
