@@ -27,7 +27,7 @@ const LAYERS: [&str; 16] = [
     "runners",
     "facts",
     "spec",
-    "last_words",
+    "log_tail",
 ];
 
 /// The modules without a layer: the released paths, and programs.

@@ -27,11 +27,11 @@ mod acknowledged;
 mod agree;
 mod cas_mismatch;
 pub mod evidence;
+pub mod history_checker;
 mod invariants;
-pub mod judge;
 pub mod ledger;
 mod linearizable;
-pub mod parts;
+pub mod shards;
 mod single_event;
 pub mod state;
 mod workload;
@@ -39,9 +39,11 @@ mod workload;
 use harness::{check::CheckSpec, verdict::Class};
 use histories::workload::Kind;
 
-pub use self::invariants::number;
+pub use self::invariants::parse_number;
 use self::{
-    Tag::{AdminTables, Data, IgnoresLoss, IgnoresRecoveryTime, InvariantTables, Keys, MayBeIdle, OneMachine, Servers},
+    CheckerTag::{
+        AdminTables, Data, IgnoresLoss, IgnoresRecoveryTime, InvariantTables, Keys, MayBeIdle, OneMachine, Servers,
+    },
     single_event::SingleEventChecker,
     workload::WorkloadChecker,
 };
@@ -82,19 +84,17 @@ pub const PROCEDURES_END: &str = "procedures-end";
 pub const SURVIVES: &str = "survives";
 
 /// The name of the checker that reports a failure of the user's own test, which the `[test]` table defines.
-pub const TEST_PASSES: &str = harness::cases::CHECKER;
+pub const TEST_PASSES: &str = harness::cases::TEST_CHECKER;
 
-// RENAME NO_CASE -> NO_CASE_RAN
 /// The name that reports show in place of a checker if the user's test ran no test cases, and so proves nothing.
-pub const NO_CASE: &str = "test-runs";
+pub const NO_CASE_RAN: &str = "test-runs";
 
 /// The name under which a run's evidence counts the test cases that the user's test ran.
 pub const TEST_CASES: &str = "test-cases";
 
-// RENAME TABLE -> CHECKERS
 /// All checkers for installed programs. If several fail at the same time, the first one in this table gives the
 /// verdict.
-pub const TABLE: &[CheckerRow] = &[
+pub const CHECKERS: &[CheckerRow] = &[
     row(
         PROGRAMS_GO_ON,
         "program state",
@@ -227,14 +227,13 @@ pub const TABLE: &[CheckerRow] = &[
     }),
 ];
 
-// RENAME ALL -> CHECK_SPECS
 /// The rows of `CHECKERS`, in the same order, converted to the type that the harness expects.
-pub const ALL: &[CheckSpec<Installed>] = &{
+pub const CHECK_SPECS: &[CheckSpec<Installed>] = &{
     // A constant cannot use iterators, so fill the array with the first row and then overwrite the rest.
-    let mut specs = [const { TABLE[0].spec() }; TABLE.len()];
+    let mut specs = [const { CHECKERS[0].spec() }; CHECKERS.len()];
     let mut index = 1;
     while index < specs.len() {
-        specs[index] = TABLE[index].spec();
+        specs[index] = CHECKERS[index].spec();
         index += 1;
     }
     specs
@@ -247,12 +246,11 @@ type MakeChecker = fn() -> Box<dyn harness::check::Check<Installed>>;
 pub struct CheckerRow {
     /// The checker's name in reports and fingerprints.
     pub name: &'static str,
-    // RENAME thing -> counted_noun
     /// The singular noun with which the summary counts what was checked, such as `read` in "`set` checked 12 reads".
-    pub thing: &'static str,
+    pub counted_noun: &'static str,
     /// The verdict class of the checker's violations, such as safety or liveness.
     class: Class,
-    tags: &'static [Tag],
+    tags: &'static [CheckerTag],
     /// The property that the checker tests. Reports print it after "Expected:".
     property: &'static str,
     make: MakeChecker,
@@ -263,18 +261,17 @@ const fn row(
     name: &'static str,
     counted_noun: &'static str,
     class: Class,
-    tags: &'static [Tag],
+    tags: &'static [CheckerTag],
     property: &'static str,
     make: MakeChecker,
 ) -> CheckerRow {
-    CheckerRow { name, thing: counted_noun, class, tags, property, make }
+    CheckerRow { name, counted_noun, class, tags, property, make }
 }
 
-// RENAME Tag -> CheckerTag
 /// Classifies a checker. When a saved plan no longer fails, the tags of the checker that it failed decide what the
 /// passing run must have exercised to count as evidence of a fix.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Tag {
+pub enum CheckerTag {
     /// The checker tests that servers keep running, or recover.
     Servers,
     /// The checker tests the data that the system stores.
@@ -297,8 +294,8 @@ pub enum Tag {
 }
 
 /// Whether the checker with this name has `tag`. Returns false for an unknown name.
-pub fn has_tag(checker: &str, tag: Tag) -> bool {
-    TABLE.iter().any(|row| row.name == checker && row.tags.contains(&tag))
+pub fn has_tag(checker: &str, tag: CheckerTag) -> bool {
+    CHECKERS.iter().any(|row| row.name == checker && row.tags.contains(&tag))
 }
 
 impl CheckerRow {

@@ -30,10 +30,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use self::{
-    orders::{Kind, Notice, Order, Request, Start, What},
+    orders::{KeyOperation, Notice, Order, OrderStart, Request, RequestAction},
     worker::Worker,
 };
-use crate::{facts::frozen, last_words, spec::workloads::Function};
+use crate::{facts::frozen, log_tail, spec::workloads::Function};
 
 /// The exit status with which a user's command reports that its operation had no effect, and never will. After any
 /// other failure, the outcome of a write is unknown.
@@ -42,11 +42,10 @@ const REFUSED_STATUS: i32 = 98;
 /// How long the client sleeps at the end of its orders file, before it checks whether the run has appended a new order.
 const ORDER_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-// RENAME Job -> ClientConfig
 /// The configuration of the built-in client, which it reads as JSON from standard input.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Job {
-    pub commands: Commands,
+pub struct ClientConfig {
+    pub commands: ClientCommands,
     /// How long a command may run before the client kills it, and reports that it got no response.
     pub timeout: Duration,
     /// A fixed list of orders, which the client executes if it is not given an orders file.
@@ -54,13 +53,12 @@ pub struct Job {
     pub orders: Option<Vec<Order>>,
 }
 
-// RENAME Commands -> ClientCommands
 /// The user's shell command for each operation that the built-in client can perform.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(untagged)]
-pub enum Commands {
+pub enum ClientCommands {
     /// The key-value commands from the `[client]` table.
-    Keys(Vec<(Kind, String)>),
+    Keys(Vec<(KeyOperation, String)>),
     /// The commands from a `[workload.KIND]` table, such as a queue's `put` and `take`.
     Workload(Vec<(Function, String)>),
 }
@@ -93,8 +91,8 @@ pub fn main() -> ExitCode {
 fn serve_orders() -> io::Result<()> {
     let config_json = io::read_to_string(io::stdin())?;
     std::env::set_current_dir(HERE)?;
-    let orders_file = std::env::var_os(orders::VARIABLE).map(File::open).transpose()?;
-    let config: Job = serde_json::from_str(&config_json)?;
+    let orders_file = std::env::var_os(orders::ORDERS_VARIABLE).map(File::open).transpose()?;
+    let config: ClientConfig = serde_json::from_str(&config_json)?;
     let mut worker = Worker::new(&config);
 
     let Some(mut orders) = orders_file.map(BufReader::new) else {
@@ -105,8 +103,8 @@ fn serve_orders() -> io::Result<()> {
     };
 
     print_line(json!(match &config.commands {
-        Commands::Keys(commands) => Notice::Can { kinds: commands.iter().map(|(kind, _)| *kind).collect() },
-        Commands::Workload(commands) =>
+        ClientCommands::Keys(commands) => Notice::Can { kinds: commands.iter().map(|(kind, _)| *kind).collect() },
+        ClientCommands::Workload(commands) =>
             Notice::Serves { functions: commands.iter().map(|(function, _)| *function).collect() },
     }))?;
     while let Some(order) = next_order(&mut orders)? {
@@ -135,17 +133,17 @@ fn unix_time() -> f64 {
 
 /// Sleeps until the order is due, then executes its requests one by one. Stops early at the order's deadline or, if it
 /// has none, at the first failed operation on a key.
-fn execute_order(config: &Job, worker: &mut Worker<'_>, order: &Order) -> io::Result<Flow> {
+fn execute_order(config: &ClientConfig, worker: &mut Worker<'_>, order: &Order) -> io::Result<Flow> {
     let seconds_left = || order.until.map_or(f64::INFINITY, |deadline| deadline - unix_time());
     let delay = match order.start {
-        Start::Pause(pause) => pause.min(seconds_left()),
-        Start::At(start) => start - unix_time(),
+        OrderStart::Pause(pause) => pause.min(seconds_left()),
+        OrderStart::At(start) => start - unix_time(),
     };
     thread::sleep(Duration::from_secs_f64(delay.max(0.0)));
 
     for Request { what: action, node } in order.requests.iter().take_while(|_| seconds_left() > 0.0) {
         let flow = match action {
-            What::Key { kind, key, value, old } => {
+            RequestAction::Key { kind, key, value, old } => {
                 execute_key_operation(config, *kind, key, value.as_deref(), old.as_deref(), node)?
             }
             action => worker.execute(action, node)?,
@@ -160,14 +158,14 @@ fn execute_order(config: &Job, worker: &mut Worker<'_>, order: &Order) -> io::Re
 /// Runs the user's command for one operation on `key` against `node`, and prints its invocation and its completion as
 /// lines of a history. `expected` is set only for a `cas`.
 fn execute_key_operation(
-    config: &Job,
-    kind: Kind,
+    config: &ClientConfig,
+    kind: KeyOperation,
     key: &str,
     value: Option<&str>,
     expected: Option<&str>,
     node: &str,
 ) -> io::Result<Flow> {
-    let Commands::Keys(commands) = &config.commands else { return Err(io::Error::other("a worker has no keys")) };
+    let ClientCommands::Keys(commands) = &config.commands else { return Err(io::Error::other("a worker has no keys")) };
     let command = commands.iter().find(|(other, _)| *other == kind).map_or("", |(_, command)| command);
     let mut environment = vec![("KEY", key), ("VALUE", value.unwrap_or_default()), ("NODE", node)];
     if let Some(expected) = expected {
@@ -175,7 +173,7 @@ fn execute_key_operation(
     }
 
     // In a history, a removal is a write of `null`.
-    let function = if kind == Kind::Remove { Kind::Write } else { kind };
+    let function = if kind == KeyOperation::Remove { KeyOperation::Write } else { kind };
     let print_event = |phase: &str, value: Value, error: Option<&str>| {
         print_line(json!({"type": phase, "f": function, "key": key, "value": value, "error": error}))
     };
@@ -189,7 +187,7 @@ fn execute_key_operation(
     match &result {
         Ok(output) => {
             let response = output.stdout.trim_end_matches(['\r', '\n']);
-            if kind == Kind::Read {
+            if kind == KeyOperation::Read {
                 let found = if response.is_empty() { None } else { Some(response) };
                 print_event("ok", json!(found), None)?;
             } else if expected.is_some() && !is_affirmative(response) {
@@ -202,7 +200,7 @@ fn execute_key_operation(
         }
         Err(CommandFailure { status, message }) => {
             // A read changes nothing, so its outcome is never in doubt.
-            let had_no_effect = kind == Kind::Read || *status == Some(REFUSED_STATUS);
+            let had_no_effect = kind == KeyOperation::Read || *status == Some(REFUSED_STATUS);
             print_event(if had_no_effect { "fail" } else { "info" }, argument, Some(message))?;
             Ok(Flow::Failed)
         }
@@ -264,7 +262,7 @@ fn run_command(
     let stdout = String::from_utf8_lossy(&output.stdout);
     let stderr = String::from_utf8_lossy(&output.stderr);
     let summary =
-        || last_words::of_output(&format!("{stdout}\n{stderr}")).unwrap_or_else(|| frozen::NO_OUTPUT.to_owned());
+        || log_tail::summarize_output(&format!("{stdout}\n{stderr}")).unwrap_or_else(|| frozen::NO_OUTPUT.to_owned());
     Ok(if timed_out {
         Err(CommandFailure { status: None, message: frozen::timed_out(format_args!("{timeout:?}"), &summary()) })
     } else if output.status.success() {

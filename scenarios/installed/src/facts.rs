@@ -20,23 +20,21 @@ use harness::{
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use self::excuse::{Excuse, Span};
+use self::excuse::{Excuse, ExcuseSpan};
 use crate::{
-    last_words::shown,
+    log_tail::display_line,
     spec::{
         operator::Property,
-        workloads::{self, Promise},
+        workloads::{self, Guarantees},
     },
 };
 
-// RENAME COMMAND -> COMMAND_ASSERTION
 /// The `kind` of the assertion facts that report whether a command in an Antithesis test template succeeded.
-pub const COMMAND: &str = "command";
+pub const COMMAND_ASSERTION: &str = "command";
 
-// RENAME OTHER_VALUE -> CAS_MISMATCH
 /// The JSON result of a `cas` (compare-and-set) that failed because the key did not have the expected value. Unlike
 /// other failures, it proves that the request reached the system, so the checkers treat it as a read.
-pub const OTHER_VALUE: &str = r#"{"mismatch":true}"#;
+pub const CAS_MISMATCH: &str = r#"{"mismatch":true}"#;
 
 /// The name of [`Fact::FileWritten`], which machines report only while a step is waiting for it.
 pub const FILE_WRITTEN: &str = "file-written";
@@ -60,7 +58,7 @@ harness::facts! {
     /// A program could not be used in time, although everything was healed.
     Silent "silent" { why: Text } { site: String, missing_file: Option<String>, headline: Option<String> }
     /// A program, or one of its processes, exited or crashed.
-    Ended "ended" { how: Text } { site: String, status: Status, missing_file: Option<String> }
+    Ended "ended" { how: Text } { site: String, status: ProcessStatus, missing_file: Option<String> }
     /// A program printed a line.
     Log "log" { line: Text } {}
     /// A line of a log has a text that means a failure.
@@ -76,7 +74,7 @@ harness::facts! {
     /// The operations of all clients are complete.
     HistoryEnded "history-ended" {} {}
     /// The run has drawn this workload.
-    WorkloadBegan "workload-began" { name: Text } { promise: Promise }
+    WorkloadBegan "workload-began" { name: Text } { promise: Guarantees }
     /// The operations of the workload are complete.
     WorkloadEnded "workload-ended" {} {}
     /// A client has checked the system.
@@ -127,7 +125,7 @@ harness::facts! {
     /// The client has read these keys at the end. An empty value is a key that does not exist.
     ReadBack "read-back" {} { entries: Entries }
     /// The test has ended. `failure` is empty if it has passed.
-    TestEnded "test-ended" { failure: Text } { site: String, status: Status, failures: Vec<TestFailure> }
+    TestEnded "test-ended" { failure: Text } { site: String, status: ProcessStatus, failures: Vec<TestFailure> }
     /// A thread stays in a call that has ended, as on a busy host.
     Delayed "delayed" { thread: Text, call: Text } { lasting_ns: u64 }
     /// A program of a node has written to a file on its disk. Only a step that waits for this causes the event.
@@ -141,7 +139,7 @@ harness::facts! {
     /// The lines of an invariant with `survives` are what they must be.
     StateSurvived "state-survived" { name: Text, lines: Number } {}
     /// Lines of an invariant with `survives` are wrong, in the way that `how` names.
-    StateDiffers "state-differs" { name: Text, kind: Text } { how: Change, detail: String, lines: String, others: Vec<WrongLines> }
+    StateDiffers "state-differs" { name: Text, kind: Text } { how: LineChange, detail: String, lines: String, others: Vec<WrongLines> }
     /// A call of a function returns. `nth` counts the entries.
     Returns "returns" { function: Text } {}
     /// A server is about to make a call that can fail. `of` is its path, size or port. Only a waiting step causes it.
@@ -202,7 +200,7 @@ impl Fact {
             Self::CommandBegan { name } => format!("begins the command `{name}`"),
             Self::Damaged { path, offset } => format!("a step damages `{path}` at byte {offset}"),
             Self::Lost {} => "leaves the system for good".to_owned(),
-            Self::Excused { excuse, .. } if matches!(excuse.span, Span::AfterTheEnd) => {
+            Self::Excused { excuse, .. } if matches!(excuse.span, ExcuseSpan::AfterTheEnd) => {
                 "the run skips its idle time, because no further fault is due before its end".to_owned()
             }
             Self::Excused { from, .. } => format!("the checkers tolerate {from}"),
@@ -220,10 +218,9 @@ impl Fact {
         }
     }
 
-    // RENAME in_log -> log_line
     /// Formats this fact for the run's log. Most lines include the fact's name, because users read the log to find out
     /// which facts a step can wait for.
-    pub fn in_log(&self) -> String {
+    pub fn log_line(&self) -> String {
         match self {
             Self::Enters { .. }
             | Self::Returns { .. }
@@ -263,10 +260,9 @@ fn describe_exit(how: &Text) -> String {
     exit.in_words().filter(|_| has_status).unwrap_or_else(|| how.to_string())
 }
 
-// RENAME text -> json_to_text
 /// Converts a JSON key or value to the text that a shell command would receive or print. Strings lose their quotes, so
 /// `1` and `"1"` give the same text, and `null` becomes the empty string.
-pub fn text(value: &Value) -> String {
+pub fn json_to_text(value: &Value) -> String {
     match value {
         Value::Null => String::new(),
         Value::String(text) => text.clone(),
@@ -274,16 +270,15 @@ pub fn text(value: &Value) -> String {
     }
 }
 
-// RENAME Status -> ProcessStatus
 /// A process's exit code, or the signal that killed it. Both are `None` if the process has not exited, or if a crash is
 /// known only from its log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Status {
+pub struct ProcessStatus {
     pub code: Option<i32>,
     pub signal: Option<i32>,
 }
 
-impl From<ExitStatus> for Status {
+impl From<ExitStatus> for ProcessStatus {
     fn from(status: ExitStatus) -> Self {
         Self { code: status.code(), signal: status.signal() }
     }
@@ -294,7 +289,7 @@ impl From<ExitStatus> for Status {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TestFailure {
     /// Whether the test failed, hung or crashed.
-    pub way: Way,
+    pub way: TestFailureKind,
     /// The full name of the test case, or `None` if the failure cannot be attributed to a case.
     pub case: Option<String>,
     /// The last part of the fingerprint, which is usually the case's name.
@@ -305,17 +300,16 @@ pub struct TestFailure {
     pub text: String,
 }
 
-// RENAME Way -> TestFailureKind
 /// How a user's test went wrong. This becomes the rule name in the failure's fingerprint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Way {
+pub enum TestFailureKind {
     Fails,
     Hangs,
     Crashes,
 }
 
-impl Way {
+impl TestFailureKind {
     /// Returns the rule name for fingerprints, which messages also use as a verb.
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -329,13 +323,13 @@ impl Way {
 impl TestFailure {
     /// Returns the identifier by which this failure is grouped and matched against `known`: `CHECKER/RULE/SITE`.
     pub fn fingerprint(&self) -> String {
-        format!("{}/{}/{}", harness::cases::CHECKER, self.way.as_str(), self.site)
+        format!("{}/{}/{}", harness::cases::TEST_CHECKER, self.way.as_str(), self.site)
     }
 
     /// Whether the runner reported this as a failed test case. Unlike a hang or a crash, that lets it continue with the
     /// other cases.
     pub fn is_ordinary_case_failure(&self) -> bool {
-        self.way == Way::Fails && self.case.is_some()
+        self.way == TestFailureKind::Fails && self.case.is_some()
     }
 }
 
@@ -345,16 +339,15 @@ impl TestFailure {
 pub struct WrongLines {
     /// The first word of the lines, normalized for use in a fingerprint.
     pub kind: String,
-    pub how: Change,
+    pub how: LineChange,
     /// The first few differences, formatted like the output of `diff`.
     pub listing: String,
 }
 
-// RENAME Change -> LineChange
 /// How a line in the output of a `survives` invariant differs from the expected state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Change {
+pub enum LineChange {
     /// An expected line is missing.
     #[default]
     Lost,
@@ -366,7 +359,7 @@ pub enum Change {
     HalfDone,
 }
 
-impl Change {
+impl LineChange {
     /// Returns the name of the rule under which the `survives` checker reports this change.
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -378,11 +371,10 @@ impl Change {
     }
 }
 
-// RENAME Function -> KeyFunction
 /// The type of a client operation in the key-value workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Function {
+pub enum KeyFunction {
     /// Returns the value of a key.
     #[serde(alias = "get")]
     Read,
@@ -395,7 +387,7 @@ pub enum Function {
     Append,
 }
 
-impl Function {
+impl KeyFunction {
     /// Returns the function's name in histories.
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -407,11 +399,10 @@ impl Function {
     }
 }
 
-// RENAME Answer -> Completion
 /// How a client operation completed. The variants are Jepsen's `:ok`, `:fail` and `:info`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Answer {
+pub enum Completion {
     /// The operation took effect.
     Ok,
     /// The operation did not take effect, and never will.
@@ -432,7 +423,7 @@ pub enum Operation {
         /// Identifies the operation. The matching `Ends` has the same number.
         number: u64,
         /// The type of the operation.
-        function: Function,
+        function: KeyFunction,
         /// The key, as JSON.
         key: String,
         /// The value to write, as JSON. For a `cas`, this is the pair `[expected, new]`.
@@ -443,12 +434,12 @@ pub enum Operation {
         /// The number from the matching `Begins`.
         number: u64,
         /// Whether the operation took effect.
-        answer: Answer,
+        answer: Completion,
         /// The result, as JSON.
         value: String,
         /// The type of the operation. Only logs and reports need it, so event files omit it.
         #[serde(skip)]
-        function: Option<Function>,
+        function: Option<KeyFunction>,
     },
     /// A client process calls one of the workload's functions, such as a queue's `take`.
     Calls {
@@ -474,17 +465,16 @@ pub enum Operation {
         /// The client process that made the call.
         worker: u64,
         /// Whether the call took effect.
-        answer: Answer,
+        answer: Completion,
         /// The result, as JSON.
         value: String,
     },
 }
 
 impl Operation {
-    // RENAME in_log -> log_line
     /// Formats this event for the run's log. The line for a result names its client process, because other lines may
     /// separate it from the call.
-    pub(crate) fn in_log(&self) -> String {
+    pub(crate) fn log_line(&self) -> String {
         let sentence = self.in_words().unwrap_or_default();
         match self {
             Self::Returns { worker, .. } => format!("{sentence} in client process {worker}"),
@@ -506,31 +496,36 @@ impl ClientEvent for Operation {
         match self {
             Self::Begins { .. } | Self::Calls { .. } => None,
             Self::Ends { number, answer, .. } | Self::Returns { number, answer, .. } => {
-                Some((*number, *answer == Answer::Ok))
+                Some((*number, *answer == Completion::Ok))
             }
         }
     }
 
     fn in_words(&self) -> Option<String> {
         Some(match self {
-            Self::Begins { function: Function::Read, key, .. } => format!("reads {key}"),
-            Self::Begins { function: Function::Write, key, value, .. } if value == "null" => format!("removes {key}"),
+            Self::Begins { function: KeyFunction::Read, key, .. } => format!("reads {key}"),
+            Self::Begins { function: KeyFunction::Write, key, value, .. } if value == "null" => {
+                format!("removes {key}")
+            }
             Self::Begins { function, key, value, .. } => format!("{}s {value} to {key}", function.as_str()),
-            Self::Ends { answer: Answer::Ok, value, function, .. } => match (function, value == "null") {
-                (Some(Function::Read), true) => "finds no such key".to_owned(),
-                (Some(Function::Read) | None, false) => format!("gets {value}"),
+            Self::Ends { answer: Completion::Ok, value, function, .. } => match (function, value == "null") {
+                (Some(KeyFunction::Read), true) => "finds no such key".to_owned(),
+                (Some(KeyFunction::Read) | None, false) => format!("gets {value}"),
                 _ => "gets an acknowledgement".to_owned(),
             },
-            Self::Ends { answer: Answer::Fail, value, .. } if value == OTHER_VALUE => "finds another value".to_owned(),
-            Self::Ends { answer: Answer::Fail, .. } => "gets a refusal".to_owned(),
-            Self::Ends { answer: Answer::Info, .. } => "gets no answer".to_owned(),
+            Self::Ends { answer: Completion::Fail, value, .. } if value == CAS_MISMATCH => {
+                "finds another value".to_owned()
+            }
+            Self::Ends { answer: Completion::Fail, .. } => "gets a refusal".to_owned(),
+            Self::Ends { answer: Completion::Info, .. } => "gets no answer".to_owned(),
             Self::Calls { worker, function, value, .. } => {
-                let argument = if value == "null" { String::new() } else { shown(value) };
+                let argument = if value == "null" { String::new() } else { display_line(value) };
                 format!("calls {}({argument}) in client process {worker}", function.as_str())
             }
             // Reports print the result right after the call, which already names the process.
             Self::Returns { number, answer, value, .. } => {
-                Self::Ends { number: *number, answer: *answer, value: shown(value), function: None }.in_words()?
+                Self::Ends { number: *number, answer: *answer, value: display_line(value), function: None }
+                    .in_words()?
             }
         })
     }

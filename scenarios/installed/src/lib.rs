@@ -31,7 +31,7 @@ mod check;
 mod client;
 mod commands;
 mod facts;
-mod last_words;
+mod log_tail;
 mod released;
 mod run;
 mod runners;

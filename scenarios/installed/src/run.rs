@@ -68,32 +68,32 @@ use harness::{
     result::RunResult,
     verdict::{Class, Verdict},
 };
-use machine::{Watcher, cluster::PrivatePlaces};
+use machine::{Watcher, cluster::PrivateStallPoints};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use self::{
     checked::{CheckedRun, OpenQuestions},
     controls::{blame, expected_state, sweeps, symptoms, watchdogs},
     core::Stop,
-    parts::disks::Disks,
-    script::Props,
+    parts::disks::PreparedDisks,
+    script::ScriptInputs,
     test::{compile, sharing},
-    workloads::{operations::Foresight, test::compile_error::CompileError},
-    world::{World, workload::States},
+    workloads::{operations::ExpectedState, test::compile_error::CompileError},
+    world::{World, workload::WorkloadStates},
 };
 use crate::{
-    runners::Commands,
-    spec::{Installed, date, images, knobs, machines::Machines, secrets, terms::Gap},
+    runners::TestCommands,
+    spec::{Installed, date, images, knobs, machines::Machines, secrets, terms::CoverageGap},
 };
 
 pub use self::{
-    cache::Computed,
+    cache::Cacheable,
     controls::blame::without_faults,
     core::{IoError, Observer, RunError},
-    observed::{Measured, Observed, measure, observe},
+    observed::{Measurement, RecordingOutcome, measure, record_events_inside},
     parts::commands,
-    script::{MODULE, finale},
-    world::visit,
+    script::{PYTHON_MODULE, closing_steps_start},
+    world::enter,
 };
 
 /// A run is stopped if simulated time hardly advances while the programs use a lot of CPU time. That amount is the
@@ -104,7 +104,7 @@ const STANDSTILL_DIVISOR: u32 = 20;
 const STANDSTILL_MIN: Duration = Duration::from_secs(12);
 
 /// Connects an isolated process to the command line, which shows the process's progress and stops it on an interrupt.
-const PROGRESS_WATCHER: Watcher = Watcher::new(activity::set, interrupt::stops_runs);
+const PROGRESS_WATCHER: Watcher = Watcher::new(activity::set, interrupt::should_abort_runs);
 
 /// The reason for running a plan. It determines what the isolated process does, and the type of its response.
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -159,20 +159,20 @@ pub struct Job {
     #[serde(rename = "has_user")]
     as_ordinary_user: bool,
     /// The initial disks that the nodes' `once` commands prepared.
-    disks: Disks,
+    disks: PreparedDisks,
     /// For the `enter` command: on which machine and at what time the user wants to run commands.
     #[serde(rename = "visit")]
-    enter_request: Option<visit::Wish>,
+    enter_request: Option<enter::EnterRequest>,
     /// For [`Purpose::Cover`]: the files whose functions the run counts and describes.
     #[serde(rename = "counts")]
-    coverage: counts::Wish,
+    coverage: counts::CoverageRequest,
     /// The commands that run the user's test, or the reason why it does not compile. `None` if the run has no test.
-    compiled: Option<Result<Commands, CompileError>>,
+    compiled: Option<Result<TestCommands, CompileError>>,
     /// The power loss that failed in a sweep, if this run repeats it as an ordinary step.
-    swept: Option<sweeps::Moment>,
+    swept: Option<sweeps::SweptPowerLoss>,
     /// The state that each `begin` step's operation produces if no fault interrupts it, as control runs found it.
     #[serde(rename = "foresight")]
-    expected_state: Foresight,
+    expected_state: ExpectedState,
     /// Overrides the system file's `recovery` time, for a control run that waits longer for a missing item.
     recovery_ns: Option<u64>,
     /// The exits that this run allows because a control run attributed them to a watchdog. Each one is identified by
@@ -180,7 +180,7 @@ pub struct Job {
     watchdogs: Vec<String>,
     /// The stall points that this run skips because they access only private memory, or the reason why the recording
     /// run could not find them.
-    private_places: Result<PrivatePlaces, sharing::RecordingError>,
+    private_places: Result<PrivateStallPoints, sharing::RecordingError>,
 }
 
 impl Job {
@@ -198,10 +198,10 @@ impl Job {
             as_ordinary_user,
             disks,
             enter_request: None,
-            coverage: counts::Wish::default(),
+            coverage: counts::CoverageRequest::default(),
             compiled: test.map(|test| compile::commands(&plan.setup, test)),
             swept: None,
-            expected_state: Foresight::default(),
+            expected_state: ExpectedState::default(),
             recovery_ns: None,
             watchdogs: Vec::new(),
             private_places: sharing::private_stall_points(plan, as_ordinary_user, limit),
@@ -212,13 +212,13 @@ impl Job {
 
     /// Returns the job for a control run that finds the state after an operation. It reuses this job's disks, compiled
     /// test and stall points. `expected_state` names the operation, and holds the states that are already known.
-    fn for_state_control(&self, expected_state: Foresight) -> Self {
+    fn for_state_control(&self, expected_state: ExpectedState) -> Self {
         Self {
             mask: secrets::Mask::default(),
             purpose: Purpose::Test,
             disks: self.disks.clone(),
             enter_request: None,
-            coverage: counts::Wish::default(),
+            coverage: counts::CoverageRequest::default(),
             compiled: self.compiled.clone(),
             swept: None,
             expected_state,
@@ -228,9 +228,12 @@ impl Job {
         }
     }
 
-    // RENAME ask -> run_isolated
     /// Executes the job in a new isolated process, and returns its response. `T` must match the job's purpose.
-    pub fn ask<T: DeserializeOwned>(self, plan: &Plan<Installed>, options: &RunOptions) -> Result<T, RunError> {
+    pub fn run_isolated<T: DeserializeOwned>(
+        self,
+        plan: &Plan<Installed>,
+        options: &RunOptions,
+    ) -> Result<T, RunError> {
         let disks = self.disks.clone();
         let request = IsolatedRequest::Run(Box::new(Request::new(plan, options, self)));
         let (response, _) = machine::ask_watched(&request, &once::disk_bytes(&disks), &[], PROGRESS_WATCHER)
@@ -238,21 +241,20 @@ impl Job {
         Ok(response)
     }
 
-    // RENAME ask_cache_first -> run_cached
     /// Returns the job's response from the cache if it is there, and otherwise executes the job in a new isolated
     /// process. That process must respond with a [`Cacheable`].
-    pub fn ask_cache_first<T: Serialize + DeserializeOwned>(mut self, plan: &Plan<Installed>) -> Result<T, RunError> {
-        self.mask = secrets::Mask::of(&plan.setup);
+    pub fn run_cached<T: Serialize + DeserializeOwned>(mut self, plan: &Plan<Installed>) -> Result<T, RunError> {
+        self.mask = secrets::Mask::for_system(&plan.setup);
         // With the values of the variables filled in, the request holds everything that the process learns about the
         // plan, so it can serve as the cache key.
-        let setup = secrets::revealed(&plan.setup).map_err(RunError::of_variables)?;
+        let setup = secrets::revealed(&plan.setup).map_err(RunError::missing_variables)?;
         let plan = Plan { setup, ..plan.clone() };
         let disks = self.disks.clone();
         let limit = self.limit.unwrap_or(Installed::RUN_TIMEOUT);
         let request = IsolatedRequest::Run(Box::new(Request::new(&plan, &RunOptions::default(), self)));
 
         let attached = once::disk_bytes(&disks);
-        let here = plan.setup.here();
+        let here = plan.setup.project_entries();
         let cached =
             cache::CachedRequest { system: &plan.setup, here: &here, request: &request, attached: &attached, limit };
         let (response, _) = cached.get_or_compute(&request)?;
@@ -262,10 +264,10 @@ impl Job {
     /// Creates the simulated machines for `plan`, and applies the job's limits and prepared inputs to them. Call it
     /// only in the isolated process.
     fn create_world<'a>(&self, plan: &'a Plan<Installed>, options: &RunOptions) -> Result<World<'a>, Stop> {
-        let mut workload_states = States::default();
+        let mut workload_states = WorkloadStates::default();
         workload_states.add(self.expected_state.clone());
         if let Some(commands) = &self.compiled {
-            workload_states.add(workloads::test::Compiled(commands.clone()));
+            workload_states.add(workloads::test::CompiledTest(commands.clone()));
         }
         let mut world = World::new(Machines::new(plan), options, workload_states)?;
 
@@ -276,29 +278,28 @@ impl Job {
 
         world.cluster().losses.wanted.clone_from(&options.losses);
         match &self.private_places {
-            Ok(places) => world.cluster().leave_out_places(places.clone()),
+            Ok(places) => world.cluster().exclude_stall_points(places.clone()),
             Err(why) => return core::fail("machine", format!("the recording run of the test has no result: {why}")),
         }
         world.allow_watchdogs(&self.watchdogs);
         if self.as_ordinary_user {
-            world.gap(Gap::Root);
+            world.record_gap(CoverageGap::Root);
         }
         Ok(world)
     }
 
     /// Returns what the script needs besides the world: the initial disks, and the time at which to halt for a
     /// debugger.
-    fn script_inputs(&self, options: &RunOptions) -> Props<'_> {
-        Props { disks: &self.disks, halt: options.stop_at_ns.map(Nanos) }
+    fn script_inputs(&self, options: &RunOptions) -> ScriptInputs<'_> {
+        ScriptInputs { disks: &self.disks, halt: options.stop_at_ns.map(Nanos) }
     }
 }
 
-// RENAME outside -> run_plan
 /// Runs a plan in an isolated process, along with any control runs that its verdict depends on. The result's texts
 /// hide the values of secret variables. `limit` is the real time that each of these runs may take.
-pub fn outside(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Duration>) -> RunResult {
+pub fn run_plan(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Duration>) -> RunResult {
     let mut result = run_with_controls(plan, options, limit);
-    let mask = secrets::Mask::of(&plan.setup);
+    let mask = secrets::Mask::for_system(&plan.setup);
     if !mask.is_empty() {
         result.change_texts(&|text| mask.hide(text));
     }
@@ -309,7 +310,7 @@ pub fn outside(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Durat
 /// failure needs. The result may still contain secrets.
 fn run_with_controls(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Duration>) -> RunResult {
     if let Err(error) = ensure_variables_and_images(plan) {
-        return RunResult::harness(error.check(), error.to_string());
+        return RunResult::harness(error.check_name(), error.to_string());
     }
     if let Some(stop_at_ns) = options.stop_at_ns {
         std::thread::spawn(move || halted::print_gdb_commands_when_halted(Nanos(stop_at_ns)));
@@ -317,7 +318,8 @@ fn run_with_controls(plan: &Plan<Installed>, options: &RunOptions, limit: Option
 
     let (mut result, questions) = run_checked(plan, options, limit, None);
     if let Some(suspect) = questions.sweep_suspect {
-        let run_power_loss = |loss: &sweeps::Moment| run_checked(&loss.ordinary(plan), options, limit, Some(loss)).0;
+        let run_power_loss =
+            |loss: &sweeps::SweptPowerLoss| run_checked(&loss.to_ordinary_plan(plan), options, limit, Some(loss)).0;
         return sweeps::confirm_suspect(&suspect, run_power_loss);
     }
     // If the host lacks something that the simulation needs, that explains the missing verdict best.
@@ -337,9 +339,9 @@ fn run_with_controls(plan: &Plan<Installed>, options: &RunOptions, limit: Option
     symptoms::mark_needless_steps(plan, &mut result, |control| run_control(control).0);
 
     if result.verdict.class == Class::Harness
-        && let Some(hint) = date::hint(&result.verdict.detail, plan.setup.date_ns)
+        && let Some(hint) = date::certificate_hint(&result.verdict.detail, plan.setup.date_ns)
     {
-        result.add_clause(&hint);
+        result.append_to_message(&hint);
     }
     result
 }
@@ -353,7 +355,7 @@ fn run_checked(
     plan: &Plan<Installed>,
     options: &RunOptions,
     limit: Option<Duration>,
-    swept: Option<&sweeps::Moment>,
+    swept: Option<&sweeps::SweptPowerLoss>,
 ) -> (RunResult, OpenQuestions) {
     users::run_as_root_or_user(|as_ordinary_user| {
         let new_job =
@@ -368,9 +370,8 @@ fn run_checked(
     })
 }
 
-// RENAME with_recovery -> run_with_recovery_time
 /// Runs a plan with `recovery` instead of the system file's recovery time, to see whether a missing item is only late.
-pub fn with_recovery(plan: &Plan<Installed>, recovery: Nanos) -> RunResult {
+pub fn run_with_recovery_time(plan: &Plan<Installed>, recovery: Nanos) -> RunResult {
     let (result, ()) = users::run_as_root_or_user(|as_ordinary_user| {
         let new_job = |plan: &_| Job {
             recovery_ns: Some(recovery.0),
@@ -393,8 +394,8 @@ fn run_allowing_watchdogs(
     new_job: impl Fn(&Plan<Installed>) -> Job,
 ) -> (CheckedRun, Vec<String>) {
     let run_allowing = |plan: &Plan<Installed>, options: &RunOptions, watchdogs| {
-        let response = Job { watchdogs, ..new_job(plan) }.ask(plan, options);
-        response.unwrap_or_else(|error| CheckedRun::without_verdict(error.check(), error.to_string()))
+        let response = Job { watchdogs, ..new_job(plan) }.run_isolated(plan, options);
+        response.unwrap_or_else(|error| CheckedRun::without_verdict(error.check_name(), error.to_string()))
     };
 
     let mut allowed = Vec::new();
@@ -414,10 +415,9 @@ fn run_allowing_watchdogs(
     }
 }
 
-// RENAME visit -> enter
 /// Replays a plan for the `enter` command, which lets the user run commands on its machines. Returns whether one of
 /// those commands failed.
-pub fn visit(plan: &Plan<Installed>, request: &visit::Wish) -> Result<bool, RunError> {
+pub fn enter(plan: &Plan<Installed>, request: &enter::EnterRequest) -> Result<bool, RunError> {
     /// The isolated process's response to the `enter` command.
     #[derive(Deserialize)]
     #[serde(untagged)]
@@ -438,7 +438,7 @@ pub fn visit(plan: &Plan<Installed>, request: &visit::Wish) -> Result<bool, RunE
             Vec::new()
         };
         let job = Job { enter_request: Some(request.clone()), watchdogs, ..new_job(plan) };
-        match job.ask(plan, &RunOptions::default())? {
+        match job.run_isolated(plan, &RunOptions::default())? {
             Visited::HasFailed(has_failed) => Ok(has_failed),
             Visited::Ended(run) => {
                 let Verdict { check, detail, .. } = run.result.verdict;
@@ -478,9 +478,8 @@ pub fn serve(run_other_purpose: fn(&Plan<Installed>, &Job) -> std::convert::Infa
     })
 }
 
-// RENAME answer -> respond_and_exit
 /// Sends `response` as JSON to the process that started this isolated process, and exits.
-pub fn answer(response: &impl Serialize) -> ! {
+pub fn respond_and_exit(response: &impl Serialize) -> ! {
     machine::answer(&serde_json::to_string(response).expect("an answer is plain data"))
 }
 
@@ -504,6 +503,6 @@ fn resolve_plan(plan: &Plan<Installed>, job: &Job) -> Plan<Installed> {
 
 /// Checks that the environment variables that the plan refers to are set, and fetches its container images.
 fn ensure_variables_and_images(plan: &Plan<Installed>) -> Result<(), RunError> {
-    secrets::revealed(&plan.setup).map_err(RunError::of_variables)?;
-    images::fetch(&plan.setup).map_err(RunError::of_images)
+    secrets::revealed(&plan.setup).map_err(RunError::missing_variables)?;
+    images::fetch(&plan.setup).map_err(RunError::missing_images)
 }

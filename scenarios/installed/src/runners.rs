@@ -26,17 +26,16 @@ use std::{fs, io, os::unix::fs::PermissionsExt as _, path::Path};
 use serde::{Deserialize, Serialize};
 
 pub use self::{
-    lines::program_of_rust,
-    report::{Report, excerpt, plain, without_colours},
-    results::{Files, Results, ResultsError, read_directory, whole_site},
-    summaries::lost_failure,
+    lines::rust_program_name,
+    report::{TestReport, clean_output_line, excerpt, without_colours},
+    results::{ResultCollector, ResultFiles, ResultsError, read_result_files, site_outside_cases},
+    summaries::detect_hidden_failure,
 };
-use crate::spec::test::{Surroundings, Test, line};
+use crate::spec::test::{EnvironmentMode, Test, shell_join};
 
-// RENAME DIRECTORY -> RESULTS_VARIABLE
 /// The environment variable that gives a test command the path of the results directory, where its runner writes the
 /// outcome of each case.
-pub const DIRECTORY: &str = "REENACT_RESULTS";
+pub const RESULTS_VARIABLE: &str = "REENACT_RESULTS";
 
 /// The file in the results directory to which the [`HOOKS`] append an event whenever a test case starts or ends.
 const HOOK_EVENTS_FILE: &str = "cases";
@@ -44,9 +43,8 @@ const HOOK_EVENTS_FILE: &str = "cases";
 /// The subdirectory of the results directory that collects JUnit and TAP reports.
 const REPORTS_DIRECTORY: &str = "reports";
 
-// RENAME STACKS -> STACKS_FILE
 /// The file in the results directory to which a hanging Python test dumps its stack traces on [`STACKS_SIGNAL`].
-pub const STACKS: &str = "stacks";
+pub const STACKS_FILE: &str = "stacks";
 
 /// The real-time signal on which `sitecustomize.py` dumps Python's stack traces. No program is known to use it.
 pub const STACKS_SIGNAL: i32 = 61;
@@ -72,7 +70,7 @@ pub struct Runner {
     /// Looks for this runner in the words of a command. Returns the index of the word after which options can be added.
     find: fn(&[String]) -> Option<usize>,
     /// The tool that compiles the tests on the host, before the simulation. `None` if the command runs as it is.
-    pub tool: Option<Tool>,
+    pub tool: Option<BuildTool>,
     /// Shell assignments of environment variables that ask the runner for results.
     variables: &'static str,
     /// Returns the command-line options that ask the runner for results, given the words of the user's command.
@@ -97,10 +95,9 @@ pub struct Runner {
     ignores_status: bool,
 }
 
-// RENAME Tool -> BuildTool
 /// A build tool with which Reenact compiles a test's programs on the host, so that only those run in the simulation.
 #[derive(Clone, Copy, PartialEq)]
-pub enum Tool {
+pub enum BuildTool {
     Go,
     Cargo,
     Nextest,
@@ -135,7 +132,7 @@ const USER_REPORTS_RUNNER: Runner = Runner { ignores_status: true, ..RUNNER_DEFA
 const RUNNERS: [Runner; 8] = [
     Runner {
         find: |words| find_subcommand(words, "go", &["test"]),
-        tool: Some(Tool::Go),
+        tool: Some(BuildTool::Go),
         parse_line: lines::parse_go,
         fail_fast_options: &["-test.failfast"],
         reports_ends: true,
@@ -144,7 +141,7 @@ const RUNNERS: [Runner; 8] = [
     },
     Runner {
         find: |words| find_subcommand(words, "cargo", &["test", "t"]),
-        tool: Some(Tool::Cargo),
+        tool: Some(BuildTool::Cargo),
         parse_line: lines::parse_libtest,
         fail_fast_options: &["--fail-fast"],
         reports_ends: true,
@@ -156,7 +153,7 @@ const RUNNERS: [Runner; 8] = [
             let nextest = find_subcommand(words, "cargo", &["nextest"])?;
             Some(nextest + words[nextest..].iter().position(|word| word == "run" || word == "r")?)
         },
-        tool: Some(Tool::Nextest),
+        tool: Some(BuildTool::Nextest),
         variables: "NEXTEST_EXPERIMENTAL_LIBTEST_JSON=1 NEXTEST_MESSAGE_FORMAT=libtest-json",
         // A known failure must not cancel the other cases.
         options: |words| {
@@ -211,22 +208,20 @@ const RUNNERS: [Runner; 8] = [
     },
 ];
 
-// RENAME Commands -> TestCommands
 /// The shell commands that run a user's test in the simulation: one for each compiled test program, or else just the
 /// user's own command.
 #[derive(Clone, Serialize, Deserialize)]
-pub struct Commands {
-    pub parts: Vec<Part>,
+pub struct TestCommands {
+    pub parts: Vec<TestPart>,
     /// The maximum number of parts that may run at the same time.
     pub parallel_max: u64,
     /// The shell command that runs Rust's doctests. They run only in the baseline, outside the simulation.
     pub doctests: Option<String>,
 }
 
-// RENAME Part -> TestPart
 /// One separately started piece of a user's test: a compiled test program, or else the user's whole command.
 #[derive(Clone, Serialize, Deserialize)]
-pub struct Part {
+pub struct TestPart {
     /// The name of the test program, which prefixes the names of its cases. Empty for a whole command.
     pub name: String,
     /// The shell command that starts it.
@@ -235,20 +230,18 @@ pub struct Part {
     pub has_cases: bool,
 }
 
-impl Commands {
-    // RENAME of_line -> single
+impl TestCommands {
     /// Returns the commands for a test that runs as a single shell command, rather than as separate compiled programs.
-    pub fn of_line(line: String) -> Self {
-        Self { parts: vec![Part { name: String::new(), line, has_cases: true }], parallel_max: 1, doctests: None }
+    pub fn single(line: String) -> Self {
+        Self { parts: vec![TestPart { name: String::new(), line, has_cases: true }], parallel_max: 1, doctests: None }
     }
 }
 
 impl Runner {
-    // RENAME of -> detect
     /// Determines which runner a test's command uses. Also returns the index of the word after which the runner's
     /// options can be added. The `results` setting overrides any runner except those whose tests Reenact compiles.
-    pub fn of(test: &Test) -> (&'static Self, usize) {
-        let found = RUNNERS.iter().find_map(|runner| Some((runner, (runner.find)(&test.words)?)));
+    pub fn detect(test: &Test) -> (&'static Self, usize) {
+        let found = RUNNERS.iter().find_map(|runner| Some((runner, (runner.find)(&test.command_words)?)));
         match found {
             Some((runner, index)) if runner.tool.is_some() => (runner, index),
             _ if test.results.is_some() => (&USER_REPORTS_RUNNER, 0),
@@ -261,18 +254,21 @@ impl Runner {
         self.failure_statuses.is_empty() && !self.ignores_status
     }
 
-    // RENAME asking -> instrumented_command
     /// Returns the user's test command, extended with the options, variables and shell code that collect the result of
     /// each case. The command of a `[test]` table without the `surroundings` key is returned unchanged.
-    pub fn asking(test: &Test) -> String {
-        if test.surroundings == Surroundings::Released {
-            return test.line.clone();
+    pub fn instrumented_command(test: &Test) -> String {
+        if test.environment_mode == EnvironmentMode::Released {
+            return test.command_line.clone();
         }
 
-        let (runner, index) = Self::of(test);
-        let command = match (runner.options)(&test.words) {
-            "" => test.line.clone(),
-            options => format!("{} {options} {}", line(&test.words[..=index]), line(&test.words[index + 1..])),
+        let (runner, index) = Self::detect(test);
+        let command = match (runner.options)(&test.command_words) {
+            "" => test.command_line.clone(),
+            options => format!(
+                "{} {options} {}",
+                shell_join(&test.command_words[..=index]),
+                shell_join(&test.command_words[index + 1..])
+            ),
         };
 
         let user_pattern = test.results.as_deref().filter(|pattern| runner.ignores_status && *pattern != TAP_IN_OUTPUT);
@@ -284,17 +280,16 @@ impl Runner {
             // directory.
             "" => format!(
                 "rm -f -- {reports}; ({command}\n); status=$?; cat -- {reports} >\"${variable}/{REPORTS_DIRECTORY}/.all\" 2>&-; exit $status",
-                variable = DIRECTORY,
+                variable = RESULTS_VARIABLE,
             ),
             variables => format!("export {variables}; {command}"),
         }
     }
 }
 
-// RENAME prepare -> prepare_results_directory
 /// Creates the directory to which a test runner writes its results, and puts the [`HOOKS`] in it. Everything in it is
 /// writable by all users.
-pub fn prepare(directory: &Path) -> io::Result<()> {
+pub fn prepare_results_directory(directory: &Path) -> io::Result<()> {
     let reports = directory.join(REPORTS_DIRECTORY);
     fs::create_dir_all(&reports)?;
     for (name, contents) in HOOKS {
@@ -311,7 +306,7 @@ pub fn prepare(directory: &Path) -> io::Result<()> {
 
 /// Quotes a file pattern for the shell, so that only its `*` wildcards are expanded.
 fn quote_glob(pattern: &str) -> String {
-    let quote = |literal: &str| if literal.is_empty() { String::new() } else { line(&[literal.to_owned()]) };
+    let quote = |literal: &str| if literal.is_empty() { String::new() } else { shell_join(&[literal.to_owned()]) };
     pattern.split('*').map(quote).collect::<Vec<_>>().join("*")
 }
 

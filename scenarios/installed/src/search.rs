@@ -54,7 +54,7 @@ mod turns;
 use std::ops::RangeInclusive;
 
 use harness::{
-    GenerateOptions, Plan, Scenario, Seed, Stream, evidence::Row, explored::Steps, plan::Nanos, system::Unplanned,
+    GenerateOptions, Plan, Scenario, Seed, Stream, evidence::Row, explored::AimSteps, plan::Nanos, system::Unplanned,
 };
 
 use self::{
@@ -71,12 +71,12 @@ use self::{
 };
 use crate::spec::{
     Installed, SystemFile,
-    choices::Of,
-    faults::suitable,
+    choices::ChoiceKind,
+    faults::applicable_faults,
     knobs::{self, Configuration},
-    operator::UPGRADE,
+    operator::UPGRADE_SCENARIO,
     settings::SearchPart,
-    steps::Kind,
+    steps::StepKind,
 };
 
 /// The default scenario, which injects random faults into the system that the user names.
@@ -128,7 +128,7 @@ pub fn knobs_left_out(system: &SystemFile) -> Vec<&'static str> {
 /// Whether a system file matches `configuration`, one of the conditions under which the knob table expects random plans
 /// to set a knob.
 fn has_configuration(system: &SystemFile, configuration: Configuration) -> bool {
-    if let Some(test) = system.lone_test() {
+    if let Some(test) = system.standalone_test() {
         return match configuration {
             Configuration::AnyTest => true,
             Configuration::TestWithDelays => test.delay > Nanos::ZERO,
@@ -139,7 +139,7 @@ fn has_configuration(system: &SystemFile, configuration: Configuration) -> bool 
         return matches!(configuration, Configuration::OnlyOperations);
     }
 
-    let has_admin = system.operator.admins.iter().any(|admin| admin.is_drawn);
+    let has_admin = system.operator.admins.iter().any(|admin| admin.is_in_random_plans);
     match configuration {
         Configuration::AnyTest | Configuration::TestWithDelays | Configuration::OnlyOperations => false,
         Configuration::Forks => system.searches_with(SearchPart::Forks),
@@ -156,7 +156,7 @@ fn has_configuration(system: &SystemFile, configuration: Configuration) -> bool 
 /// Whether plans may delay the threads of the servers. A delay suspends a thread just as a short `hold` step does, so
 /// the system file must allow that fault.
 fn allows_node_delays(system: &SystemFile) -> bool {
-    system.searches_with(SearchPart::Delays) && suitable(system).contains(&Kind::Hold)
+    system.searches_with(SearchPart::Delays) && applicable_faults(system).contains(&StepKind::Hold)
 }
 
 /// Generates the plans for one system file, and keeps the results of its recording runs for later plans.
@@ -187,17 +187,15 @@ impl Planner {
         Self { focus: Some(Focus::new(&self.system, words)), ..self }
     }
 
-    // RENAME of_costs -> for_compare
     /// Returns a planner for `compare`, which measures the costs of two builds or setups. Its plans need no recording
     /// run and contain no hot loads or checks, because steps that wait for the system would depend on its speed.
-    pub fn of_costs(self) -> Self {
+    pub fn for_compare(self) -> Self {
         Self { is_for_compare: true, ..self }
     }
 
-    // RENAME first_at_hand -> first_without_recording
     /// Returns the index of the first `(scenario, seed)` candidate whose plan can be generated without a recording run.
     /// This performs no recording run itself.
-    pub fn first_at_hand(self, candidates: &[(&str, u64)], options: &GenerateOptions) -> Option<usize> {
+    pub fn first_without_recording(self, candidates: &[(&str, u64)], options: &GenerateOptions) -> Option<usize> {
         // A plan with `[workload.operations]` needs no recording run, but it may have to wait for the `learn` command.
         if self.system.operator.operations.is_some() {
             return None;
@@ -244,7 +242,7 @@ impl Planner {
     /// states if the seed selects one, and otherwise a plan from one of the families, such as long rounds.
     fn generate(&self, scenario: &str, seed: u64, options: &GenerateOptions) -> GeneratedPlan {
         let root = Seed::new(seed).split(scenario);
-        if let Some(test) = self.system.lone_test() {
+        if let Some(test) = self.system.standalone_test() {
             let mut plan = Plan::new(scenario, seed, self.pick_choices(root, None));
             delays::generate_test_knobs(&mut plan, test, &mut root.split("delays").stream());
             return GeneratedPlan { plan, evidence: Ok(Vec::new()) };
@@ -253,7 +251,7 @@ impl Planner {
         let admin = self.system.operator.admins.iter().position(|admin| admin.name == scenario);
         let subject = match admin {
             Some(admin) => Some(Situation::Admin(admin)),
-            None if scenario == UPGRADE => Some(Situation::Upgrade),
+            None if scenario == UPGRADE_SCENARIO => Some(Situation::Upgrade),
             None => None,
         };
         let focus = self.focus.clone().unwrap_or_else(|| Focus::for_subject(subject));
@@ -298,7 +296,8 @@ impl Planner {
         if let Some(batch) = turn.batch {
             evidence.extend(batch.totals);
         }
-        let renumber = |old: Steps| Steps { begin: new_numbers[old.begin - 1], fault: new_numbers[old.fault - 1] };
+        let renumber =
+            |old: AimSteps| AimSteps { begin: new_numbers[old.begin - 1], fault: new_numbers[old.fault - 1] };
         for mut aim in aims {
             aim.steps = aim.steps.map(renumber);
             evidence.push(Row::Aim(aim));
@@ -354,7 +353,7 @@ impl Planner {
             return Turn::new(Family::UnaimedRounds, position, request.subject, &request.focus, recordings);
         }
 
-        let largest = self.system.chosen(|choice| choice.extreme(true));
+        let largest = self.system.with_picked_values(|choice| choice.extreme_count_index(true));
         let builder = PlanBuilder::new(&largest, largest.limits.time, self.recordings.view(), request.root.stream());
         let (family, number) = builder.select_family(request.subject, &request.focus, position);
         let turn = Turn::new(family, number, request.subject, &request.focus, recordings);
@@ -376,7 +375,7 @@ impl Planner {
             ChoicePolicy::AsRecorded { variant, may_vary } => variant.system_for_plan(&self.system, may_vary, stream),
         };
         if self.is_for_compare {
-            system.without.extend(DISABLED_FOR_COMPARE);
+            system.disabled_search_parts.extend(DISABLED_FOR_COMPARE);
         }
         system
     }
@@ -408,9 +407,9 @@ impl Planner {
     /// Picks a value from each list in the system file. Machine counts take their largest value if `has_most_machines`
     /// is set, and otherwise their smallest. All other values are random.
     fn pick_choices_with_extreme_size(&self, has_most_machines: bool, stream: &mut Stream) -> SystemFile {
-        self.system.chosen(|choice| match choice.of {
-            Of::Count => choice.extreme(has_most_machines),
-            Of::Variable | Of::Disk => stream.below(choice.values.len() as u64) as usize,
+        self.system.with_picked_values(|choice| match choice.kind {
+            ChoiceKind::Count => choice.extreme_count_index(has_most_machines),
+            ChoiceKind::Variable | ChoiceKind::Disk => stream.below(choice.values.len() as u64) as usize,
         })
     }
 
@@ -419,10 +418,10 @@ impl Planner {
     fn pick_choices(&self, seed: Seed, admin: Option<usize>) -> SystemFile {
         const ATTEMPTS: u64 = 16;
 
-        let machines_min = admin.map_or(1, |admin| self.system.operator.admins[admin].machines);
+        let machines_min = admin.map_or(1, |admin| self.system.operator.admins[admin].machines_min);
         let attempt = |number: u64| {
             let stream = &mut seed.split("choices").split(number).stream();
-            self.system.chosen(|choice| stream.below(choice.values.len() as u64) as usize)
+            self.system.with_picked_values(|choice| stream.below(choice.values.len() as u64) as usize)
         };
         let is_large_enough = |system: &SystemFile| system.members().count() as u64 >= machines_min;
         (0..ATTEMPTS).map(attempt).find(is_large_enough).unwrap_or_else(|| attempt(0))
@@ -467,7 +466,7 @@ fn generate_late_knobs(plan: &mut Plan<Installed>, builder: &PlanBuilder<'_>, ro
         let overtime = Nanos(builder.fault_phase.0.saturating_mul(OVERTIME_FACTOR) + builder.extra_overtime.0);
         plan.knobs.set(knobs::OVERTIME, overtime.min(OVERTIME_MAX));
         // The operator retries the steps of a procedure. After a failed call, it retries single commands too.
-        if system.operator.admins.iter().any(|admin| !admin.is_command || builder.allows(Kind::FailedCall)) {
+        if system.operator.admins.iter().any(|admin| !admin.is_command || builder.allows(StepKind::FailedCall)) {
             plan.knobs.set(knobs::PATIENCE, Nanos(system.limits.recovery.0 / 2));
         }
     }

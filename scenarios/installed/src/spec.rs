@@ -16,24 +16,24 @@ mod compose;
 pub mod container;
 pub mod date;
 pub mod declared;
-pub mod entries;
+pub mod dns;
 mod error;
 pub mod faults;
 mod field_values;
 pub mod file;
-pub mod files;
 pub mod flat;
+pub mod function_steps;
 pub mod images;
 pub mod kernel;
 mod keys;
 pub mod knobs;
 pub mod machines;
-pub mod names;
 mod node;
 pub mod obligations;
 pub mod operations;
 pub mod operator;
 pub mod paths;
+pub mod project_files;
 mod read;
 mod repin;
 pub mod secrets;
@@ -55,11 +55,11 @@ use harness::plan::{Nanos, Size};
 use machine::disk::DiskModel;
 
 use self::{
-    container::State,
+    container::StartCondition,
     declared::Registry,
     operator::Operator,
     paths::Paths,
-    settings::{Holds, SearchPart, Variables},
+    settings::{SearchPart, StoredData, Variables},
     test::Test,
 };
 
@@ -75,23 +75,20 @@ pub struct Installed;
 
 /// A parsed system file. Clones are cheap: they share one [`ParsedSystem`], which is copied on write.
 #[derive(Clone, Debug)]
-pub struct SystemFile(Arc<Parsed>);
+pub struct SystemFile(Arc<ParsedSystem>);
 
-// RENAME Parsed -> ParsedSystem
 /// The contents of a system file, with defaults filled in. [`SystemFile`] dereferences to it.
 #[derive(Clone, Debug)]
-pub struct Parsed {
+pub struct ParsedSystem {
     /// The TOML text, with aliases replaced by their released names. Every plan embeds it.
     pub text: String,
-    // RENAME folder -> directory
     /// The host directory that contains the system file. Relative paths in the file start here.
-    pub folder: String,
+    pub directory: String,
     /// The machines that run the system's programs. A table with `count = 3` contributes three.
     pub nodes: Vec<Node>,
-    // RENAME after -> start_dependencies
     /// The `after` key of each node, indexed like `nodes`. Each entry is the index of another node, and the state that
     /// it must reach before this node first starts.
-    pub after: Vec<Vec<(usize, State)>>,
+    pub start_dependencies: Vec<Vec<(usize, StartCondition)>>,
     /// The `[client]` table. Its `count` is 0 if the system needs no client machine.
     pub client: Client,
     /// The roles, admin tables and invariants.
@@ -99,7 +96,7 @@ pub struct Parsed {
     /// All workloads, no matter which tables or keys define them. A run drives its clients only through this list.
     pub workloads: Vec<Arc<<Installed as Registry>::Workload>>,
     /// The `[workload.KIND]` tables other than `operations`. Each run uses at most one of them.
-    pub workload_tables: Vec<workloads::Table>,
+    pub workload_tables: Vec<workloads::WorkloadTable>,
     /// The `[test]` table, which runs the user's existing test suite.
     pub test: Option<Test>,
     /// The name of the only Antithesis test template to run. If it is `None`, each run picks one.
@@ -111,9 +108,8 @@ pub struct Parsed {
     pub known: Vec<harness::system::KnownEntry>,
     /// Whether random plans inject faults. It is false with `faults = []`, and for a test without a system.
     pub has_faults: bool,
-    // RENAME without -> disabled_search_parts
     /// The search features that the `without` key turns off.
-    pub without: Vec<SearchPart>,
+    pub disabled_search_parts: Vec<SearchPart>,
     /// Whether an upgraded machine may be rolled back to the first release.
     pub has_rollback: bool,
     /// Whether upgrades are rolling, so that both releases may run at the same time.
@@ -147,15 +143,15 @@ pub struct Limits {
 }
 
 impl Deref for SystemFile {
-    type Target = Parsed;
+    type Target = ParsedSystem;
 
-    fn deref(&self) -> &Parsed {
+    fn deref(&self) -> &ParsedSystem {
         &self.0
     }
 }
 
 impl DerefMut for SystemFile {
-    fn deref_mut(&mut self) -> &mut Parsed {
+    fn deref_mut(&mut self) -> &mut ParsedSystem {
         Arc::make_mut(&mut self.0)
     }
 }
@@ -163,13 +159,13 @@ impl DerefMut for SystemFile {
 /// Compares only the text and the directory, because a plan saves nothing else.
 impl PartialEq for SystemFile {
     fn eq(&self, other: &Self) -> bool {
-        self.text == other.text && self.folder == other.folder
+        self.text == other.text && self.directory == other.directory
     }
 }
 
 impl Eq for SystemFile {}
 
-impl Parsed {
+impl ParsedSystem {
     /// Whether the file has a `[workload.operations]` table, and no workload with clients that change data on their
     /// own.
     pub fn has_only_operations(&self) -> bool {
@@ -178,18 +174,17 @@ impl Parsed {
 
     /// Whether a search feature is enabled, which means that the `without` key does not list it.
     pub fn searches_with(&self, part: SearchPart) -> bool {
-        !self.without.contains(&part)
+        !self.disabled_search_parts.contains(&part)
     }
 
     /// Whether the file has `[node]` tables whose programs a run must start. Otherwise it only has a standalone test.
     pub fn has_servers(&self) -> bool {
-        self.lone_test().is_none()
+        self.standalone_test().is_none()
     }
 
-    // RENAME lone_test -> standalone_test
     /// Returns the test if it is standalone, which means that the file has no `[node]` table.
-    pub fn lone_test(&self) -> Option<&Test> {
-        self.test.as_ref().filter(|test| test.is_alone)
+    pub fn standalone_test(&self) -> Option<&Test> {
+        self.test.as_ref().filter(|test| test.is_standalone)
     }
 
     /// Returns the recorded shell environment, if the file has a test with `surroundings = "shell"`.
@@ -197,10 +192,9 @@ impl Parsed {
         self.test.as_ref()?.shell.as_ref()
     }
 
-    // RENAME holders -> data_nodes
     /// Returns the indexes of the nodes that store client data when a run starts. Spare machines do not count.
-    pub fn holders(&self) -> Vec<usize> {
-        self.members().filter(|node| self.nodes[*node].holds != Holds::Nothing).collect()
+    pub fn data_nodes(&self) -> Vec<usize> {
+        self.members().filter(|node| self.nodes[*node].stores != StoredData::Nothing).collect()
     }
 
     /// Returns the indexes of the nodes that belong to the system when a run starts: all but the spare machines.
@@ -208,15 +202,13 @@ impl Parsed {
         (0..self.nodes.len()).filter(|node| !self.nodes[*node].is_spare)
     }
 
-    // RENAME here -> project_entries
     /// Returns the entries of the system file's directory that programs see in `/here`, as host paths.
-    pub fn here(&self) -> Vec<PathBuf> {
-        files::beside(&self.text, Path::new(&self.folder))
+    pub fn project_entries(&self) -> Vec<PathBuf> {
+        project_files::visible_entries(&self.text, Path::new(&self.directory))
     }
 
-    // RENAME clients -> client_names
     /// Returns the hostnames of the client machines.
-    pub fn clients(&self) -> Vec<String> {
+    pub fn client_names(&self) -> Vec<String> {
         client_names(self.client.count)
     }
 }

@@ -47,9 +47,9 @@ use crate::{
     search::{self, FAULTS, Planner},
     spec::{
         Installed, KEYS, SystemFile, defects,
-        faults::drawn,
+        faults::expected_step_kinds,
         file, knobs,
-        steps::{Action, Kind},
+        steps::{Action, StepKind},
     },
 };
 
@@ -70,11 +70,11 @@ impl System for Installed {
     type State = Ledger;
 
     fn run(plan: &Plan<Self>, options: &RunOptions) -> Outcome {
-        run::outside(plan, options, None).into()
+        run::run_plan(plan, options, None).into()
     }
 
     fn run_within(plan: &Plan<Self>, options: &RunOptions, limit: Duration) -> Outcome {
-        run::outside(plan, options, Some(limit)).into()
+        run::run_plan(plan, options, Some(limit)).into()
     }
 
     fn backend() -> Option<&'static dyn Backend> {
@@ -98,7 +98,7 @@ impl System for Installed {
     }
 
     fn checks() -> &'static [CheckSpec<Self>] {
-        check::ALL
+        check::CHECK_SPECS
     }
 
     fn facts() -> Vec<FactSpec> {
@@ -170,7 +170,7 @@ impl System for Installed {
 /// Reads and parses the system file or compose file that a command-line argument names. Returns `None` if the argument
 /// stands for something else, such as a scenario.
 pub fn read_system_file(name: &Path) -> Option<Result<SystemFile, Refused>> {
-    if !file::is_named(name) {
+    if !file::names_system_file(name) {
         return None;
     }
     Some(file::read(name).map_err(Refused::from))
@@ -179,7 +179,7 @@ pub fn read_system_file(name: &Path) -> Option<Result<SystemFile, Refused>> {
 /// Returns the function that generates a random plan for this system file from a scenario and a seed. `purpose` says
 /// whether the plans are meant to find failures, or to measure costs for `compare`.
 pub fn planner(system: &SystemFile, purpose: PlansFor) -> PlannerWithEvidence<Installed> {
-    let planner = if purpose == PlansFor::Costs { Planner::new(system).of_costs() } else { Planner::new(system) };
+    let planner = if purpose == PlansFor::Costs { Planner::new(system).for_compare() } else { Planner::new(system) };
     Box::new(move |scenario, seed, options| planner.plan_with_evidence(scenario, seed, options))
 }
 
@@ -208,12 +208,12 @@ pub fn release_directories(system: &SystemFile) -> [Option<PathBuf>; 2] {
 pub fn omitted_steps_and_knobs(system: &SystemFile) -> Vec<LeftOut> {
     let reason = "the system file does not ask for it";
     let knobs = search::knobs_left_out(system).into_iter().map(|name| LeftOut { target: Target::Knob, name, reason });
-    omitted_steps(&drawn(system)).into_iter().chain(knobs).collect()
+    omitted_steps(&expected_step_kinds(system)).into_iter().chain(knobs).collect()
 }
 
 /// Returns a [`LeftOut`] entry for every kind of step except those that random plans are `expected` to use.
-fn omitted_steps(expected: &[Kind]) -> Vec<LeftOut> {
-    let omitted = Kind::ALL.iter().filter(|kind| !expected.contains(kind));
+fn omitted_steps(expected: &[StepKind]) -> Vec<LeftOut> {
+    let omitted = StepKind::ALL.iter().filter(|kind| !expected.contains(kind));
     let reason = "the system file does not ask for it, or the system has no use for it";
     omitted.map(|kind| LeftOut { target: Target::Step, name: kind.as_str(), reason }).collect()
 }

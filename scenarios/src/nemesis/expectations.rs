@@ -72,7 +72,7 @@ impl Expectations {
             // The step stays open, because it could never have failed.
             (Action::Forbid {}, false) if self.cluster.plan().awaits_impossible_value(position) => return,
             (Action::Forbid {}, false) => {
-                self.cluster.recorder().step_waited_out(position);
+                self.cluster.recorder().step_confirmed_absence(position);
                 return self.met(position);
             }
             _ => {}
@@ -101,12 +101,12 @@ impl Expectations {
     pub(super) fn missed(&self, position: usize, why: &str) {
         let kind = self.cluster.plan().steps[position].action.kind();
         let mut detail = format!("step {}: {why}", position + 1);
-        for IdleStep { step, kind, why } in self.cluster.recorder().refused_steps() {
+        for IdleStep { step, kind, why } in self.cluster.recorder().ineffective_steps() {
             detail += &format!("; step {step} (`{kind}`) did nothing: {why}");
         }
         let violation = Violation::new("missed", detail).at(kind);
         let violation = Violation { check: CHECK.to_owned(), class: Class::Liveness, ..*violation };
-        self.cluster.recorder().violate(violation, self.now());
+        self.cluster.recorder().report_violation(violation, self.now());
     }
 
     /// At the end of a run, makes it unarmed if the step of an expectation never began.

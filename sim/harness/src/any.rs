@@ -24,7 +24,7 @@ pub(crate) use self::systems::Systems;
 #[doc(hidden)]
 pub use self::{
     backend::{AnyPlanner, Backend, Depth},
-    plan::{AnyPlan, AnyUnplanned, Planned},
+    plan::{AnyPlan, AnyUnplanned, PlanningResult},
 };
 use self::{released::ReleasedBackend, typed::TypedOperations};
 use crate::{
@@ -38,23 +38,20 @@ use crate::{
 pub struct AnySystem {
     /// The name that identifies this system in plans and corpora. See [`System::NAME`].
     pub(crate) name: &'static str,
-    // RENAME needs_file -> needs_system_file
     /// Whether the system can generate plans only from a system file, as is the case for installed programs.
-    pub(crate) needs_file: bool,
+    pub(crate) needs_system_file: bool,
     /// The default real-time limit for one run (`--run-timeout`).
     pub(crate) run_timeout: Duration,
     /// The shell command that starts this binary, such as `cargo reenact`, for the commands that reports suggest.
     pub(crate) command: String,
-    // RENAME keys -> setup_keys
     /// The top-level plan keys that hold this system's setup. They identify the system of a plan that does not name
     /// one.
-    pub(crate) keys: &'static [&'static str],
+    pub(crate) setup_keys: &'static [&'static str],
     /// The names that this system's plans may use, such as those of facts, failpoints and defects.
     pub(crate) vocabulary: Vocabulary,
     /// The name of each scenario, with the upstream issues that it re-enacts. The last scenario generates random plans.
     pub(crate) scenarios: Vec<(&'static str, &'static [History])>,
-    // RENAME checks -> checkers
-    pub(crate) checks: Vec<CheckerInfo>,
+    pub(crate) checkers: Vec<CheckerInfo>,
     /// The kinds of steps that plans may contain.
     pub(crate) steps: &'static [Kind],
     /// The settings that plans may change.
@@ -90,13 +87,13 @@ impl AnySystem {
         let checks = S::checks().iter();
         Box::leak(Box::new(Self {
             name: S::NAME,
-            needs_file: S::NEEDS_SYSTEM_FILE,
+            needs_system_file: S::NEEDS_SYSTEM_FILE,
             run_timeout: S::RUN_TIMEOUT,
             command: S::command(),
-            keys: S::Setup::KEYS,
+            setup_keys: S::Setup::KEYS,
             vocabulary: Vocabulary::of::<S>(),
             scenarios: scenario::all::<S>().map(|scenario| (scenario.name, scenario.histories)).collect(),
-            checks: checks
+            checkers: checks
                 .map(|spec| CheckerInfo { name: spec.name, property: spec.property, source: spec.source })
                 .collect(),
             steps: S::Action::KINDS,
@@ -115,17 +112,15 @@ impl AnySystem {
         self.scenarios.last().expect("every system has random plans").0
     }
 
-    // RENAME catalog -> default_scenarios
     /// Returns the scenarios to run if the user names none: the system's own scenarios, or random plans if it has none.
-    pub(crate) fn catalog(&self) -> Vec<&'static str> {
+    pub(crate) fn default_scenarios(&self) -> Vec<&'static str> {
         // Leave out the last scenario, which generates random plans, unless it is the only one.
         let count = (self.scenarios.len() - 1).max(1);
         self.scenarios[..count].iter().map(|(name, _)| *name).collect()
     }
 
-    // RENAME scenario_of -> scenario_for_defect
     /// Returns the name of the scenario that re-enacts `defect`, and its description of the upstream issue.
-    pub(crate) fn scenario_of(&self, defect: &str) -> Option<(&'static str, &'static History)> {
+    pub(crate) fn scenario_for_defect(&self, defect: &str) -> Option<(&'static str, &'static History)> {
         let without_swarm = &self.scenarios[..self.scenarios.len() - 1];
         without_swarm.iter().find_map(|(name, histories)| {
             let history = histories.iter().find(|history| history.name == defect)?;
@@ -133,16 +128,15 @@ impl AnySystem {
         })
     }
 
-    // RENAME words -> describe_term
     /// Returns the text to print for a term, such as the name of an obligation. Falls back to the term's raw parts if
     /// the system has no wording for it.
-    pub(crate) fn words(&self, term: &Term) -> String {
-        self.backend.words(term).unwrap_or_else(|| term.plain_words())
+    pub(crate) fn describe_term(&self, term: &Term) -> String {
+        self.backend.describe_term(term).unwrap_or_else(|| term.plain_words())
     }
 
     /// Looks up a checker by name.
     pub(crate) fn checker(&self, name: &str) -> Option<&CheckerInfo> {
-        self.checks.iter().find(|check| check.name == name)
+        self.checkers.iter().find(|check| check.name == name)
     }
 
     /// Whether both references point to the same value. Two calls of [`AnySystem::of`] never return the same one.

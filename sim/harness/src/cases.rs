@@ -4,15 +4,13 @@
 
 use serde::{Deserialize, Serialize};
 
-// RENAME CHECKER -> TEST_CHECKER
 /// The name of the checker that reports failures of the user's own test. Their fingerprints have the form
 /// `test-passes/RULE/CASE`.
-pub const CHECKER: &str = "test-passes";
+pub const TEST_CHECKER: &str = "test-passes";
 
-// RENAME RETRIED -> RETRIED_CASE
 /// The kind of the evidence term that records a test case whose failure was excused because it passed on a retry. The
 /// term's first name is that of the case.
-pub(crate) const RETRIED: &str = "retried-case";
+pub(crate) const RETRIED_CASE: &str = "retried-case";
 
 /// The separators that test runners put between the name of a file, class, suite or case and the name of a case nested
 /// in it.
@@ -60,12 +58,11 @@ pub fn has_passed(cases: &[TestCase], name: &str) -> bool {
     if let Some(case) = cases.iter().find(|case| case.name == name) {
         return case.outcome == CaseOutcome::Passed;
     }
-    within(cases, name).map(|case| case.outcome).max() == Some(CaseOutcome::Passed)
+    nested_cases(cases, name).map(|case| case.outcome).max() == Some(CaseOutcome::Passed)
 }
 
-// RENAME within -> nested_cases
 /// Returns the test cases nested in the file, class, suite or case called `name`.
-pub fn within<'a>(cases: &'a [TestCase], name: &str) -> impl Iterator<Item = &'a TestCase> {
+pub fn nested_cases<'a>(cases: &'a [TestCase], name: &str) -> impl Iterator<Item = &'a TestCase> {
     let starts_with_separator = |rest: &str| SEPARATORS.iter().any(|separator| rest.starts_with(separator));
     cases.iter().filter(move |case| case.name.strip_prefix(name).is_some_and(starts_with_separator))
 }

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     event::{Event, Header, NodeId},
-    failure::Failure,
+    failure::ReportedFailure,
     plan::Plan,
     system::{Context as _, System, Topic as _},
     verdict::{self, Class},
@@ -20,10 +20,9 @@ use crate::{
 /// The result of checking an event or the end of a run: `Ok` if the property still holds, or else the violation.
 pub type Judged = Result<(), Box<Violation>>;
 
-// RENAME CYCLE -> CYCLE_SITE
 /// The [`Violation::site`] that marks a dependency cycle between transactions. The `order` field of such a violation
 /// lists the edges of the cycle.
-pub(crate) const CYCLE: &str = "cycle";
+pub(crate) const CYCLE_SITE: &str = "cycle";
 
 /// A checker, which tests one property against the events of a run.
 pub trait Check<S: System>: Send {
@@ -50,7 +49,7 @@ pub trait Check<S: System>: Send {
     /// The first element must be `reported`, extended with whatever the checker knows, such as the key that is wrong.
     /// Other problems found at the same point follow it.
     #[doc(hidden)]
-    fn failures(&mut self, reported: Failure, event: Option<&Event<S>>) -> Vec<Failure> {
+    fn failures(&mut self, reported: ReportedFailure, event: Option<&Event<S>>) -> Vec<ReportedFailure> {
         let _ = event;
         vec![reported]
     }
@@ -151,7 +150,7 @@ impl Violation {
     /// Marks the violation as a cycle of transactions, which reports draw. `reasons` says why T1 must come before T2,
     /// why T2 must come before T3, and so on.
     pub fn in_cycle(self: Box<Self>, reasons: Vec<String>) -> Box<Violation> {
-        self.at(CYCLE).without_place_in(reasons)
+        self.at(CYCLE_SITE).without_place_in(reasons)
     }
 
     /// Turns the violation into a report that the checker ran out of budget before it could decide.
@@ -190,7 +189,7 @@ pub struct Checks<S: System> {
     subscribers: Vec<Vec<u16>>,
     violations: Vec<Violation>,
     /// The structured form of `violations`. One violation can contribute several entries; see [`Check::failures`].
-    failures: Vec<Failure>,
+    failures: Vec<ReportedFailure>,
     /// The name of each process, indexed by its `NodeId`.
     nodes: Vec<String>,
     /// Whether `finish` has already run.
@@ -298,7 +297,7 @@ impl<S: System> Checks<S> {
                 running.has_reported = true;
                 let violation = fill_in_origin(*violation, running.spec, Some(event));
                 let machine = self.nodes.get(usize::from(event.node)).cloned();
-                let reported = Failure::of_violation(&violation, machine);
+                let reported = ReportedFailure::from_violation(&violation, machine);
                 self.failures.extend(running.check.failures(reported, Some(event)));
                 self.violations.push(violation);
             }
@@ -320,7 +319,7 @@ impl<S: System> Checks<S> {
             if let Err(violation) = running.check.finish(&self.context) {
                 running.has_reported = true;
                 let violation = fill_in_origin(*violation, running.spec, None);
-                let reported = Failure::of_violation(&violation, None);
+                let reported = ReportedFailure::from_violation(&violation, None);
                 self.failures.extend(running.check.failures(reported, None));
                 self.violations.push(violation);
             }
@@ -337,7 +336,7 @@ impl<S: System> Checks<S> {
     }
 
     /// Returns the structured details of all violations so far. The first element belongs to the first violation.
-    pub(crate) fn failures(&self) -> &[Failure] {
+    pub(crate) fn failures(&self) -> &[ReportedFailure] {
         &self.failures
     }
 

@@ -42,12 +42,11 @@ pub mod defects;
 mod determinism;
 pub mod exit;
 mod explain;
-mod fixed;
+mod fix_confidence;
 mod focus;
 mod fuzz;
 mod help;
 pub mod input;
-mod kept;
 mod known;
 mod list;
 #[doc(hidden)]
@@ -56,6 +55,7 @@ pub mod meter;
 pub mod output;
 mod plan;
 mod reference;
+mod regression_plan;
 mod replay;
 mod report;
 mod run;
@@ -232,7 +232,7 @@ impl Program {
         let system = self.systems.first();
         let refers_to_system = |value: &Path| match name {
             "worker" => value == system.name,
-            _ if value.is_dir() => corpus::system_of(self.systems, value).is_some(),
+            _ if value.is_dir() => corpus::detect_system(self.systems, value).is_some(),
             _ => input::is_plan_or_system_file(self.systems, value),
         };
         let mut values = SYSTEM_SELECTING_ARGUMENTS.iter().filter_map(|id| arguments.try_get_raw(id).ok()?).flatten();
@@ -285,8 +285,8 @@ impl Program {
             Command::Corpus(args) => corpus::corpus(systems, args),
             Command::Shrink(args) => shrink::shrink(systems, args),
             Command::Confirm(args) => confirm::confirm(systems, args),
-            Command::Defects(args) => defects::search_for(systems, args),
-            Command::Zoo(args) => defects::search_as_zoo(systems, args),
+            Command::Defects(args) => defects::run_command(systems, args),
+            Command::Zoo(args) => defects::run_zoo_command(systems, args),
             Command::Reference => Ok(reference::reference(systems, self.command())),
             Command::Worker(args) => worker::serve(systems, args),
         }

@@ -9,14 +9,14 @@
 //! The released API and the corpora of earlier releases store the rows among the failpoint counts. The `released`
 //! module converts to and from that form.
 
+mod masking;
 pub(crate) mod released;
-mod texts;
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-pub use self::texts::change_texts;
+pub use self::masking::change_texts;
 use crate::explored::Aim;
 
 /// The kind of a [`Term`] that only wraps a piece of text. Such terms come from earlier releases, and from systems that
@@ -184,9 +184,8 @@ impl Evidence {
         self.0.iter().map(|(row, count)| (row, *count))
     }
 
-    // RENAME known -> known_fingerprints
     /// Returns the fingerprints of the known failures that the runs hit and continued past.
-    pub(crate) fn known(&self) -> impl Iterator<Item = &String> {
+    pub(crate) fn known_fingerprints(&self) -> impl Iterator<Item = &String> {
         self.0.keys().filter_map(|row| if let Row::Known(fingerprint) = row { Some(fingerprint) } else { None })
     }
 
@@ -235,7 +234,7 @@ mod tests {
         let mut counts = BTreeMap::from([("evidence of a failpoint".to_owned(), 7)]);
         evidence.write(&mut counts);
         assert_eq!(Evidence::of(&counts), evidence);
-        assert_eq!(Evidence::take(&mut counts), evidence);
+        assert_eq!(Evidence::take_from_counts(&mut counts), evidence);
         assert_eq!(counts.len(), 1);
         assert_eq!(serde_json::from_value(serde_json::json!(evidence)).ok().as_ref(), Some(&evidence));
         assert_eq!(evidence.take_used_files(), ["/bin/sh"]);

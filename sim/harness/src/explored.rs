@@ -21,9 +21,8 @@ use crate::{
 /// The number of unreached crash points that the summary names before it abbreviates the rest as "and N more".
 const LISTED_NAMES_MAX: usize = 4;
 
-// RENAME NO_PROOF -> COVERAGE_CAVEAT
 /// The warning that reports print next to crash point coverage, so that users do not mistake full coverage for a proof.
-pub(crate) const NO_PROOF: &str =
+pub(crate) const COVERAGE_CAVEAT: &str =
     "a pass is not a proof: each crash point is tested in only a few states, and there may be other crash points";
 
 /// One attempt by a run to hit a fault target, such as a crash point. It also carries the number of targets that exist,
@@ -54,7 +53,7 @@ pub struct Aim {
     /// `is_hit` is known.
     #[doc(hidden)]
     #[serde(skip)]
-    pub steps: Option<Steps>,
+    pub steps: Option<AimSteps>,
 }
 
 /// The kind of place at which a plan tries to inject a fault.
@@ -74,12 +73,11 @@ pub enum Target {
     Combination,
 }
 
-// RENAME Steps -> AimSteps
 /// The two steps of a plan that must take effect for a run to hit a fault target. Steps are numbered from 1, and 0
 /// stands for the start of the run.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Steps {
+pub struct AimSteps {
     /// The step that brings about the situation, after which the fault waits for its target.
     pub begin: usize,
     /// The step that injects the fault.
@@ -93,12 +91,11 @@ impl Target {
     }
 }
 
-// RENAME add_planned -> add_planner_row
 /// Adds a row of evidence from the planner to the result of the plan's run.
 ///
 /// If the row is an [`Aim`] that depends on steps of the plan, the run decides its outcome. The aim is dropped unless
 /// the run reached its situation, and it is a hit if its fault took effect.
-pub(crate) fn add_planned(row: &Row, result: &mut RunResult) {
+pub(crate) fn add_planner_row(row: &Row, result: &mut RunResult) {
     let Row::Aim(aim @ Aim { steps: Some(steps), .. }) = row else {
         result.evidence.set(row.clone(), 1);
         return;
@@ -198,10 +195,9 @@ impl SituationCoverage {
     }
 }
 
-// RENAME of -> from_evidence
 /// Sums up which crash points and other fault targets the runs hit. Returns one entry for each category that has any
 /// targets.
-pub(crate) fn of(evidence: &Evidence) -> Vec<Explored> {
+pub(crate) fn from_evidence(evidence: &Evidence) -> Vec<Explored> {
     let categories = Category::ALL.into_iter().map(|category| Explored::new(category, evidence));
     categories.filter(|explored| !explored.situations.is_empty()).collect()
 }
@@ -322,10 +318,9 @@ impl Explored {
     }
 }
 
-// RENAME sentence -> brief_summary
 /// Returns one sentence that says how many fault targets of each category the runs hit, and what more seeds would add.
 /// Returns `None` if there are no targets.
-pub(crate) fn sentence(categories: &[Explored]) -> Option<String> {
+pub(crate) fn brief_summary(categories: &[Explored]) -> Option<String> {
     let mut ratios: Vec<String> =
         categories.iter().map(|explored| explored.hit_ratio(" (such as a machine being down)")).collect();
     let last = ratios.pop()?;
@@ -343,10 +338,9 @@ pub(crate) fn sentence(categories: &[Explored]) -> Option<String> {
     Some(format!("tried {list}; {advice}"))
 }
 
-// RENAME lines -> summary_lines
 /// Returns the detailed summary of fault coverage: the hits per category and situation, the crash points that were
 /// never reached, and a warning that coverage is not proof.
-pub(crate) fn lines(categories: &[Explored]) -> Vec<String> {
+pub(crate) fn summary_lines(categories: &[Explored]) -> Vec<String> {
     let mut lines = Vec::new();
     for explored in categories {
         lines.push(explored.detail_line());
@@ -358,7 +352,7 @@ pub(crate) fn lines(categories: &[Explored]) -> Vec<String> {
     }
 
     if categories.iter().any(|explored| explored.category != Category::Pair) {
-        lines.push(NO_PROOF.to_owned());
+        lines.push(COVERAGE_CAVEAT.to_owned());
     }
     lines
 }
@@ -379,17 +373,19 @@ mod tests {
             let aim = Aim { situation, situations: 3, subject, subjects: 5, way, is_hit, ..Aim::default() };
             counts.insert(aim.mark(), 2);
         }
-        let explored = of(&Evidence::of(&counts));
-        let lines = lines(&explored);
+        let explored = from_evidence(&Evidence::of(&counts));
+        let lines = summary_lines(&explored);
         assert_eq!(
             lines[0],
             "injected 2 faults at 1 of 5 crash points (start: 1 of 5); \
              more seeds will add the points of 2 more situations"
         );
         assert!(
-            lines[1].contains("which is not a failure: `b") && lines[1].lines().count() == 1 && lines[2] == NO_PROOF
+            lines[1].contains("which is not a failure: `b")
+                && lines[1].lines().count() == 1
+                && lines[2] == COVERAGE_CAVEAT
         );
         assert_eq!((explored.len(), explored[0].situations["start"].untried()), (1, 3));
-        assert!(of(&Evidence::default()).is_empty());
+        assert!(from_evidence(&Evidence::default()).is_empty());
     }
 }

@@ -53,14 +53,13 @@ impl FactShares {
     /// Counts the facts of one passing run.
     pub fn add(&mut self, coverage: &Coverage) {
         self.runs += 1;
-        for row in rows(coverage) {
+        for row in evidence_rows(coverage) {
             self.add_row(&row, 1);
         }
     }
 
-    // RENAME of -> from_evidence
     /// Collects the counts from the total evidence of a campaign that had `runs` passing runs.
-    pub(crate) fn of(evidence: &Evidence, runs: u64) -> Self {
+    pub(crate) fn from_evidence(evidence: &Evidence, runs: u64) -> Self {
         let mut shares = Self { runs, facts: BTreeMap::new() };
         for (row, count) in evidence.rows() {
             shares.add_row(row, count);
@@ -127,10 +126,9 @@ impl FactShares {
     }
 }
 
-// RENAME rows -> evidence_rows
 /// Returns the evidence that one passing run adds to its campaign: a [`Row::Reported`] for each fact and each threshold
 /// (1, 10, 100 or 1,000 occurrences) that it reached.
-pub(crate) fn rows(coverage: &Coverage) -> impl Iterator<Item = Row> {
+pub(crate) fn evidence_rows(coverage: &Coverage) -> impl Iterator<Item = Row> {
     coverage.facts.iter().flat_map(|(fact, count)| {
         THRESHOLDS
             .into_iter()

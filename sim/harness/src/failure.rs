@@ -6,16 +6,15 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    check::{CYCLE, Violation},
+    check::{CYCLE_SITE, Violation},
     verdict::{Class, Verdict},
 };
 
-// RENAME Failure -> ReportedFailure
 /// One failure in the result of a run, as structured data. It comes from a checker's violation, or from a verdict that
 /// no checker reported, such as a system that does not start.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
-pub struct Failure {
+pub struct ReportedFailure {
     /// The verdict class, such as safety or crash.
     pub class: Class,
     /// The checker that reported the failure, or the label that reports show in its place.
@@ -29,22 +28,20 @@ pub struct Failure {
     /// Whether the failure is a dependency cycle between transactions, which the HTML report draws.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_cycle: bool,
-    // RENAME about -> details
     /// The rule, subject, machine, exit status and step of the failure.
     #[serde(flatten)]
-    pub about: About,
+    pub details: FailureDetails,
 }
 
-// RENAME About -> FailureDetails
 /// The details of a failure that a saved plan records in `[recorded.failure]`. A field is `None` if it does not apply,
 /// or if the checker does not know it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
-pub struct About {
+pub struct FailureDetails {
     /// The name of the checker's rule that was broken.
     pub rule: Option<String>,
     /// The thing that is wrong, such as a key or a test case.
-    pub subject: Option<Subject>,
+    pub subject: Option<FailureSubject>,
     /// The machine or client on which the failure was observed.
     pub machine: Option<String>,
     /// The name of the section in the system file that describes this machine.
@@ -58,11 +55,10 @@ pub struct About {
     pub step: Option<usize>,
 }
 
-// RENAME Subject -> FailureSubject
 /// The thing that a checker found to be wrong, such as a key with a stale value or a failing test case.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
-pub struct Subject {
+pub struct FailureSubject {
     /// The kind of thing.
     pub kind: SubjectKind,
     /// The name or value that distinguishes it from others of its kind.
@@ -97,24 +93,22 @@ pub enum SubjectKind {
     Assertion,
 }
 
-impl Failure {
-    // RENAME of_violation -> from_violation
+impl ReportedFailure {
     /// Converts a checker's violation. `machine` is the name of the machine on which it was observed, if any.
-    pub(crate) fn of_violation(violation: &Violation, machine: Option<String>) -> Self {
+    pub(crate) fn from_violation(violation: &Violation, machine: Option<String>) -> Self {
         Self {
             class: violation.class,
             check: violation.check.clone(),
             fingerprint: violation.fingerprint(),
             message: violation.detail.clone(),
             quoted: String::new(),
-            is_cycle: violation.site == CYCLE,
-            about: About { rule: Some(violation.rule.clone()), machine, ..About::default() },
+            is_cycle: violation.site == CYCLE_SITE,
+            details: FailureDetails { rule: Some(violation.rule.clone()), machine, ..FailureDetails::default() },
         }
     }
 
-    // RENAME of_verdict -> from_verdict
     /// Converts a verdict, which gives no structured details. Returns `None` for a pass.
-    pub(crate) fn of_verdict(verdict: &Verdict) -> Option<Self> {
+    pub(crate) fn from_verdict(verdict: &Verdict) -> Option<Self> {
         if verdict.class == Class::Pass {
             return None;
         }
@@ -125,23 +119,22 @@ impl Failure {
             message: verdict.detail.clone(),
             quoted: String::new(),
             is_cycle: false,
-            about: About::default(),
+            details: FailureDetails::default(),
         })
     }
 
-    // RENAME further -> sibling
     /// Creates the failure for an additional `violation` that the same checker found at the same event. It takes its
     /// checker, class and machine from `self`.
     #[must_use]
-    pub fn further(&self, violation: &Violation) -> Self {
+    pub fn sibling(&self, violation: &Violation) -> Self {
         let violation = Violation { check: self.check.clone(), class: self.class, ..violation.clone() };
-        Self::of_violation(&violation, self.about.machine.clone())
+        Self::from_violation(&violation, self.details.machine.clone())
     }
 
     /// Sets the thing that is wrong, such as a key.
     #[must_use]
-    pub fn with_subject(mut self, subject: impl Into<Option<Subject>>) -> Self {
-        self.about.subject = subject.into();
+    pub fn with_subject(mut self, subject: impl Into<Option<FailureSubject>>) -> Self {
+        self.details.subject = subject.into();
         self
     }
 
@@ -154,12 +147,12 @@ impl Failure {
     /// Clears the machine, for a failure that belongs to no single one, such as an anomaly in a whole history.
     #[must_use]
     pub fn without_machine(mut self) -> Self {
-        self.about.machine = None;
+        self.details.machine = None;
         self
     }
 }
 
-impl Subject {
+impl FailureSubject {
     /// Creates a subject from its kind and its name.
     pub fn new(kind: SubjectKind, name: &str) -> Self {
         Self { kind, name: name.to_owned(), invariant: None }

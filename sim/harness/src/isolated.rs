@@ -86,12 +86,11 @@ pub struct Answer<M> {
     pub more: M,
 }
 
-// RENAME json_with_disks -> large_value_to_json
 /// Serializes a value that contains megabytes of text, such as disk images, faster than `serde_json::to_string` would.
 ///
 /// That function is generic, so it would be compiled as part of this crate, without optimisation. Printing a
 /// `serde_json::Value` runs the optimised code in `serde_json` itself.
-pub(crate) fn json_with_disks(value: &impl Serialize) -> String {
+pub(crate) fn large_value_to_json(value: &impl Serialize) -> String {
     serde_json::to_value(value).expect("the value is plain data").to_string()
 }
 
@@ -114,7 +113,7 @@ impl<M: Default> Answer<M> {
         let events = recorded.file.take();
         let mut outcome = Outcome::new(plan, ended, recorded);
         if outcome.verdict.class.is_violation() {
-            outcome.state = Some(json_with_disks(&state()));
+            outcome.state = Some(large_value_to_json(&state()));
         }
         Self { outcome, events, trace, more: M::default() }
     }

@@ -47,19 +47,18 @@ pub(crate) struct Obligation {
     pub subject: String,
     /// The structured identifier.
     pub term: Term,
-    pub state: State,
+    pub state: ObligationState,
     /// The number of runs that met the obligation.
     pub runs_met: u64,
     /// The reason that the most runs gave for this state, or `None` if the obligation was met.
     pub why: Option<String>,
 }
 
-// RENAME State -> ObligationState
 /// Whether a set of runs exercised something that the system file declares. Reports list obligations in the order of
 /// these variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum State {
+pub(crate) enum ObligationState {
     /// No run met the obligation, and at least one showed that it cannot be met.
     CannotBeMet,
     /// No run met the obligation, but more seeds may.
@@ -68,10 +67,9 @@ pub(crate) enum State {
     Met,
 }
 
-impl State {
-    // RENAME in_words -> label
+impl ObligationState {
     /// Returns the text that reports show for this state.
-    pub fn in_words(self) -> &'static str {
+    pub fn label(self) -> &'static str {
         match self {
             Self::CannotBeMet => "cannot be checked",
             Self::Unmet => "not checked",
@@ -93,7 +91,7 @@ impl State {
 impl Obligation {
     /// Returns the state and the subject without line breaks, as in "not checked: the fault `kill`".
     pub fn title(&self) -> String {
-        format!("{}: {}", self.state.in_words(), inline(&self.subject))
+        format!("{}: {}", self.state.label(), inline(&self.subject))
     }
 
     /// Returns the title followed by the reason in parentheses, as one line.
@@ -110,24 +108,23 @@ struct RankedEvidence<'a> {
     precedence: u8,
     /// The number of runs that reported this row.
     runs: u64,
-    state: State,
+    state: ObligationState,
     why: String,
     term: &'a Term,
 }
 
-// RENAME of -> from_evidence
 /// Returns the state of each obligation (something that at least one run must exercise) that the runs reported on.
 /// Those that cannot be met come first, then the unmet ones, and then the met ones.
-pub(crate) fn of(system: &AnySystem, evidence: &evidence::Evidence) -> Vec<Obligation> {
+pub(crate) fn from_evidence(system: &AnySystem, evidence: &evidence::Evidence) -> Vec<Obligation> {
     let mut strongest: BTreeMap<String, RankedEvidence<'_>> = BTreeMap::new();
     for (row, runs) in evidence.rows() {
         let (state, term, why) = match row {
-            Row::Met(term) => (State::Met, term, String::new()),
-            Row::Against(term, why) => (State::CannotBeMet, term, system.words(why)),
-            Row::Lacking(term, why) => (State::Unmet, term, system.words(why)),
+            Row::Met(term) => (ObligationState::Met, term, String::new()),
+            Row::Against(term, why) => (ObligationState::CannotBeMet, term, system.describe_term(why)),
+            Row::Lacking(term, why) => (ObligationState::Unmet, term, system.describe_term(why)),
             _ => continue,
         };
-        let subject = system.words(term);
+        let subject = system.describe_term(term);
         let candidate = RankedEvidence { precedence: state.precedence(), runs, state, why, term };
         if strongest.get(&subject).is_none_or(|best| *best < candidate) {
             strongest.insert(subject, candidate);
@@ -138,8 +135,10 @@ pub(crate) fn of(system: &AnySystem, evidence: &evidence::Evidence) -> Vec<Oblig
     for (subject, RankedEvidence { runs, state, why, term, .. }) in strongest {
         let term = term.clone();
         obligations.push(match state {
-            State::Met => Obligation { subject, term, state, runs_met: runs, why: None },
-            State::CannotBeMet | State::Unmet => Obligation { subject, term, state, runs_met: 0, why: Some(why) },
+            ObligationState::Met => Obligation { subject, term, state, runs_met: runs, why: None },
+            ObligationState::CannotBeMet | ObligationState::Unmet => {
+                Obligation { subject, term, state, runs_met: 0, why: Some(why) }
+            }
         });
     }
     obligations.sort_by_key(|obligation| obligation.state);
@@ -148,17 +147,16 @@ pub(crate) fn of(system: &AnySystem, evidence: &evidence::Evidence) -> Vec<Oblig
 
 /// Returns the obligations that a run showed to be impossible to meet. They make a command exit with status 3.
 pub(crate) fn impossible(obligations: &[Obligation]) -> impl Iterator<Item = &Obligation> {
-    obligations.iter().filter(|obligation| obligation.state == State::CannotBeMet)
+    obligations.iter().filter(|obligation| obligation.state == ObligationState::CannotBeMet)
 }
 
-// RENAME lines -> summary_lines
 /// Returns summary lines that name each obligation that no run met, and count those that were met. `obligations` must
 /// be sorted as [`from_evidence`] returns them.
-pub(crate) fn lines(obligations: &[Obligation]) -> Vec<String> {
+pub(crate) fn summary_lines(obligations: &[Obligation]) -> Vec<String> {
     /// If more consecutive obligations than this are unmet for the same reason, they share one line.
     const SEPARATE_LINES_MAX: usize = 3;
 
-    let met = obligations.iter().filter(|obligation| obligation.state == State::Met).count();
+    let met = obligations.iter().filter(|obligation| obligation.state == ObligationState::Met).count();
     let not_met = &obligations[..obligations.len() - met];
 
     let mut lines = Vec::new();
@@ -166,7 +164,7 @@ pub(crate) fn lines(obligations: &[Obligation]) -> Vec<String> {
         if group.len() <= SEPARATE_LINES_MAX {
             lines.extend(group.iter().map(Obligation::line));
         } else {
-            let subject = joined(group.iter().map(|obligation| obligation.subject.as_str()));
+            let subject = join_subjects(group.iter().map(|obligation| obligation.subject.as_str()));
             lines.push(Obligation { subject, ..group[0].clone() }.line());
         }
     }
@@ -179,10 +177,9 @@ pub(crate) fn lines(obligations: &[Obligation]) -> Vec<String> {
     lines
 }
 
-// RENAME joined -> join_subjects
 /// Joins the descriptions of obligations with commas. Consecutive faults share their noun, as in "the faults `cut`,
 /// `kill`".
-pub(crate) fn joined<'a>(subjects: impl Iterator<Item = &'a str>) -> String {
+pub(crate) fn join_subjects<'a>(subjects: impl Iterator<Item = &'a str>) -> String {
     const FAULT_PREFIX: &str = "the fault ";
 
     let subjects: Vec<&str> = subjects.collect();
@@ -208,7 +205,7 @@ mod tests {
         for (key, count) in runs.iter().flat_map(|(subject, evidence)| marks(subject, evidence)) {
             *counts.entry(key).or_default() += count;
         }
-        of(AnySystem::of::<crate::counter::Counter>(), &evidence::Evidence::of(&counts))
+        from_evidence(AnySystem::of::<crate::counter::Counter>(), &evidence::Evidence::of(&counts))
     }
 
     #[test]
@@ -227,9 +224,12 @@ mod tests {
             ("c", against("never")),
         ]);
         let sum_line = "tested 1 of 3 things that this system supports, such as fault types and admin commands";
-        assert_eq!(lines(&obligations), ["cannot be checked: c (never)", "not checked: b (frequent)", sum_line]);
+        assert_eq!(
+            summary_lines(&obligations),
+            ["cannot be checked: c (never)", "not checked: b (frequent)", sum_line]
+        );
         assert_eq!((impossible(&obligations).count(), obligations[2].runs_met), (1, 1));
-        assert!(lines(&sum_up(&[])).is_empty());
+        assert!(summary_lines(&sum_up(&[])).is_empty());
     }
 
     #[test]
@@ -237,6 +237,6 @@ mod tests {
         let text = "a: \"b\", c]\n::d";
         let obligations = sum_up(&[(text, Lacking(text.to_owned()))]);
         assert_eq!((obligations[0].subject.as_str(), obligations[0].why.as_deref()), (text, Some(text)));
-        assert_eq!(lines(&obligations)[0].lines().count(), 1);
+        assert_eq!(summary_lines(&obligations)[0].lines().count(), 1);
     }
 }

@@ -52,17 +52,16 @@ pub use self::{
     vocabulary::{FactSpec, FieldKind, Vocabulary, Words},
 };
 #[doc(hidden)]
-pub use self::{kernel::Kernels, needs::Needs};
+pub use self::{kernel::KernelVersions, needs::Needs};
 
-pub(crate) use self::{parse::text_of, print::comment, review::Remark};
+pub(crate) use self::{parse::decode_utf8, print::to_toml_comment, review::Remark};
 use crate::system::{Setup as _, System};
 
 /// The version of the plan format. A plan states it in its `reenact` key.
 pub const FORMAT: i64 = 1;
 
-// RENAME TESTS -> SYSTEM_NAME_KEY
 /// The plan key that names the system under test, so that a binary with several systems can pick the right one.
-pub(crate) const TESTS: &str = "tests";
+pub(crate) const SYSTEM_NAME_KEY: &str = "tests";
 
 /// All inputs to one run.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -70,13 +70,12 @@ impl Property {
 /// Collects the properties from the summed `Coverage::points_reached` of a set of runs. Failed ones come first, and
 /// then missed ones.
 pub fn of(points_reached: &BTreeMap<String, u64>) -> Vec<Property> {
-    of_evidence(&Evidence::of(points_reached))
+    from_evidence(&Evidence::of(points_reached))
 }
 
-// RENAME of_evidence -> from_evidence
 /// Collects the programs' assertions and their results from the evidence of a set of runs. Failed ones come first, and
 /// then required ones that no run reached.
-pub(crate) fn of_evidence(evidence: &Evidence) -> Vec<Property> {
+pub(crate) fn from_evidence(evidence: &Evidence) -> Vec<Property> {
     let mut by_name_and_kind = BTreeMap::new();
     for (row, count) in evidence.rows() {
         let Row::Assertion(Assertion { name, kind, is_needed }, result) = row else { continue };
@@ -96,18 +95,17 @@ pub(crate) fn of_evidence(evidence: &Evidence) -> Vec<Property> {
 /// Returns summary lines for the properties in a summed `Coverage::points_reached`: all that failed or were missed, and
 /// the first few others.
 pub fn lines(points_reached: &BTreeMap<String, u64>) -> Vec<String> {
-    lines_of_evidence(&Evidence::of(points_reached))
+    summary_lines(&Evidence::of(points_reached))
 }
 
-// RENAME lines_of_evidence -> summary_lines
 /// Returns a summary line for each of the programs' assertions that failed or was required but never reached, and for
 /// the first few others.
 #[doc(hidden)]
-pub fn lines_of_evidence(evidence: &Evidence) -> Vec<String> {
+pub fn summary_lines(evidence: &Evidence) -> Vec<String> {
     /// The maximum number of properties to list beyond those that failed or were missed.
     const OTHERS_MAX: usize = 20;
 
-    let properties = of_evidence(evidence);
+    let properties = from_evidence(evidence);
     let problems = properties.partition_point(|property| property.failed > 0 || property.is_missed());
     let shown = problems + OTHERS_MAX;
 

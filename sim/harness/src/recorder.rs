@@ -19,12 +19,12 @@
 
 pub mod coverage;
 mod effects;
+pub(crate) mod full_timeline;
 pub mod halt;
 mod recent_events;
 mod steps;
 pub(crate) mod timeline;
 mod waiting;
-pub(crate) mod whole;
 
 use std::{
     collections::BTreeMap,
@@ -38,15 +38,15 @@ pub use coverage::{Asked, Coverage, LeftOut, Target};
 pub use effects::IdleStep;
 
 use self::{
-    coverage::Counters, effects::Effects, recent_events::RecentEvents, timeline::Timeline, waiting::WaitingStep,
-    whole::FullTimeline,
+    coverage::Counters, effects::Effects, full_timeline::FullTimeline, recent_events::RecentEvents, timeline::Timeline,
+    waiting::WaitingStep,
 };
 use crate::{
     check::{Checks, Tally, UnknownCheck, Violation},
     costs::Costs,
     event::{Body, Event, Header, NodeId, SimulatorEvent, file},
     evidence::{Evidence, Row},
-    failure::Failure,
+    failure::ReportedFailure,
     plan::{FactSpec, Plan},
     report::{
         MessageEnd, RunHistory,
@@ -169,7 +169,7 @@ pub struct Record {
     /// Typed rows that say what the run did and checked. The system adds its own rows later.
     pub evidence: Evidence,
     /// The failures that the checkers found.
-    pub failures: Vec<Failure>,
+    pub failures: Vec<ReportedFailure>,
     /// The start of the failure's explanation: only its full timeline is filled in, and the system adds the rest. It is
     /// set if a run of a system file failed while collecting data for a report.
     pub story: Option<Box<Story>>,
@@ -230,7 +230,7 @@ impl<S: System> EventRecorder<S> {
             inner: Mutex::new(Inner {
                 seq: 0,
                 checks,
-                triggers: Triggers::among(&plan.trigger, &facts, &header.nodes),
+                triggers: Triggers::with_processes(&plan.trigger, &facts, &header.nodes),
                 waiting: waiting::waiting_steps(plan, header, &facts),
                 state: S::State::new(header),
                 recent_events: RecentEvents::new(header.nodes.clone(), facts.clone()),
@@ -296,7 +296,7 @@ impl<S: System> EventRecorder<S> {
             let is_awaited = !due_steps.is_empty();
 
             inner.triggers.on(&event);
-            inner.triggers.begin_marks(&|mark| inner.counters.hits(mark));
+            inner.triggers.start_counting_marks(&|mark| inner.counters.hits(mark));
             inner.state.on(&event);
             if let Some(full_timeline) = &mut inner.full_timeline {
                 full_timeline.on_event(&event, &inner.state, is_awaited);
@@ -433,11 +433,10 @@ impl<S: System> EventRecorder<S> {
         }
     }
 
-    // RENAME violate -> report_violation
     /// Ends the run with a violation that no checker can detect, such as an unmet `expect` step. An earlier violation
     /// takes precedence.
     #[doc(hidden)]
-    pub fn violate(&self, violation: Violation, at: Stamp) {
+    pub fn report_violation(&self, violation: Violation, at: Stamp) {
         let violation = Violation { time_ns: at.time_ns, ..violation };
         self.inner.lock().violation.get_or_insert(ViolationRecord { violation, step: at.step, time_ns: at.time_ns });
         self.violated.notify_waiters();

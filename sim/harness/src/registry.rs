@@ -61,14 +61,17 @@ pub fn lists<S: System>() -> Vec<List> {
     lists
 }
 
-// RENAME SYSTEM_FILE -> SYSTEM_FILE_PLACEHOLDER
 /// The placeholder for the system file in the example commands that `list` prints. If the user names a file, `list`
 /// substitutes its name.
-pub(crate) const SYSTEM_FILE: &str = "SYSTEM.toml";
+pub(crate) const SYSTEM_FILE_PLACEHOLDER: &str = "SYSTEM.toml";
 
 /// Returns the start of an example command line that runs the system's plans, such as `cargo reenact run`.
 fn run_command<S: System>() -> String {
-    if S::NEEDS_SYSTEM_FILE { format!("{} run {SYSTEM_FILE}", S::command()) } else { format!("{} run", S::command()) }
+    if S::NEEDS_SYSTEM_FILE {
+        format!("{} run {SYSTEM_FILE_PLACEHOLDER}", S::command())
+    } else {
+        format!("{} run", S::command())
+    }
 }
 
 /// Returns the rows of `list scenarios`, with the upstream issues that each scenario re-enacts.

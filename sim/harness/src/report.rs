@@ -13,13 +13,13 @@
 //! it changes them.
 
 pub(crate) mod blame;
-pub(crate) mod concerned;
 pub(crate) mod crash_loops;
 pub(crate) mod cycle;
 pub mod history;
 mod operations;
 pub mod page;
 pub mod recording;
+pub(crate) mod related_operations;
 mod scope;
 mod select;
 pub mod sentence;

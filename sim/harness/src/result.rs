@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use crate::{
     cases::TestCase,
     evidence::{Evidence, Term},
-    failure::{About, Failure},
+    failure::{FailureDetails, ReportedFailure},
     plan::Plan,
     recorder::Record,
     report::RunHistory,
@@ -33,7 +33,7 @@ pub struct RunResult {
     /// The run's failures as structured data. The first one matches the verdict, and any others were found at the same
     /// event.
     #[serde(default)]
-    pub failures: Vec<Failure>,
+    pub failures: Vec<ReportedFailure>,
     /// Counters for what the run did and checked.
     #[serde(default)]
     pub evidence: Evidence,
@@ -45,7 +45,7 @@ pub struct RunResult {
     pub cases: Option<Vec<TestCase>>,
     /// System-specific data about the run, which the system needs later to shrink or explain a failure.
     #[serde(default)]
-    pub notes: Notes,
+    pub notes: SystemNotes,
     /// How many times the run reached each of the plan's triggers, in plan order.
     pub triggers: Vec<TriggerCount>,
     /// The statistics of the run.
@@ -91,12 +91,11 @@ pub struct Story {
     pub may_be_late: bool,
 }
 
-// RENAME Notes -> SystemNotes
 /// Data that a system attaches to a run's result for its own later use, such as the files that the run used. The
 /// harness passes it along as opaque JSON.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct Notes(serde_json::Value);
+pub struct SystemNotes(serde_json::Value);
 
 impl RunResult {
     /// Builds the result of a finished run from how it ended and what the recorder collected.
@@ -118,23 +117,21 @@ impl RunResult {
 
     /// Replaces the verdict with one that no checker reported, and resets `failures` to match it.
     pub fn set_verdict(&mut self, verdict: Verdict) {
-        self.failures = Failure::of_verdict(&verdict).into_iter().collect();
+        self.failures = ReportedFailure::from_verdict(&verdict).into_iter().collect();
         self.verdict = verdict;
     }
 
-    // RENAME add_clause -> append_to_message
     /// Appends a semicolon and `clause` to the verdict's detail and to the first failure's message.
-    pub fn add_clause(&mut self, clause: &str) {
+    pub fn append_to_message(&mut self, clause: &str) {
         if let Some(failure) = self.failures.first_mut() {
             failure.message.extend(["; ", clause]);
         }
         self.verdict.detail.extend(["; ", clause]);
     }
 
-    // RENAME keep_state -> set_state
     /// Stores the state in which the run failed, such as its disks, as JSON for the `open` command.
-    pub fn keep_state(&mut self, state: &impl Serialize) {
-        self.state = Some(crate::isolated::json_with_disks(state));
+    pub fn set_state(&mut self, state: &impl Serialize) {
+        self.state = Some(crate::isolated::large_value_to_json(state));
     }
 
     /// Whether `other`, a second run of the same plan, had the same result.
@@ -151,15 +148,13 @@ impl RunResult {
         without_story(self) == without_story(other)
     }
 
-    // RENAME about -> failure_details
     /// Returns the rule, subject, machine and step of the first failure, or `None` if there is no failure.
-    pub fn about(&self) -> Option<&About> {
-        self.failures.first().map(|failure| &failure.about)
+    pub fn failure_details(&self) -> Option<&FailureDetails> {
+        self.failures.first().map(|failure| &failure.details)
     }
 
-    // RENAME quoted -> quoted_output
     /// Returns the program output that the first failure quotes, such as the last error in a log. It may be empty.
-    pub fn quoted(&self) -> &str {
+    pub fn quoted_output(&self) -> &str {
         self.failures.first().map_or("", |failure| &failure.quoted)
     }
 
@@ -169,7 +164,7 @@ impl RunResult {
     }
 }
 
-impl Notes {
+impl SystemNotes {
     /// Serializes a system's notes.
     pub fn new(notes: &impl Serialize) -> Self {
         Self(serde_json::to_value(notes).expect("notes are plain data"))

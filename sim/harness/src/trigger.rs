@@ -141,13 +141,12 @@ impl<S: System> Triggers<S> {
     /// Starts counting the triggers in `names`, each of which refers to patterns, facts or coverage marks. A trigger
     /// that requires a particular process never matches.
     pub fn new(names: &[String], facts: &[FactSpec]) -> Self {
-        Self::among(names, facts, &[])
+        Self::with_processes(names, facts, &[])
     }
 
-    // RENAME among -> with_processes
     /// Starts counting the triggers in `names`. They may require one of the processes in `nodes`, as the trigger
     /// `elected on store-1` does.
-    pub(crate) fn among(names: &[String], facts: &[FactSpec], nodes: &[String]) -> Self {
+    pub(crate) fn with_processes(names: &[String], facts: &[FactSpec], nodes: &[String]) -> Self {
         let new_state = |name: &String| {
             let mut prerequisites: Vec<_> =
                 parts(name).into_iter().map(|part| Matcher::new(part, facts, nodes)).collect();
@@ -166,14 +165,13 @@ impl<S: System> Triggers<S> {
             trigger.matched = 0;
             trigger.earlier_hits = None;
         }
-        self.begin_marks(hits);
+        self.start_counting_marks(hits);
     }
 
-    // RENAME begin_marks -> start_counting_marks
     /// Starts counting for each trigger that ends in a coverage mark and whose earlier parts have now all matched.
     /// `hits` returns the current hit count of a mark. Call this after each event.
     #[inline]
-    pub(crate) fn begin_marks(&mut self, hits: &dyn Fn(&str) -> u64) {
+    pub(crate) fn start_counting_marks(&mut self, hits: &dyn Fn(&str) -> u64) {
         for trigger in &mut self.states {
             if let (Matcher::Mark(name), None) = (&trigger.last, trigger.earlier_hits)
                 && trigger.matched == trigger.prerequisites.len()

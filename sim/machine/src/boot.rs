@@ -15,7 +15,7 @@ use std::{
 };
 
 use crate::{
-    DISK, MachineError, Program, SYSTEM, Tried,
+    DISK, ErrorContext, MACHINE_DIR, MachineError, Program,
     disk::Disk,
     isolate::{self, PidFd},
     kernel::{
@@ -121,16 +121,16 @@ impl Machine {
     /// Creates a machine whose programs see the given files and directories in `/here`, read-only. The calling process
     /// must be an isolated process, with the role `Control`.
     pub fn with_files(here: &[PathBuf]) -> Result<Self, MachineError> {
-        isolate::probe_syscall_user_dispatch().tried("intercept system calls, which needs Linux 5.12 or newer")?;
-        crate::needs::probe_seccomp().tried("filter system calls")?;
+        isolate::probe_syscall_user_dispatch().context("intercept system calls, which needs Linux 5.12 or newer")?;
+        crate::needs::probe_seccomp().context("filter system calls")?;
 
-        let real_etc = root::build(here, true).tried("make the file system of the machine")?;
-        let machine_dir = Path::new(SYSTEM);
-        fs::write(machine_dir.join("shim"), shim::IMAGE).tried("write the shim")?;
+        let real_etc = root::build(here, true).context("make the file system of the machine")?;
+        let machine_dir = Path::new(MACHINE_DIR);
+        fs::write(machine_dir.join("shim"), shim::IMAGE).context("write the shim")?;
         for name in ["notes", "output", "errors"] {
             // Programs write to these files, whichever user they run as.
-            let file = File::create(machine_dir.join(name)).tried("make the files of the machine")?;
-            file.set_permissions(Permissions::from_mode(0o666)).tried("make the files of the machine")?;
+            let file = File::create(machine_dir.join(name)).context("make the files of the machine")?;
+            file.set_permissions(Permissions::from_mode(0o666)).context("make the files of the machine")?;
         }
 
         let shared = OpenOptions::new()
@@ -139,16 +139,16 @@ impl Machine {
             .read(true)
             .write(true)
             .open(machine_dir.join("shared"))
-            .tried("make the shared memory")?;
-        shared.set_len(size_of::<Layout>() as u64).tried("make the shared memory")?;
-        let mut memory = Memory::map(&shared).tried("map the shared memory")?;
+            .context("make the shared memory")?;
+        shared.set_len(size_of::<Layout>() as u64).context("make the shared memory")?;
+        let mut memory = Memory::map(&shared).context("map the shared memory")?;
         memory.processor().features = processor::feature_words();
         memory.outside().proc = stat(REAL_PROC)?.dev();
         memory.outside().made = stat(root::SYNTHETIC_DIR)?.dev();
         memory.outside().errors = stat(machine_dir.join("errors"))?.ino();
 
-        isolate::set_open_file_limit().tried("raise the limit of open files")?;
-        isolate::pin_cpu_and_disable_aslr().tried("choose a processor")?;
+        isolate::set_open_file_limit().context("raise the limit of open files")?;
+        isolate::pin_cpu_and_disable_aslr().context("choose a processor")?;
         Ok(Self { memory, real_etc, owners: Vec::new(), kernel_version: version::FIRST })
     }
 
@@ -161,28 +161,28 @@ impl Machine {
 
     /// Replaces the machine's disk. The files get new inodes, so the disk is returned with those.
     pub fn install(&mut self, disk: Disk) -> Result<Disk, MachineError> {
-        let mount_point = root::new_disk().tried("mount the disk")?;
-        let disk = disk.lay_out(mount_point).tried("lay out the disk")?;
+        let mount_point = root::mount_empty_disk().context("mount the disk")?;
+        let disk = disk.lay_out(mount_point).context("lay out the disk")?;
         self.owners = disk.owners().collect();
         Ok(disk)
     }
 
     /// Boots the machine, runs `program` until it exits or hits a limit, and then kills all remaining processes.
     pub fn boot(&mut self, program: &Program, options: BootOptions) -> Result<Boot, MachineError> {
-        let settings = settings(&options)?;
-        File::create(Path::new(SYSTEM).join("errors")).tried("empty the output")?;
-        root::clear_volatile_directories().tried("empty the folders that lose their files")?;
-        self.memory.clear_turns();
+        let settings = kernel_settings(&options)?;
+        File::create(Path::new(MACHINE_DIR).join("errors")).context("empty the output")?;
+        root::clear_volatile_directories().context("empty the folders that lose their files")?;
+        self.memory.reset_threads_and_users();
         self.memory.net().used = 0;
-        self.memory.restart(settings, PROGRAM_PID);
+        self.memory.reset_kernel(settings, PROGRAM_PID);
         self.memory.kernel().schedule.set_version(self.kernel_version);
         self.memory.files().clear();
         self.memory.kernel().schedule.now_ns = options.now_ns;
         self.set_owners(options.user)?;
-        root::proc::write_boot_files(Path::new("/proc"), options.seed, EPOCH_NS).tried("make the files of /proc")?;
+        root::proc::write_boot_files(Path::new("/proc"), options.seed, EPOCH_NS).context("make the files of /proc")?;
 
         program.start(PROGRAM_PID, ("input", Input::Text), None)?;
-        let process = PidFd::open(PROGRAM_PID).tried("watch the program")?;
+        let process = PidFd::open(PROGRAM_PID).context("watch the program")?;
         let has_exited = |_now_ns| process.exits_within(Duration::ZERO);
         let is_stuck = self.memory.wait([Duration::ZERO, SPIN_CHECK_INTERVAL], has_exited).is_err();
 
@@ -191,7 +191,7 @@ impl Machine {
         if is_stuck {
             isolate::kill(PROGRAM_PID, libc::SIGKILL);
         }
-        let status = isolate::wait_for(PROGRAM_PID).tried("wait for the program")?;
+        let status = isolate::wait_for(PROGRAM_PID).context("wait for the program")?;
         // Background processes lose power too.
         isolate::kill_all_others();
 
@@ -219,7 +219,7 @@ impl Machine {
     fn collect_result(&mut self, status: ExitStatus) -> Boot {
         let record = record::read(self.memory.record());
         // If the shim itself fails, it writes its message to this file.
-        let mut output = fs::read_to_string(Path::new(SYSTEM).join("errors")).unwrap_or_default();
+        let mut output = fs::read_to_string(Path::new(MACHINE_DIR).join("errors")).unwrap_or_default();
         for entry in &record {
             if let Operation::Output { text, .. } = &entry.operation {
                 output.push_str(text);
@@ -251,12 +251,11 @@ impl Machine {
     }
 }
 
-// RENAME settings -> kernel_settings
 /// Returns the kernel model's settings for one boot of a single machine. They include the devices and inodes by which
 /// the shim recognises the disk and the special files, so those must exist already.
-pub fn settings(options: &BootOptions) -> Result<Settings, MachineError> {
-    let notes = stat(Path::new(SYSTEM).join("notes"))?;
-    let output = stat(Path::new(SYSTEM).join("output"))?;
+pub fn kernel_settings(options: &BootOptions) -> Result<Settings, MachineError> {
+    let notes = stat(Path::new(MACHINE_DIR).join("notes"))?;
+    let output = stat(Path::new(MACHINE_DIR).join("output"))?;
     Ok(Settings {
         seed: options.seed,
         preempt: options.preempt,
@@ -276,5 +275,5 @@ pub fn settings(options: &BootOptions) -> Result<Settings, MachineError> {
 }
 
 fn stat(path: impl AsRef<Path>) -> Result<fs::Metadata, MachineError> {
-    fs::metadata(path).tried("read a file's inode")
+    fs::metadata(path).context("read a file's inode")
 }

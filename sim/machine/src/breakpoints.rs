@@ -39,24 +39,21 @@ const RUNTIME_LIBRARY_PREFIXES: [&str; 7] =
 /// over them to continue from a breakpoint.
 const UNSTEPPABLE_INSTRUCTIONS: [&[u8]; 2] = [b"\x0f\x05", b"\xcc"];
 
-// RENAME Lister -> BreakpointSelector
 /// Chooses the function breakpoints in each code file that a run's programs map, and remembers what they stand for.
 #[derive(Default)]
-pub struct Lister {
+pub struct BreakpointSelector {
     /// The function name pattern of each *watch*, which is a step that waits for a function to be entered.
     pub patterns: Vec<String>,
-    // RENAME further -> extra_counted_files
     /// Name patterns for the files in which function entries are counted, in addition to the system under test's own
     /// files. `None` if the run counts no entries at all.
-    pub further: Option<Vec<String>>,
+    pub extra_counted_files: Option<Vec<String>>,
     /// Every code file that was mapped so far, including those without breakpoints.
     pub files: Vec<CodeFile>,
     /// For each breakpoint, in the order of the shim's table: the index of its file in `files`, and the function's
     /// name, address and owner.
     pub points: Vec<(usize, String, u64, Owner)>,
-    // RENAME matched -> matched_watches
     /// Bit `n` is set if `patterns[n]` matched at least one function.
-    pub matched: u64,
+    pub matched_watches: u64,
     /// Hints for the user, by pattern index. Each explains how calls can bypass the functions that the pattern matches,
     /// for example because of inlining, and what to wait for instead.
     pub detours: BTreeMap<usize, String>,
@@ -88,7 +85,7 @@ impl CodeFile {
 
     /// Whether the file is the dynamic loader, a C or C++ runtime library, or one of the simulator's own files.
     pub fn is_runtime(&self) -> bool {
-        is_runtime_library(&self.name()) || self.path.starts_with(crate::SYSTEM)
+        is_runtime_library(&self.name()) || self.path.starts_with(crate::MACHINE_DIR)
     }
 
     /// Lists the functions that can have a breakpoint, with their source locations, and the functions that were
@@ -115,7 +112,7 @@ impl CodeFile {
     }
 }
 
-impl Lister {
+impl BreakpointSelector {
     /// Registers a code file that a process is mapping, and returns its breakpoints in the order of their offsets.
     ///
     /// `program_link` is the process's `/proc/PID/exe`, and `file_link` is the file's `/proc/PID/fd/N`.
@@ -140,7 +137,7 @@ impl Lister {
 
     /// Whether the run counts function entries in `file`, which the executable `program` maps.
     fn counts_entries_in(&self, file: &Path, program: &Path) -> bool {
-        let Some(extra_files) = &self.further else { return false };
+        let Some(extra_files) = &self.extra_counted_files else { return false };
         extra_files.iter().any(|pattern| functions::matches(pattern, &file_name(file)))
             || is_code_under_test(file, program)
     }
@@ -187,7 +184,7 @@ impl Lister {
                 point.goroutine = if check.is_in_register { Goroutine::Register } else { Goroutine::Local };
                 point.frame = check.frame;
             }
-            self.matched |= point.watches;
+            self.matched_watches |= point.watches;
             self.points.push((self.files.len(), reported_name.to_owned(), function.address, function.owner));
             points.push(point);
         }
@@ -219,7 +216,10 @@ pub fn is_code_under_test(file: &Path, program: &Path) -> bool {
 
     let is_distribution_library =
         file.parent().is_some_and(|dir| DISTRIBUTION_LIBRARY_DIRS.iter().any(|known| dir == Path::new(known)));
-    !is_utility && !is_distribution_library && !is_runtime_library(&file_name(file)) && !file.starts_with(crate::SYSTEM)
+    !is_utility
+        && !is_distribution_library
+        && !is_runtime_library(&file_name(file))
+        && !file.starts_with(crate::MACHINE_DIR)
 }
 
 /// Whether a file with this name is the dynamic loader, or a C or C++ runtime library.

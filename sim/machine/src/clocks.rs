@@ -5,16 +5,14 @@
 use super::cluster::{Cluster, HostId};
 use crate::kernel::{EPOCH_NS, clock::Clock};
 
-// RENAME Date -> DateOffset
 /// The nanoseconds from the default start date, [`EPOCH_NS`], to the date at which a cluster's wall clocks start.
 #[derive(Clone, Copy, Default)]
-pub struct Date(u64);
+pub struct DateOffset(u64);
 
-impl Date {
-    // RENAME for_disks -> to_disk_time
+impl DateOffset {
     /// Shifts a simulated time by this offset, for the disk model. That model computes file timestamps by adding
     /// [`EPOCH_NS`] to the time that it is given, so they then agree with the wall clocks.
-    pub fn for_disks(self, now_ns: u64) -> u64 {
+    pub fn to_disk_time(self, now_ns: u64) -> u64 {
         now_ns + self.0
     }
 }
@@ -23,7 +21,7 @@ impl Cluster {
     /// Makes all wall clocks start at the Unix time `unix_ns`, or at [`EPOCH_NS`] if that is later. Call it before
     /// adding any machine.
     pub fn set_date(&mut self, unix_ns: u64) {
-        self.date = Date(unix_ns.saturating_sub(EPOCH_NS));
+        self.date = DateOffset(unix_ns.saturating_sub(EPOCH_NS));
         let offset_ns = self.date.0 as i64;
         for clock in &mut self.memory.net().clocks {
             clock.set_offset(offset_ns);

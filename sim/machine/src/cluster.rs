@@ -74,7 +74,7 @@ use std::{
 
 use seeds::Seed;
 
-pub(crate) use self::limits::reached;
+pub(crate) use self::limits::table_full_error;
 pub use self::{
     delays::Delay,
     function_entries::Entry,
@@ -87,16 +87,16 @@ pub use self::{
     removals::{Removal, Remover},
     rewind::Past,
     roots::{Mount, OF_MACHINE, Outside, Root},
-    stacks::Waiting,
+    stacks::ProcessStacks,
     used_files::Lineage,
     watches::{FileChange, Message, Watched},
 };
 #[doc(hidden)]
-pub use self::{failable_calls::Attempt, stalls::*};
+pub use self::{failable_calls::CallAttempt, stalls::*};
 use self::{machines::Host, programs::ProgramState};
 pub use crate::breakpoints::CodeFile;
 use crate::{
-    BootOptions, Machine, MachineError, Tried as _, boot, isolate,
+    BootOptions, ErrorContext as _, Machine, MachineError, boot, isolate,
     kernel::{
         End, Settings,
         costs::Costs,
@@ -156,8 +156,8 @@ pub struct Cluster {
     workspaces: workspaces::Workspaces,
     /// The thread delays that [`Cluster::take_delays`] has not returned yet, in order.
     delays: Vec<Delay>,
-    pub(super) date: crate::clocks::Date,
-    pub(super) progress: crate::progress::Reporter,
+    pub(super) date: crate::clocks::DateOffset,
+    pub(super) progress: crate::progress::ProgressReporter,
     /// The label bits for the next program that starts. See [`Cluster::label_next_program`].
     next_labels: u8,
     watch_reports: watches::WatchReports,
@@ -182,13 +182,13 @@ impl Cluster {
     pub fn new(options: BootOptions, here: &[PathBuf]) -> Result<Self, MachineError> {
         let here_in_tmp = parent_below_tmp(here);
         let machine = Machine::with_files(here)?;
-        root::new_disk().tried("mount the disk")?;
+        root::mount_empty_disk().context("mount the disk")?;
 
-        let defaults = boot::settings(&options)?;
+        let defaults = boot::kernel_settings(&options)?;
         let settings = Settings { calls_max: u64::MAX, until_ns: u64::MAX, cluster: true, lenient: true, ..defaults };
         let mut memory = machine.memory;
-        memory.clear_turns();
-        memory.restart(settings, INITIAL_PID);
+        memory.reset_threads_and_users();
+        memory.reset_kernel(settings, INITIAL_PID);
         memory.files().clear();
 
         // A fresh kernel model has one running process. A cluster starts with none, and the harness has the turn.
@@ -199,7 +199,7 @@ impl Cluster {
         schedule.holder = HARNESS;
         schedule.harness_ns = 0;
 
-        let wire = Wire::new(options.seed).tried("make the network")?;
+        let wire = Wire::new(options.seed).context("make the network")?;
         Ok(Self {
             memory,
             wire,
@@ -237,7 +237,7 @@ impl Cluster {
             }
             self.reap_programs();
             self.check_limits()?;
-            let next_wire_ns = self.wire.work(&mut self.memory).tried("carry bytes")?;
+            let next_wire_ns = self.wire.work(&mut self.memory).context("carry bytes")?;
             if self.now_ns() >= until_ns || self.has_pending_results() {
                 return Ok(());
             }
@@ -310,7 +310,7 @@ impl Cluster {
             self.kill(host);
         }
         isolate::reap();
-        (isolate::processor_seconds(), self.memory.kernel().spins)
+        (isolate::cpu_seconds(), self.memory.kernel().spins)
     }
 
     /// Turns on the fixes of a [kernel version](crate::kernel::version). Call it before the first program starts.

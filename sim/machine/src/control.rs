@@ -16,7 +16,7 @@ use std::{
 use rustix::event::{PollFd, PollFlags, poll};
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::{MachineError, Tried, isolate, needs, progress, root::disk_layers};
+use crate::{ErrorContext, MachineError, isolate, needs, progress, root::disk_layers};
 
 /// How often the parent checks whether the user interrupted the command, while it waits for an isolated process.
 const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -137,8 +137,8 @@ fn exchange(request: &[&[u8]], arguments: &[&str], watcher: Watcher) -> Result<V
         // If the process exits early, its exit status says more than the broken pipe.
         let _ = request.iter().try_for_each(|part| stdin.write_all(part));
     }
-    let mut output = watcher.read_output(&mut child).tried("read from the isolated process")?;
-    let status = child.wait().tried("read from the isolated process")?;
+    let mut output = watcher.read_output(&mut child).context("read from the isolated process")?;
+    let status = child.wait().context("read from the isolated process")?;
     disk_layers::remove_abandoned();
 
     match memchr::memmem::find(&output, RESPONSE_MARKER.as_bytes()) {

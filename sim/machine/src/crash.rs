@@ -77,10 +77,9 @@ pub fn crashed_function(pid: u32, registers: Registers) -> Option<String> {
     None
 }
 
-// RENAME place -> describe_address
 /// Describes a code address of a process for an error message: its function if that has a symbol, its file, and its
 /// offset in the file. Returns `None` if the address is zero, or if the process cannot be inspected.
-pub fn place(pid: u32, address: u64) -> Option<String> {
+pub fn describe_address(pid: u32, address: u64) -> Option<String> {
     let process = InspectedProcess::open(pid)?;
     if address == 0 {
         return None;
@@ -103,9 +102,8 @@ pub fn frame_names(pid: u32, registers: Registers) -> Option<Vec<String>> {
     Some(process.unwind(registers).iter().filter_map(Frame::name).collect())
 }
 
-// RENAME waiting_frames -> blocked_frame_names
 /// Returns a stack trace like [`frame_names`], for a thread that is blocked in a system call.
-pub fn waiting_frames(pid: u32, [rip, rsp, rbp]: Registers) -> Option<Vec<String>> {
+pub fn blocked_frame_names(pid: u32, [rip, rsp, rbp]: Registers) -> Option<Vec<String>> {
     // If the shim has patched the call into a jump, the thread resumes in a stub outside the program's code. The stub
     // ends with `cmp rax, imm32` and a `jmp rel32` back into the program, so unwinding starts at that jump's target.
     let mut code = [0; 11];
@@ -122,7 +120,7 @@ pub fn waiting_frames(pid: u32, [rip, rsp, rbp]: Registers) -> Option<Vec<String
 impl InspectedProcess {
     /// Reads a process's executable path and mappings from `/proc`, and opens its memory.
     pub fn open(pid: u32) -> Option<Self> {
-        let proc_dir = root::real_folder(pid)?;
+        let proc_dir = root::real_proc_dir(pid)?;
         let program = proc_dir.join("exe").read_link().ok()?;
         let maps = fs::read_to_string(proc_dir.join("maps")).ok()?;
         let mappings = maps.lines().filter_map(|line| CodeMapping::parse(line, &proc_dir, &program)).collect();

@@ -45,20 +45,20 @@ impl Snapshot {
         let mut digest = Digest::default();
         let mut stamps = Digest::default();
         digest.add((rustix::system::uname().release(), processor::feature_words(), rustix::process::getuid()));
-        digest.contents(Path::new("/proc/self/exe"))?;
+        digest.add_contents(Path::new("/proc/self/exe"))?;
 
         let mut pending: Vec<PathBuf> = loaded_libraries()?.into_iter().chain(trees.iter().cloned()).collect();
         let mut file_count = 0;
         while let Some(path) = pending.pop() {
-            let Some(metadata) = digest.entry(&path) else { continue };
-            stamps.add((metadata.ino(), changed_ns(&metadata)));
+            let Some(metadata) = digest.add_metadata(&path) else { continue };
+            stamps.add((metadata.ino(), ctime_ns(&metadata)));
             // Programs see the real mtime of a Python module that is mounted rather than copied.
             let is_python_module = path.extension().is_some_and(|extension| extension == "py");
             digest.add(is_python_module.then(|| metadata.mtime()));
             if metadata.is_file() {
-                digest.contents(&path)?;
+                digest.add_contents(&path)?;
             } else if metadata.is_dir() {
-                let names = digest.names(&path);
+                let names = digest.add_listing(&path);
                 pending.extend(names.into_iter().map(|name| path.join(name)));
             }
 
@@ -97,10 +97,9 @@ impl Digest {
         writeln!(self.text, "{value:?}").expect("a String takes every write");
     }
 
-    // RENAME entry -> add_metadata
     /// Adds a path with its mode, its owner, and its length or symlink target. Does not follow a symlink. Returns the
     /// metadata, if it could be read.
-    pub(crate) fn entry(&mut self, path: &Path) -> Option<Metadata> {
+    pub(crate) fn add_metadata(&mut self, path: &Path) -> Option<Metadata> {
         let metadata = fs::symlink_metadata(path).map_err(|error| error.kind());
         let hashed_fields = |metadata: &Metadata| {
             let length = metadata.is_file().then_some(metadata.len());
@@ -111,10 +110,9 @@ impl Digest {
         metadata.ok()
     }
 
-    // RENAME contents -> add_contents
     /// Adds the contents of a regular file. Returns `None` if a read fails or the digest would exceed [`BYTES_MAX`], in
     /// which case the digest must be discarded.
-    pub(crate) fn contents(&mut self, path: &Path) -> Option<()> {
+    pub(crate) fn add_contents(&mut self, path: &Path) -> Option<()> {
         let file = File::open(path).map_err(|error| error.kind());
         self.add(file.as_ref().err());
         let Ok(file) = file else { return Some(()) };
@@ -133,9 +131,8 @@ impl Digest {
         Some(())
     }
 
-    // RENAME names -> add_listing
     /// Adds the name and file type of each entry in a directory. Returns the names, sorted.
-    pub(crate) fn names(&mut self, path: &Path) -> Vec<OsString> {
+    pub(crate) fn add_listing(&mut self, path: &Path) -> Vec<OsString> {
         let entries = fs::read_dir(path).map_err(|error| error.kind());
         self.add(entries.as_ref().err());
         let name_and_type = |entry: fs::DirEntry| {
@@ -152,8 +149,7 @@ impl Digest {
     }
 }
 
-// RENAME changed_ns -> ctime_ns
 /// Returns the Unix time in nanoseconds at which a file's contents or metadata last changed.
-pub(crate) fn changed_ns(metadata: &Metadata) -> u64 {
+pub(crate) fn ctime_ns(metadata: &Metadata) -> u64 {
     (metadata.ctime() as u64).saturating_mul(1_000_000_000).saturating_add(metadata.ctime_nsec() as u64)
 }

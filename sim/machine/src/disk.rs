@@ -47,15 +47,14 @@ pub fn seen(operations: impl Iterator<Item = Timed>, lies: bool) -> Vec<Timed> {
 /// Applies `operations` to `disk`, and then simulates a power loss at `now_ns`. `seed` chooses which pending changes
 /// survive, within the rules of `model`.
 pub fn lose_power(disk: Disk, operations: &[Timed], now_ns: u64, model: DiskModel, seed: Seed) -> Loss {
-    lose_power_as(disk, operations, now_ns, (model, seed), (None, None))
+    lose_power_with_override(disk, operations, now_ns, (model, seed), (None, None))
 }
 
-// RENAME lose_power_as -> lose_power_with_override
 /// Like [`lose_power`], with two options for the runs that explain a failure.
 ///
 /// If `forced` is given, it dictates the disk model and the lost changes, instead of `model` and `seed`. If
 /// `description` is given, it receives the number of pending changes and a description of each lost one.
-pub(crate) fn lose_power_as(
+pub(crate) fn lose_power_with_override(
     mut disk: Disk,
     operations: &[Timed],
     now_ns: u64,

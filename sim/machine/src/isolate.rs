@@ -35,10 +35,10 @@ use rustix::{
 };
 
 pub use self::{
-    mounts::{View, make_read_only, make_read_only_cstr, make_read_only_without_devices},
+    mounts::{MachineView, make_read_only, make_read_only_cstr, make_read_only_without_devices},
     network::{add_address, bring_up_loopback},
     processes::{
-        PidFd, interrupt, kill, kill_all_others, processor_seconds, reap, spawn_with_pid, stop_all_others, wait_for,
+        PidFd, cpu_seconds, interrupt, kill, kill_all_others, reap, spawn_with_pid, stop_all_others, wait_for,
     },
 };
 use crate::kernel::full::DESCRIPTORS;
@@ -133,7 +133,7 @@ fn become_init(parent: Pid) -> io::Result<()> {
             let exit_code = waited.ok().flatten().and_then(|(_, status)| status.exit_status());
             libc::_exit(exit_code.unwrap_or(1));
         }
-        checked(child)?;
+        check_errno(child)?;
     }
 
     die_with_parent()?;
@@ -177,7 +177,7 @@ fn reset_inherited_state() -> io::Result<()> {
     reset_signals(libc::SIGCHLD..=libc::SIGCHLD)?;
     process::umask(Mode::WGRP | Mode::WOTH);
     // SAFETY: with this flag, the descriptors stay open until `execve`.
-    checked(unsafe { libc::close_range(3, libc::c_uint::MAX, libc::CLOSE_RANGE_CLOEXEC as libc::c_int) })
+    check_errno(unsafe { libc::close_range(3, libc::c_uint::MAX, libc::CLOSE_RANGE_CLOEXEC as libc::c_int) })
 }
 
 /// Sets the real soft resource limits for a run, as far as the hard limits allow. Programs may reserve any amount of
@@ -223,7 +223,7 @@ pub fn die_with_parent() -> io::Result<()> {
 pub fn probe_syscall_user_dispatch() -> io::Result<()> {
     const PR_SET_SYSCALL_USER_DISPATCH: libc::c_int = 59;
     // SAFETY: the call takes no pointers, and only turns off a feature that is already off.
-    checked(unsafe { libc::prctl(PR_SET_SYSCALL_USER_DISPATCH, 0, 0, 0, 0) })
+    check_errno(unsafe { libc::prctl(PR_SET_SYSCALL_USER_DISPATCH, 0, 0, 0, 0) })
 }
 
 /// Pins this thread and its future children to the current CPU, because switching between threads is fast on a single
@@ -233,7 +233,7 @@ pub fn pin_cpu_and_disable_aslr() -> io::Result<()> {
     cpus.set(thread::sched_getcpu());
     thread::sched_setaffinity(None, &cpus)?;
     // SAFETY: the call takes no pointers.
-    checked(unsafe { libc::personality(libc::ADDR_NO_RANDOMIZE as libc::c_ulong) })
+    check_errno(unsafe { libc::personality(libc::ADDR_NO_RANDOMIZE as libc::c_ulong) })
 }
 
 /// Opens the file at `path`, maps it into memory, and calls `read` with its contents. No process may change the file in
@@ -255,8 +255,7 @@ pub fn with_mapped_file<T>(file: &File, read: impl FnOnce(&[u8]) -> T) -> io::Re
     }
 }
 
-// RENAME checked -> check_errno
 /// Converts the negative result with which a libc function reports a failure into the error in `errno`.
-pub fn checked(result: libc::c_int) -> io::Result<()> {
+pub fn check_errno(result: libc::c_int) -> io::Result<()> {
     if result >= 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }

@@ -67,13 +67,13 @@ pub mod needs;
 mod output;
 #[doc(hidden)]
 pub mod payloads;
-mod places;
 mod processor;
 mod program;
 mod progress;
 pub mod record;
 mod root;
 mod scan;
+mod stall_points;
 mod watchdog;
 pub mod wire;
 mod workspace;
@@ -100,9 +100,8 @@ pub const DISK: &str = "/disk";
 /// The read-only directory in which programs see the files that the user provides.
 pub const HERE: &str = "/here";
 
-// RENAME SYSTEM -> MACHINE_DIR
 /// The directory for the simulator's own files, such as the shim, the shared memory and the programs' standard streams.
-const SYSTEM: &str = "/machine";
+const MACHINE_DIR: &str = "/machine";
 
 /// A failure of the simulator itself, as opposed to a failure of a program that it runs.
 #[derive(Debug, thiserror::Error)]
@@ -121,16 +120,14 @@ impl MachineError {
     }
 }
 
-// RENAME Tried -> ErrorContext
 /// Turns an I/O error into a [`MachineError`] that says what the simulator was trying to do.
-trait Tried<T> {
-    // RENAME tried -> context
+trait ErrorContext<T> {
     /// Wraps an error, so that it prints as "cannot `action`: cause".
-    fn tried(self, action: &str) -> Result<T, MachineError>;
+    fn context(self, action: &str) -> Result<T, MachineError>;
 }
 
-impl<T, E: Into<io::Error>> Tried<T> for Result<T, E> {
-    fn tried(self, action: &str) -> Result<T, MachineError> {
+impl<T, E: Into<io::Error>> ErrorContext<T> for Result<T, E> {
+    fn context(self, action: &str) -> Result<T, MachineError> {
         self.map_err(|source| MachineError { action: format!("cannot {action}"), source: source.into() })
     }
 }

@@ -111,7 +111,7 @@ impl MappedFiles {
         if self.open.len() < OPEN_FILES_MAX
             && !self.open.contains_key(&inode)
             && !self.holes_unknown.contains(&inode)
-            && let Some(proc_dir) = root::real_folder(pid)
+            && let Some(proc_dir) = root::real_proc_dir(pid)
             && let Ok(file) = File::open(proc_dir.join(format!("fd/{descriptor}")))
         {
             self.open.insert(inode, OpenFile { file, data_pages: Extents::default() });

@@ -23,7 +23,7 @@ use std::{
 use rustix::mm::{Advice, MapFlags, ProtFlags, madvise, mmap};
 
 use crate::{
-    breakpoints::Lister,
+    breakpoints::BreakpointSelector,
     cluster, crash,
     disk::Disk,
     kernel::{
@@ -34,10 +34,10 @@ use crate::{
         lookups::Lookups,
         net::Net,
         outside::Outside,
-        places::Places,
         processor::Processor,
         schedule::SharedThread,
         sharing::Sharing,
+        stall_points::StallPointTable,
         stalls::Stalls,
         trace::{ENTRIES, Entry},
         transcript::Transcript,
@@ -46,7 +46,7 @@ use crate::{
         version::Fix,
     },
     mapped::MappedFiles,
-    places::StallPointFinder,
+    stall_points::StallPointFinder,
 };
 
 /// The memory that the harness shares with all simulated processes, together with the private state that the harness
@@ -59,7 +59,7 @@ pub struct Memory {
     /// The file that receives the transcript of system calls, or the first error from writing to it. `None` if no
     /// transcript was requested.
     transcript_file: Option<io::Result<File>>,
-    breakpoint_selector: Lister,
+    breakpoint_selector: BreakpointSelector,
     mapped_files: MappedFiles,
     /// The stack traces of crashed processes, until [`Memory::take_stack`] collects them.
     crash_stacks: crash::Stacks,
@@ -80,7 +80,7 @@ impl Memory {
         Ok(Self {
             shared: address.cast(),
             transcript_file: None,
-            breakpoint_selector: Lister::default(),
+            breakpoint_selector: BreakpointSelector::default(),
             mapped_files: MappedFiles::default(),
             crash_stacks: crash::Stacks::new(),
             stall_point_finder: StallPointFinder::default(),
@@ -92,10 +92,9 @@ impl Memory {
         self.shared.cast()
     }
 
-    // RENAME restart -> reset_kernel
     /// Resets the kernel model to the state of `Kernel::new(settings, pid)`. It does so in place, because a [`Kernel`]
     /// is too large for the stack of a test thread.
-    pub fn restart(&mut self, settings: Settings, pid: u32) {
+    pub fn reset_kernel(&mut self, settings: Settings, pid: u32) {
         // SAFETY: all zeroes are valid settings, and `configure` replaces them.
         static INITIAL: Kernel = Kernel::new(unsafe { std::mem::zeroed() }, 0);
 
@@ -112,9 +111,8 @@ impl Memory {
         unsafe { &mut (*self.shared).nameless }.clear();
     }
 
-    // RENAME clear_turns -> reset_threads_and_users
     /// Zeroes the futex words of all threads, and makes root the user of every process and the owner of every file.
-    pub fn clear_turns(&mut self) {
+    pub fn reset_threads_and_users(&mut self) {
         // SAFETY: the mapping is valid, no program is running, and zero is a valid value for the atomic fields.
         unsafe { (&raw mut (*self.shared).turns).write_bytes(0, 1) }
         self.users().clear();
@@ -158,10 +156,9 @@ impl Memory {
         unsafe { (&mut (*self.shared).kernel, &mut (*self.shared).net) }
     }
 
-    // RENAME turn -> shared_thread
     /// The atomic state of the thread in `slot`, including the futex word on which it waits for the turn. This may be
     /// used while programs are running.
-    pub fn turn(&self, slot: u32) -> &SharedThread {
+    pub fn shared_thread(&self, slot: u32) -> &SharedThread {
         // SAFETY: the mapping is valid, and all of the fields are atomic.
         unsafe { &(*self.shared).turns[slot as usize] }
     }
@@ -184,9 +181,8 @@ impl Memory {
         unsafe { &mut (*self.shared).outside }
     }
 
-    // RENAME used -> used_files
     /// The list of host files that programs have opened or executed.
-    pub fn used(&mut self) -> &mut Used {
+    pub fn used_files(&mut self) -> &mut Used {
         // SAFETY: the mapping is valid, and no program is running.
         unsafe { &mut (*self.shared).used }
     }
@@ -215,16 +211,15 @@ impl Memory {
         unsafe { &mut (*self.layout()).sharing }
     }
 
-    // RENAME places -> stall_points
     /// The shared table of the instructions before which threads can stall, and the finder that fills it in.
-    pub fn places(&mut self) -> (&mut Places, &mut StallPointFinder) {
+    pub fn stall_points(&mut self) -> (&mut StallPointTable, &mut StallPointFinder) {
         // SAFETY: the mapping is valid, and no program is running.
-        let table = unsafe { &mut (*self.layout()).places };
+        let table = unsafe { &mut (*self.layout()).stall_points };
         (table, &mut self.stall_point_finder)
     }
 
     /// The shared table of function breakpoints, and the selector that fills it in and knows the functions' names.
-    pub fn breakpoints(&mut self) -> (&mut Breakpoints, &mut Lister) {
+    pub fn breakpoints(&mut self) -> (&mut Breakpoints, &mut BreakpointSelector) {
         // SAFETY: the mapping is valid, and no program is running.
         let table = unsafe { &mut (*self.layout()).breakpoints };
         (table, &mut self.breakpoint_selector)
@@ -235,12 +230,11 @@ impl Memory {
         &mut self.mapped_files
     }
 
-    // RENAME wait_of -> blocked_call
     /// Returns `[rip, rsp, rbp]` and the system call number of the thread in `slot`, from when it last gave up the
     /// turn.
-    pub fn wait_of(&mut self, slot: usize) -> ([u64; 3], usize) {
+    pub fn blocked_call(&mut self, slot: usize) -> ([u64; 3], usize) {
         // SAFETY: the mapping is valid, and no program is running.
-        unsafe { &(*self.layout()).crash }.waits[slot]
+        unsafe { &(*self.layout()).crash }.wait_sites[slot]
     }
 
     /// Removes and returns the stack trace of a crashed process, given its index in the kernel model. The trace is
@@ -249,19 +243,18 @@ impl Memory {
         self.crash_stacks.remove(&process).unwrap_or_default()
     }
 
-    // RENAME allocate -> mark_blocks_allocated
     /// Tells the kernel model that the files of a freshly laid out disk are allocated up to their full length, even
     /// where their trailing zeros were left as a hole. Otherwise a log that a program filled with zeros would lose its
     /// blocks. Does nothing on kernel versions that do not track blocks.
-    pub(crate) fn allocate(&mut self, disk: &Disk) -> io::Result<()> {
-        if !self.kernel().schedule.has(Fix::AllocatedBlocks) {
+    pub(crate) fn mark_blocks_allocated(&mut self, disk: &Disk) -> io::Result<()> {
+        if !self.kernel().schedule.has_fix(Fix::AllocatedBlocks) {
             return Ok(());
         }
         // SAFETY: the mapping is valid, and no program is running.
         let extents = unsafe { &mut (*self.layout()).extents };
         for (inode, length) in disk.ending_in_zeros() {
             if !extents.set(inode, 0..length, true) {
-                return Err(cluster::reached(Table::Extents as u64));
+                return Err(cluster::table_full_error(Table::Extents as u64));
             }
         }
         Ok(())

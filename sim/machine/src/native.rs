@@ -25,7 +25,7 @@ use rustix::mount::mount_bind_recursive;
 pub use self::alone::Alone;
 #[doc(hidden)]
 pub use self::confined::{Confined, Finished};
-use super::{DISK, MachineError, Program, Tried, Workspace, isolate, root};
+use super::{DISK, ErrorContext, MachineError, Program, Workspace, isolate, root};
 
 /// Runs the programs of a cluster on the real kernel, in the file system that simulated machines see. All machines
 /// share the address 127.0.0.1, and each has its own subdirectory of `/disk`.
@@ -35,26 +35,27 @@ impl RealKernel {
     /// Sets up the file system and the network for machines with the names `hosts`. Programs see the files `here` in
     /// `/here`. The calling process must have the role [`Control`](super::Role::Control).
     pub fn new(hosts: &[String], here: &[PathBuf]) -> Result<Self, MachineError> {
-        let real_etc = root::build(here, false).tried("make the file system of the machine")?;
-        root::new_disk().tried("mount the disk")?;
-        root::etc::set_names(&format!("127.0.0.1 {}\n", hosts.join(" "))).tried("write the names of the hosts")?;
-        isolate::bring_up_loopback().tried("switch on the loopback interface")?;
-        isolate::pin_cpu_and_disable_aslr().tried("choose a processor")?;
+        let real_etc = root::build(here, false).context("make the file system of the machine")?;
+        root::mount_empty_disk().context("mount the disk")?;
+        root::etc::write_hosts_file(&format!("127.0.0.1 {}\n", hosts.join(" ")))
+            .context("write the names of the hosts")?;
+        isolate::bring_up_loopback().context("switch on the loopback interface")?;
+        isolate::pin_cpu_and_disable_aslr().context("choose a processor")?;
         Ok(Self(real_etc))
     }
 
     /// Starts a program in the directory of the machine named `host`. Its output goes to the file `.output` there.
     pub fn start(&self, host: &str, program: &Program) -> Result<Child, MachineError> {
         let home = Path::new(DISK).join(host);
-        fs::create_dir_all(&home).tried("make the folder of a host")?;
-        let stdout = File::create(home.join(".output")).tried("make the output")?;
-        let stderr = stdout.try_clone().tried("make the output")?;
+        fs::create_dir_all(&home).context("make the folder of a host")?;
+        let stdout = File::create(home.join(".output")).context("make the output")?;
+        let stderr = stdout.try_clone().context("make the output")?;
         self.0.expose_files_named_by(program);
 
         let mut command = program.command(&home);
         // Without its own process group, a script that runs `kill 0` would signal the user's shell.
         command.process_group(0).stdin(Stdio::piped()).stdout(stdout).stderr(stderr);
-        let mut child = command.spawn().tried("start a program")?;
+        let mut child = command.spawn().context("start a program")?;
         let mut stdin = child.stdin.take().expect("it is piped");
         // A program may exit without reading its input.
         let _ = stdin.write_all(program.input.as_bytes());
@@ -64,19 +65,19 @@ impl RealKernel {
     /// Makes a copy of the user's project visible to all programs that start later. Returns the directory in which they
     /// find it.
     pub fn add_workspace(&self, workspace: Workspace) -> Result<PathBuf, MachineError> {
-        let layout = workspace.lay_out(Path::new(DISK), &[], None).tried("copy the project")?;
+        let layout = workspace.lay_out(Path::new(DISK), &[], None).context("copy the project")?;
         for path in &layout.host_tmp_mounts {
-            root::seal_read_only(path).tried("protect the files of the host")?;
+            root::seal_read_only(path).context("protect the files of the host")?;
         }
         for (source, target) in &layout.mounts {
-            mount_bind_recursive(source, target).tried("show the project")?;
+            mount_bind_recursive(source, target).context("show the project")?;
         }
-        Ok(layout.places[0].clone())
+        Ok(layout.project_paths[0].clone())
     }
 
     /// Kills all programs. Returns the total CPU time, in seconds, that they and this process have used.
     pub fn stop(self) -> f64 {
         isolate::kill_all_others();
-        isolate::processor_seconds().iter().sum()
+        isolate::cpu_seconds().iter().sum()
     }
 }

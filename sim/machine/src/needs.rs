@@ -179,8 +179,8 @@ fn probe_chosen_pid() -> io::Result<()> {
         if child == 0 {
             libc::_exit(0);
         }
-        isolate::checked(child)?;
-        isolate::checked(libc::waitpid(child, std::ptr::null_mut(), libc::__WALL))
+        isolate::check_errno(child)?;
+        isolate::check_errno(libc::waitpid(child, std::ptr::null_mut(), libc::__WALL))
     }
 }
 
@@ -188,13 +188,13 @@ fn probe_chosen_pid() -> io::Result<()> {
 pub(crate) fn probe_seccomp() -> io::Result<()> {
     let action = libc::SECCOMP_RET_KILL_PROCESS;
     // SAFETY: the call only reads `action`.
-    isolate::checked(unsafe { libc::syscall(libc::SYS_seccomp, libc::SECCOMP_GET_ACTION_AVAIL, 0, &action) } as i32)
+    isolate::check_errno(unsafe { libc::syscall(libc::SYS_seccomp, libc::SECCOMP_GET_ACTION_AVAIL, 0, &action) } as i32)
 }
 
 /// Checks that this process can be traced by its parent.
 fn probe_ptrace() -> io::Result<()> {
     // SAFETY: this request ignores all further arguments.
-    isolate::checked(unsafe { libc::ptrace(libc::PTRACE_TRACEME) } as i32)
+    isolate::check_errno(unsafe { libc::ptrace(libc::PTRACE_TRACEME) } as i32)
 }
 
 /// The sandboxes and settings of the host that could explain a failed probe. They determine which remedy is suggested.

@@ -34,9 +34,8 @@ impl Decoder {
         String::from_utf8_lossy(&bytes).into_owned()
     }
 
-    // RENAME end -> finish_writer
     /// Forgets a writer that has exited. Returns the descriptors on which it left a character unfinished.
-    pub fn end(&mut self, writer: usize) -> Vec<u64> {
+    pub fn finish_writer(&mut self, writer: usize) -> Vec<u64> {
         let unfinished = self.incomplete.extract_if((writer, 0)..=(writer, u64::MAX), |_, _| true);
         unfinished.map(|((_, descriptor), _)| descriptor).collect()
     }
@@ -52,7 +51,11 @@ mod tests {
         for size in 1..=bytes.len() {
             let mut decoder = Decoder::default();
             let text: String = bytes.chunks(size).map(|part| decoder.decode(0, 1, part)).collect();
-            assert_eq!((text.into(), decoder.end(0)), (String::from_utf8_lossy(&bytes), vec![]), "{size} bytes");
+            assert_eq!(
+                (text.into(), decoder.finish_writer(0)),
+                (String::from_utf8_lossy(&bytes), vec![]),
+                "{size} bytes"
+            );
         }
     }
 }

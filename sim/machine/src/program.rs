@@ -10,10 +10,10 @@ use std::{
 use rustix::fs::{CWD, FileType, Mode, mknodat};
 
 use crate::{
-    DISK, MachineError, SYSTEM, Tried,
+    DISK, ErrorContext, MACHINE_DIR, MachineError,
     control::ROLE_VARIABLE,
     inject,
-    isolate::{self, View},
+    isolate::{self, MachineView},
     kernel::outside::REAL_PROC,
 };
 
@@ -35,9 +35,8 @@ pub struct Program {
 pub(crate) enum Input {
     /// A regular file that contains [`Program::input`].
     Text,
-    // RENAME Open -> OpenPipe
     /// An empty pipe that is never closed, so a read blocks instead of reaching the end of the input.
-    Open,
+    OpenPipe,
 }
 
 impl Program {
@@ -49,7 +48,7 @@ impl Program {
         let is_inherited = |(name, _): &(String, String)| name.starts_with("REENACT_") && name != ROLE_VARIABLE;
         let role = (ROLE_VARIABLE.to_owned(), "program".to_owned());
         let environment = std::env::vars().filter(is_inherited).chain([role]).collect();
-        Self { path: Path::new(SYSTEM).join("program"), arguments, input: input.into(), environment }
+        Self { path: Path::new(MACHINE_DIR).join("program"), arguments, input: input.into(), environment }
     }
 
     /// Describes a program that runs `command` with `/bin/sh -c`.
@@ -89,27 +88,29 @@ impl Program {
         &self,
         pid: u32,
         (input_name, input): (&str, Input),
-        view: Option<View>,
+        view: Option<MachineView>,
     ) -> Result<(), MachineError> {
         // Make the kernel give `pid` to the next process, which saves `spawn_with_pid` a second fork. The file may be
         // read-only.
         let _ = fs::write(format!("{REAL_PROC}/sys/kernel/ns_last_pid"), (pid - 1).to_string());
 
-        let machine_dir = Path::new(SYSTEM);
+        let machine_dir = Path::new(MACHINE_DIR);
         let input_path = machine_dir.join(input_name);
         match input {
-            Input::Text => fs::write(input_path, &self.input).tried("write the input")?,
+            Input::Text => fs::write(input_path, &self.input).context("write the input")?,
             // The program's own descriptor for the pipe is also open for writing, so reads never see its end.
-            Input::Open => mknodat(CWD, input_path, FileType::Fifo, Mode::from(0o644), 0).tried("make the input")?,
+            Input::OpenPipe => {
+                mknodat(CWD, input_path, FileType::Fifo, Mode::from(0o644), 0).context("make the input")?
+            }
         }
         let open_stream = |name| {
-            OpenOptions::new().read(true).write(true).open(machine_dir.join(name)).tried("open a standard stream")
+            OpenOptions::new().read(true).write(true).open(machine_dir.join(name)).context("open a standard stream")
         };
         let mut command = self.command(Path::new(DISK));
         command.stdin(open_stream(input_name)?).stdout(open_stream("output")?).stderr(open_stream("errors")?);
 
         // Docker sets no locale, and an image may not contain the default one.
-        let is_container = view.as_ref().is_some_and(View::has_root);
+        let is_container = view.as_ref().is_some_and(MachineView::has_root);
         if is_container && self.environment.iter().all(|(name, _)| name != "LANG") {
             command.env_remove("LANG");
         }
@@ -121,11 +122,11 @@ impl Program {
         }
         inject::trace_from_start(&mut command);
 
-        let mut child = command.spawn().tried("start a program")?;
+        let mut child = command.spawn().context("start a program")?;
         if child.id() != pid {
             // This child only created the process with the right PID, and then exited.
-            child.wait().tried("start a program")?;
+            child.wait().context("start a program")?;
         }
-        inject::inject_into_child(pid).tried("put the shim into a program")
+        inject::inject_into_child(pid).context("put the shim into a program")
     }
 }

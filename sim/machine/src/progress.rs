@@ -30,11 +30,10 @@ const STANDSTILL_RATIO: u32 = 1000;
 /// The length of the clock ticks in which `/proc/PID/stat` counts CPU time.
 const TICK_MS: u64 = 10;
 
-// RENAME Reporter -> ProgressReporter
 /// Prints a progress line every few seconds of a run, and notices when programs compute while simulated time stands
 /// still.
 #[derive(Default)]
-pub struct Reporter {
+pub struct ProgressReporter {
     /// The name of the run's current phase.
     phase: String,
     /// When the next line is due. It is `None`, so nothing is printed, until a phase is set.
@@ -57,9 +56,8 @@ pub struct EndlessLoop {
     pub program: Option<ProgramId>,
     /// The name of the thread's process.
     pub process: String,
-    // RENAME place -> location
     /// A description of the function and the file in which the thread was last seen.
-    pub place: Option<String>,
+    pub location: Option<String>,
     /// Whether the loop continued even after all other threads and timers had a chance to run.
     pub is_endless: bool,
 }
@@ -80,7 +78,7 @@ impl Cluster {
     }
 }
 
-impl Reporter {
+impl ProgressReporter {
     /// If a progress line is due, prints it and updates [`Self::standstill()`]. `now_ns` is the simulated time.
     pub fn report_if_due(&self, now_ns: u64) {
         if self.next_report.get().is_none_or(|due| Instant::now() < due) {

@@ -190,7 +190,7 @@ impl Operation {
 
 /// Parses a complete record, and decodes the programs' output as UTF-8.
 pub fn read(record: &[u8]) -> Vec<Entry> {
-    let mut entries = read_with_output(record);
+    let mut entries = read_with_raw_output(record);
     let mut decoder = Decoder::default();
     for (Entry { process, operation, .. }, bytes) in &mut entries {
         if let Operation::Output { descriptor, text } = operation {
@@ -203,7 +203,8 @@ pub fn read(record: &[u8]) -> Vec<Entry> {
     let mut incomplete_by_process = BTreeMap::new();
     for (Entry { process, operation, .. }, _) in entries.iter_mut().rev() {
         if let Operation::Output { descriptor, text } = operation {
-            let incomplete = incomplete_by_process.entry(*process).or_insert_with(|| decoder.end(*process as usize));
+            let incomplete =
+                incomplete_by_process.entry(*process).or_insert_with(|| decoder.finish_writer(*process as usize));
             if let Some(index) = incomplete.iter().position(|other| other == descriptor) {
                 incomplete.remove(index);
                 text.push(char::REPLACEMENT_CHARACTER);
@@ -213,12 +214,11 @@ pub fn read(record: &[u8]) -> Vec<Entry> {
     entries.into_iter().map(|(entry, _)| entry).collect()
 }
 
-// RENAME read_with_output -> read_with_raw_output
 /// Parses part of a record, without decoding the programs' output, because a character may continue in a later part.
 ///
 /// Each [`Operation::Output`] has an empty text, and is paired with its raw bytes, for the caller to pass to a
 /// [`Decoder`]. All other entries are paired with an empty vector.
-pub(crate) fn read_with_output(mut record: &[u8]) -> Vec<(Entry, Vec<u8>)> {
+pub(crate) fn read_with_raw_output(mut record: &[u8]) -> Vec<(Entry, Vec<u8>)> {
     let mut entries = Vec::new();
     while let Some((head, rest)) = record.split_at_checked(size_of::<Head>()) {
         let words: Vec<u64> = head.as_chunks::<8>().0.iter().map(|word| u64::from_ne_bytes(*word)).collect();

@@ -21,7 +21,7 @@ pub mod accounts;
 pub mod confined;
 pub mod disk_layers;
 pub mod etc;
-pub mod own;
+pub mod per_machine;
 pub mod proc;
 pub mod seal;
 mod sys;
@@ -40,7 +40,7 @@ use rustix::mount::{
 
 use self::etc::RealEtc;
 use crate::{
-    DISK, HERE, SYSTEM, isolate,
+    DISK, HERE, MACHINE_DIR, isolate,
     kernel::{EPOCH_NS, outside::REAL_PROC},
 };
 
@@ -96,8 +96,8 @@ pub fn build_with(
     for directory in REPLACED_DIRS.into_iter().chain(["dev/shm", SYNTHETIC_DIR, REAL_PROC]) {
         fs::create_dir(staged(directory))?;
     }
-    share(&staged("dev/shm"))?;
-    share(&staged("tmp"))?;
+    make_world_writable(&staged("dev/shm"))?;
+    make_world_writable(&staged("tmp"))?;
     let host_directories = bind_host_directories(&REPLACED_DIRS)?;
     bind_user_files(here)?;
     create_devices(is_simulated)?;
@@ -196,7 +196,7 @@ fn seal_read_only_with_layers(tree: &Path, layers_dir: &Path) -> io::Result<()> 
 /// temporary copy in `scratch_dir` is mounted instead.
 fn bind_current_executable(scratch_dir: &Path) -> io::Result<()> {
     let executable = Path::new("/proc/self/exe");
-    let target = staged(SYSTEM).join("program");
+    let target = staged(MACHINE_DIR).join("program");
     let file_id = |path: &Path| path.metadata().map(|file| (file.dev(), file.ino())).ok();
     fs::write(&target, "")?;
     if mount_bind(fs::read_link(executable)?, &target).is_ok() && file_id(&target) == file_id(executable) {
@@ -308,21 +308,19 @@ fn write_files<T: AsRef<[u8]>>(directory: &Path, files: impl IntoIterator<Item =
     Ok(())
 }
 
-// RENAME real_folder -> real_proc_dir
 /// Returns the directory of process `pid` in the real `/proc`.
 ///
 /// That `/proc` may belong to an outer PID namespace, where the process has a different PID. The `fdinfo` of a pidfd
 /// gives the right one.
-pub fn real_folder(pid: u32) -> Option<PathBuf> {
+pub fn real_proc_dir(pid: u32) -> Option<PathBuf> {
     let pidfd = isolate::PidFd::open(pid).ok()?;
     let fdinfo = fs::read_to_string(format!("{REAL_PROC}/self/fdinfo/{}", pidfd.as_raw_fd())).ok()?;
     let pid_in_proc = fdinfo.lines().find_map(|line| line.strip_prefix("Pid:\t"))?;
     Some(Path::new(REAL_PROC).join(pid_in_proc))
 }
 
-// RENAME new_disk -> mount_empty_disk
 /// Mounts an empty tmpfs at `/disk`, replacing the previous one. Returns that path.
-pub fn new_disk() -> io::Result<&'static Path> {
+pub fn mount_empty_disk() -> io::Result<&'static Path> {
     // Nothing is mounted there the first time.
     let _ = unmount(DISK, UnmountFlags::DETACH);
     // Huge pages are off, because the kernel unmaps one when it splits it, and `mapped` would then miss a change.
@@ -330,9 +328,8 @@ pub fn new_disk() -> io::Result<&'static Path> {
     Ok(Path::new(DISK))
 }
 
-// RENAME share -> make_world_writable
 /// Gives a directory the permissions of `/tmp`: all users can create files in it, but can remove only their own.
-pub fn share(directory: &Path) -> io::Result<()> {
+pub fn make_world_writable(directory: &Path) -> io::Result<()> {
     fs::set_permissions(directory, fs::Permissions::from_mode(0o1777))
 }
 

@@ -22,9 +22,9 @@ use rustix::time::{ClockId, clock_gettime};
 use self::copy::{Copier, CopySelection};
 pub use self::shell::Shell;
 use crate::{
-    DISK, HERE, SYSTEM,
+    DISK, HERE, MACHINE_DIR,
     cluster::Outside,
-    kernel::{test_host::Dates, user::Identity},
+    kernel::{test_host::FileTimeMapping, user::Identity},
     root::{self, disk_layers::DiskLayers},
 };
 
@@ -54,19 +54,17 @@ enum Environment {
     Shell(Box<shell::OpenedShell>),
 }
 
-// RENAME LaidOut -> WorkspaceLayout
 /// Describes a copy of the project that was made on a machine's disk, and how to make it visible to programs.
-pub(crate) struct LaidOut {
-    // RENAME places -> project_paths
+pub(crate) struct WorkspaceLayout {
     /// The paths at which programs see the copy. The first one is their working directory.
-    pub places: Vec<PathBuf>,
+    pub project_paths: Vec<PathBuf>,
     /// The source and target of each bind mount to apply, in order, in a process that sees the disk at [`DISK`].
     pub mounts: Vec<(PathBuf, PathBuf)>,
     /// The paths on the disk at which directories from the host's `/tmp` are mounted. On the real kernel, they still
     /// need to be sealed.
     pub host_tmp_mounts: Vec<PathBuf>,
     /// The shift that was applied to the files' modification times.
-    pub dates: Dates,
+    pub dates: FileTimeMapping,
     /// The user and groups that the test runs as, if it has the environment of the user's shell.
     pub identity: Option<Identity>,
 }
@@ -89,12 +87,11 @@ impl Workspace {
         Ok(Self::new(environment, Copier::new(is_hidden, false)))
     }
 
-    // RENAME of_shell -> for_shell
     /// Prepares a copy of the project, for a test that sees what it would see in the user's shell.
     ///
     /// Files for which `is_hidden` returns true are left out of the copy. Call this before creating the machine, which
     /// hides some of the host's directories.
-    pub fn of_shell(shell: Shell, is_hidden: fn(&Path) -> bool) -> io::Result<Self> {
+    pub fn for_shell(shell: Shell, is_hidden: fn(&Path) -> bool) -> io::Result<Self> {
         let copier = Copier::new(is_hidden, true);
         let selection = copier.select(&shell.project);
         let opened = shell.open(selection)?;
@@ -114,10 +111,9 @@ impl Workspace {
         selection.copied().map(|(name, _)| Path::new(HERE).join(name)).collect()
     }
 
-    // RENAME names -> copied_names
     /// Returns the names of the project's top-level entries that this workspace copies, rather than mounts, and whether
     /// each is a directory.
-    pub fn names(&self) -> Vec<(PathBuf, bool)> {
+    pub fn copied_names(&self) -> Vec<(PathBuf, bool)> {
         let copied_names = |selection: &CopySelection| {
             selection.copied().map(|(name, is_directory)| (name.into(), is_directory)).collect()
         };
@@ -136,7 +132,7 @@ impl Workspace {
         disk: &Path,
         machine_dirs: &[(PathBuf, PathBuf)],
         date_ns: Option<u64>,
-    ) -> io::Result<LaidOut> {
+    ) -> io::Result<WorkspaceLayout> {
         let Self { environment, copier, disk_layers, .. } = self;
         if let Some(disk_layers) = disk_layers {
             disk_layers.attach(&layers_dir())?;
@@ -144,7 +140,7 @@ impl Workspace {
         for name in ["project", "tmp", "home"] {
             fs::create_dir(disk.join(name))?;
         }
-        root::share(&disk.join("tmp"))?;
+        root::make_world_writable(&disk.join("tmp"))?;
 
         match environment {
             Environment::Shell(opened) => opened.lay_out(copier, disk, machine_dirs, date_ns),
@@ -163,7 +159,7 @@ fn lay_out_on_read_only_host(
     wanted_paths: Vec<PathBuf>,
     host_tmp_dirs: Vec<(PathBuf, Outside)>,
     date_ns: Option<u64>,
-) -> io::Result<LaidOut> {
+) -> io::Result<WorkspaceLayout> {
     let project_copy = disk.join("project");
     let selection = copier.select(Path::new(HERE));
     let dates = copier.copy_project(Path::new(HERE), &selection, &project_copy, date_ns)?;
@@ -173,7 +169,7 @@ fn lay_out_on_read_only_host(
     let mut host_tmp_mounts = Vec::new();
     for (path, directory) in host_tmp_dirs {
         if let Some(mount_point) = tmp_path_on_disk(&path) {
-            directory.attach(&mount_point)?;
+            directory.mount_read_only(&mount_point)?;
             host_tmp_mounts.push(mount_point);
         }
     }
@@ -199,10 +195,10 @@ fn lay_out_on_read_only_host(
 
     let mut mounts = vec![(Path::new(DISK).join("tmp"), TMP.into())];
     mounts.extend(project_paths.iter().map(|path| (Path::new(DISK).join("project"), path.clone())));
-    Ok(LaidOut { places: project_paths, mounts, host_tmp_mounts, dates, identity: None })
+    Ok(WorkspaceLayout { project_paths, mounts, host_tmp_mounts, dates, identity: None })
 }
 
 /// The directory that contains the layers of all of a test's overlays.
 fn layers_dir() -> PathBuf {
-    Path::new(SYSTEM).join("overlays")
+    Path::new(MACHINE_DIR).join("overlays")
 }

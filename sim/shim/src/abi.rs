@@ -130,9 +130,8 @@ structures! {
         msg_flags, __pad1: u32;
     }
     struct Mmsghdr { msg_hdr: Msghdr; msg_len, __pad0: u32; }
-    // RENAME Rights -> ScmRights
     /// An `SCM_RIGHTS` control message (`struct cmsghdr`) that passes exactly one file descriptor.
-    struct Rights { cmsg_len: usize; cmsg_level, cmsg_type, fd, __pad0: i32; }
+    struct ScmRights { cmsg_len: usize; cmsg_level, cmsg_type, fd, __pad0: i32; }
     struct SockaddrIn { sin_family: u16; sin_port: [u8; 2]; sin_addr: [u8; 4]; __pad: [u8; 8]; }
     struct SockaddrIn6 { sin6_family: u16; sin6_port: [u8; 2]; sin6_flowinfo: u32; sin6_addr: [u8; 16]; sin6_scope_id: u32; }
     struct SockaddrNl { nl_family, nl_pad: u16; nl_pid, nl_groups: u32; }
@@ -161,8 +160,7 @@ impl Fd {
 }
 
 impl Timespec {
-    // RENAME of -> from_ns
-    pub fn of(ns: u64) -> Self {
+    pub fn from_ns(ns: u64) -> Self {
         Self { tv_sec: (ns / SECOND_NS) as i64, tv_nsec: (ns % SECOND_NS) as i64 }
     }
 
@@ -178,10 +176,9 @@ impl Timespec {
 }
 
 impl Timeval {
-    // RENAME of -> from_ns
     /// Converts from nanoseconds, rounding down to whole microseconds.
-    pub fn of(ns: u64) -> Self {
-        let Timespec { tv_sec, tv_nsec } = Timespec::of(ns);
+    pub fn from_ns(ns: u64) -> Self {
+        let Timespec { tv_sec, tv_nsec } = Timespec::from_ns(ns);
         Self { tv_sec, tv_usec: tv_nsec / 1000 }
     }
 
@@ -201,9 +198,8 @@ impl Stack {
     /// The value that `sigaltstack` reports for a thread without an alternate signal stack.
     pub const NONE: Self = Self { ss_sp: 0, ss_flags: SS_DISABLE, ss_size: 0 };
 
-    // RENAME holds -> contains
     /// Whether a stack pointer is on this stack. Stacks grow down, so the top address counts, and the bottom does not.
-    pub fn holds(&self, stack_pointer: usize) -> bool {
+    pub fn contains(&self, stack_pointer: usize) -> bool {
         (stack_pointer as u64).wrapping_sub(self.ss_sp).wrapping_sub(1) < self.ss_size
     }
 }

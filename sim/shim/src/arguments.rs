@@ -63,7 +63,7 @@ impl<T> Argument for Ptr<T> {
     fn decode(registers: &mut RawArguments) -> Result<Self> {
         // SAFETY: the address comes from one of the program's registers, or the caller of `Task::replace_call`
         // guarantees that it is valid.
-        usize::decode(registers).map(|address| unsafe { Self::at(address) })
+        usize::decode(registers).map(|address| unsafe { Self::from_address(address) })
     }
 }
 
@@ -83,7 +83,7 @@ composite_arguments! {
     Fd = |number| Ok(Self(number));
     Bytes = |at, length| Ok(Self { at, length });
     Buffers = |array, count| Self::new(array, u32::word(count));
-    Room = |at, length| Ok(Self { at, length });
+    OutBuffer = |at, length| Ok(Self { at, length });
     Path = |directory, text| Ok(Self { directory, text });
 }
 

@@ -17,9 +17,9 @@ use core::ops::Range;
 
 use self::{goroutines::HeldGoroutines, returns::AwaitedReturns};
 use crate::{
-    calls::limits::exempt,
+    calls::limits::without_memory_limits,
     kernel::{
-        breakpoints::{Entered, MAPPED},
+        breakpoints::{Entered, MAPPED_FILES_MAX},
         processor::Key,
         schedule::LISTS_FUNCTIONS,
     },
@@ -60,7 +60,7 @@ struct StepOver {
 /// One process's state for function breakpoints: where they are mapped, and which threads are stopped at them.
 pub struct ProcessBreakpoints {
     /// The mapped files that contain breakpoints. Only the first `mapping_count` entries are valid.
-    mappings: [CodeMapping; MAPPED],
+    mappings: [CodeMapping; MAPPED_FILES_MAX],
     mapping_count: usize,
     /// The value of `Breakpoints::generation` when this process last set its breakpoints. The harness increments that
     /// counter when more functions need one.
@@ -76,7 +76,8 @@ pub struct ProcessBreakpoints {
 impl ProcessBreakpoints {
     /// The state of a process without breakpoints.
     pub const NONE: Self = Self {
-        mappings: [CodeMapping { address: 0, length: 0, file_offset: 0, protection: 0, points: [0; 2] }; MAPPED],
+        mappings: [CodeMapping { address: 0, length: 0, file_offset: 0, protection: 0, points: [0; 2] };
+            MAPPED_FILES_MAX],
         mapping_count: 0,
         generation: 0,
         pruned_entries: 0,
@@ -137,7 +138,9 @@ impl CodeMapping {
             return;
         }
         // SAFETY: the mapping belongs to the program.
-        let _ = exempt(|| unsafe { sys!(__NR_mprotect, self.address, self.length, self.protection | PROT_WRITE) });
+        let _ = without_memory_limits(|| unsafe {
+            sys!(__NR_mprotect, self.address, self.length, self.protection | PROT_WRITE)
+        });
         for address in addresses {
             write_code_byte(address, INT3);
         }
@@ -147,7 +150,7 @@ impl CodeMapping {
 /// Overwrites one byte of the program's code, to set or remove a breakpoint. This works even if the page is read-only.
 pub fn write_code_byte(address: usize, byte: u8) {
     // SAFETY: the address is in the program's code.
-    let site = unsafe { Ptr::<u8>::at(address) };
+    let site = unsafe { Ptr::<u8>::from_address(address) };
     // Skip redundant writes, because they would make the kernel copy a page that is shared with other processes.
     if site.load() != Ok(byte) && site.store(byte).is_err() {
         patches::overwrite(site, &[byte]);
@@ -158,14 +161,14 @@ pub fn write_code_byte(address: usize, byte: u8) {
 /// is waiting for it on this machine, or a goroutine is held there.
 fn is_needed(task: &Task, point: usize) -> bool {
     let breakpoints = &task.breakpoints;
-    if breakpoints.counts(point) {
+    if breakpoints.counts_next_entry(point) {
         return true;
     }
     if breakpoints.points[point].watches == 0 {
         return false;
     }
-    let is_awaited = breakpoints.waiting(point, task.kernel.schedule.host(), task.now_ns()) != 0;
-    is_awaited || task.local.armed.held_goroutines.any_at(point)
+    let is_awaited = breakpoints.waiting_watches(point, task.kernel.schedule.host(), task.now_ns()) != 0;
+    is_awaited || task.local.breakpoints.held_goroutines.any_at(point)
 }
 
 /// Registers a new private, executable mapping of a file, and sets the function breakpoints that it needs. Does nothing
@@ -178,30 +181,30 @@ pub fn add_mapping(task: &mut Task, key: Key, fd: Fd, range: Bytes, file_offset:
         return;
     }
 
-    if task.breakpoints.points_of(key).is_none() {
+    if task.breakpoints.point_range(key).is_none() {
         task.processor.question = (key, fd.0);
         turn::ask_harness(task, LISTS_FUNCTIONS);
     }
-    let Some(points) = task.breakpoints.points_of(key) else { turn::full(task, Table::Breakpoints) };
+    let Some(points) = task.breakpoints.point_range(key) else { turn::table_full(task, Table::Breakpoints) };
     let mapping = CodeMapping { address: range.at.address(), length: range.length, file_offset, protection, points };
     if mapping.point_range().is_empty() {
         return;
     }
 
-    let index = task.local.armed.mapping_count;
-    if index == MAPPED {
-        turn::full(task, Table::Libraries);
+    let index = task.local.breakpoints.mapping_count;
+    if index == MAPPED_FILES_MAX {
+        turn::table_full(task, Table::Libraries);
     }
-    task.local.armed.mappings[index] = mapping;
-    task.local.armed.mapping_count += 1;
+    task.local.breakpoints.mappings[index] = mapping;
+    task.local.breakpoints.mapping_count += 1;
     mapping.set_breakpoints(task);
 }
 
 /// Sets any function breakpoints that the harness requested since this process last ran.
 pub fn refresh(task: &mut Task) {
-    if task.local.armed.mapping_count > 0 && task.local.armed.generation != task.breakpoints.generation {
-        task.local.armed.generation = task.breakpoints.generation;
-        for mapping in task.local.armed.mappings() {
+    if task.local.breakpoints.mapping_count > 0 && task.local.breakpoints.generation != task.breakpoints.generation {
+        task.local.breakpoints.generation = task.breakpoints.generation;
+        for mapping in task.local.breakpoints.mappings() {
             mapping.set_breakpoints(task);
         }
     }
@@ -210,7 +213,7 @@ pub fn refresh(task: &mut Task) {
 /// Removes this process's breakpoints from functions whose entries other processes have finished counting. This runs
 /// before a `fork`, because every child would otherwise inherit the obsolete breakpoints and hit them again.
 pub fn prune(task: &mut Task) {
-    let state = &task.local.armed;
+    let state = &task.local.breakpoints;
     if state.mapping_count == 0 {
         return;
     }
@@ -225,12 +228,12 @@ pub fn prune(task: &mut Task) {
             write_code_byte(address, task.breakpoints.points[point].byte);
         }
     }
-    task.local.armed.pruned_entries = counted.len();
+    task.local.breakpoints.pruned_entries = counted.len();
 }
 
 /// Returns the index in `Breakpoints::points` of the function that starts at `address` in this process, if any.
 fn function_at(task: &Task, address: usize) -> Option<usize> {
-    let mappings = task.local.armed.mappings();
+    let mappings = task.local.breakpoints.mappings();
     let mapping = mappings.iter().find(|mapping| address.wrapping_sub(mapping.address) < mapping.length)?;
     let file_offset = (address - mapping.address + mapping.file_offset) as u32;
     let points = &task.breakpoints.points[mapping.point_range()];
@@ -242,10 +245,10 @@ fn function_at(task: &Task, address: usize) -> Option<usize> {
 /// address. Returns false if the `int3` is the program's own.
 pub fn on_trap(task: &mut Task) -> bool {
     // The trap leaves `rip` just after the one-byte `int3`.
-    let address = task.program().registers.rip - 1;
+    let address = task.context().registers.rip - 1;
     let Some(stall_point) = stall_points::find(task, address) else { return on_function_trap(task, address) };
 
-    task.program().registers.rip = address;
+    task.context().registers.rip = address;
     task.is_at_stall_point = true;
     stalls::at_stall_point(task, stall_point);
 
@@ -257,8 +260,8 @@ pub fn on_trap(task: &mut Task) -> bool {
 
     // A stall point can also be a function entry or an awaited return address.
     on_function_trap(task, address);
-    if !task.local.armed.is_stepping() && stall_points::find(task, address) == Some(stall_point) {
-        write_code_byte(address, task.places.all[stall_point].byte);
+    if !task.local.breakpoints.is_stepping() && stall_points::find(task, address) == Some(stall_point) {
+        write_code_byte(address, task.places.points[stall_point].byte);
         if stall_points::is_needed(task, stall_point) {
             step_over(task, address);
         }
@@ -270,7 +273,7 @@ pub fn on_trap(task: &mut Task) -> bool {
 /// original instruction. Returns false if `address` is neither.
 fn on_function_trap(task: &mut Task, address: usize) -> bool {
     let Some(point) = function_at(task, address) else { return returns::on_trap(task, address) };
-    task.program().registers.rip = address;
+    task.context().registers.rip = address;
     let is_new_entry = goroutines::on_hit(task, point);
     if is_new_entry {
         on_function_entry(task, point);
@@ -286,10 +289,10 @@ fn on_function_trap(task: &mut Task, address: usize) -> bool {
 /// Makes the thread execute the instruction at `address` as a single step, after which [`finish_step`] puts its
 /// breakpoint back. The caller must already have restored the original byte.
 fn step_over(task: &mut Task, address: usize) {
-    let flags = &mut task.program().registers.eflags;
+    let flags = &mut task.context().registers.eflags;
     let was_single_stepping = *flags & TRAP_FLAG != 0;
     *flags |= TRAP_FLAG;
-    task.local.armed.step_over = Some(StepOver { address, was_single_stepping });
+    task.local.breakpoints.step_over = Some(StepOver { address, was_single_stepping });
 }
 
 /// Counts an entry into function number `point`. If a plan step was waiting for this very entry, yields to the harness,
@@ -298,23 +301,23 @@ fn on_function_entry(task: &mut Task, point: usize) {
     let host = task.schedule().host();
     let at_ns = task.now_ns();
     // Cancel spin detection, which would otherwise end a loop after a number of entries that depends on real time.
-    if task.breakpoints.waiting(point, host, at_ns) != 0 {
-        spins::stop(task);
+    if task.breakpoints.waiting_watches(point, host, at_ns) != 0 {
+        spins::stop_stepping(task);
     }
 
     let entered = Entered { at_ns, point: point as u32, host };
-    let due_watches = task.breakpoints.enter(entered);
-    let due_at_return = due_watches & task.breakpoints.of_returns;
+    let due_watches = task.breakpoints.record_entry(entered);
+    let due_at_return = due_watches & task.breakpoints.return_watches;
     if due_at_return != 0 {
         returns::await_return(task, point, due_at_return);
     }
-    if !task.breakpoints.announce(entered, due_watches & !due_at_return) {
+    if !task.breakpoints.trigger_watches(entered, due_watches & !due_at_return) {
         return;
     }
 
-    let until_ns = record::ask_for_hold(task);
+    let until_ns = record::yield_to_harness(task);
     if !goroutines::try_hold(task, point, until_ns) {
-        waits::in_hold(task, until_ns);
+        waits::until_hold_ends(task, until_ns);
     }
 }
 
@@ -323,9 +326,9 @@ fn on_function_entry(task: &mut Task, point: usize) {
 ///
 /// Returns true if the thread was single-stepping only for this breakpoint, so that the trap needs no further handling.
 pub fn finish_step(task: &mut Task) -> bool {
-    let Some(StepOver { address, was_single_stepping }) = task.local.armed.step_over.take() else { return false };
+    let Some(StepOver { address, was_single_stepping }) = task.local.breakpoints.step_over.take() else { return false };
     if !was_single_stepping {
-        task.program().registers.eflags &= !TRAP_FLAG;
+        task.context().registers.eflags &= !TRAP_FLAG;
         hide_pushed_trap_flag(task, address);
     }
     write_code_byte(address, INT3);
@@ -335,10 +338,10 @@ pub fn finish_step(task: &mut Task) -> bool {
 /// If the instruction just stepped over at `address` was `pushf`, clears the trap flag in the value that it pushed. A
 /// later `popf` would otherwise turn single-stepping back on.
 fn hide_pushed_trap_flag(task: &mut Task, address: usize) {
-    let Registers { rip, rsp, .. } = task.program().registers;
+    let Registers { rip, rsp, .. } = task.context().registers;
     // SAFETY: both addresses are the program's: its last instruction, and the top of its stack.
-    let (opcode, pushed) = unsafe { (Ptr::<u8>::at(address), Ptr::<usize>::at(rsp)) };
-    if rip == address + 1 && opcode.load() == Ok(PUSHF) && task.has(Fix::BreakpointInstructions) {
+    let (opcode, pushed) = unsafe { (Ptr::<u8>::from_address(address), Ptr::<usize>::from_address(rsp)) };
+    if rip == address + 1 && opcode.load() == Ok(PUSHF) && task.has_fix(Fix::BreakpointInstructions) {
         let _ = pushed.load().and_then(|flags| pushed.store(flags & !TRAP_FLAG));
     }
 }

@@ -38,7 +38,7 @@ impl BusyState {
 ///
 /// Calls that affect only the process's own threads or memory are ignored.
 pub fn after_call(task: &mut Task, is_idle: bool) {
-    if calls::INWARD.has(task.number()) {
+    if calls::PROCESS_LOCAL.contains(task.number()) {
         return;
     }
     if is_idle {
@@ -49,13 +49,12 @@ pub fn after_call(task: &mut Task, is_idle: bool) {
     }
 }
 
-// RENAME notice_growth -> on_heap_growth
 /// Slows down a process that keeps growing its heap without blocking. It is called when the process makes `length`
 /// bytes of reserved memory writable, as Go does to grow its heap.
 ///
 /// With a large heap, a loop that allocates makes no other system call for seconds. So after 128 MiB, each further
 /// chunk takes about as much simulated time as a real loop would need to fill it.
-pub fn notice_growth(task: &mut Task, length: usize) {
+pub fn on_heap_growth(task: &mut Task, length: usize) {
     /// The smallest mapping that counts as heap growth.
     const CHUNK_BYTES: usize = 4 << 20;
     /// The number of heap growths that take no simulated time.
@@ -107,9 +106,8 @@ fn schedule_delay(task: &mut Task) {
     }
 }
 
-// RENAME notice_read -> on_clock_read
 /// Counts a clock read, and makes the thread sleep if a delay for its busy process was scheduled for this read.
-pub fn notice_read(task: &mut Task) {
+pub fn on_clock_read(task: &mut Task) {
     if task.local.busy.clock_reads_until_delay > 0 {
         task.local.busy.clock_reads_until_delay -= 1;
         if task.local.busy.clock_reads_until_delay == 0 {

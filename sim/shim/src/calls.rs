@@ -156,29 +156,26 @@ enum Tag {
     Local,
 }
 
-// RENAME NUMBERS -> SYSCALL_NUMBER_LIMIT
 /// An exclusive upper bound on system call numbers, for sizing tables that are indexed by them.
-pub const NUMBERS: usize = 512;
+pub const SYSCALL_NUMBER_LIMIT: usize = 512;
 
 /// A set of system calls, with one bit per call number. Assembly code in `patches` reads the bits directly.
 #[repr(transparent)]
-pub struct CallSet([u64; NUMBERS / 64]);
+pub struct CallSet([u64; SYSCALL_NUMBER_LIMIT / 64]);
 
 /// The frequent system calls that may enter the shim by a patched jump instead of a signal; see [`Tag::Fast`].
 pub static FAST: CallSet = CallSet::with_tag(Tag::Fast);
 
-// RENAME LOOKS -> QUERIES
 /// The system calls, such as `poll`, that a waiting thread may repeat without making progress; see [`Tag::Query`].
-pub static LOOKS: CallSet = CallSet::with_tag(Tag::Query);
+pub static QUERIES: CallSet = CallSet::with_tag(Tag::Query);
 
-// RENAME INWARD -> PROCESS_LOCAL
 /// The system calls, such as `futex` and `mmap`, that affect only the caller's own process; see [`Tag::Local`].
-pub static INWARD: CallSet = CallSet::with_tag(Tag::Local);
+pub static PROCESS_LOCAL: CallSet = CallSet::with_tag(Tag::Local);
 
 impl CallSet {
     /// Collects the calls that carry the tag `wanted` in the system call table.
     const fn with_tag(wanted: Tag) -> Self {
-        let mut bits = [0; NUMBERS / 64];
+        let mut bits = [0; SYSCALL_NUMBER_LIMIT / 64];
         let mut remaining = table::TAGS;
         while let [(number, tag), rest @ ..] = remaining {
             if *tag as u8 == wanted as u8 {
@@ -189,38 +186,36 @@ impl CallSet {
         Self(bits)
     }
 
-    // RENAME has -> contains
-    pub fn has(&self, number: usize) -> bool {
+    pub fn contains(&self, number: usize) -> bool {
         self.0.get(number / 64).is_some_and(|bits| bits >> (number % 64) & 1 != 0)
     }
 }
 
-// RENAME answer -> handle_syscall
 /// Handles one system call of the program, and returns the value for `rax`.
 ///
 /// Besides running the handler, this does the work that all calls share. It advances simulated time, injects failures,
 /// traces the call, lets other threads run, and delivers pending signals.
-pub fn answer(task: &mut Task) -> usize {
-    spins::stop(task);
-    let thread_state = frames::running(task);
-    thread_state.reads = 0;
-    thread_state.counts = 0;
+pub fn handle_syscall(task: &mut Task) -> usize {
+    spins::stop_stepping(task);
+    let thread_state = frames::thread_state(task);
+    thread_state.clock_reads_since_syscall = 0;
+    thread_state.cpu_reads_since_syscall = 0;
     task.kernel.begin_call();
-    waits::prepare(task);
+    waits::refresh_descriptors(task);
 
     let settings = &task.kernel.settings;
     let schedule = &task.kernel.schedule;
     if schedule.calls > settings.calls_max || schedule.now_ns > settings.until_ns {
-        turn::stop(task, End::TooLong, [0; 3]);
+        turn::end_run(task, End::TooLong, [0; 3]);
     }
     if task.lookups.began_ns != 0 {
         lookups::note_call(task);
     }
-    if stalls::are_on(task) {
+    if stalls::are_enabled(task) {
         stalls::before_call(task);
     }
 
-    let injected_failure = if task.kernel.pace.failing.is_active() { failures::intercept(task) } else { None };
+    let injected_failure = if task.kernel.pace.failable_calls.is_active() { failures::intercept(task) } else { None };
     let result = match injected_failure.unwrap_or_else(|| table::dispatch(task)) {
         Err(ENOENT) if task.kernel.settings.cluster => libraries::retry_with_added_library(task),
         result => result,
@@ -237,19 +232,19 @@ pub fn answer(task: &mut Task) -> usize {
 
     add_to_trace(task, result);
     if task.transcript.is_wanted {
-        witness::transcribe(task, result);
+        call_log::transcribe(task, result);
     }
 
     // Each of the remaining steps may let other threads or the harness run.
-    spins::notice_call(task, result);
-    record::report(task);
+    spins::after_call(task, result);
+    record::report_if_watched(task);
     if task.delays.longest_ns != 0 || task.delays.switches {
         delays::after_call(task, result);
     }
     if task.schedule().preempts() {
         turn::pass(task);
     }
-    if stalls::are_on(task) {
+    if stalls::are_enabled(task) {
         stalls::after_call(task);
     }
     delivery::deliver(task);
@@ -270,7 +265,7 @@ fn add_to_trace(task: &mut Task, result: Result) {
 /// The harness reads these errors to explain a failure. Errors on other machines are ignored.
 fn note_isolation_error(task: &mut Task, error: Errno) {
     let host = task.schedule().host();
-    task.outside.test.note_error(host, error.0.into());
+    task.outside.test.note_isolation_error(host, error.0.into());
 }
 
 /// Runs the handler of another system call as a step of the current one, as `sendfile` does for its reads and writes.
@@ -328,7 +323,7 @@ mod tests {
 
     #[test]
     fn a_call_is_in_the_sets_of_its_tags() {
-        let tags = |number| (FAST.has(number), LOOKS.has(number));
+        let tags = |number| (FAST.contains(number), QUERIES.contains(number));
         let found = [__NR_read, __NR_epoll_pwait2, __NR_poll, __NR_clone, usize::MAX].map(tags);
         assert_eq!(found, [(true, false), (false, true), (true, true), (false, false), (false, false)]);
     }

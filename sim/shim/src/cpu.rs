@@ -38,25 +38,25 @@ pub fn trap_instructions() {
 /// Returns the encoding of the program's next instruction if it is `rdtsc`, `rdtscp` or a (possibly patched) `cpuid`.
 pub fn emulated_instruction(task: &mut Task) -> Option<&'static [u8]> {
     // SAFETY: the address is the program's instruction pointer.
-    let code = unsafe { Ptr::<[u8; 3]>::at(task.program().registers.rip) }.load().unwrap_or_default();
+    let code = unsafe { Ptr::<[u8; 3]>::from_address(task.context().registers.rip) }.load().unwrap_or_default();
     [RDTSC, RDTSCP, CPUID, PATCHED_CPUID].into_iter().find(|encoding| code.starts_with(encoding))
 }
 
 /// Emulates the `rdtsc`, `rdtscp` or `cpuid` that [`emulated_instruction`] returned: writes the simulated result to the
 /// program's registers, and advances `rip` past the instruction.
 pub fn emulate(task: &mut Task, instruction: &[u8]) {
-    task.program().registers.rip += instruction.len();
+    task.context().registers.rip += instruction.len();
     if [CPUID, PATCHED_CPUID].contains(&instruction) {
-        let Registers { rax, rcx, .. } = task.program().registers;
+        let Registers { rax, rcx, .. } = task.context().registers;
         let result = task.processor.describe(rax as u32, rcx as u32);
-        let registers = &mut task.program().registers;
+        let registers = &mut task.context().registers;
         [registers.rax, registers.rbx, registers.rcx, registers.rdx] = result.map(|word| word as usize);
         return;
     }
 
     task.schedule().now_ns += RDTSC_NS;
     let cycles = (task.now_ns() * CYCLES_PER_NS) as usize;
-    let registers = &mut task.program().registers;
+    let registers = &mut task.context().registers;
     registers.rax = cycles as u32 as usize;
     registers.rdx = cycles >> 32;
     if instruction == RDTSCP {
@@ -69,9 +69,9 @@ pub fn emulate(task: &mut Task, instruction: &[u8]) {
 /// Counts a read of the cycle counter. In a long series of reads without a system call, each one takes a nanosecond
 /// longer than the last. Other threads may then run, and signals are delivered.
 fn slow_down_rdtsc_loop(task: &mut Task) {
-    let extra_ns = time::count(task);
+    let extra_ns = time::count_cpu_read(task);
     if extra_ns > 0 {
-        time::spend(task, extra_ns);
+        time::spend_cpu_time(task, extra_ns);
         frames::unwind_abandoned_handlers(task);
         delivery::deliver(task);
     }

@@ -7,9 +7,9 @@
 
 use crate::{
     kernel::{
-        delays::{Deadline, number_of_wait},
+        delays::{Deadline, wait_call_number},
         random::Random,
-        stalls::{Entry, Moment},
+        stalls::{EntryKind, JournalEntry},
         trace::mix,
     },
     prelude::*,
@@ -36,13 +36,13 @@ const SPURIOUS_SEEDS_ONE_IN: u64 = 3;
 pub fn maybe_start_late(task: &mut Task) {
     let seed = mix(!task.kernel.settings.seed, task.thread().tid.into());
     let mut random = Random::new(seed);
-    if task.delays.longest_ns >= WAIT_NS_MIN && !random.one_in(3) && task.delays.keeps(seed, seed) {
+    if task.delays.longest_ns >= WAIT_NS_MIN && !random.one_in(3) && task.delays.admit(seed, seed) {
         let now_ns = task.now_ns();
         let calls = task.kernel.schedule.calls;
         let chosen_ns = random.below(task.stalls.longest_ns);
         let lasting_ns = task.stalls.shorten(chosen_ns, now_ns, calls);
-        stalls::stall(task, Entry { lasting_ns, ..stalls::log_entry(task, Moment::Start, 0) });
-        maybe_stall_past_deadline(task, stalls::log_entry(task, Moment::Start, 0));
+        stalls::stall(task, JournalEntry { duration_ns: lasting_ns, ..stalls::log_entry(task, EntryKind::Start, 0) });
+        maybe_stall_past_deadline(task, stalls::log_entry(task, EntryKind::Start, 0));
     }
 }
 
@@ -54,12 +54,12 @@ pub fn on_timed_wait(task: &mut Task, until_ns: u64) {
     // Only one deadline is tracked at a time. Keep it while a thread is stalled for it.
     let current = task.delays.deadline;
     let is_current_in_use = current.has_stalled && now_ns < current.until_ns;
-    if !(WAIT_NS_MIN..=task.delays.longest_ns).contains(&wait_ns) || is_current_in_use || !stalls::are_on(task) {
+    if !(WAIT_NS_MIN..=task.delays.longest_ns).contains(&wait_ns) || is_current_in_use || !stalls::are_enabled(task) {
         return;
     }
 
     // Waits are of the same kind if they use the same system call, and have about the same length.
-    if let Some(seed) = choose_wait(task, number_of_wait(task.number(), wait_ns.ilog2())) {
+    if let Some(seed) = choose_wait(task, wait_call_number(task.number(), wait_ns.ilog2())) {
         task.delays.deadline = Deadline {
             seed,
             at_ns: now_ns + wait_ns,
@@ -74,7 +74,7 @@ pub fn on_timed_wait(task: &mut Task, until_ns: u64) {
 
 /// Stalls the running thread until just after another thread's timed wait expires, if [`on_timed_wait`] chose such a
 /// wait on this machine and the seed selects this point. `here` describes where the running thread is.
-pub fn maybe_stall_past_deadline(task: &mut Task, here: Entry) {
+pub fn maybe_stall_past_deadline(task: &mut Task, here: JournalEntry) {
     let Deadline { seed, at_ns, until_ns, wait_ns, tid, host, .. } = task.delays.deadline;
     if here.at_ns >= at_ns || here.host != host || here.tid == tid {
         return;
@@ -83,22 +83,23 @@ pub fn maybe_stall_past_deadline(task: &mut Task, here: Entry) {
     // Most threads stall at their first opportunity. One in four gets some or all of its work done first.
     let thread_seed = mix(seed, here.tid.into());
     let one_in = if Random::new(thread_seed).one_in(4) { 8 } else { 1 };
-    if Random::new(mix(thread_seed, here.at_ns)).one_in(one_in) && task.delays.keeps(seed, thread_seed) {
+    if Random::new(mix(thread_seed, here.at_ns)).one_in(one_in) && task.delays.admit(seed, thread_seed) {
         task.delays.deadline.has_stalled = true;
-        stalls::stall(task, Entry { lasting_ns: until_ns - here.at_ns, outlasted_ns: wait_ns, ..here });
+        stalls::stall(task, JournalEntry { duration_ns: until_ns - here.at_ns, outlasted_wait_ns: wait_ns, ..here });
     }
 }
 
 /// Decides whether the running thread's futex wait returns immediately without a wake-up, and logs it if so. Both Linux
 /// and condition variables allow such spurious wake-ups, so programs must tolerate them.
 pub fn wakes_spuriously(task: &mut Task) -> bool {
-    if !stalls::are_on(task) || !task.kernel.settings.seed.is_multiple_of(SPURIOUS_SEEDS_ONE_IN) {
+    if !stalls::are_enabled(task) || !task.kernel.settings.seed.is_multiple_of(SPURIOUS_SEEDS_ONE_IN) {
         return false;
     }
-    let is_chosen = choose_wait(task, number_of_wait(__NR_futex, 0)).is_some_and(|seed| task.delays.keeps(seed, seed));
+    let is_chosen =
+        choose_wait(task, wait_call_number(__NR_futex, 0)).is_some_and(|seed| task.delays.admit(seed, seed));
     if is_chosen {
         // A stall of length zero puts the wake-up in the stall log.
-        stalls::stall(task, stalls::log_entry(task, Moment::SpuriousWakeUp, 0));
+        stalls::stall(task, stalls::log_entry(task, EntryKind::SpuriousWakeUp, 0));
     }
     is_chosen
 }
@@ -109,6 +110,6 @@ fn choose_wait(task: &mut Task, wait_kind: usize) -> Option<u64> {
     let seed = task.kernel.settings.seed;
     let slot = task.schedule().holder;
     let tid = task.thread().tid;
-    let mut random = task.delays.choose(seed, (slot, tid), wait_kind, FIRST_WAIT_PERCENT)?;
+    let mut random = task.delays.sample_call(seed, (slot, tid), wait_kind, FIRST_WAIT_PERCENT)?;
     Some(random.draw())
 }

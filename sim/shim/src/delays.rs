@@ -7,7 +7,7 @@ use core::arch::naked_asm;
 
 use crate::{
     kernel::{
-        delays::{DELAYED, number_of_unlock},
+        delays::{DELAYED, unlock_call_number},
         record::Kind,
         schedule::State,
     },
@@ -54,8 +54,8 @@ pub fn allows_extra_switches(task: &Task) -> bool {
 /// the function return through [`sleep_and_return`].
 pub fn at_unlock(task: &mut Task) {
     // SAFETY: this is the program's stack pointer at a function entry, so nothing uses the bytes below it.
-    let stack_top = unsafe { Ptr::<usize>::at(task.program().registers.rsp) };
-    let delay_ns = stack_top.load().map_or(0, |return_address| choose_delay(task, number_of_unlock(return_address)));
+    let stack_top = unsafe { Ptr::<usize>::from_address(task.context().registers.rsp) };
+    let delay_ns = stack_top.load().map_or(0, |return_address| choose_delay(task, unlock_call_number(return_address)));
     if delay_ns == 0 {
         let yields = task.schedule().has_ready_sibling() && task.schedule().below(2) == 0;
         if !yields {
@@ -69,7 +69,7 @@ pub fn at_unlock(task: &mut Task) {
     let frame = [sleep_and_return as *const () as usize, seconds, nanoseconds, 0];
     let new_top = stack_top.element(frame.len().wrapping_neg());
     if new_top.cast().store(frame).is_ok() {
-        task.program().registers.rsp = new_top.address();
+        task.context().registers.rsp = new_top.address();
     }
 }
 
@@ -104,7 +104,7 @@ fn choose_delay(task: &mut Task, call: usize) -> u64 {
     let seed = task.kernel.settings.seed;
     let slot = task.schedule().holder;
     let tid = task.thread().tid;
-    let delay_ns = task.delays.draw(seed, (slot, tid), call);
+    let delay_ns = task.delays.choose_delay_ns(seed, (slot, tid), call);
     if delay_ns > 0 {
         record_delay(task, call, delay_ns);
     }
@@ -117,5 +117,5 @@ fn record_delay(task: &mut Task, call: usize, delay_ns: u64) {
     let name = real::until_nul(&padded_name);
     let mut buffer = [0_u8; 48];
     let numbers = real::format(&mut buffer, format_args!("{call} {delay_ns} ")).to_bytes();
-    record::push_as_is(task, Kind::Note, [0; 3], &[DELAYED.as_bytes(), numbers, name]);
+    record::push_without_mmap_check(task, Kind::Note, [0; 3], &[DELAYED.as_bytes(), numbers, name]);
 }

@@ -7,7 +7,7 @@
 use crate::{
     calls::maps,
     kernel::{
-        crash::NAME_BYTES,
+        crash::FUNCTION_NAME_BYTES,
         record::{DIED, Kind},
         schedule::NAMES_CRASH,
         signal::{Effect, FREE, Notice},
@@ -15,12 +15,11 @@ use crate::{
     prelude::*,
 };
 
-// RENAME FAULTS -> FAULT_SIGNALS
 /// The signals that the shim handles itself, and therefore leaves unblocked in the real kernel, as a bit set.
 ///
 /// These cannot be postponed: they are the signals that a thread's own instructions raise, and the harness's
 /// [`INTERRUPT`] for a thread that makes no system calls.
-pub const FAULTS: u64 =
+pub const FAULT_SIGNALS: u64 =
     bit(SIGILL) | bit(SIGTRAP) | bit(SIGBUS) | bit(SIGFPE) | bit(SIGSEGV) | bit(SIGSYS) | bit(INTERRUPT);
 
 /// The signals that a program can block, as a bit set.
@@ -70,22 +69,22 @@ pub fn deliver_before_restart(task: &mut Task) -> Option<bool> {
 fn deliver_with_rewind(task: &mut Task, rewind_bytes: usize) -> Option<bool> {
     let mut first_allows_restart = None;
     loop {
-        adopt(task, !FAULTS);
+        queue_in_real_kernel(task, !FAULT_SIGNALS);
         while task.schedule().is_stopped() {
             turn::pass(task);
         }
         if task.schedule().open_signals() == 0 {
             return first_allows_restart;
         }
-        forget_taken(task);
+        forget_consumed_signals(task);
 
-        task.program().registers.rip -= rewind_bytes;
-        let rip_before_handler = task.program().registers.rip;
+        task.context().registers.rip -= rewind_bytes;
+        let rip_before_handler = task.context().registers.rip;
         if let Delivery::Handled { allows_restart } = deliver_next(task) {
             first_allows_restart.get_or_insert(allows_restart);
         }
-        if task.program().registers.rip == rip_before_handler {
-            task.program().registers.rip += rewind_bytes;
+        if task.context().registers.rip == rip_before_handler {
+            task.context().registers.rip += rewind_bytes;
         } else if rewind_bytes > 0 {
             // The handler redirected the thread, so the call must end.
             return Some(false);
@@ -101,14 +100,14 @@ fn deliver_next(task: &mut Task) -> Delivery {
     match task.process().effect(signal) {
         Effect::Ignored | Effect::Stops => {
             let _ = real::take_signal(bit(signal));
-            task.schedule().take_notice(bit(signal) & FAULTS);
+            task.schedule().take_notice(bit(signal) & FAULT_SIGNALS);
             Delivery::Discarded
         }
         Effect::Fatal => die(task, signal),
         Effect::Handled => {
             let action = task.local.actions[signal as usize];
             let previous_mask = task.thread().blocked;
-            if bit(signal) & FAULTS == 0 {
+            if bit(signal) & FAULT_SIGNALS == 0 {
                 apply_handler_flags(task, signal, &action);
                 while !matches!(deliver_next(task), Delivery::NonePending) {}
             }
@@ -122,11 +121,11 @@ fn deliver_next(task: &mut Task) -> Delivery {
 /// Dequeues the `siginfo` for a signal that is being delivered. If none is queued, returns one that contains only the
 /// signal number.
 fn take_siginfo(task: &mut Task, signal: u32) -> Siginfo {
-    let info = if bit(signal) & FAULTS != 0 {
+    let info = if bit(signal) & FAULT_SIGNALS != 0 {
         // Fault signals are not blocked in the real kernel, so only the model can queue them.
         task.schedule().take_notice(bit(signal)).map(Siginfo::from)
     } else {
-        adopt(task, bit(signal));
+        queue_in_real_kernel(task, bit(signal));
         real::take_signal(bit(signal)).ok()
     };
     info.unwrap_or(Siginfo { si_signo: signal, ..Plain::ZERO })
@@ -135,7 +134,7 @@ fn take_siginfo(task: &mut Task, signal: u32) -> Siginfo {
 /// Dequeues a pending signal that is both in `set` and one of the [`FAULT_SIGNALS`], such as a `SIGSEGV` sent with
 /// `kill`. Such signals are queued only in the model, never in the real kernel.
 pub fn take_fault(task: &mut Task, set: u64) -> Option<Siginfo> {
-    let notice = task.schedule().take_notice(set & FAULTS)?;
+    let notice = task.schedule().take_notice(set & FAULT_SIGNALS)?;
     task.schedule().forget_signals(bit(notice.signal));
     Some(notice.into())
 }
@@ -161,14 +160,13 @@ fn apply_handler_flags(task: &mut Task, signal: u32, action: &Sigaction) {
         task.thread().blocked |= bit(signal);
     }
     if action.sa_flags & SA_RESETHAND != 0 {
-        note_action(task, signal, Sigaction { sa_handler: SIG_DFL, ..*action });
+        set_action(task, signal, Sigaction { sa_handler: SIG_DFL, ..*action });
     }
 }
 
-// RENAME note_action -> set_action
 /// Stores the program's new action for a signal in the simulation, without telling the real kernel. If the signal is
 /// ignored as a result, its pending instances are removed from the model.
-pub fn note_action(task: &mut Task, signal: u32, action: Sigaction) {
+pub fn set_action(task: &mut Task, signal: u32, action: Sigaction) {
     task.process().set_handler(signal, action.sa_handler);
     if signal == SIGCHLD {
         task.process().wants_no_news = action.sa_flags & SA_NOCLDSTOP != 0;
@@ -183,10 +181,9 @@ pub fn note_action(task: &mut Task, signal: u32, action: Sigaction) {
     }
 }
 
-// RENAME adopt -> queue_in_real_kernel
 /// Moves the signals in the bit set `signals` that the model has queued for this thread into the real kernel. They stay
 /// pending there, where the shim, `signalfd` and `sigwait` can dequeue them.
-pub fn adopt(task: &mut Task, signals: u64) {
+pub fn queue_in_real_kernel(task: &mut Task, signals: u64) {
     // Exclude `SIGKILL`, because the real kernel would kill this thread before it could let another one run.
     while let Some(notice @ Notice { thread, signal, .. }) = task.schedule().take_notice(signals & !bit(SIGKILL)) {
         let info = Siginfo::from(notice);
@@ -194,7 +191,7 @@ pub fn adopt(task: &mut Task, signals: u64) {
         // SAFETY: the calls below only read the structure.
         let info = unsafe { lend(&info) };
         // A process-directed fault signal could go to another thread, which is not allowed to run.
-        let is_for_this_thread = thread != FREE || bit(signal) & FAULTS != 0;
+        let is_for_this_thread = thread != FREE || bit(signal) & FAULT_SIGNALS != 0;
         let _ = if is_for_this_thread {
             real::rt_tgsigqueueinfo(pid as i32, real::gettid() as i32, signal, info)
         } else {
@@ -204,21 +201,19 @@ pub fn adopt(task: &mut Task, signals: u64) {
     }
 }
 
-// RENAME drop_stale -> discard_stale_signals
 /// Discards kernel-generated signals in `set`, such as `SIGCHLD`, that are pending in the real kernel but not in the
 /// model. The program was ignoring them when they arrived, but the real kernel keeps blocked signals pending.
-pub fn drop_stale(task: &mut Task, set: u64) {
+pub fn discard_stale_signals(task: &mut Task, set: u64) {
     let stale = set & KERNEL_GENERATED & !(task.thread().pending | task.process().pending);
     while stale != 0 && real::take_signal(stale).is_ok() {}
 }
 
-// RENAME forget_taken -> forget_consumed_signals
 /// Clears the model's pending bit for each signal that is not pending in the real kernel, for example because the
 /// program read it from a `signalfd`. Fault signals are unaffected, because only the model queues them.
-pub fn forget_taken(task: &mut Task) {
+pub fn forget_consumed_signals(task: &mut Task) {
     // SAFETY: the call writes one signal set of the given size.
-    let really_pending = unsafe { real::fetch::<u64>(|set| sys!(__NR_rt_sigpending, set, u64::BYTES)) };
-    task.schedule().forget_signals(!(really_pending.unwrap_or(0) | FAULTS));
+    let really_pending = unsafe { real::call_with_output::<u64>(|set| sys!(__NR_rt_sigpending, set, u64::BYTES)) };
+    task.schedule().forget_signals(!(really_pending.unwrap_or(0) | FAULT_SIGNALS));
 }
 
 /// Runs `wait` with the thread's signal mask temporarily replaced by `*mask`, as `ppoll` does. If `mask` is null, the
@@ -231,9 +226,8 @@ pub fn with_mask(task: &mut Task, mask: Ptr<u64>, wait: impl FnOnce(&mut Task) -
     result
 }
 
-// RENAME break_pipe -> raise_sigpipe
 /// Sends one simulated `SIGPIPE` to the running thread, which wrote to a pipe or socket whose other end is closed.
-pub fn break_pipe(task: &mut Task) {
+pub fn raise_sigpipe(task: &mut Task) {
     let schedule = task.schedule();
     let process = schedule.process();
     let thread = schedule.holder;
@@ -253,7 +247,7 @@ pub fn die(task: &mut Task, signal: u32) -> ! {
     if task.kernel.settings.cluster {
         record_death(task, signal);
     }
-    turn::leave(task, || {
+    turn::exit_process(task, || {
         // SAFETY: the new handler is `SIG_DFL`.
         unsafe {
             real::sigaction(signal, Some(&Sigaction { sa_handler: SIG_DFL, sa_flags: SA_RESTORER, ..Plain::ZERO }))
@@ -269,22 +263,22 @@ pub fn die(task: &mut Task, signal: u32) -> ! {
 /// crashed. Otherwise only the parent process would learn the cause.
 fn record_death(task: &mut Task, signal: u32) {
     let mut path_buffer = [0; 256];
-    let mut name_buffer = [0; NAME_BYTES];
+    let mut name_buffer = [0; FUNCTION_NAME_BYTES];
     let digits = [b'0' + (signal / 10) as u8, b'0' + (signal % 10) as u8, b' '];
     let function = crashed_function(task, signal, &mut name_buffer);
     let executable = real::readlink(c"/proc/self/exe", &mut path_buffer);
-    record::push_as_is(task, Kind::Note, [0; 3], &[DIED.as_bytes(), &digits, executable, b"\0", function]);
+    record::push_without_mmap_check(task, Kind::Note, [0; 3], &[DIED.as_bytes(), &digits, executable, b"\0", function]);
 }
 
 /// Asks the harness for the name of the function in which this process crashed, and copies it into `buffer`. The result
 /// is empty if the name is unknown, or if `signal` is neither a fault nor `SIGABRT`.
-fn crashed_function<'a>(task: &mut Task, signal: u32, buffer: &'a mut [u8; NAME_BYTES]) -> &'a [u8] {
-    let is_crash = bit(signal) & (FAULTS | bit(SIGABRT)) != 0;
+fn crashed_function<'a>(task: &mut Task, signal: u32, buffer: &'a mut [u8; FUNCTION_NAME_BYTES]) -> &'a [u8] {
+    let is_crash = bit(signal) & (FAULT_SIGNALS | bit(SIGABRT)) != 0;
     if !is_crash {
         return &[];
     }
     let Some(Registers { rip, rsp, rbp, .. }) = task.registers() else { return &[] };
     task.crash.registers = [rip as u64, rsp as u64, rbp as u64];
     turn::ask_harness(task, NAMES_CRASH);
-    task.crash.name(buffer)
+    task.crash.copy_function_name(buffer)
 }

@@ -16,7 +16,7 @@ use core::{
 };
 
 use crate::{
-    kernel::stalls::Entry,
+    kernel::stalls::JournalEntry,
     prelude::*,
     start::{FAST_STACK_BYTES, STACK_BYTES, STACKS},
 };
@@ -31,19 +31,16 @@ const FPSTATE_RESERVED_BYTES: usize = 3072;
 /// The shim's private state for one thread. It is stored at the low end of that thread's shim stack.
 #[repr(C)]
 pub struct ThreadState {
-    // RENAME birth -> initial_context
     /// The registers with which a new thread starts running the program after `clone`.
-    pub birth: Context,
+    pub initial_context: Context,
     /// The innermost signal handler that is running inside one of this thread's system calls, or null.
     innermost_handler: *const NestedHandler,
     /// The initial stack pointer for this thread's next patched (fast-path) system call.
     fast_stack_top: usize,
-    // RENAME reads -> clock_reads_since_syscall
     /// The number of times that the thread read a clock since its last system call.
-    pub reads: u64,
-    // RENAME counts -> cpu_reads_since_syscall
+    pub clock_reads_since_syscall: u64,
     /// The number of times that the thread read the cycle counter or the CPU number since its last system call.
-    pub counts: u64,
+    pub cpu_reads_since_syscall: u64,
     /// Whether the thread is exempt from stalls before instructions, because it is spawning threads or processes. This
     /// may be set at `clone`, and is cleared when the thread next blocks.
     pub skips_stalls: bool,
@@ -52,7 +49,7 @@ pub struct ThreadState {
     pub is_new: bool,
     /// A stall that starts once the thread has released Python's global interpreter lock. There is none if its
     /// `lasting_ns` is zero.
-    pub deferred_stall: Entry,
+    pub deferred_stall: JournalEntry,
 }
 
 /// Describes one of the program's signal handlers that is running inside an interrupted system call, and the state to
@@ -79,28 +76,26 @@ pub static FAST_STACK_TOP: AtomicUsize = AtomicUsize::new(0);
 /// Points [`FAST_STACK_TOP`] to the running thread's stack for patched system calls. One global is enough, because only
 /// one thread runs at a time.
 pub fn activate_fast_stack(task: &mut Task) {
-    FAST_STACK_TOP.store(running(task).fast_stack_top, Relaxed);
+    FAST_STACK_TOP.store(thread_state(task).fast_stack_top, Relaxed);
 }
 
-// RENAME begin_thread -> reset_thread_state
 /// Resets the [`ThreadState`] on shim stack number `stack` for a new thread. An earlier thread may have used the stack.
-pub fn begin_thread(task: &mut Task, stack: u32) {
-    let state = task.own(stack);
+pub fn reset_thread_state(task: &mut Task, stack: u32) {
+    let state = task.thread_state(stack);
     state.innermost_handler = null();
     // The fast-path stack lies directly below the signal stack.
     state.fast_stack_top = signal_stack(stack).ss_sp as usize;
-    state.reads = 0;
-    state.counts = 0;
+    state.clock_reads_since_syscall = 0;
+    state.cpu_reads_since_syscall = 0;
     state.skips_stalls = false;
     state.is_new = false;
-    state.deferred_stall.lasting_ns = 0;
+    state.deferred_stall.duration_ns = 0;
 }
 
-// RENAME running -> thread_state
 /// Returns the shim's private state for the running thread.
-pub fn running<'a>(task: &'a mut Task) -> &'a mut ThreadState {
+pub fn thread_state<'a>(task: &'a mut Task) -> &'a mut ThreadState {
     let stack = task.thread().stack;
-    task.own(stack)
+    task.thread_state(stack)
 }
 
 /// Returns the stack on which the shim's own signal handlers run, for the thread that uses shim stack number `number`.
@@ -155,8 +150,8 @@ unsafe extern "C" fn default_restorer() {
 /// `SIGSEGV` if the frame does not fit.
 fn push_frame(task: &mut Task, action: &Sigaction, info: &Siginfo, blocked: u64) -> (Ptr<Frame>, Option<Stack>) {
     let alternate = alternate_stack(task);
-    let mut uc = *task.program();
-    let is_on_alternate = alternate.holds(uc.registers.rsp);
+    let mut uc = *task.context();
+    let is_on_alternate = alternate.contains(uc.registers.rsp);
     let switches_stack = action.sa_flags & SA_ONSTACK != 0 && alternate.ss_size != 0 && !is_on_alternate;
     let top = if switches_stack { (alternate.ss_sp + alternate.ss_size) as usize } else { uc.registers.rsp - RED_ZONE };
 
@@ -165,7 +160,7 @@ fn push_frame(task: &mut Task, action: &Sigaction, info: &Siginfo, blocked: u64)
     let fpstate_address = (top - fpstate.length.max(FPSTATE_RESERVED_BYTES)) & !63;
     let frame_address = ((fpstate_address - Frame::BYTES) & !15) - 8;
     // SAFETY: both addresses derive from the program's stack pointer or its alternate stack.
-    let (fpstate_copy, frame) = unsafe { (Ptr::at(fpstate_address), Ptr::at(frame_address)) };
+    let (fpstate_copy, frame) = unsafe { (Ptr::from_address(fpstate_address), Ptr::from_address(frame_address)) };
 
     uc.registers.fpstate = if fpstate.length == 0 { Ptr::NULL } else { fpstate_copy };
     uc.uc_stack = alternate;
@@ -205,7 +200,7 @@ fn saved_fpstate(context: &Context) -> Bytes {
 /// Copies a byte range to another address through a small buffer. Fails with `EFAULT` if either side is inaccessible.
 fn copy_bytes(from: Bytes, to: Ptr<u8>) -> Result<()> {
     let mut buffer = [0; 512];
-    for (index, chunk) in from.pieces(buffer.len()).enumerate() {
+    for (index, chunk) in from.chunks(buffer.len()).enumerate() {
         chunk.at.read(&mut buffer[..chunk.length])?;
         to.element(index * buffer.len()).write(&buffer[..chunk.length])?;
     }
@@ -221,7 +216,7 @@ fn handler_arguments(signal: u32, frame: Ptr<Frame>) -> [usize; 3] {
 /// shim returns. `blocked` is the signal mask to restore after the handler.
 pub fn redirect_to_handler(task: &mut Task, signal: u32, action: &Sigaction, info: &Siginfo, blocked: u64) {
     let (frame, _) = push_frame(task, action, info, blocked);
-    let registers = &mut task.program().registers;
+    let registers = &mut task.context().registers;
     [registers.rdi, registers.rsi, registers.rdx] = handler_arguments(signal, frame);
     registers.rsp = frame.address();
     registers.rip = action.sa_handler;
@@ -242,7 +237,7 @@ pub fn run_handler(task: &mut Task, signal: u32, action: &Sigaction, info: &Sigi
     let saved_rax = if task.is_at_stall_point {
         None
     } else {
-        Some(core::mem::replace(&mut task.program().registers.rax, Result::<()>::Err(EINTR).word()))
+        Some(core::mem::replace(&mut task.context().registers.rax, Result::<()>::Err(EINTR).word()))
     };
     let (frame, alternate_stack) = push_frame(task, action, info, blocked);
 
@@ -252,13 +247,13 @@ pub fn run_handler(task: &mut Task, signal: u32, action: &Sigaction, info: &Sigi
     unsafe { asm!("mov {}, rsp", out(reg) stack_pointer, options(nomem, preserves_flags)) };
     let free_top = (stack_pointer - CALLEE_STACK_BYTES) & !63;
     let full_signal_stack = signal_stack(task.thread().stack);
-    let is_on_signal_stack = full_signal_stack.holds(free_top);
+    let is_on_signal_stack = full_signal_stack.contains(free_top);
     // SAFETY: the call does not set a new stack.
     let current_signal_stack = unsafe { real::sigaltstack(None) };
     // On the signal stack, `SS_AUTODISARM` has moved the setting from the kernel into the saved context.
-    let outer_signal_stack = if is_on_signal_stack { task.program().uc_stack } else { current_signal_stack };
+    let outer_signal_stack = if is_on_signal_stack { task.context().uc_stack } else { current_signal_stack };
 
-    let state = running(task);
+    let state = thread_state(task);
     let outer = state.innermost_handler;
     let outer_fast_stack_top = state.fast_stack_top;
     let mut nested = NestedHandler {
@@ -291,12 +286,12 @@ pub fn run_handler(task: &mut Task, signal: u32, action: &Sigaction, info: &Sigi
     real::sigprocmask(SIG_SETMASK, real_mask);
     // SAFETY: this was the signal stack when this function started.
     unsafe { real::sigaltstack(Some(&current_signal_stack)) };
-    running(task).innermost_handler = outer;
-    running(task).fast_stack_top = outer_fast_stack_top;
+    thread_state(task).innermost_handler = outer;
+    thread_state(task).fast_stack_top = outer_fast_stack_top;
     activate_fast_stack(task);
     restore_from_frame(task, frame);
     if let Some(rax) = saved_rax {
-        task.program().registers.rax = rax;
+        task.context().registers.rax = rax;
     }
 }
 
@@ -304,33 +299,33 @@ pub fn run_handler(task: &mut Task, signal: u32, action: &Sigaction, info: &Sigi
 fn nested_handlers(task: &mut Task) -> impl Iterator<Item = NestedHandler> + use<> {
     // SAFETY: `run_handler` protects the stack frame that holds a `NestedHandler` for as long as it is in the list.
     let read = |handler: *const NestedHandler| unsafe { handler.as_ref().copied() };
-    core::iter::successors(read(running(task).innermost_handler), move |handler| read(handler.outer))
+    core::iter::successors(read(thread_state(task).innermost_handler), move |handler| read(handler.outer))
 }
 
 /// Detects signal handlers that the program left with `longjmp`, and reclaims the shim stack space of the system calls
 /// that they interrupted. This runs at the start of each system call, and before signals are delivered at a trap.
 pub fn unwind_abandoned_handlers(task: &mut Task) {
     for handler in nested_handlers(task) {
-        let stack_pointer = task.program().registers.rsp;
+        let stack_pointer = task.context().registers.rsp;
         // A handler that returns normally pops its 8-byte return address before it calls `rt_sigreturn`.
         let is_above_frame = stack_pointer > handler.frame_address + 8;
         let is_abandoned = match handler.alternate_stack {
-            Some(stack) => is_above_frame || !stack.holds(stack_pointer),
-            None => is_above_frame && !alternate_stack(task).holds(stack_pointer),
+            Some(stack) => is_above_frame || !stack.contains(stack_pointer),
+            None => is_above_frame && !alternate_stack(task).contains(stack_pointer),
         };
         if !is_abandoned {
             return;
         }
 
-        running(task).innermost_handler = handler.outer;
-        running(task).fast_stack_top = handler.outer_fast_stack_top;
-        let is_fast_path = task.program().uc_stack.ss_size == 0;
+        thread_state(task).innermost_handler = handler.outer;
+        thread_state(task).fast_stack_top = handler.outer_fast_stack_top;
+        let is_fast_path = task.context().uc_stack.ss_size == 0;
         if is_fast_path {
             // SAFETY: this was the signal stack before the handler ran, and the frames on it never resume.
             unsafe { real::sigaltstack(Some(&handler.outer_signal_stack)) };
         } else {
             // The real kernel installs this stack when the shim's own signal handler returns.
-            task.program().uc_stack = handler.outer_signal_stack;
+            task.context().uc_stack = handler.outer_signal_stack;
         }
         activate_fast_stack(task);
     }
@@ -340,7 +335,7 @@ pub fn unwind_abandoned_handlers(task: &mut Task) {
 /// Returns the context that was stored in the frame.
 fn restore_from_frame(task: &mut Task, frame: Ptr<Frame>) -> Context {
     let Ok(Frame { uc, .. }) = frame.load() else { delivery::die(task, SIGSEGV) };
-    let registers = &mut task.program().registers;
+    let registers = &mut task.context().registers;
     *registers = Registers { fpstate: registers.fpstate, ..uc.registers };
     task.thread().blocked = uc.uc_sigmask & BLOCKABLE;
     uc
@@ -352,15 +347,15 @@ fn restore_from_frame(task: &mut Task, frame: Ptr<Frame>) -> Context {
 /// registers from the signal frame.
 pub fn sigreturn(task: &mut Task) {
     // The handler popped its return address, which is the first word of the frame.
-    let frame_address = task.program().registers.rsp - 8;
+    let frame_address = task.context().registers.rsp - 8;
     if let Some(handler) = nested_handlers(task).find(|handler| handler.frame_address == frame_address) {
         // SAFETY: the interrupted call is suspended in `enter_handler`, and the current task is never used again.
         unsafe { leave_handler(handler.shim_stack_pointer) };
     }
 
     // SAFETY: the address derives from the program's stack pointer.
-    let saved = restore_from_frame(task, unsafe { Ptr::at(frame_address) });
-    let destination = saved_fpstate(task.program());
+    let saved = restore_from_frame(task, unsafe { Ptr::from_address(frame_address) });
+    let destination = saved_fpstate(task.context());
     let (source, _) = saved_fpstate(&saved).split(destination.length);
     if copy_bytes(source, destination.at).is_err() {
         delivery::die(task, SIGSEGV);

@@ -51,13 +51,13 @@ impl EntryCounter {
 /// Returns false if the faulting instruction is neither, or if the marker could not be replaced.
 pub fn handle_fault(task: &mut Task) -> bool {
     // SAFETY: the address is the program's instruction pointer.
-    let site = unsafe { Ptr::<u8>::at(task.program().registers.rip) };
+    let site = unsafe { Ptr::<u8>::from_address(task.context().registers.rip) };
     let Ok(mut code) = site.cast::<[u8; 10]>().load() else { return false };
     let original = match [code[0], code[1]] {
         GO_COMPARE_MARK => GO_COMPARE,
         GO_LOAD_MARK => GO_LOAD,
         COUNTER_EXPIRED => {
-            task.program().registers.rip += COUNTER_EXPIRED.len();
+            task.context().registers.rip += COUNTER_EXPIRED.len();
             end_period(task);
             return true;
         }
@@ -65,7 +65,7 @@ pub fn handle_fault(task: &mut Task) -> bool {
     };
 
     code[..original.len()].copy_from_slice(&original);
-    spins::stop(task);
+    spins::stop_stepping(task);
     // If there is no space for a stub, restore the original instruction, and leave this function uncounted.
     install_counter(task, site, code).or_else(|| patches::overwrite(site, &original)).is_some()
 }
@@ -100,14 +100,14 @@ fn install_counter(task: &mut Task, site: Ptr<u8>, code: [u8; 10]) -> Option<()>
 /// Restarts the countdown of Go function entries. If no system call was made during the period that just ended, it also
 /// advances simulated time for that computation, which may let other threads run.
 fn end_period(task: &mut Task) {
-    spins::stop(task);
+    spins::stop_stepping(task);
     let counter = &mut task.local.go_entries;
     counter.remaining = ENTRIES_PER_PERIOD;
     counter.periods += 1;
     if counter.calls_at_period_start == task.kernel.schedule.calls {
         // Count this as a call, so that the harness does not consider the thread stuck.
         task.schedule().calls += 1;
-        time::spend(task, ENTRIES_PER_PERIOD as u64 * ENTRY_NS);
+        time::spend_cpu_time(task, ENTRIES_PER_PERIOD as u64 * ENTRY_NS);
     }
     task.local.go_entries.calls_at_period_start = task.kernel.schedule.calls;
 }

@@ -106,14 +106,13 @@ pub struct Ptr<T>(usize, PhantomData<T>);
 impl<T> Ptr<T> {
     pub const NULL: Self = Self(0, PhantomData);
 
-    // RENAME at -> from_address
     /// Creates a pointer from a raw address.
     ///
     /// # Safety
     ///
     /// The address must come from the program, or point to a value of the shim's. In the second case, the shim must not
     /// access that value in any other way while it uses the pointer, and must not use the pointer beyond the value.
-    pub const unsafe fn at(address: usize) -> Self {
+    pub const unsafe fn from_address(address: usize) -> Self {
         Self(address, PhantomData)
     }
 
@@ -165,10 +164,9 @@ impl<T: Plain> Ptr<T> {
         self.read(slice::from_mut(&mut value)).map(|()| value)
     }
 
-    // RENAME load_first -> load_prefix
     /// Reads at most the first `bytes` bytes of a structure, and zeroes the rest. Calls such as `clone3` need this,
     /// because the program may pass a shorter version of the structure.
-    pub fn load_first(self, bytes: usize) -> Result<T> {
+    pub fn load_prefix(self, bytes: usize) -> Result<T> {
         let mut value = T::ZERO;
         // SAFETY: no reference aliases the source (see `Ptr`). The copy stays within `value`, and every bit pattern is
         // a valid `T`.
@@ -208,9 +206,8 @@ impl Bytes {
         (Self { length: count, ..self }, Self { at: self.at.element(count), length: self.length - count })
     }
 
-    // RENAME pieces -> chunks
     /// Iterates over the range in chunks of `size` bytes. The last chunk may be shorter.
-    pub fn pieces(self, size: usize) -> impl Iterator<Item = Self> {
+    pub fn chunks(self, size: usize) -> impl Iterator<Item = Self> {
         (0..self.length).step_by(size).map(move |from| self.split(from).1.split(size).0)
     }
 
@@ -218,7 +215,7 @@ impl Bytes {
     /// the last is a multiple of eight.
     pub fn fill(self, mut generate: impl FnMut(&mut [u8])) -> Result<()> {
         let mut buffer = [0; 256];
-        for chunk in self.pieces(buffer.len()) {
+        for chunk in self.chunks(buffer.len()) {
             generate(&mut buffer[..chunk.length]);
             chunk.at.write(&buffer[..chunk.length])?;
         }
@@ -264,16 +261,15 @@ impl Buffers {
     }
 }
 
-// RENAME Room -> OutBuffer
 /// The program's buffer for a variable-length result, with a pointer to its length, like the last two arguments of
 /// `getsockname`. On entry, `*length` is the buffer's capacity.
 #[derive(Clone, Copy)]
-pub struct Room {
+pub struct OutBuffer {
     pub at: Ptr<u8>,
     pub length: Ptr<u32>,
 }
 
-impl Room {
+impl OutBuffer {
     /// Copies as much of `bytes` as fits, and returns the number of bytes copied. It does not update `*length`. Fails
     /// with `EINVAL` if the capacity is negative.
     pub fn write(self, bytes: &[u8]) -> Result<u32> {
@@ -303,11 +299,10 @@ impl Path {
         real::stat(self.directory, self.text, flags)
     }
 
-    // RENAME stat_of_prefix -> stat_prefix
     /// Returns the real kernel's metadata for a prefix of this path, such as its parent directory.
     ///
     /// `copy` is the caller's copy of the path. It is temporarily cut off with a NUL after `length` bytes.
-    pub fn stat_of_prefix(self, copy: &mut [u8], length: usize) -> Result<Stat> {
+    pub fn stat_prefix(self, copy: &mut [u8], length: usize) -> Result<Stat> {
         let replaced = core::mem::take(&mut copy[length]);
         let stat = real::stat(self.directory, CStr::from_bytes_until_nul(copy).unwrap_or_default(), 0);
         copy[length] = replaced;
@@ -316,10 +311,9 @@ impl Path {
 }
 
 impl Ptr<u8> {
-    // RENAME text -> read_c_str
     /// Copies a NUL-terminated string from the program into `buffer`, and returns it without the NUL. Fails with
     /// `ENAMETOOLONG` if it does not fit.
-    pub fn text(self, buffer: &mut [u8; PATH_MAX]) -> Result<&mut [u8]> {
+    pub fn read_c_str(self, buffer: &mut [u8; PATH_MAX]) -> Result<&mut [u8]> {
         /// The string is read in aligned chunks of this size, so that no read crosses into a page after the string's
         /// end, which may be unmapped.
         const CHUNK_BYTES: usize = 128;
@@ -362,7 +356,7 @@ mod tests {
     fn a_string_ends_at_its_nul_or_is_too_long() {
         for length in [0, 1, 127, 128, 300, PATH_MAX - 1, PATH_MAX] {
             let bytes = [vec![b'a'; length], vec![0; 128]].concat();
-            let found = guest(&bytes).text(&mut [1; PATH_MAX]).map(|text| text.to_vec());
+            let found = guest(&bytes).read_c_str(&mut [1; PATH_MAX]).map(|text| text.to_vec());
             assert_eq!(found, if length < PATH_MAX { Ok(bytes[..length].to_vec()) } else { Err(ENAMETOOLONG) });
         }
     }

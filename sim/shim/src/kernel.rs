@@ -81,8 +81,6 @@ pub mod net;
 pub mod outside;
 pub mod pace;
 pub mod pages;
-#[doc(hidden)]
-pub mod places;
 mod pollers;
 pub mod process;
 pub mod processor;
@@ -93,6 +91,8 @@ pub mod schedule;
 #[doc(hidden)]
 pub mod sharing;
 pub mod signal;
+#[doc(hidden)]
+pub mod stall_points;
 #[doc(hidden)]
 pub mod stalls;
 pub mod test_host;
@@ -159,10 +159,9 @@ pub struct Layout {
     /// The settings, state and journal of thread stalls.
     #[doc(hidden)]
     pub stalls: stalls::Stalls,
-    // RENAME places -> stall_points
     /// The instructions before which a thread can stall.
     #[doc(hidden)]
-    pub places: places::Places,
+    pub stall_points: stall_points::StallPointTable,
     /// The memory accesses at stall points, if this run records them.
     #[doc(hidden)]
     pub sharing: sharing::Sharing,
@@ -449,8 +448,8 @@ impl Kernel {
         self.schedule.work(CALL_NS);
         self.schedule.calls += 1;
         // A thread that makes a call is not stuck in an endless loop.
-        if self.schedule.overdue == Some(self.schedule.holder) {
-            self.schedule.overdue = None;
+        if self.schedule.looping_thread == Some(self.schedule.holder) {
+            self.schedule.looping_thread = None;
         }
         if let Some(costs) = self.own_costs() {
             costs.calls += 1;

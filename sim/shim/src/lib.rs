@@ -70,8 +70,8 @@ mod abi;
 mod arguments;
 mod breakpoints;
 mod busy;
+mod call_log;
 mod calls;
-mod code;
 mod cpu;
 mod deadlines;
 mod delays;
@@ -81,6 +81,7 @@ mod go_preemption;
 mod guest;
 #[deny(unsafe_code)]
 pub mod kernel;
+mod mapped_code;
 mod patches;
 mod prelude;
 mod python_gil;
@@ -98,7 +99,6 @@ mod turn;
 mod unlocks;
 mod vdso;
 mod waits;
-mod witness;
 
 pub use calls::{CALLS, Call, Support};
 

@@ -14,7 +14,7 @@
 use core::arch::naked_asm;
 
 use crate::{
-    calls::{self, NUMBERS},
+    calls::{self, SYSCALL_NUMBER_LIMIT},
     prelude::*,
 };
 
@@ -60,7 +60,7 @@ unsafe extern "C" fn fast_path_entry() {
         "pop rcx",
         "pop rsp",
         "jmp rcx",
-        numbers = const NUMBERS,
+        numbers = const SYSCALL_NUMBER_LIMIT,
         slow = sym slow_path,
         fast = sym calls::FAST,
         stack = sym frames::FAST_STACK_TOP,
@@ -86,7 +86,7 @@ unsafe extern "C" fn handle_fast_call(saved: &SavedRegisters, rax: usize) -> usi
     // SAFETY: the program jumped here, and its code runs only while it holds the turn; see `traps`.
     let task = &mut unsafe { Task::enter(Some(&mut context)) };
     frames::unwind_abandoned_handlers(task);
-    calls::answer(task)
+    calls::handle_syscall(task)
 }
 
 /// The encoding of the `syscall` instruction.
@@ -186,13 +186,13 @@ fn allocate_stub(areas: &mut [StubArea], near: usize) -> Option<Ptr<u8>> {
     let area = area_near(areas, near)?;
     area.stub_count += 1;
     // SAFETY: the shim never creates a reference into an area, and every stub's code fits in `STUB_BYTES`.
-    Some(unsafe { Ptr::at(area.begin + (area.stub_count - 1) * STUB_BYTES) })
+    Some(unsafe { Ptr::from_address(area.begin + (area.stub_count - 1) * STUB_BYTES) })
 }
 
 /// Returns the address of the `syscall` instruction that made the current call, which must have arrived as a signal.
 fn syscall_site(task: &mut Task) -> Ptr<u8> {
     // SAFETY: the address comes from the program's instruction pointer.
-    unsafe { Ptr::at(task.program().registers.rip.wrapping_sub(SYSCALL.len())) }
+    unsafe { Ptr::from_address(task.context().registers.rip.wrapping_sub(SYSCALL.len())) }
 }
 
 /// Encodes a `jmp` instruction that is located at `from` and jumps to `to`.
@@ -204,7 +204,7 @@ fn encode_jump(from: Ptr<u8>, to: Ptr<u8>) -> [u8; JUMP_BYTES] {
 /// Patches the site of the current system call to use the fast path, if that is possible and worthwhile. Returns `None`
 /// if it left the site unchanged.
 pub fn patch_call_site(task: &mut Task) -> Option<()> {
-    if !calls::FAST.has(task.number()) {
+    if !calls::FAST.contains(task.number()) {
         return None;
     }
     let site = syscall_site(task);
@@ -286,7 +286,9 @@ pub fn overwrite(site: Ptr<u8>, code: &[u8]) -> Option<()> {
 fn protect_pages(bytes: [Option<Ptr<u8>>; 2], protection: u32) -> Result<()> {
     for byte in bytes.into_iter().flatten() {
         // SAFETY: the page holds the program's code.
-        calls::limits::exempt(|| unsafe { sys!(__NR_mprotect, page_start(byte), PAGE_SIZE, protection) })?;
+        calls::limits::without_memory_limits(|| unsafe {
+            sys!(__NR_mprotect, page_start(byte), PAGE_SIZE, protection)
+        })?;
     }
     Ok(())
 }
@@ -304,6 +306,6 @@ pub fn resume_in_stub_if_patched(task: &mut Task) {
     let Ok([JUMP_OPCODE, distance @ ..]) = site.cast::<[u8; JUMP_BYTES]>().load() else { return };
     let stub = (site.address() + JUMP_BYTES).wrapping_add_signed(i32::from_le_bytes(distance) as isize);
     if task.local.patches.areas.iter().any(|area| stub.wrapping_sub(area.begin) < area.stub_count * STUB_BYTES) {
-        task.program().registers.rip = stub + COMPARISON_OFFSET;
+        task.context().registers.rip = stub + COMPARISON_OFFSET;
     }
 }

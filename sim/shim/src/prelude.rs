@@ -3,9 +3,10 @@
 pub(crate) use crate::{
     abi::*,
     arguments::{Flags, Pathname, Word},
-    delivery::{self, BLOCKABLE, FAULTS},
+    call_log,
+    delivery::{self, BLOCKABLE, FAULT_SIGNALS},
     frames,
-    guest::{Buffers, Bytes, Path, Plain, Ptr, Room},
+    guest::{Buffers, Bytes, OutBuffer, Path, Plain, Ptr},
     kernel::{
         ADDRESS, End, INTERRUPT, SHIM,
         fault::Affected,
@@ -18,6 +19,5 @@ pub(crate) use crate::{
     record,
     task::Task,
     turn,
-    waits::{self, FOR_EVER, Signals},
-    witness,
+    waits::{self, NO_TIMEOUT, OnSignal},
 };

@@ -9,7 +9,7 @@ use crate::{
     kernel::{
         random::Random,
         schedule::{State, WaitKind},
-        stalls::Entry,
+        stalls::JournalEntry,
     },
     prelude::*,
     stalls,
@@ -28,15 +28,15 @@ const SWITCH_DOUBLINGS_MAX: u64 = 4;
 /// Decides whether a Python thread that hit a stall point in the interpreter loop should release the GIL. `hit_seed`
 /// identifies this hit. The result is false unless another thread wants the GIL, or may want it soon.
 pub fn should_switch(task: &Task, hit_seed: u64) -> bool {
-    let one_in = SWITCH_ONE_IN_MIN << Random::new(task.stalls.choice.seed).below(SWITCH_DOUBLINGS_MAX + 1);
+    let one_in = SWITCH_ONE_IN_MIN << Random::new(task.stalls.selection.seed).below(SWITCH_DOUBLINGS_MAX + 1);
     let may_be_wanted_soon = task.kernel.schedule.has_ready_sibling() || task.stalls.is_stalling(task.now_ns());
     Random::new(hit_seed).one_in(one_in) && (may_be_wanted_soon || find_gil_waiter(task).is_some())
 }
 
 /// Makes another Python thread request the GIL, by timing out its wait early. `stall` is deferred until the running
 /// thread has released the GIL; see [`after_call`]. Does nothing if a stall is already deferred.
-pub fn force_switch(task: &mut Task, stall: Entry) {
-    if frames::running(task).deferred_stall.lasting_ns > 0 {
+pub fn force_switch(task: &mut Task, stall: JournalEntry) {
+    if frames::thread_state(task).deferred_stall.duration_ns > 0 {
         return;
     }
     if find_gil_waiter(task).is_none() {
@@ -47,7 +47,7 @@ pub fn force_switch(task: &mut Task, stall: Entry) {
     if let Some(waiter) = find_gil_waiter(task) {
         task.schedule().time_out(waiter);
         waits::until(task, task.now_ns() + GIL_REQUEST_NS);
-        frames::running(task).deferred_stall = stall;
+        frames::thread_state(task).deferred_stall = stall;
     }
 }
 
@@ -56,15 +56,15 @@ pub fn force_switch(task: &mut Task, stall: Entry) {
 /// That is the case after a futex wait inside CPython's runtime state, where the thread waits either for the GIL or for
 /// its next holder to take it.
 pub fn after_call(task: &mut Task) {
-    let stall = frames::running(task).deferred_stall;
-    if stall.lasting_ns == 0 || task.number() != __NR_futex {
+    let stall = frames::thread_state(task).deferred_stall;
+    if stall.duration_ns == 0 || task.number() != __NR_futex {
         return;
     }
     let [address, operation, ..] = task.arguments();
     let command = operation as u32 & !(FUTEX_PRIVATE_FLAG | FUTEX_CLOCK_REALTIME);
-    if matches!(command, FUTEX_WAIT | FUTEX_WAIT_BITSET) && task.local.places.is_in_python_runtime(address) {
-        frames::running(task).deferred_stall.lasting_ns = 0;
-        stalls::stall(task, Entry { at_ns: task.now_ns(), ..stall });
+    if matches!(command, FUTEX_WAIT | FUTEX_WAIT_BITSET) && task.local.stall_points.is_in_python_runtime(address) {
+        frames::thread_state(task).deferred_stall.duration_ns = 0;
+        stalls::stall(task, JournalEntry { at_ns: task.now_ns(), ..stall });
     }
 }
 
@@ -76,6 +76,6 @@ fn find_gil_waiter(task: &Task) -> Option<u32> {
         let is_in_timed_wait = thread.state == State::Waiting && thread.until_ns != NEVER;
         is_in_timed_wait
             && thread.wait.kind == WaitKind::Futex
-            && task.local.places.is_in_python_runtime(thread.wait.key.place as usize)
+            && task.local.stall_points.is_in_python_runtime(thread.wait.key.place as usize)
     })
 }

@@ -39,15 +39,14 @@ pub unsafe fn call<const N: usize>(number: usize, arguments: [usize; N]) -> Resu
         }
         // The harness's `INTERRUPT` signal arrives at an arbitrary real time, and can fail even a `poll` that does not
         // block. Retry, so that it cannot affect the run.
-        if decode(result) != Err(EINTR) {
-            return decode(result);
+        if decode_result(result) != Err(EINTR) {
+            return decode_result(result);
         }
     }
 }
 
-// RENAME decode -> decode_result
 /// Converts a system call's raw return value into a `Result`. Values from -4095 to -1 are errors.
-pub fn decode(result: usize) -> Result {
+pub fn decode_result(result: usize) -> Result {
     const MAX_ERRNO: usize = 4095;
     match result.wrapping_neg() {
         number @ 1..=MAX_ERRNO => Err(Errno(number as u16)),
@@ -65,7 +64,7 @@ pub fn decode(result: usize) -> Result {
 /// `unsafe` block.
 pub unsafe fn lend<T>(pointer: *const T) -> Ptr<T> {
     // SAFETY: the caller guarantees that the pointer is used only within the value's bounds and lifetime.
-    unsafe { Ptr::at(pointer as usize) }
+    unsafe { Ptr::from_address(pointer as usize) }
 }
 
 /// Wraps a byte slice in the shim's own memory in a [`Bytes`], for code that expects a range of the program's memory.
@@ -78,28 +77,26 @@ pub unsafe fn lend_bytes(bytes: *const [u8]) -> Bytes {
     Bytes { at: unsafe { lend(bytes.cast()) }, length: bytes.len() }
 }
 
-// RENAME fetch -> call_with_output
 /// Runs a system call that has an output parameter. `call` receives a pointer to a zeroed `T`, which is returned if the
 /// call succeeds.
 ///
 /// # Safety
 ///
 /// `call` must write at most one `T` through the pointer.
-pub unsafe fn fetch<T: Plain>(call: impl FnOnce(Ptr<T>) -> Result) -> Result<T> {
+pub unsafe fn call_with_output<T: Plain>(call: impl FnOnce(Ptr<T>) -> Result) -> Result<T> {
     let mut value = T::ZERO;
     // SAFETY: the caller guarantees that `call` stays within `value`, and every bit pattern is a valid `T`.
     call(unsafe { lend(&raw mut value) }).map(|_| value)
 }
 
-// RENAME descriptor -> to_fd
 /// Converts the return value of a call such as `openat` into a file descriptor.
-pub fn descriptor(result: usize) -> Fd {
+pub fn to_fd(result: usize) -> Fd {
     Fd(result as i32)
 }
 
 pub fn open(directory: Fd, path: impl Pathname, flags: u32, mode: u32) -> Result<Fd> {
     // SAFETY: the call only reads the path.
-    unsafe { sys!(__NR_openat, directory, path, flags, mode) }.map(descriptor)
+    unsafe { sys!(__NR_openat, directory, path, flags, mode) }.map(to_fd)
 }
 
 /// Closes a descriptor, ignoring errors.
@@ -110,37 +107,33 @@ pub fn close(fd: Fd) {
 
 pub fn fstat(fd: Fd) -> Result<Stat> {
     // SAFETY: the call writes a `struct stat`.
-    unsafe { fetch(|stat| sys!(__NR_fstat, fd, stat)) }
+    unsafe { call_with_output(|stat| sys!(__NR_fstat, fd, stat)) }
 }
 
 pub fn stat(directory: Fd, path: impl Pathname, flags: u32) -> Result<Stat> {
     // SAFETY: the call writes a `struct stat`.
-    unsafe { fetch(|stat| sys!(__NR_newfstatat, directory, path, stat, flags)) }
+    unsafe { call_with_output(|stat| sys!(__NR_newfstatat, directory, path, stat, flags)) }
 }
 
-// RENAME status -> status_flags
 /// Returns the status flags of an open file (`F_GETFL`), such as `O_NONBLOCK`.
-pub fn status(fd: Fd) -> Result<u32> {
+pub fn status_flags(fd: Fd) -> Result<u32> {
     // SAFETY: this command takes only integers, and accesses no memory.
     unsafe { sys!(__NR_fcntl, fd, F_GETFL) }.map(|flags| flags as u32)
 }
 
-// RENAME set_status -> set_status_flags
 /// Sets the status flags of an open file (`F_SETFL`), ignoring errors.
-pub fn set_status(fd: Fd, flags: u32) {
+pub fn set_status_flags(fd: Fd, flags: u32) {
     // SAFETY: this command takes only integers, and accesses no memory.
     let _ = unsafe { sys!(__NR_fcntl, fd, F_SETFL, flags) };
 }
 
-// RENAME blocks -> is_blocking
 /// Whether a descriptor is open and in blocking mode, that is, without `O_NONBLOCK`.
-pub fn blocks(fd: Fd) -> bool {
-    status(fd).is_ok_and(|flags| flags & O_NONBLOCK == 0)
+pub fn is_blocking(fd: Fd) -> bool {
+    status_flags(fd).is_ok_and(|flags| flags & O_NONBLOCK == 0)
 }
 
-// RENAME position -> file_offset
 /// Returns the current offset of an open file.
-pub fn position(fd: Fd) -> Result {
+pub fn file_offset(fd: Fd) -> Result {
     lseek(fd, 0, SEEK_CUR)
 }
 
@@ -189,7 +182,7 @@ pub fn map_anonymous(hint: usize, length: usize, protection: u32, flags: u32) ->
 pub fn getsockopt<T: Plain>(fd: Fd, option: u32) -> Result<T> {
     let mut length = T::BYTES as u32;
     // SAFETY: the call writes at most `length` bytes, which is the size of a `T`.
-    unsafe { fetch(|value| sys!(__NR_getsockopt, fd, SOL_SOCKET, option, value, lend(&raw mut length))) }
+    unsafe { call_with_output(|value| sys!(__NR_getsockopt, fd, SOL_SOCKET, option, value, lend(&raw mut length))) }
 }
 
 pub fn sendmsg(fd: Fd, message: &Msghdr, flags: u32) -> Result {
@@ -244,7 +237,7 @@ pub fn gettid() -> u32 {
 /// Returns the calling thread's name, padded with NUL bytes.
 pub fn thread_name() -> [u8; 16] {
     // SAFETY: the call writes 16 bytes.
-    unsafe { fetch(|name| sys!(__NR_prctl, PR_GET_NAME, name)) }.unwrap_or_default()
+    unsafe { call_with_output(|name| sys!(__NR_prctl, PR_GET_NAME, name)) }.unwrap_or_default()
 }
 
 /// Sends a real signal to the calling thread.
@@ -256,7 +249,7 @@ pub fn raise(signal: u32) {
 /// separate, and lives in the kernel model.
 pub fn sigprocmask(how: u32, set: u64) -> u64 {
     // SAFETY: the call reads one signal set, and writes one.
-    unsafe { fetch(|old| sys!(__NR_rt_sigprocmask, how, lend(&set), old, u64::BYTES)) }.unwrap_or(0)
+    unsafe { call_with_output(|old| sys!(__NR_rt_sigprocmask, how, lend(&set), old, u64::BYTES)) }.unwrap_or(0)
 }
 
 /// Returns the real kernel's current action for a signal, and replaces it if `new` is given.
@@ -267,7 +260,7 @@ pub fn sigprocmask(how: u32, set: u64) -> u64 {
 pub unsafe fn sigaction(signal: u32, new: Option<&Sigaction>) -> Sigaction {
     // SAFETY: the call reads one structure, and writes one. The caller guarantees that the handler is sound.
     let previous = unsafe {
-        fetch(|old| sys!(__NR_rt_sigaction, signal, new.map_or(Ptr::NULL, |new| lend(new)), old, u64::BYTES))
+        call_with_output(|old| sys!(__NR_rt_sigaction, signal, new.map_or(Ptr::NULL, |new| lend(new)), old, u64::BYTES))
     };
     previous.unwrap_or(Plain::ZERO)
 }
@@ -280,7 +273,8 @@ pub unsafe fn sigaction(signal: u32, new: Option<&Sigaction>) -> Sigaction {
 /// A new stack must be memory that the kernel may overwrite whenever a signal arrives.
 pub unsafe fn sigaltstack(new: Option<&Stack>) -> Stack {
     // SAFETY: the call reads one structure, and writes one. The caller guarantees that the stack is unused.
-    let previous = unsafe { fetch(|old| sys!(__NR_sigaltstack, new.map_or(Ptr::NULL, |new| lend(new)), old)) };
+    let previous =
+        unsafe { call_with_output(|old| sys!(__NR_sigaltstack, new.map_or(Ptr::NULL, |new| lend(new)), old)) };
     previous.unwrap_or_else(|_| fail(format_args!("the shim cannot set a signal stack")))
 }
 
@@ -288,7 +282,7 @@ pub unsafe fn sigaltstack(new: Option<&Stack>) -> Stack {
 /// `EAGAIN` if there is none.
 pub fn take_signal(set: u64) -> Result<Siginfo> {
     // SAFETY: the call reads the set and the time, and writes a `siginfo`.
-    unsafe { fetch(|info| sys!(__NR_rt_sigtimedwait, lend(&set), info, lend(&Timespec::ZERO), u64::BYTES)) }
+    unsafe { call_with_output(|info| sys!(__NR_rt_sigtimedwait, lend(&set), info, lend(&Timespec::ZERO), u64::BYTES)) }
 }
 
 /// The exit status of a process that the shim terminates, either because the shim failed or because the run ended

@@ -19,25 +19,23 @@ use crate::{
 /// It first records the process's writes through shared memory mappings, so that they come before the new entry.
 pub fn push(task: &mut Task, kind: Kind, words: [u64; 3], parts: &[&[u8]]) {
     maps::record_changes(task);
-    push_as_is(task, kind, words, parts);
+    push_without_mmap_check(task, kind, words, parts);
 }
 
-// RENAME push_as_is -> push_without_mmap_check
 /// Appends an entry to the record that the harness reads, without first recording writes through shared memory mappings
 /// as [`push`] does. Its payload is the concatenation of `parts`.
-pub fn push_as_is(task: &mut Task, kind: Kind, words: [u64; 3], parts: &[&[u8]]) {
+pub fn push_without_mmap_check(task: &mut Task, kind: Kind, words: [u64; 3], parts: &[&[u8]]) {
     let mut payload = reserve(task, kind, words, parts.iter().map(|part| part.len()).sum());
     for part in parts {
         payload.split_off_mut(..part.len()).expect("it is reserved").copy_from_slice(part);
     }
 }
 
-// RENAME push_from -> push_from_program
 /// Appends an entry to the record, with a payload copied from ranges of the program's memory. If a range is unreadable,
 /// it removes the entry again and fails with `EFAULT`.
 ///
 /// It does not look for writes through shared memory mappings, so that a call with many entries can do that just once.
-pub fn push_from(task: &mut Task, kind: Kind, words: [u64; 3], parts: &[Bytes]) -> Result<()> {
+pub fn push_from_program(task: &mut Task, kind: Kind, words: [u64; 3], parts: &[Bytes]) -> Result<()> {
     let previous_length = task.kernel.recorded;
     let mut payload = reserve(task, kind, words, parts.iter().map(|part| part.length).sum());
     for part in parts {
@@ -57,7 +55,7 @@ fn reserve<'a>(task: &'a mut Task, kind: Kind, [a, b, c]: [u64; 3], payload_byte
     let thread = task.schedule().holder | task.schedule().process() << 16;
     let now_ns = task.now_ns();
     task.kernel.notice_entry(kind);
-    let Some(offset) = task.kernel.reserve(payload_bytes) else { turn::full(task, Table::Record) };
+    let Some(offset) = task.kernel.reserve(payload_bytes) else { turn::table_full(task, Table::Record) };
 
     let header = Head { kind, thread, now_ns, a, b, c, bytes: payload_bytes as u64 };
     let (header_space, payload) = task.record[offset..].split_at_mut(size_of::<Head>());
@@ -76,26 +74,23 @@ pub fn on_disk(task: &Task, stat: Result<Stat>) -> Option<Stat> {
     stat.ok().filter(|stat| is_on_disk(task, stat))
 }
 
-// RENAME is_special -> is_system_file
 /// Whether `stat` describes the file with this inode on the simulated machine's own system file system. This identifies
 /// the files that the shim emulates, such as `/dev/urandom`, whose inodes are in `Settings`.
-pub fn is_special(task: &Task, stat: &Stat, inode: u64) -> bool {
+pub fn is_system_file(task: &Task, stat: &Stat, inode: u64) -> bool {
     stat.st_dev == task.kernel.settings.system && stat.st_ino == inode
 }
 
-// RENAME is_notes_of_cluster -> is_cluster_notes_file
 /// Whether `stat` describes a cluster's notes file. All programs in the cluster share this file, and whatever they
 /// write to it becomes a note for the harness. Always false outside a cluster.
-pub fn is_notes_of_cluster(task: &Task, stat: &Stat) -> bool {
-    task.kernel.settings.cluster && is_special(task, stat, task.kernel.settings.notes)
+pub fn is_cluster_notes_file(task: &Task, stat: &Stat) -> bool {
+    task.kernel.settings.cluster && is_system_file(task, stat, task.kernel.settings.notes)
 }
 
-// RENAME file -> file_metadata
 /// Returns the kernel model's size and timestamps for a file on the simulated disk, for updating. Ends the run if the
 /// inode number is too large for the table.
-pub fn file<'a>(task: &'a mut Task, inode: u64) -> &'a mut File {
+pub fn file_metadata<'a>(task: &'a mut Task, inode: u64) -> &'a mut File {
     if task.files.get(inode).is_none() {
-        turn::full(task, Table::Files);
+        turn::table_full(task, Table::Files);
     }
     task.files.get_mut(inode).expect("the table has room")
 }
@@ -104,7 +99,7 @@ pub fn file<'a>(task: &'a mut Task, inode: u64) -> &'a mut File {
 /// time, it also marks the file as dirty.
 pub fn touch(task: &mut Task, inode: u64, has_new_contents: bool) {
     let now_ns = task.clock().wall_ns(task.now_ns());
-    let metadata = file(task, inode);
+    let metadata = file_metadata(task, inode);
     metadata.changed_ns = now_ns;
     if has_new_contents {
         metadata.modified_ns = now_ns;
@@ -117,7 +112,7 @@ pub fn touch(task: &mut Task, inode: u64, has_new_contents: bool) {
 pub fn resize(task: &mut Task, inode: u64, length: u64) {
     maps::note_change(task, inode, length as usize..usize::MAX);
     push(task, Kind::Length, [inode, length, 0], &[]);
-    file(task, inode).size = length;
+    file_metadata(task, inode).size = length;
 }
 
 /// Sleeps for the simulated duration of a sync. If there is nothing to write (`has_work` is false), it sleeps only
@@ -127,20 +122,18 @@ pub fn wait_for_sync(task: &mut Task, has_work: bool) {
     waits::until(task, until_ns);
 }
 
-// RENAME report -> report_if_watched
 /// Yields to the harness if the system call that just ended did something that it watches for, such as a file
 /// operation. The harness can then inject a fault at this exact point, or keep the thread suspended in the call.
-pub fn report(task: &mut Task) {
+pub fn report_if_watched(task: &mut Task) {
     if core::mem::take(&mut task.kernel.pace.has_news) {
-        let until_ns = ask_for_hold(task);
-        waits::in_hold(task, until_ns);
+        let until_ns = yield_to_harness(task);
+        waits::until_hold_ends(task, until_ns);
     }
 }
 
-// RENAME ask_for_hold -> yield_to_harness
 /// Lets the harness run immediately, before any other thread. Returns the simulated time until which a plan's `hold`
 /// step wants this thread suspended, or zero if none does. The caller must perform that wait.
-pub fn ask_for_hold(task: &mut Task) -> u64 {
+pub fn yield_to_harness(task: &mut Task) -> u64 {
     let tid = task.thread().tid;
     task.kernel.pace.reporter = tid;
     task.kernel.schedule.harness_ns = task.now_ns();
@@ -148,21 +141,19 @@ pub fn ask_for_hold(task: &mut Task) -> u64 {
     task.kernel.pace.take_hold(tid)
 }
 
-// RENAME meet_faults -> apply_disk_faults
 /// Applies any injected disk fault that is due for this kind of `call`, a write or a sync, on a file on the simulated
 /// disk. Depending on the fault, it fails with `EIO` or `ENOSPC`, or sleeps.
-pub fn meet_faults(task: &mut Task, inode: u64, call: Affected) -> Result<()> {
-    meet_faults_among(task, inode, |effect| effect.affects() == call)
+pub fn apply_disk_faults(task: &mut Task, inode: u64, call: Affected) -> Result<()> {
+    apply_matching_disk_faults(task, inode, |effect| effect.affects() == call)
 }
 
-// RENAME meet_faults_among -> apply_matching_disk_faults
 /// Applies and records an injected disk fault, if one is due whose effect `is_applicable` accepts. Depending on the
 /// fault, it fails with `EIO` or `ENOSPC`, or sleeps.
-pub fn meet_faults_among(task: &mut Task, inode: u64, is_applicable: impl Fn(Effect) -> bool) -> Result<()> {
+pub fn apply_matching_disk_faults(task: &mut Task, inode: u64, is_applicable: impl Fn(Effect) -> bool) -> Result<()> {
     /// The extra simulated time that a sync takes under a `SyncStalls` fault.
     const SYNC_STALL_NS: u64 = 200_000_000;
 
-    let Some(effect) = task.kernel.disk_fault_among(is_applicable) else { return Ok(()) };
+    let Some(effect) = task.kernel.matching_disk_fault(is_applicable) else { return Ok(()) };
     push(task, Kind::Fault, [inode, effect as u64, 0], &[]);
     match effect {
         Effect::WriteFails | Effect::SyncFails => return Err(EIO),

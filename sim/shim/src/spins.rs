@@ -121,13 +121,14 @@ fn instrumented_count(process: &ProcessState) -> i64 {
 /// Returns the real CPU time that the calling thread has used.
 fn thread_cpu_ns() -> u64 {
     // SAFETY: the call writes a `struct timespec`.
-    unsafe { real::fetch(|time| sys!(__NR_clock_gettime, CLOCK_THREAD_CPUTIME_ID, time)) }.map_or(0, Timespec::ns)
+    unsafe { real::call_with_output(|time| sys!(__NR_clock_gettime, CLOCK_THREAD_CPUTIME_ID, time)) }
+        .map_or(0, Timespec::ns)
 }
 
 /// Returns the program's registers, with the parts that depend on how it was interrupted zeroed: the trap and resume
 /// flags, the fault details, and the address of the saved floating-point state.
 fn comparable_registers(task: &mut Task) -> Registers {
-    let registers = task.program().registers;
+    let registers = task.context().registers;
     let eflags = registers.eflags & !(TRAP_FLAG | 1 << X86_EFLAGS_RF_BIT);
     Registers { eflags, fault: Plain::ZERO, fpstate: Ptr::NULL, reserved: Plain::ZERO, ..registers }
 }
@@ -139,7 +140,7 @@ fn hash_stack(registers: &Registers) -> u64 {
     // SAFETY: the call reads from the program's stack, and writes only to `words`.
     let _ = unsafe {
         let destination = lend_bytes(&raw mut *words.bytes_mut());
-        let source = Bytes { at: Ptr::at(registers.rsp - RED_ZONE), length: HASHED_STACK_BYTES };
+        let source = Bytes { at: Ptr::from_address(registers.rsp - RED_ZONE), length: HASHED_STACK_BYTES };
         sys!(__NR_process_vm_readv, real::getpid(), lend(&destination), 1, lend(&source), 1, 0)
     };
     words.into_iter().fold(0, mix)
@@ -164,12 +165,12 @@ fn has_other_threads(task: &Task) -> bool {
 /// single-stepping the thread, to find out whether it is busy-waiting.
 pub fn on_interrupt(task: &mut Task) {
     // This address depends on real time, but only the error message for a stuck thread uses it.
-    task.kernel.end_details[0] = task.program().registers.rip as u64;
+    task.kernel.end_details[0] = task.context().registers.rip as u64;
 
     // The harness can declare that a long-running loop counts as waiting, whatever its registers show.
-    if task.kernel.schedule.overdue == Some(task.kernel.schedule.holder) {
-        stop(task);
-        task.program().registers.eflags |= TRAP_FLAG;
+    if task.kernel.schedule.looping_thread == Some(task.kernel.schedule.holder) {
+        stop_stepping(task);
+        task.context().registers.eflags |= TRAP_FLAG;
         yield_after_steps(task, 1);
         return;
     }
@@ -178,7 +179,7 @@ pub fn on_interrupt(task: &mut Task) {
     }
 
     let snapshot = Snapshot::capture(task);
-    let was_at_full_speed = task.program().registers.eflags & TRAP_FLAG == 0;
+    let was_at_full_speed = task.context().registers.eflags & TRAP_FLAG == 0;
     let count = instrumented_count(&task.local);
     let detector = &mut task.local.spin_detector;
     if detector.instrumented_count != count {
@@ -191,7 +192,7 @@ pub fn on_interrupt(task: &mut Task) {
     detector.steps_left = LOOP_INSTRUCTIONS_MAX;
     detector.first = Some(snapshot);
     detector.cycle_hash = 0;
-    task.program().registers.eflags |= TRAP_FLAG;
+    task.context().registers.eflags |= TRAP_FLAG;
 }
 
 /// Advances the check for a busy-wait loop after the thread single-stepped one instruction. The thread then keeps
@@ -208,7 +209,7 @@ pub fn on_step(task: &mut Task) {
         yield_after_steps(task, steps - 1);
     } else if detector.instrumented_count != count {
         // `unlocks` or `go_preemption` is responsible for this loop.
-        stop(task);
+        stop_stepping(task);
     } else if detector.repeated.as_ref().is_some_and(|repeated| repeated.matches(&registers)) {
         if detector.traced_count > 0 {
             yield_in_traced_loop(task);
@@ -219,7 +220,7 @@ pub fn on_step(task: &mut Task) {
         }
     } else if detector.traced_count == LOOP_INSTRUCTIONS_MAX {
         // The traced state did not recur, so the thread left the loop.
-        stop(task);
+        stop_stepping(task);
     } else if detector.traced_count > 0 {
         process.loop_trace[detector.traced_count] = registers.rip;
         detector.traced_count += 1;
@@ -234,7 +235,7 @@ pub fn on_step(task: &mut Task) {
             resume_at_full_speed(task);
         }
     } else if detector.steps_left == 0 {
-        stop(task);
+        stop_stepping(task);
     }
 }
 
@@ -262,7 +263,7 @@ pub fn yield_soon(task: &mut Task) {
 
     if has_other_threads(task) {
         let steps = 1 + task.schedule().below(STEPS_MAX);
-        task.program().registers.eflags |= TRAP_FLAG;
+        task.context().registers.eflags |= TRAP_FLAG;
         yield_after_steps(task, steps);
     }
 }
@@ -271,7 +272,7 @@ pub fn yield_soon(task: &mut Task) {
 /// still in the same loop.
 fn resume_at_full_speed(task: &mut Task) {
     task.local.spin_detector.resumed_at_cpu_ns = thread_cpu_ns();
-    task.program().registers.eflags &= !TRAP_FLAG;
+    task.context().registers.eflags &= !TRAP_FLAG;
 }
 
 /// Makes a busy-waiting thread yield to other threads after `steps` more single steps, or immediately if that is zero.
@@ -281,10 +282,10 @@ fn yield_after_steps(task: &mut Task, steps: usize) {
         return;
     }
 
-    stop(task);
+    stop_stepping(task);
     task.kernel.spins += 1;
     stalls::on_spin(task);
-    witness::transcribe_spin(task);
+    call_log::transcribe_spin(task);
     task.schedule().spin();
     turn::pass(task);
 
@@ -305,35 +306,32 @@ fn retrace_loop(task: &mut Task) {
     task.local.loop_trace[0] = snapshot.registers.rip;
     task.local.spin_detector =
         SpinDetector { repeated: Some(snapshot), traced_count: 1, instrumented_count, ..SpinDetector::IDLE };
-    task.program().registers.eflags |= TRAP_FLAG;
+    task.context().registers.eflags |= TRAP_FLAG;
 }
 
-// RENAME forget -> abandon_detection
 /// Abandons the check for a busy-wait loop because the thread read a clock, the cycle counter or the CPU number. Such a
 /// loop affects the run in every iteration, so real time must not end it.
 ///
 /// The vDSO has no access to the program's flags, so this leaves the trap flag set. The next single step clears it.
-pub fn forget(task: &mut Task) {
+pub fn abandon_detection(task: &mut Task) {
     if task.local.spin_detector.first.is_some() || task.local.spin_detector.repeated.is_some() {
         task.local.spin_detector = SpinDetector::IDLE;
     }
 }
 
-// RENAME stop -> stop_stepping
 /// Cancels any check for a busy-wait loop, and turns off single-stepping. This is called when the thread does something
 /// that the simulation counts, such as a system call.
-pub fn stop(task: &mut Task) {
+pub fn stop_stepping(task: &mut Task) {
     task.local.spin_detector = SpinDetector::IDLE;
-    task.program().registers.eflags &= !TRAP_FLAG;
+    task.context().registers.eflags &= !TRAP_FLAG;
 }
 
-// RENAME notice_call -> after_call
 /// Counts the running thread's consecutive *idle* system calls, which fail or only query state, and makes a thread that
 /// keeps polling this way block for a while.
 ///
 /// A call takes little simulated time, so one simulated second of polling would need a million of them. After every few
 /// hundred idle calls, the thread therefore waits for something to change, with a timeout that grows each time.
-pub fn notice_call(task: &mut Task, result: Result) {
+pub fn after_call(task: &mut Task, result: Result) {
     /// The number of consecutive idle system calls after which a polling thread is made to wait.
     const IDLE_CALLS_PER_WAIT: u32 = 500;
     /// The timeout of a polling thread's first forced wait. Each further one is twice as long.
@@ -341,7 +339,7 @@ pub fn notice_call(task: &mut Task, result: Result) {
     /// The maximum number of times that the timeout doubles, which caps it at about a tenth of a second.
     const DOUBLINGS_MAX: u32 = 10;
 
-    let is_idle = result.is_err() || calls::LOOKS.has(task.number());
+    let is_idle = result.is_err() || calls::QUERIES.contains(task.number());
     let idle_calls = if is_idle { task.thread().idle_calls + 1 } else { 0 };
     task.thread().idle_calls = idle_calls;
     let schedule = task.schedule();
@@ -351,7 +349,7 @@ pub fn notice_call(task: &mut Task, result: Result) {
         let doublings = (idle_calls / IDLE_CALLS_PER_WAIT - 1).min(DOUBLINGS_MAX);
         let until_ns = task.now_ns() + (FIRST_WAIT_NS << doublings);
         // Ignore `EINTR`: the signal would have been delivered at the end of this call anyway.
-        let _ = waits::change(task, until_ns, Signals::Restart);
+        let _ = waits::for_change(task, until_ns, OnSignal::Restart);
         // Waiting cleared the count, but the next timeout depends on it.
         task.thread().idle_calls = idle_calls;
         busy::reset(task);

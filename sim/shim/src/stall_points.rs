@@ -12,10 +12,10 @@
 
 use crate::{
     breakpoints::{INT3, write_code_byte},
-    calls::limits::exempt,
+    calls::limits::without_memory_limits,
     kernel::{
-        places::{Choice, Kind, Mapping, Mappings, Place},
-        schedule::LISTS_PLACES,
+        schedule::LISTS_STALL_POINTS,
+        stall_points::{Kind, Mapping, Mappings, Selection, StallPoint},
     },
     prelude::*,
 };
@@ -36,7 +36,7 @@ pub struct ProcessStallPoints {
     /// Whether `mappings` is up to date, that is, the process has mapped no code since the harness listed them.
     are_mappings_current: bool,
     /// The selection of stall points for which this process last set its breakpoints.
-    applied_choice: Choice,
+    applied_choice: Selection,
     /// Whether every `pause` instruction has a breakpoint, to catch threads that spin while another thread is stalled.
     pub traps_pauses: bool,
     /// Whether the process may have more than one thread.
@@ -50,7 +50,7 @@ impl ProcessStallPoints {
     pub const NONE: Self = Self {
         mappings: Mappings::NONE,
         are_mappings_current: false,
-        applied_choice: Choice::NONE,
+        applied_choice: Selection::NONE,
         traps_pauses: false,
         has_threads: false,
         shares_memory: false,
@@ -66,10 +66,9 @@ impl ProcessStallPoints {
         self.are_mappings_current = false;
     }
 
-    // RENAME notice_thread -> on_thread_created
     /// Notes that the process created a thread. If it was single-threaded, the next [`refresh`] sets all breakpoints
     /// again, because some may have been removed in the meantime.
-    pub fn notice_thread(&mut self) {
+    pub fn on_thread_created(&mut self) {
         if !self.has_threads {
             self.has_threads = true;
             // Rounds count from 1, so this differs from any current choice.
@@ -80,7 +79,8 @@ impl ProcessStallPoints {
     /// Stops tracking the stall points from `begin` to `end`, because the program is unmapping or replacing that code.
     /// Any mapping that overlaps the range is truncated at `begin`.
     pub fn forget(&mut self, begin: usize, end: usize) {
-        for Mapping { addresses: [mapping_begin, mapping_end], .. } in &mut self.mappings.all[..self.mappings.used] {
+        for Mapping { addresses: [mapping_begin, mapping_end], .. } in &mut self.mappings.entries[..self.mappings.count]
+        {
             if begin < *mapping_end && *mapping_begin < end {
                 *mapping_end = begin.max(*mapping_begin);
             }
@@ -89,18 +89,18 @@ impl ProcessStallPoints {
 
     /// Whether an address is inside CPython's runtime state, which contains the global interpreter lock.
     pub fn is_in_python_runtime(&self, address: usize) -> bool {
-        let [begin, end] = self.mappings.interpreter;
+        let [begin, end] = self.mappings.python_runtime;
         (begin..end).contains(&address)
     }
 
     /// The process's code mappings that contain stall points.
     fn mappings(&self) -> &[Mapping] {
-        &self.mappings.all[..self.mappings.used]
+        &self.mappings.entries[..self.mappings.count]
     }
 }
 
 /// Returns the address in this process of one of `mapping`'s stall points, or `None` if that part is not mapped.
-fn address_in(mapping: &Mapping, stall_point: &Place) -> Option<usize> {
+fn address_in(mapping: &Mapping, stall_point: &StallPoint) -> Option<usize> {
     let [begin, end] = mapping.addresses;
     let address = begin + stall_point.offset as usize - mapping.offset;
     (address < end).then_some(address)
@@ -109,23 +109,23 @@ fn address_in(mapping: &Mapping, stall_point: &Place) -> Option<usize> {
 /// Updates this process's breakpoints to match the stall points that are currently selected, if the selection or the
 /// mapped code changed. The cost of the update postpones the next round of stalls.
 pub fn refresh(task: &mut Task) {
-    let choice = task.stalls.choice;
-    if !task.local.places.are_mappings_current {
+    let choice = task.stalls.selection;
+    if !task.local.stall_points.are_mappings_current {
         reload_mappings(task);
-    } else if task.local.places.applied_choice == choice {
+    } else if task.local.stall_points.applied_choice == choice {
         return;
     }
 
-    let previous_choice = core::mem::replace(&mut task.local.places.applied_choice, choice);
+    let previous_choice = core::mem::replace(&mut task.local.stall_points.applied_choice, choice);
     let mut checks = 0;
     let mut writes = 0;
-    for mapping in task.local.places.mappings() {
-        let [first, end] = mapping.places;
-        for stall_point in &task.places.all[first..end] {
+    for mapping in task.local.stall_points.mappings() {
+        let [first, end] = mapping.point_range;
+        for stall_point in &task.places.points[first..end] {
             let Some(address) = address_in(mapping, stall_point) else { continue };
-            let was_written = if choice.needs(stall_point) {
+            let was_written = if choice.needs_breakpoint(stall_point) {
                 replace_byte(task, address, stall_point.byte, INT3)
-            } else if previous_choice.has(stall_point) {
+            } else if previous_choice.includes(stall_point) {
                 replace_byte(task, address, INT3, stall_point.byte)
             } else {
                 false
@@ -134,15 +134,15 @@ pub fn refresh(task: &mut Task) {
         }
         checks += end - first;
     }
-    task.stalls.pay((checks / CHECKS_PER_CALL + writes / WRITES_PER_CALL) as u64);
+    task.stalls.extend_round((checks / CHECKS_PER_CALL + writes / WRITES_PER_CALL) as u64);
 }
 
 /// Changes the code byte at `address` from `old` to `new`, and returns true. Returns false without changing it if it is
 /// not `old`, or if a plan step needs a breakpoint there to wait for a function's return.
 fn replace_byte(task: &Task, address: usize, old: u8, new: u8) -> bool {
     // SAFETY: the address is in the program's code.
-    let is_old = unsafe { Ptr::<u8>::at(address) }.load() == Ok(old);
-    if !is_old || task.local.armed.awaits_return(address) {
+    let is_old = unsafe { Ptr::<u8>::from_address(address) }.load() == Ok(old);
+    if !is_old || task.local.breakpoints.awaits_return(address) {
         return false;
     }
     write_code_byte(address, new);
@@ -152,13 +152,13 @@ fn replace_byte(task: &Task, address: usize, old: u8, new: u8) -> bool {
 /// Sets a breakpoint on every known `pause` instruction in this process, unless that is already done. While one thread
 /// is stalled, these catch other threads that spin waiting for it.
 pub fn trap_pauses(task: &mut Task) {
-    if task.local.places.traps_pauses {
+    if task.local.stall_points.traps_pauses {
         return;
     }
-    task.local.places.traps_pauses = true;
-    for mapping in task.local.places.mappings() {
-        let [first, end] = mapping.pauses;
-        for address in task.places.all[first..end].iter().filter_map(|pause| address_in(mapping, pause)) {
+    task.local.stall_points.traps_pauses = true;
+    for mapping in task.local.stall_points.mappings() {
+        let [first, end] = mapping.pause_range;
+        for address in task.places.points[first..end].iter().filter_map(|pause| address_in(mapping, pause)) {
             write_code_byte(address, INT3);
         }
     }
@@ -167,31 +167,33 @@ pub fn trap_pauses(task: &mut Task) {
 /// Asks the harness which of this process's mappings contain stall points, and makes them writable. They stay writable,
 /// so that setting a breakpoint needs no `mprotect` call.
 fn reload_mappings(task: &mut Task) {
-    turn::ask_harness(task, LISTS_PLACES);
-    let listed = task.places.answer;
-    let new_mappings = &listed.all[..listed.used];
+    turn::ask_harness(task, LISTS_STALL_POINTS);
+    let listed = task.places.response;
+    let new_mappings = &listed.entries[..listed.count];
 
     // A mapping drops off the list if its file was deleted. Remove its breakpoints, or the shim would mistake them for
     // the program's own.
-    for old in task.local.places.mappings() {
+    for old in task.local.stall_points.mappings() {
         if !new_mappings.iter().any(|new| new.addresses == old.addresses) {
             remove_breakpoints(task, old);
         }
     }
 
-    task.local.places.mappings = listed;
-    task.local.places.are_mappings_current = true;
-    task.local.places.traps_pauses = false;
+    task.local.stall_points.mappings = listed;
+    task.local.stall_points.are_mappings_current = true;
+    task.local.stall_points.traps_pauses = false;
     for &Mapping { addresses: [begin, end], .. } in new_mappings {
         // SAFETY: the mapping belongs to the program.
-        let _ = exempt(|| unsafe { sys!(__NR_mprotect, begin, end - begin, PROT_READ | PROT_WRITE | PROT_EXEC) });
+        let _ = without_memory_limits(|| unsafe {
+            sys!(__NR_mprotect, begin, end - begin, PROT_READ | PROT_WRITE | PROT_EXEC)
+        });
     }
 }
 
 /// Restores the original code at all of a mapping's stall points, including its `pause` instructions.
 fn remove_breakpoints(task: &Task, mapping: &Mapping) {
-    for [first, end] in [mapping.places, mapping.pauses] {
-        for stall_point in &task.places.all[first..end] {
+    for [first, end] in [mapping.point_range, mapping.pause_range] {
+        for stall_point in &task.places.points[first..end] {
             if let Some(address) = address_in(mapping, stall_point) {
                 replace_byte(task, address, INT3, stall_point.byte);
             }
@@ -201,20 +203,22 @@ fn remove_breakpoints(task: &Task, mapping: &Mapping) {
 
 /// Returns the index in `Places::all` of the stall point or `pause` instruction at `address` in this process, if any.
 pub fn find(task: &Task, address: usize) -> Option<usize> {
-    let mappings = task.local.places.mappings();
+    let mappings = task.local.stall_points.mappings();
     let mapping = mappings.iter().find(|mapping| (mapping.addresses[0]..mapping.addresses[1]).contains(&address))?;
     let file_offset = (address - mapping.addresses[0] + mapping.offset) as u32;
-    [mapping.places, mapping.pauses].into_iter().find_map(|[first, end]| {
-        let index = task.places.all[first..end].binary_search_by_key(&file_offset, |point| point.offset).ok()?;
+    [mapping.point_range, mapping.pause_range].into_iter().find_map(|[first, end]| {
+        let index = task.places.points[first..end].binary_search_by_key(&file_offset, |point| point.offset).ok()?;
         Some(first + index)
     })
 }
 
 /// Whether the stall point at `index` in `Places::all` still needs its breakpoint in this process.
 pub fn is_needed(task: &Task, index: usize) -> bool {
-    let stall_point = &task.places.all[index];
+    let stall_point = &task.places.points[index];
     if stall_point.kind == Kind::Pause {
-        return task.local.places.traps_pauses;
+        return task.local.stall_points.traps_pauses;
     }
-    task.stalls.longest_ns != 0 && task.local.places.may_race() && task.stalls.choice.needs(stall_point)
+    task.stalls.longest_ns != 0
+        && task.local.stall_points.may_race()
+        && task.stalls.selection.needs_breakpoint(stall_point)
 }

@@ -10,9 +10,9 @@
 use crate::{
     deadlines, delays,
     kernel::{
-        places::{Kind, Operand, Place},
         random::Random,
-        stalls::{Entry, Moment},
+        stall_points::{Kind, Operand, StallPoint},
+        stalls::{EntryKind, JournalEntry},
         trace::mix,
     },
     prelude::*,
@@ -30,10 +30,9 @@ const HITS_PER_SPIN: u64 = 256;
 /// Only this many stalls per run are logged with their thread's name, because reading the name costs a system call.
 const NAMED_STALLS_MAX: u64 = 64;
 
-// RENAME are_on -> are_enabled
 /// Whether the running thread can be stalled. It cannot if stalls are off for the run or for its machine, or if it is a
 /// `vfork` child, which runs in its parent's memory.
-pub fn are_on(task: &Task) -> bool {
+pub fn are_enabled(task: &Task) -> bool {
     task.stalls.longest_ns != 0 && !delays::is_machine_exempt(task) && task.owns_memory()
 }
 
@@ -44,7 +43,7 @@ pub fn before_call(task: &mut Task) {
     let thread_seed = mix(task.kernel.settings.seed, task.thread().tid.into());
     // This selects two threads in three.
     let is_selected = !Random::new(thread_seed).one_in(3);
-    if core::mem::take(&mut frames::running(task).is_new) {
+    if core::mem::take(&mut frames::thread_state(task).is_new) {
         deadlines::maybe_start_late(task);
     }
 
@@ -52,11 +51,13 @@ pub fn before_call(task: &mut Task) {
         // If a thread stalled while it spawned others, each of them would finish before the next one started. So most
         // threads skip their stalls here. If the run already omits the stall points that touch only private memory,
         // the odds are reversed.
-        __NR_clone | __NR_clone3 => frames::running(task).skips_stalls = is_selected != task.stalls.is_aimed,
+        __NR_clone | __NR_clone3 => {
+            frames::thread_state(task).skips_stalls = is_selected != task.stalls.skips_private_points
+        }
         // There is no stall point between the end of `main` and the exit of the process, so stall here instead.
-        __NR_exit_group if is_selected && has_sibling(task) && task.delays.keeps(thread_seed, thread_seed) => {
+        __NR_exit_group if is_selected && has_sibling(task) && task.delays.admit(thread_seed, thread_seed) => {
             let lasting_ns = EXIT_STALL_FACTOR * task.stalls.longest_ns;
-            stall(task, Entry { lasting_ns, ..log_entry(task, Moment::Exit, 0) });
+            stall(task, JournalEntry { duration_ns: lasting_ns, ..log_entry(task, EntryKind::Exit, 0) });
         }
         _ => {}
     }
@@ -69,13 +70,13 @@ pub fn after_call(task: &mut Task) {
         charge_for_polling(task, 1);
     }
     python_gil::after_call(task);
-    pass_through(task, log_entry(task, Moment::Call, task.number()));
+    pass_through(task, log_entry(task, EntryKind::Call, task.number()));
     end_recording_if_done(task);
 
-    if task.local.places.may_race() {
+    if task.local.stall_points.may_race() {
         let seed = task.kernel.settings.seed;
         let calls = task.kernel.schedule.calls;
-        task.stalls.renew(seed, calls, task.sharing.is_on);
+        task.stalls.start_round_if_due(seed, calls, task.sharing.is_recording);
         stall_points::refresh(task);
         // The stalled thread may be in another process, in which case it could not set these breakpoints here.
         if task.stalls.is_stalling(task.now_ns()) {
@@ -95,7 +96,7 @@ pub fn on_spin(task: &mut Task) {
 /// must not earn further stalls.
 fn charge_for_polling(task: &mut Task, hits: u64) {
     if task.stalls.is_stalling(task.now_ns()) {
-        task.stalls.charge(hits, task.sharing.is_on);
+        task.stalls.charge_hits(hits, task.sharing.is_recording);
     }
 }
 
@@ -103,44 +104,44 @@ fn charge_for_polling(task: &mut Task, hits: u64) {
 /// thread before it executes the instruction.
 pub fn at_stall_point(task: &mut Task, index: usize) {
     // Hits are counted, so spin detection, which depends on real time, must not end a loop that contains a stall point.
-    spins::stop(task);
+    spins::stop_stepping(task);
     task.breakpoints.progress += 1;
-    if task.places.all[index].kind == Kind::Pause {
+    if task.places.points[index].kind == Kind::Pause {
         return at_pause(task);
     }
-    if !are_on(task) {
+    if !are_enabled(task) {
         return;
     }
     // The process's other threads may have exited.
-    task.local.places.has_threads = task.local.places.has_threads && has_sibling(task);
+    task.local.stall_points.has_threads = task.local.stall_points.has_threads && has_sibling(task);
     if !stall_points::is_needed(task, index) {
         return;
     }
 
-    let chosen_ns = task.stalls.hit(&mut task.places.all[index], task.sharing.is_on);
-    let Place { key, kind, hits, operand, .. } = task.places.all[index];
+    let chosen_ns = task.stalls.record_hit(&mut task.places.points[index], task.sharing.is_recording);
+    let StallPoint { key, kind, total_hits: hits, operand, .. } = task.places.points[index];
     let is_python = kind == Kind::Interpreter;
-    if task.sharing.is_on && !is_python {
+    if task.sharing.is_recording && !is_python {
         let tid = task.thread().tid;
-        let address = effective_address(operand, &task.program().registers);
-        task.sharing.note((index, kind), tid, address);
+        let address = effective_address(operand, &task.context().registers);
+        task.sharing.record_access((index, kind), tid, address);
     }
 
-    let here = log_entry(task, Moment::Place, index);
+    let here = log_entry(task, EntryKind::StallPoint, index);
     let point_seed = mix(task.kernel.settings.seed, key.into());
     let hit_seed = mix(point_seed, hits.into());
     let should_stall =
-        if is_python { python_gil::should_switch(task, hit_seed) } else { !frames::running(task).skips_stalls };
+        if is_python { python_gil::should_switch(task, hit_seed) } else { !frames::thread_state(task).skips_stalls };
     // `keeps` is false for the stalls that `shrink` removed from the plan.
-    if should_stall && task.delays.keeps(point_seed, hit_seed) {
+    if should_stall && task.delays.admit(point_seed, hit_seed) {
         let now_ns = task.now_ns();
         let calls = task.kernel.schedule.calls;
-        let entry = Entry { lasting_ns: task.stalls.shorten(chosen_ns, now_ns, calls), ..here };
+        let entry = JournalEntry { duration_ns: task.stalls.shorten(chosen_ns, now_ns, calls), ..here };
         if is_python {
             python_gil::force_switch(task, entry);
         } else {
             stall(task, entry);
-            deadlines::maybe_stall_past_deadline(task, log_entry(task, Moment::Place, index));
+            deadlines::maybe_stall_past_deadline(task, log_entry(task, EntryKind::StallPoint, index));
         }
     } else {
         pass_through(task, here);
@@ -164,9 +165,9 @@ fn at_pause(task: &mut Task) {
     let now_ns = task.now_ns();
     let stall_end_ns = task.stalls.until_ns;
     if now_ns >= stall_end_ns + GRACE_NS {
-        task.local.places.traps_pauses = false;
+        task.local.stall_points.traps_pauses = false;
     }
-    if task.local.places.traps_pauses {
+    if task.local.stall_points.traps_pauses {
         charge_for_polling(task, 1);
         let sleep_ns = stall_end_ns.saturating_sub(now_ns).min(task.stalls.longest_ns.max(GRACE_NS));
         waits::until(task, now_ns + sleep_ns + HEAD_START_NS);
@@ -186,41 +187,41 @@ fn effective_address(Operand { displacement, base, index, scale, .. }: Operand, 
 /// Ends the run if its only purpose is to record which stall points access shared memory, and it has recorded enough.
 fn end_recording_if_done(task: &mut Task) {
     if task.sharing.is_done(task.kernel.schedule.calls) {
-        turn::stop(task, End::TooLong, [0; 3]);
+        turn::end_run(task, End::TooLong, [0; 3]);
     }
 }
 
 /// Builds an entry for the stall log that says where the running thread is now, with a stall length of zero.
 ///
 /// `subject` is a stall point's index for `Moment::Place`, a system call number for `Moment::Call`, and otherwise zero.
-pub fn log_entry(task: &Task, moment: Moment, subject: usize) -> Entry {
+pub fn log_entry(task: &Task, moment: EntryKind, subject: usize) -> JournalEntry {
     let schedule = &task.kernel.schedule;
-    Entry {
+    JournalEntry {
         at_ns: schedule.now_ns,
-        lasting_ns: 0,
-        outlasted_ns: 0,
+        duration_ns: 0,
+        outlasted_wait_ns: 0,
         subject: subject as u32,
         tid: schedule.threads[schedule.holder as usize].tid,
         host: schedule.host(),
-        moment,
-        name: [0; 16],
+        kind: moment,
+        thread_name: [0; 16],
     }
 }
 
 /// Logs the stall that `entry` describes, and puts the running thread to sleep until it ends.
-pub fn stall(task: &mut Task, mut entry: Entry) {
+pub fn stall(task: &mut Task, mut entry: JournalEntry) {
     if task.stalls.count < NAMED_STALLS_MAX {
-        entry.name = real::thread_name();
+        entry.thread_name = real::thread_name();
     }
-    task.stalls.begin(entry);
+    task.stalls.record_stall(entry);
     stall_points::trap_pauses(task);
-    waits::until(task, entry.at_ns + entry.lasting_ns);
+    waits::until(task, entry.at_ns + entry.duration_ns);
 }
 
 /// Handles a system call or stall point for which no ordinary stall was chosen. If another thread is stalled, this logs
 /// what the running thread did meanwhile. The thread may still stall to outlast another thread's timeout.
-fn pass_through(task: &mut Task, here: Entry) {
-    task.stalls.pass(here);
+fn pass_through(task: &mut Task, here: JournalEntry) {
+    task.stalls.record_progress(here);
     deadlines::maybe_stall_past_deadline(task, here);
 }
 

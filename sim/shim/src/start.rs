@@ -7,8 +7,9 @@
 use core::arch::naked_asm;
 
 use crate::{
-    calls, code, cpu,
+    calls, cpu,
     kernel::{Layout, processor::OLD_FEATURES, schedule::THREADS},
+    mapped_code,
     prelude::*,
     seccomp, traps, vdso,
 };
@@ -65,15 +66,15 @@ unsafe extern "C" fn start(stack: Ptr<usize>, image_fd: i32, is_first: bool) {
 
     apply_execve_to_model(task);
     let LoadAddresses { entry, loader_base } = rewrite_auxv(task, stack).expect("the kernel made the stack");
-    code::patch_program(task, entry, loader_base);
+    mapped_code::patch_program(task, entry, loader_base);
     if is_first {
         seccomp::install();
-        calls::limits::begin(task);
+        calls::limits::set_initial_limits(task);
     }
 
     traps::install(task);
     cpu::trap_instructions();
-    turn::arm(task);
+    turn::enable_syscall_dispatch(task);
 }
 
 /// Maps the shared kernel model and the shim's stacks at their fixed addresses, which no program uses.
@@ -104,7 +105,7 @@ fn apply_execve_to_model(task: &mut Task) {
     task.local.owner = process;
 
     // Ignored signals stay ignored. The real kernel cannot track that for fault signals, because the shim handles them.
-    let ignored = task.process().ignored & FAULTS;
+    let ignored = task.process().ignored & FAULT_SIGNALS;
     for signal in (1..=_NSIG).filter(|signal| ignored & bit(*signal) != 0) {
         task.local.actions[signal as usize].sa_handler = SIG_IGN;
     }
@@ -119,8 +120,8 @@ fn apply_execve_to_model(task: &mut Task) {
 
     // `execve` closed the close-on-exec descriptors, which other threads may be waiting for.
     task.schedule().changed();
-    calls::net::closed(task);
-    calls::net::closes_many(task);
+    calls::net::schedule_close_check(task);
+    calls::net::deliver_bulk_close_locally(task);
 }
 
 /// The addresses at which the real kernel loaded a new program, according to the auxiliary vector.
@@ -153,7 +154,7 @@ fn rewrite_auxv(task: &mut Task, stack: Ptr<usize>) -> Result<LoadAddresses> {
             AT_EXECFN => task.local.started.program = value.cast().load()?,
             AT_RANDOM => Bytes { at: value.cast().load()?, length: 16 }.fill(|bytes| task.kernel.random.fill(bytes))?,
             other => {
-                if let Some(fixed) = fixed_value(other) {
+                if let Some(fixed) = fixed_auxv_value(other) {
                     value.store(fixed)?;
                 }
             }
@@ -162,10 +163,9 @@ fn rewrite_auxv(task: &mut Task, stack: Ptr<usize>) -> Result<LoadAddresses> {
     }
 }
 
-// RENAME fixed_value -> fixed_auxv_value
 /// Returns the host-independent value that programs see for an auxiliary vector entry, such as `AT_HWCAP`. Returns
 /// `None` if that kind of entry has no fixed replacement.
-pub fn fixed_value(kind: usize) -> Option<usize> {
+pub fn fixed_auxv_value(kind: usize) -> Option<usize> {
     match kind {
         AT_SYSINFO_EHDR => Some(vdso::image as *const () as usize),
         AT_HWCAP => Some(OLD_FEATURES as usize),

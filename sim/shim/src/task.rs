@@ -27,7 +27,7 @@ use core::{
 use crate::{
     breakpoints::ProcessBreakpoints,
     busy::BusyState,
-    calls::{aio::Contexts, lookups::Started, maps::Mappings, shared::Regions},
+    calls::{aio::Contexts, lookups::StartupPaths, maps::Mappings, shared::Regions},
     frames::ThreadState,
     go_preemption::EntryCounter,
     kernel::{
@@ -42,11 +42,11 @@ use crate::{
         net::Net,
         outside::Outside,
         pages::Pages,
-        places::Places,
         process::Process,
         processor::Processor,
         schedule::{Schedule, THREADS, Thread},
         sharing::Sharing,
+        stall_points::StallPointTable,
         stalls::Stalls,
         trace::{ENTRIES, Entry},
         transcript::Transcript,
@@ -103,7 +103,7 @@ pub struct Task<'a> {
     /// The settings, budget and log for thread stalls.
     pub stalls: ModelField<Stalls, { offset_of!(Layout, stalls) }>,
     /// The table of all stall points, the instructions before which a thread can stall.
-    pub places: ModelField<Places, { offset_of!(Layout, places) }>,
+    pub places: ModelField<StallPointTable, { offset_of!(Layout, stall_points) }>,
     /// The memory accesses that a recording run collects, to learn which stall points touch shared memory.
     pub sharing: ModelField<Sharing, { offset_of!(Layout, sharing) }>,
     /// The shim's private state for this process.
@@ -126,29 +126,24 @@ pub struct ProcessState {
     pub owner: u32,
     /// The signal actions that the program set, indexed by signal number.
     pub actions: [Sigaction; _NSIG as usize + 1],
-    // RENAME sockets -> socket_slots
     /// Caches which simulated network socket each descriptor refers to. An entry is 0 if it is not known yet, 1 if the
     /// descriptor is not a network socket, and otherwise the socket's index in the model plus 2.
-    pub sockets: [u16; DESCRIPTORS],
-    // RENAME inodes -> socket_inodes
+    pub socket_slots: [u16; DESCRIPTORS],
     /// The low 32 bits of the inode number for each descriptor in `socket_slots`. A mismatch shows that the model has
     /// reused the cached slot for another socket.
-    pub inodes: [u32; DESCRIPTORS],
-    // RENAME timers -> timer_slots
+    pub socket_inodes: [u32; DESCRIPTORS],
     /// For each descriptor that is a timerfd, the index of its timer in the model plus 1. Other entries are zero.
-    pub timers: [u16; DESCRIPTORS],
+    pub timer_slots: [u16; DESCRIPTORS],
     /// Whether the process has ever had a timerfd. If not, the shim need not search `timer_slots`.
     pub has_timers: bool,
-    // RENAME own_epolls -> private_epolls
     /// A bitmap of the descriptors below 64 that are epoll instances which no other process shares.
-    pub own_epolls: u64,
+    pub private_epolls: u64,
     /// The process's shared mappings of files on the simulated disk, which the shim checks for writes.
     pub mappings: Mappings,
     /// The process's shared memory ranges, which identify a futex across processes.
     pub regions: Regions,
-    // RENAME contexts -> aio_contexts
     /// The Linux AIO contexts that the process created with `io_setup`.
-    pub contexts: Contexts,
+    pub aio_contexts: Contexts,
     /// The stubs that patched instructions in the program's code jump to.
     pub patches: Patches,
     /// The progress of the current check for a busy-wait loop.
@@ -160,14 +155,12 @@ pub struct ProcessState {
     pub unlocks: UnlockCounter,
     /// Counts Go function entries, to advance time while goroutines only compute.
     pub go_entries: EntryCounter,
-    // RENAME armed -> breakpoints
     /// The state of the function breakpoints in this process's code.
-    pub armed: ProcessBreakpoints,
-    // RENAME places -> stall_points
+    pub breakpoints: ProcessBreakpoints,
     /// The state of the breakpoints at which this process's threads can stall.
-    pub places: ProcessStallPoints,
+    pub stall_points: ProcessStallPoints,
     /// The paths of the program and its dynamic loader, kept until the first system call records them as lookups.
-    pub started: Started,
+    pub started: StartupPaths,
     /// The instruction addresses of a busy-wait loop in execution order, as `spins` traces them by single-stepping. The
     /// first entry is the instruction at which the thread's state repeats.
     pub loop_trace: [usize; LOOP_INSTRUCTIONS_MAX],
@@ -219,11 +212,10 @@ impl<'a> Task<'a> {
         }
     }
 
-    // RENAME program -> context
     /// Returns the saved registers and signal state with which the program will resume.
     ///
     /// Panics if the shim was entered by a plain function call, as in the vDSO.
-    pub fn program(&mut self) -> &mut Context {
+    pub fn context(&mut self) -> &mut Context {
         self.context.as_mut().expect("the program entered by a call or a signal")
     }
 
@@ -271,11 +263,10 @@ impl<'a> Task<'a> {
         &mut self.kernel.schedule
     }
 
-    // RENAME has -> has_fix
     /// Whether this run's version of the simulated kernel includes `fix`. Plans that were saved with an older version
     /// keep the old behaviour, so that they still replay.
-    pub fn has(&self, fix: Fix) -> bool {
-        self.kernel.schedule.has(fix)
+    pub fn has_fix(&self, fix: Fix) -> bool {
+        self.kernel.schedule.has_fix(fix)
     }
 
     /// The global simulated time. Programs see their machine's [`Task::clock`] instead, which may differ.
@@ -310,9 +301,8 @@ impl<'a> Task<'a> {
         self.local.owner == self.kernel.schedule.process()
     }
 
-    // RENAME own -> thread_state
     /// Returns the shim's private state for the thread that uses shim stack number `stack`.
-    pub fn own(&mut self, stack: u32) -> &mut ThreadState {
+    pub fn thread_state(&mut self, stack: u32) -> &mut ThreadState {
         assert!((stack as usize) < THREADS, "each thread has one stack");
         // SAFETY: `start` mapped the stacks, and all zeroes are a valid `ThreadState`. The state is at the low end of
         // the stack, which is accessed only through a task.
@@ -363,22 +353,22 @@ unsafe impl Sync for ProcessStateCell {}
 static PROCESS_STATE: ProcessStateCell = ProcessStateCell(UnsafeCell::new(ProcessState {
     owner: 0,
     actions: Plain::ZERO,
-    sockets: Plain::ZERO,
-    inodes: Plain::ZERO,
-    timers: Plain::ZERO,
+    socket_slots: Plain::ZERO,
+    socket_inodes: Plain::ZERO,
+    timer_slots: Plain::ZERO,
     has_timers: false,
-    own_epolls: 0,
+    private_epolls: 0,
     mappings: Mappings::NONE,
     regions: Regions::NONE,
-    contexts: Contexts::NONE,
+    aio_contexts: Contexts::NONE,
     patches: Patches::NONE,
     spin_detector: SpinDetector::IDLE,
     last_spin_hash: 0,
     unlocks: UnlockCounter::NONE,
     go_entries: EntryCounter::NONE,
-    armed: ProcessBreakpoints::NONE,
-    places: ProcessStallPoints::NONE,
-    started: Started::NONE,
+    breakpoints: ProcessBreakpoints::NONE,
+    stall_points: ProcessStallPoints::NONE,
+    started: StartupPaths::NONE,
     loop_trace: Plain::ZERO,
     busy: BusyState::NONE,
     clock_reads: (0, 0),
@@ -389,7 +379,7 @@ static PROCESS_STATE: ProcessStateCell = ProcessStateCell(UnsafeCell::new(Proces
 /// The trap handler calls this to decide whether it may create a [`Task`]: a thread has none during that step.
 pub fn is_stepping_over_breakpoint() -> bool {
     // SAFETY: only the thread that holds the turn uses the state, and the reference is dropped immediately.
-    unsafe { (*PROCESS_STATE.0.get()).armed.is_stepping() }
+    unsafe { (*PROCESS_STATE.0.get()).breakpoints.is_stepping() }
 }
 
 impl Deref for ProcessStateRef {

@@ -19,7 +19,7 @@ type SignalHandler = unsafe extern "C" fn(u32, &Siginfo, &mut Context);
 /// signals in the real kernel.
 pub fn install(task: &mut Task) {
     let stack = task.thread().stack;
-    frames::begin_thread(task, stack);
+    frames::reset_thread_state(task, stack);
     frames::activate_fast_stack(task);
     // SAFETY: this part of the thread's shim stack is used only for signals.
     unsafe { real::sigaltstack(Some(&frames::signal_stack(stack))) };
@@ -39,13 +39,13 @@ pub fn install(task: &mut Task) {
             sa_flags: SA_SIGINFO | SA_RESTORER | SA_ONSTACK | SA_NODEFER,
             sa_restorer: return_from_signal as *const () as usize,
             // Also block the harness's interrupt inside the shim, because it would make some real calls fail.
-            sa_mask: !FAULTS | bit(INTERRUPT),
+            sa_mask: !FAULT_SIGNALS | bit(INTERRUPT),
         };
         // SAFETY: each handler has the `SA_SIGINFO` signature, and creates a task only where the module comment of
         // `task` allows it.
         unsafe { real::sigaction(signal, Some(&action)) };
     }
-    real::sigprocmask(SIG_SETMASK, !FAULTS);
+    real::sigprocmask(SIG_SETMASK, !FAULT_SIGNALS);
 }
 
 /// Handles `SIGSYS`, which the real kernel raises instead of executing one of the program's system calls. Runs the
@@ -63,7 +63,7 @@ unsafe extern "C" fn on_syscall(_: u32, _: &Siginfo, context: &mut Context) {
     if task.kernel.settings.fast {
         patches::patch_call_site(task);
     }
-    task.program().registers.rax = calls::answer(task);
+    task.context().registers.rax = calls::handle_syscall(task);
     patches::resume_in_stub_if_patched(task);
 }
 
@@ -86,7 +86,7 @@ unsafe extern "C" fn on_fault(signal: u32, info: &Siginfo, context: &mut Context
     let is_forbidden = info.si_code == SI_KERNEL;
     // Decode the instruction first, because finishing a single step puts the breakpoint back over it. The step cannot
     // be finished after the emulation, because other threads may have run by then.
-    let may_emulate = task.has(Fix::BreakpointInstructions) || !task.local.armed.is_stepping();
+    let may_emulate = task.has_fix(Fix::BreakpointInstructions) || !task.local.breakpoints.is_stepping();
     let emulated = if is_forbidden && may_emulate { cpu::emulated_instruction(task) } else { None };
     breakpoints::finish_step(task);
     if let Some(instruction) = emulated {
@@ -118,7 +118,7 @@ unsafe extern "C" fn on_trap_or_interrupt(signal: u32, info: &Siginfo, context: 
     // SAFETY: the program's code was running.
     let task = &mut unsafe { Task::enter(Some(context)) };
     if signal == INTERRUPT {
-        if !task.local.armed.is_stepping() {
+        if !task.local.breakpoints.is_stepping() {
             spins::on_interrupt(task);
         }
     } else if matches!(info.si_code, SI_KERNEL | TRAP_BRKPT) {

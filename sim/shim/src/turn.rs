@@ -23,10 +23,9 @@ use crate::{
 /// The value of `Schedule::leaving_thread` when no thread is in the middle of exiting.
 const NO_THREAD: u32 = u32::MAX;
 
-// RENAME shared -> shared_thread
 /// Returns the atomic words of the thread at index `slot`, such as the futex on which it sleeps. Unlike the rest of the
 /// kernel model, any thread may access them at any time.
-pub fn shared(slot: u32) -> &'static SharedThread {
+pub fn shared_thread(slot: u32) -> &'static SharedThread {
     // SAFETY: `start` maps the model before anything else runs. The fields are atomic, and no task borrows them.
     unsafe { &(*(ADDRESS as *const Shared)).turns[slot as usize] }
 }
@@ -35,25 +34,24 @@ pub fn shared(slot: u32) -> &'static SharedThread {
 /// the scheduler chooses this thread.
 pub fn pass(task: &mut Task) {
     let current = task.schedule().holder;
-    let next = next(task);
+    let next = choose_next(task);
     if next == current {
         return;
     }
 
     // If a test hangs, the harness uses these registers to show where each thread is blocked.
     if let Some(registers) = task.unwind_registers() {
-        task.crash.waits[current as usize] = (registers, task.number());
+        task.crash.wait_sites[current as usize] = (registers, task.number());
     }
     // SAFETY: the task is only used for `wait` afterwards.
     unsafe { hand_to(task, next) };
     wait(task, current);
 }
 
-// RENAME next -> choose_next
 /// Asks the scheduler for the thread that runs next, and returns its index. If no thread can ever run again, ends the
 /// run with a deadlock.
-pub fn next(task: &mut Task) -> u32 {
-    task.schedule().next_thread().unwrap_or_else(|| stop(task, End::Deadlock, [0; 3]))
+pub fn choose_next(task: &mut Task) -> u32 {
+    task.schedule().next_thread().unwrap_or_else(|| end_run(task, End::Deadlock, [0; 3]))
 }
 
 /// Gives the turn (the exclusive right to run) to the thread at index `next`, and wakes it. Does not sleep.
@@ -70,8 +68,8 @@ pub unsafe fn hand_to(task: &mut Task, next: u32) {
 /// Wakes the thread at index `slot` from its sleep on a real futex. `reason` is [`TURN`], which lets it run, or a
 /// request code if the thread is the harness.
 fn wake(slot: u32, reason: u32) {
-    shared(slot).go.store(reason, Release);
-    futex(&shared(slot).go, FUTEX_WAKE, 1);
+    shared_thread(slot).go.store(reason, Release);
+    futex(&shared_thread(slot).go, FUTEX_WAKE, 1);
 }
 
 /// Makes a real `futex` call without a timeout, ignoring errors.
@@ -80,13 +78,12 @@ fn futex(word: &AtomicU32, operation: u32, value: u32) {
     let _ = unsafe { sys!(__NR_futex, lend(word.as_ptr()), operation, value) };
 }
 
-// RENAME announce_program -> announce_execve
 /// Tells the harness that this thread is about to call `execve`, and waits until the harness has attached to it with
 /// `ptrace`, so that it can load the shim into the new program.
-pub fn announce_program(task: &mut Task) {
+pub fn announce_execve(task: &mut Task) {
     let current = task.schedule().holder;
     // This also keeps the harness from interrupting the new program before it has the shim's signal handlers.
-    shared(current).selector.store(SYSCALL_DISPATCH_FILTER_ALLOW, Relaxed);
+    shared_thread(current).selector.store(SYSCALL_DISPATCH_FILTER_ALLOW, Relaxed);
     ask_harness(task, EXECUTES);
 }
 
@@ -98,16 +95,15 @@ pub fn ask_harness(task: &mut Task, request: u32) {
     wait(task, current);
 }
 
-// RENAME leave -> exit_process
 /// Marks the running process as exited in the model, lets the next thread run, and then exits for real.
 ///
 /// `finish` runs last. It either kills the process itself or returns the exit status. Outside a cluster, the exit of
 /// the first process ends the run, so the harness runs next.
-pub fn leave(task: &mut Task, finish: impl FnOnce() -> u32) -> ! {
+pub fn exit_process(task: &mut Task, finish: impl FnOnce() -> u32) -> ! {
     let process = task.schedule().process();
     task.schedule().end_process(process);
     if process != 0 || task.kernel.settings.cluster {
-        let next = next(task);
+        let next = choose_next(task);
         // SAFETY: this function never returns, and does not use the task again.
         unsafe { hand_to(task, next) };
     } else {
@@ -120,8 +116,8 @@ pub fn leave(task: &mut Task, finish: impl FnOnce() -> u32) -> ! {
 ///
 /// A new thread uses this instead of [`wait`], because it has no [`Task`] yet. It must call [`on_acquired`] next.
 pub fn sleep(slot: u32) {
-    while shared(slot).go.swap(0, Acquire) == 0 {
-        futex(&shared(slot).go, FUTEX_WAIT, 0);
+    while shared_thread(slot).go.swap(0, Acquire) == 0 {
+        futex(&shared_thread(slot).go, FUTEX_WAIT, 0);
     }
 }
 
@@ -129,27 +125,25 @@ pub fn sleep(slot: u32) {
 /// it to run.
 pub fn wait(task: &mut Task, slot: u32) {
     sleep(slot);
-    arrive(task);
+    on_acquired(task);
 }
 
-// RENAME arrive -> on_acquired
 /// Prepares a thread that just received the turn (the exclusive right to run). It selects the thread's fast-path stack,
 /// waits for any exiting thread or process to be gone, and sets any breakpoints that the harness added meanwhile.
-pub fn arrive(task: &mut Task) {
+pub fn on_acquired(task: &mut Task) {
     frames::activate_fast_stack(task);
-    wait_for_leaving(task);
+    wait_for_pending_exit(task);
     breakpoints::refresh(task);
 }
 
-// RENAME wait_for_leaving -> wait_for_pending_exit
 /// Waits in real time until the thread or process that just exited in the model is also gone in the real kernel.
 ///
 /// Until then it still holds its memory and locks, which the model already treats as available to others.
-pub fn wait_for_leaving(task: &mut Task) {
+pub fn wait_for_pending_exit(task: &mut Task) {
     let schedule = task.schedule();
     if schedule.leaving_thread != NO_THREAD {
         // The real kernel clears this word when the thread is gone.
-        let alive = &shared(schedule.leaving_thread).alive;
+        let alive = &shared_thread(schedule.leaving_thread).alive;
         while let value @ 1.. = alive.load(Acquire) {
             futex(alive, FUTEX_WAIT, value);
         }
@@ -163,27 +157,25 @@ pub fn wait_for_leaving(task: &mut Task) {
     }
     // Tell the harness to close the process's connections.
     task.net.has_closed = true;
-    if let Ok(pidfd) = real::pidfd_open(pid, 0).map(real::descriptor) {
+    if let Ok(pidfd) = real::pidfd_open(pid, 0).map(real::to_fd) {
         while real::poll(pidfd, POLLIN, -1).is_err() {}
         real::close(pidfd);
     }
 }
 
-// RENAME full -> table_full
 /// Ends the whole run early, because one of the simulation's fixed-size tables has no space left.
-pub fn full(task: &mut Task, table: Table) -> ! {
-    stop(task, End::Full, [table as u64, 0, 0])
+pub fn table_full(task: &mut Task, table: Table) -> ! {
+    end_run(task, End::Full, [table as u64, 0, 0])
 }
 
 /// Ends the whole run early, because the simulation does not support the current system call with these arguments.
 /// `details` are the two values to report along with the call's number.
 pub fn unsupported(task: &mut Task, details: [usize; 2]) -> ! {
-    stop(task, End::Unsupported, [task.number(), details[0], details[1]].map(|word| word as u64))
+    end_run(task, End::Unsupported, [task.number(), details[0], details[1]].map(|word| word as u64))
 }
 
-// RENAME stop -> end_run
 /// Ends the whole run early: stores the reason in the kernel model, and wakes the harness, which reports it.
-pub fn stop(task: &mut Task, reason: End, details: [u64; 3]) -> ! {
+pub fn end_run(task: &mut Task, reason: End, details: [u64; 3]) -> ! {
     task.kernel.end(reason, details);
     let is_cluster = task.kernel.settings.cluster;
     // Leave `Schedule::holder` unchanged, so that the harness can name this thread's program.
@@ -199,11 +191,10 @@ pub fn stop(task: &mut Task, reason: End, details: [u64; 3]) -> ! {
     real::exit_group(real::FAILURE_STATUS)
 }
 
-// RENAME arm -> enable_syscall_dispatch
 /// Turns on syscall user dispatch for the calling thread, so that the real kernel raises `SIGSYS` for every system call
 /// from outside the shim. Exits the process if the kernel does not support that.
-pub fn arm(task: &mut Task) {
-    let selector = &shared(task.schedule().holder).selector;
+pub fn enable_syscall_dispatch(task: &mut Task) {
+    let selector = &shared_thread(task.schedule().holder).selector;
     selector.store(SYSCALL_DISPATCH_FILTER_BLOCK, Relaxed);
     let exempt_bytes = start::exempt_code_bytes();
     // SAFETY: the kernel only reads the selector byte, which lives as long as the process. It never accesses the exempt

@@ -76,7 +76,7 @@ impl UnlockCounter {
 /// Returns false if the faulting instruction is neither, or if the marker could not be replaced.
 pub fn handle_fault(task: &mut Task) -> bool {
     // SAFETY: the address is the program's instruction pointer.
-    let site = unsafe { Ptr::<u8>::at(task.program().registers.rip) };
+    let site = unsafe { Ptr::<u8>::from_address(task.context().registers.rip) };
     let Ok(code) = site.cast::<[u8; UNLOCK.len()]>().load() else { return false };
     if code == UNLOCK_MARK {
         task.local.unlocks.check_after(UNLOCKS_PER_CHECK);
@@ -88,7 +88,7 @@ pub fn handle_fault(task: &mut Task) -> bool {
         return false;
     }
 
-    task.program().registers.rip += COUNTER_EXPIRED.len();
+    task.context().registers.rip += COUNTER_EXPIRED.len();
     if task.local.unlocks.count() >= task.local.unlocks.next_check_at {
         check_for_loop(task);
     } else {

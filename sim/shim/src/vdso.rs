@@ -24,7 +24,7 @@ macro_rules! functions {
                 // SAFETY: only the program calls this, and its code runs only while it holds the turn; see `traps`.
                 let task = &mut unsafe { Task::enter(None) };
                 let result = $family::$name(task, $($parameter),*).word();
-                if time::misses_signal(task) {
+                if time::has_undelivered_signal(task) {
                     // SAFETY: the system call creates another task, but this one is not used again.
                     unsafe { deliver_pending_signals() };
                 }

@@ -10,7 +10,7 @@ use crate::{
     calls::{net, timers},
     deadlines,
     kernel::{
-        pace::HELD,
+        pace::HOLD_WAIT,
         schedule::{Key, Wait, WaitKind},
     },
     prelude::*,
@@ -19,26 +19,22 @@ use crate::{
 /// The condition for a wait that ends whenever a pipe, lock, child process or similar object on the machine changes.
 const ANY_CHANGE: Wait = Wait { kind: WaitKind::Change, bits: 0, key: Key::NONE };
 
-// RENAME TIME -> SLEEP
 /// The condition for a plain sleep, which waits for no event other than its deadline.
-pub const TIME: Wait = Wait { kind: WaitKind::Time, ..ANY_CHANGE };
+pub const SLEEP: Wait = Wait { kind: WaitKind::Time, ..ANY_CHANGE };
 
-// RENAME Signals -> OnSignal
 /// Says how a blocking system call behaves after one of the program's signal handlers interrupts it.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Signals {
+pub enum OnSignal {
     /// The call continues if the handler was installed with `SA_RESTART`, and otherwise fails with `EINTR`.
     Restart,
-    // RENAME End -> Interrupt
     /// The call always fails with `EINTR`.
-    End,
+    Interrupt,
 }
 
-impl Signals {
-    // RENAME with_limit -> for_deadline
+impl OnSignal {
     /// Returns the behaviour for a call that can be restarted only if it has no timeout, as `signal(7)` specifies.
-    pub fn with_limit(until_ns: u64) -> Self {
-        if until_ns == NEVER { Self::Restart } else { Self::End }
+    pub fn for_deadline(until_ns: u64) -> Self {
+        if until_ns == NEVER { Self::Restart } else { Self::Interrupt }
     }
 }
 
@@ -47,13 +43,13 @@ impl Signals {
 ///
 /// Fails with `ETIMEDOUT` at the deadline, and with `EINTR` if a signal handler ran and the call must not restart. `Ok`
 /// means only that the caller should check its condition again.
-pub fn wait(task: &mut Task, condition: Wait, until_ns: u64, on_signal: Signals) -> Result<()> {
+pub fn wait(task: &mut Task, condition: Wait, until_ns: u64, on_signal: OnSignal) -> Result<()> {
     // A temporary signal mask, such as that of `ppoll`, may have unblocked a pending signal.
     deliver_signals(task, on_signal)?;
 
     busy::on_wait(task, until_ns);
-    frames::running(task).skips_stalls = false;
-    if on_signal == Signals::End {
+    frames::thread_state(task).skips_stalls = false;
+    if on_signal == OnSignal::Interrupt {
         deadlines::on_timed_wait(task, until_ns);
     }
     task.schedule().wait(condition, until_ns);
@@ -69,24 +65,23 @@ pub fn wait(task: &mut Task, condition: Wait, until_ns: u64, on_signal: Signals)
 }
 
 /// Delivers pending signals during a blocking call. Fails with `EINTR` if a handler ran and the call must not restart.
-fn deliver_signals(task: &mut Task, on_signal: Signals) -> Result<()> {
+fn deliver_signals(task: &mut Task, on_signal: OnSignal) -> Result<()> {
     let handler_allows_restart = match on_signal {
-        Signals::Restart => delivery::deliver_before_restart(task),
-        Signals::End => delivery::deliver(task),
+        OnSignal::Restart => delivery::deliver_before_restart(task),
+        OnSignal::Interrupt => delivery::deliver(task),
     };
     match handler_allows_restart {
-        Some(allows_restart) if !allows_restart || on_signal == Signals::End => Err(EINTR),
+        Some(allows_restart) if !allows_restart || on_signal == OnSignal::Interrupt => Err(EINTR),
         _ => Ok(()),
     }
 }
 
-// RENAME in_hold -> until_hold_ends
 /// Suspends the running thread for a plan's `hold` step, until `until_ns` or until another step releases the machine's
 /// holds. Signals do not interrupt this wait.
-pub fn in_hold(task: &mut Task, until_ns: u64) {
-    let releases_at_start = task.kernel.releases();
-    while task.now_ns() < until_ns && task.kernel.releases() == releases_at_start {
-        task.schedule().wait(HELD, until_ns);
+pub fn until_hold_ends(task: &mut Task, until_ns: u64) {
+    let releases_at_start = task.kernel.hold_release_count();
+    while task.now_ns() < until_ns && task.kernel.hold_release_count() == releases_at_start {
+        task.schedule().wait(HOLD_WAIT, until_ns);
         turn::pass(task);
     }
 }
@@ -95,37 +90,34 @@ pub fn in_hold(task: &mut Task, until_ns: u64) {
 /// by signals.
 pub fn until(task: &mut Task, until_ns: u64) {
     while task.now_ns() < until_ns {
-        task.schedule().wait(TIME, until_ns);
+        task.schedule().wait(SLEEP, until_ns);
         turn::pass(task);
     }
 }
 
-// RENAME change -> for_change
 /// Blocks until a pipe, lock, child process or similar object on this machine changes, so that the caller can retry its
 /// operation. Fails with `EAGAIN` at the deadline, or with `EINTR` after a signal handler.
-pub fn change(task: &mut Task, until_ns: u64, on_signal: Signals) -> Result<()> {
-    change_of(task, Key::NONE, until_ns, on_signal)
+pub fn for_change(task: &mut Task, until_ns: u64, on_signal: OnSignal) -> Result<()> {
+    for_change_on(task, Key::NONE, until_ns, on_signal)
 }
 
-// RENAME change_of -> for_change_on
 /// Blocks until the socket that `key` identifies changes, which avoids wake-ups for unrelated changes. With
 /// `Key::NONE`, any change on this machine ends the wait.
 ///
 /// Fails with `EAGAIN` at the deadline, or with `EINTR` after a signal handler.
-pub fn change_of(task: &mut Task, key: Key, until_ns: u64, on_signal: Signals) -> Result<()> {
+pub fn for_change_on(task: &mut Task, key: Key, until_ns: u64, on_signal: OnSignal) -> Result<()> {
     let result = wait(task, Wait { key, ..ANY_CHANGE }, until_ns, on_signal);
     // A signal or a timer may have made a descriptor ready in the meantime.
-    prepare(task);
+    refresh_descriptors(task);
     result.map_err(|error| if error == ETIMEDOUT { EAGAIN } else { error })
 }
 
-// RENAME prepare -> refresh_descriptors
 /// Fires the simulated timers that are due, and passes pending signals and expirations to the real kernel, so that the
 /// process's signalfds and timerfds become readable.
-pub fn prepare(task: &mut Task) {
+pub fn refresh_descriptors(task: &mut Task) {
     task.schedule().ring();
-    delivery::adopt(task, !FAULTS);
-    timers::fill_descriptors(task);
+    delivery::queue_in_real_kernel(task, !FAULT_SIGNALS);
+    timers::post_timerfd_expirations(task);
 }
 
 /// Blocks until `fd` is ready for `event`, which is `POLLIN` or `POLLOUT`, so that a real read or write will not block.
@@ -136,9 +128,9 @@ pub fn until_ready(task: &mut Task, fd: Fd, event: u16, until_ns: u64) -> Result
     // If the descriptor is open only for the other direction, the real call fails at once, so do not wait.
     let other_direction = if event == POLLIN { O_WRONLY } else { O_RDONLY };
     let would_block = |flags| flags & O_NONBLOCK == 0 && flags & O_ACCMODE != other_direction;
-    while real::poll(fd, event, 0) == Ok(0) && real::status(fd).is_ok_and(would_block) {
-        let key = net::key(task, fd);
-        change_of(task, key, until_ns, Signals::with_limit(until_ns))?;
+    while real::poll(fd, event, 0) == Ok(0) && real::status_flags(fd).is_ok_and(would_block) {
+        let key = net::wait_key(task, fd);
+        for_change_on(task, key, until_ns, OnSignal::for_deadline(until_ns))?;
     }
     Ok(())
 }
@@ -149,22 +141,21 @@ pub fn until_ready(task: &mut Task, fd: Fd, event: u16, until_ns: u64) -> Result
 /// deadline, it returns the result of one last attempt.
 pub fn retry(
     task: &mut Task,
-    limits: (u64, Signals),
+    limits: (u64, OnSignal),
     would_block: &[Result],
     attempt: impl FnMut(&mut Task) -> Result,
 ) -> Result {
-    retry_for(task, Key::NONE, limits, would_block, attempt)
+    retry_on(task, Key::NONE, limits, would_block, attempt)
 }
 
-// RENAME retry_for -> retry_on
 /// Emulates a blocking system call by repeating the non-blocking `attempt` whenever the socket that `key` identifies
 /// changes. With `Key::NONE`, it retries after any change on this machine.
 ///
 /// It retries while the result is one of `would_block`. At the deadline, it returns the result of one last attempt.
-pub fn retry_for(
+pub fn retry_on(
     task: &mut Task,
     key: Key,
-    (until_ns, on_signal): (u64, Signals),
+    (until_ns, on_signal): (u64, OnSignal),
     would_block: &[Result],
     mut attempt: impl FnMut(&mut Task) -> Result,
 ) -> Result {
@@ -173,21 +164,19 @@ pub fn retry_for(
         if !would_block.contains(&result) {
             return result;
         }
-        match change_of(task, key, until_ns, on_signal) {
+        match for_change_on(task, key, until_ns, on_signal) {
             Err(EAGAIN) => return attempt(task),
             other => other?,
         }
     }
 }
 
-// RENAME FOR_EVER -> NO_TIMEOUT
 /// The `limits` argument of [`retry`] for a call that has no timeout, and restarts after an `SA_RESTART` handler.
-pub const FOR_EVER: (u64, Signals) = (NEVER, Signals::Restart);
+pub const NO_TIMEOUT: (u64, OnSignal) = (NEVER, OnSignal::Restart);
 
-// RENAME after -> deadline_after
 /// Returns the global simulated time at which `ns` nanoseconds will have passed on this machine's clock, which may run
 /// fast or slow. [`NEVER`] stays `NEVER`.
-pub fn after(task: &Task, ns: u64) -> u64 {
+pub fn deadline_after(task: &Task, ns: u64) -> u64 {
     let clock = task.clock();
     if ns == NEVER {
         return NEVER;
@@ -196,15 +185,13 @@ pub fn after(task: &Task, ns: u64) -> u64 {
     clock.at_monotonic_ns(monotonic_ns)
 }
 
-// RENAME after_timeout -> deadline_from_timeout
 /// Reads a relative timeout from the program, and returns the global simulated time at which it expires. A null pointer
 /// means [`NEVER`].
-pub fn after_timeout(task: &Task, timeout: Ptr<Timespec>) -> Result<u64> {
-    Ok(after(task, timeout.load_optional()?.map_or(NEVER, Timespec::ns)))
+pub fn deadline_from_timeout(task: &Task, timeout: Ptr<Timespec>) -> Result<u64> {
+    Ok(deadline_after(task, timeout.load_optional()?.map_or(NEVER, Timespec::ns)))
 }
 
-// RENAME at -> deadline_at
 /// Returns the global simulated time at which this machine's wall clock (if `is_wall`) or monotonic clock reads `ns`.
-pub fn at(task: &Task, ns: u64, is_wall: bool) -> u64 {
+pub fn deadline_at(task: &Task, ns: u64, is_wall: bool) -> u64 {
     if is_wall { task.clock().at_wall_ns(ns) } else { task.clock().at_monotonic_ns(ns) }
 }

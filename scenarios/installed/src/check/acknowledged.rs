@@ -8,13 +8,13 @@ use harness::{
     Event,
     check::{Check, Judged, Violation},
     event::Body,
-    failure::{Failure, Subject, SubjectKind},
+    failure::{FailureSubject, ReportedFailure, SubjectKind},
 };
 
 use crate::{
     check::{
-        ledger::{Contents, LOST_WRITE, Ledger, contents, short},
-        parts::{ALL_SHARDS, Parts},
+        ledger::{Contents, LOST_WRITE, Ledger, abbreviated, decode_entries},
+        shards::{ALL_SHARDS, Shards},
     },
     facts::{Fact, Operation},
     spec::Installed,
@@ -29,7 +29,7 @@ pub struct AcknowledgedChecker {
     /// For each machine, its values for the keys on which the machines last disagreed.
     differences: Vec<(String, Contents)>,
     /// The keys on each machine, if the system is sharded.
-    shards: Parts,
+    shards: Shards,
     /// The key that was checked last. After a violation, this is the key that is wrong.
     subject_key: Option<String>,
     /// The shard to name in the failure, if it is not the machine of the event. `ALL_SHARDS` means no single machine.
@@ -45,7 +45,7 @@ impl AcknowledgedChecker {
     /// Checks the keys that `machine` returned against the ledger, skipping those for which `should_check` is false.
     /// Returns one violation, and stores the others for [`Check::failures`].
     fn check_contents(&mut self, found: &Contents, machine: &str, should_check: impl Fn(&str) -> bool) -> Judged {
-        let mut results = self.ledger.judge(found, machine);
+        let mut results = self.ledger.check_contents(found, machine);
         results.retain(|(key, _)| should_check(key));
         self.keys_checked += results.len() as u64;
 
@@ -94,7 +94,7 @@ impl AcknowledgedChecker {
 
         let others = self.differences.iter().filter(|(name, _)| name != machine);
         let describe = |(name, replica): &(String, Contents)| match replica.get(key) {
-            Some(value) => format!("; {name} has {}", short(value)),
+            Some(value) => format!("; {name} has {}", abbreviated(value)),
             None => format!("; {name} lacks the key"),
         };
         others.map(describe).collect()
@@ -104,21 +104,21 @@ impl AcknowledgedChecker {
 impl Check<Installed> for AcknowledgedChecker {
     fn on(&mut self, event: &Event<Installed>, (): &()) -> Judged {
         if let Body::Node(Fact::Differences { copies }) = &event.body {
-            self.differences = copies.iter().map(|(name, entries)| (name.clone(), contents(entries))).collect();
+            self.differences = copies.iter().map(|(name, entries)| (name.clone(), decode_entries(entries))).collect();
         }
 
         match &event.body {
             Body::Node(Fact::Contents { machine, entries }) => {
-                self.check_contents(&contents(entries), machine, |_| true)
+                self.check_contents(&decode_entries(entries), machine, |_| true)
             }
             Body::Node(Fact::ReadBack { entries }) => {
                 // The fact lists missing keys with an empty value, so a key that it omits was not read.
-                let found = contents(entries);
+                let found = decode_entries(entries);
                 self.check_contents(&found, FINAL_READ_SOURCE, |key| found.contains_key(key))
             }
-            Body::Node(fact) if let Some(shards) = Parts::of(fact) => {
+            Body::Node(fact) if let Some(shards) = Shards::from_fact(fact) => {
                 self.shards = shards;
-                self.subject_key = self.shards.scarce_keys(&self.ledger).next().map(str::to_owned);
+                self.subject_key = self.shards.under_replicated_keys(&self.ledger).next().map(str::to_owned);
                 let result = self.shards.check_replica_counts(&self.ledger);
                 if result.is_err() {
                     self.blamed_shard = Some(ALL_SHARDS.to_owned());
@@ -133,16 +133,16 @@ impl Check<Installed> for AcknowledgedChecker {
         }
     }
 
-    fn failures(&mut self, reported: Failure, _: Option<&Event<Installed>>) -> Vec<Failure> {
-        let subject = |key: &str| Subject::new(SubjectKind::Key, key);
+    fn failures(&mut self, reported: ReportedFailure, _: Option<&Event<Installed>>) -> Vec<ReportedFailure> {
+        let subject = |key: &str| FailureSubject::new(SubjectKind::Key, key);
         let mut first = reported.clone().with_subject(self.subject_key.as_deref().map(subject));
         if let Some(shard) = self.blamed_shard.take() {
-            first.about.machine = if shard == ALL_SHARDS { None } else { Some(shard) };
+            first.details.machine = if shard == ALL_SHARDS { None } else { Some(shard) };
         }
 
         let mut failures = vec![first];
         for (key, violation) in &self.other_violations {
-            failures.push(reported.further(violation).with_subject(subject(key)));
+            failures.push(reported.sibling(violation).with_subject(subject(key)));
         }
         failures
     }

@@ -6,12 +6,12 @@ use harness::{
     Event,
     check::{Check, Judged, Violation},
     event::{Body, Text},
-    failure::{Failure, Subject, SubjectKind},
+    failure::{FailureSubject, ReportedFailure, SubjectKind},
 };
 
-use super::parts::Parts;
+use super::shards::Shards;
 use crate::{
-    facts::{Fact, text},
+    facts::{Fact, json_to_text},
     spec::Installed,
 };
 
@@ -20,11 +20,11 @@ use crate::{
 pub struct AgreementChecker {
     reference: Option<ReferenceContents>,
     /// The keys on each machine, if the system is sharded.
-    shards: Parts,
+    shards: Shards,
     /// The number of times that a machine was compared with the reference.
     comparisons: u64,
     /// After a violation, the first key on which the machines disagree.
-    wrong_key: Option<Subject>,
+    wrong_key: Option<FailureSubject>,
 }
 
 /// The data of the first machine that was read, with which all other machines are compared.
@@ -39,7 +39,7 @@ struct ReferenceContents {
 impl Check<Installed> for AgreementChecker {
     fn on(&mut self, event: &Event<Installed>, (): &()) -> Judged {
         if let Body::Node(fact) = &event.body
-            && let Some(shards) = Parts::of(fact)
+            && let Some(shards) = Shards::from_fact(fact)
         {
             self.shards = shards;
         }
@@ -58,8 +58,8 @@ impl Check<Installed> for AgreementChecker {
         let differing_keys: Vec<&Text> = all_keys.filter(|key| expected.get(*key) != found.get(*key)).collect();
         let Some(key) = differing_keys.first() else { return Ok(()) };
 
-        let key_name = text(&key.parse().unwrap_or_default());
-        self.wrong_key = Some(Subject::new(SubjectKind::Key, &key_name));
+        let key_name = json_to_text(&key.parse().unwrap_or_default());
+        self.wrong_key = Some(FailureSubject::new(SubjectKind::Key, &key_name));
 
         let value_in =
             |entries: &BTreeMap<Text, Text>| entries.get(*key).map_or("missing".to_owned(), ToString::to_string);
@@ -73,7 +73,7 @@ impl Check<Installed> for AgreementChecker {
         Err(Violation::new("copies-differ", detail).against(reference.seq, "this machine returns something else"))
     }
 
-    fn failures(&mut self, reported: Failure, _: Option<&Event<Installed>>) -> Vec<Failure> {
+    fn failures(&mut self, reported: ReportedFailure, _: Option<&Event<Installed>>) -> Vec<ReportedFailure> {
         vec![reported.with_subject(self.wrong_key.take())]
     }
 

@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::ledger::{Ledger, parse_json, plain};
-use crate::facts::{Answer, Function, OTHER_VALUE, Operation, text};
+use super::ledger::{Ledger, normalize_value, parse_json};
+use crate::facts::{CAS_MISMATCH, Completion, KeyFunction, Operation, json_to_text};
 
 /// A `cas` that reported a mismatch, although the key had the expected value the whole time.
 pub struct FalseMismatch {
@@ -30,13 +30,13 @@ pub struct FalseMismatch {
 /// One client operation on a key, with its request and its response combined.
 struct Call {
     number: u64,
-    function: Function,
+    function: KeyFunction,
     /// The sequence number of the request's event.
     start_seq: u64,
     /// The sequence number of the response's event. It is `u64::MAX` if the outcome is unknown, because the operation
     /// may then take effect at any later time.
     end_seq: u64,
-    completion: Answer,
+    completion: Completion,
     /// The value that a `cas` expects, or `None` for other operations.
     expected: Option<String>,
     /// The value that the operation writes, or that it read.
@@ -53,11 +53,11 @@ struct Call {
 pub fn find_false_mismatch(events: &[(u64, Operation)], ledger: &Ledger, follows_loss: bool) -> Option<FalseMismatch> {
     let mut false_mismatches = Vec::new();
     for (key, calls) in calls_by_key(events) {
-        if calls.iter().any(|call| call.function == Function::Append) {
+        if calls.iter().any(|call| call.function == KeyFunction::Append) {
             continue;
         }
 
-        let key_name = text(&parse_json(key));
+        let key_name = json_to_text(&parse_json(key));
         let initial_value = ledger.initial_values().find(|(name, _)| **name == key_name).map(|(_, value)| value);
         for cas in calls.iter().filter(|call| call.is_mismatch) {
             let Some(expected) = cas.expected.clone() else { continue };
@@ -89,9 +89,9 @@ fn prove_value_unchanged(
     may_be_initial: bool,
     follows_loss: bool,
 ) -> Option<u64> {
-    let successful = || calls.iter().filter(|call| call.completion == Answer::Ok);
+    let successful = || calls.iter().filter(|call| call.completion == Completion::Ok);
     let possible_writes =
-        || calls.iter().filter(|call| call.function != Function::Read && call.completion != Answer::Fail);
+        || calls.iter().filter(|call| call.function != KeyFunction::Read && call.completion != Completion::Fail);
 
     // Both proofs start from the last operation that wrote or read the value before the `cas` began.
     let last_seen = successful()
@@ -105,7 +105,7 @@ fn prove_value_unchanged(
     // Second proof: the value is still there after the `cas`. If it was written only once, it cannot have come back.
     let is_written_once = !may_be_initial && possible_writes().filter(|write| write.value == expected).count() == 1;
     let finds_expected = |call: &Call| match call.function {
-        Function::Read => call.value == expected,
+        KeyFunction::Read => call.value == expected,
         _ => call.expected.as_deref() == Some(expected),
     };
     let has_stayed = is_written_once && successful().any(|call| call.start_seq > cas.end_seq && finds_expected(call));
@@ -115,7 +115,7 @@ fn prove_value_unchanged(
 
 /// Pairs each request with its response, and groups the resulting calls by their key, as JSON.
 fn calls_by_key(events: &[(u64, Operation)]) -> BTreeMap<&str, Vec<Call>> {
-    let normalize = |value: &Value| plain(&text(value));
+    let normalize = |value: &Value| normalize_value(&json_to_text(value));
     let mut calls: BTreeMap<&str, Vec<Call>> = BTreeMap::new();
     // For the number of each pending operation, its key and its index in that key's calls.
     let mut pending: BTreeMap<u64, (&str, usize)> = BTreeMap::new();
@@ -124,7 +124,7 @@ fn calls_by_key(events: &[(u64, Operation)]) -> BTreeMap<&str, Vec<Call>> {
         match operation {
             Operation::Begins { number, function, key, value } => {
                 let argument = parse_json(value);
-                let is_cas = *function == Function::Cas;
+                let is_cas = *function == KeyFunction::Cas;
                 let key_calls = calls.entry(key).or_default();
                 pending.insert(*number, (key, key_calls.len()));
                 key_calls.push(Call {
@@ -132,21 +132,21 @@ fn calls_by_key(events: &[(u64, Operation)]) -> BTreeMap<&str, Vec<Call>> {
                     function: *function,
                     start_seq: *seq,
                     end_seq: u64::MAX,
-                    completion: Answer::Info,
+                    completion: Completion::Info,
                     expected: is_cas.then(|| normalize(&argument[0])),
                     value: normalize(if is_cas { &argument[1] } else { &argument }),
                     is_mismatch: false,
                 });
             }
-            Operation::Ends { number, answer: answer @ (Answer::Ok | Answer::Fail), value, .. } => {
+            Operation::Ends { number, answer: answer @ (Completion::Ok | Completion::Fail), value, .. } => {
                 let Some(call) = pending.remove(number).and_then(|(key, index)| calls.get_mut(key)?.get_mut(index))
                 else {
                     continue;
                 };
                 call.end_seq = *seq;
                 call.completion = *answer;
-                call.is_mismatch = *answer == Answer::Fail && value == OTHER_VALUE;
-                if call.function == Function::Read {
+                call.is_mismatch = *answer == Completion::Fail && value == CAS_MISMATCH;
+                if call.function == KeyFunction::Read {
                     call.value = normalize(&parse_json(value));
                 }
             }
@@ -171,13 +171,13 @@ mod tests {
             let begins = |function, value| Operation::Begins { number, function, key: "\"k\"".to_owned(), value };
             let ends = |answer, value| Operation::Ends { number, answer, value, function: None };
             match kind {
-                "w" => begins(Function::Write, value),
-                "c" => begins(Function::Cas, format!("[{value}, \"new\"]")),
-                "r" => begins(Function::Read, value),
-                "ok" => ends(Answer::Ok, value),
-                "no" => ends(Answer::Fail, OTHER_VALUE.to_owned()),
-                "fail" => ends(Answer::Fail, value),
-                _ => ends(Answer::Info, value),
+                "w" => begins(KeyFunction::Write, value),
+                "c" => begins(KeyFunction::Cas, format!("[{value}, \"new\"]")),
+                "r" => begins(KeyFunction::Read, value),
+                "ok" => ends(Completion::Ok, value),
+                "no" => ends(Completion::Fail, CAS_MISMATCH.to_owned()),
+                "fail" => ends(Completion::Fail, value),
+                _ => ends(Completion::Info, value),
             }
         };
         let events: Vec<_> = (1..).zip(script.split(' ').map(event)).collect();

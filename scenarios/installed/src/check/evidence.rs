@@ -14,27 +14,25 @@ use harness::{
     evidence::{Row, Term},
 };
 
-use super::number;
+use super::parse_number;
 use crate::{
-    facts::{Answer, COMMAND, Fact, Function, Operation},
+    facts::{COMMAND_ASSERTION, Completion, Fact, KeyFunction, Operation},
     spec::{
         Installed, SystemFile,
-        obligations::{Obligation, Sort, declared},
+        obligations::{Obligation, ObligationKind, declared},
         operator::Property,
-        terms::Why,
+        terms::UnmetReason,
         workloads,
     },
 };
 
-// RENAME KEYS -> KEY_WORKLOAD
 /// The workload name in obligations that concern the key-value workload, which the `[client]` table defines.
-pub const KEYS: &str = "client";
+pub const KEY_WORKLOAD: &str = "client";
 
-// RENAME Evidence -> ObligationStatus
 /// Whether one run met an obligation, which is something in the system file that some run must exercise. If it did not,
 /// the term gives the reason.
 #[derive(Clone, PartialEq, Eq)]
-pub enum Evidence {
+pub enum ObligationStatus {
     Met,
     /// This run did not meet the obligation, but another run may.
     Lacking(Term),
@@ -42,11 +40,10 @@ pub enum Evidence {
     Against(Term),
 }
 
-// RENAME Witness -> ObligationTracker
 /// Records which of the things that the system file declares (its obligations) were exercised during one run.
-pub struct Witness {
+pub struct ObligationTracker {
     /// Every declared obligation. The status is `None` until the run has evidence about it.
-    obligations: BTreeMap<Obligation, Option<Evidence>>,
+    obligations: BTreeMap<Obligation, Option<ObligationStatus>>,
     /// The kind of each node, which is the name of its `[node.NAME]` table.
     node_kinds: Vec<String>,
     /// Whether the `[client]` table asks for linearizability. Otherwise, the result of a `cas` is not checked.
@@ -56,7 +53,7 @@ pub struct Witness {
     /// The workload calls in progress, by operation number. The obligation names the function and the workload.
     pending_calls: BTreeMap<u64, Obligation>,
     /// The nodes that switched releases and are not serving yet, each with `Sort::Upgrade` or `Sort::Rollback`.
-    pending_release_changes: BTreeMap<usize, Sort>,
+    pending_release_changes: BTreeMap<usize, ObligationKind>,
     /// For each invariant, the nodes that have responded to its command.
     responders: BTreeMap<Text, InvariantResponders>,
 }
@@ -75,7 +72,7 @@ struct InvariantResponders {
     has_claim: bool,
 }
 
-impl Witness {
+impl ObligationTracker {
     /// Creates a tracker with the obligations that follow from the system file alone, none of them met yet.
     pub fn new(system: &SystemFile) -> Self {
         Self {
@@ -96,19 +93,18 @@ impl Witness {
 
     /// Adds the obligation to exercise the key-value operation with this name, such as `read` or `cas`.
     pub fn declare_operation(&mut self, name: &str) {
-        self.declare(Sort::Function.of(name, KEYS));
+        self.declare(ObligationKind::Function.qualified(name, KEY_WORKLOAD));
     }
 
     /// Marks an obligation as met by this run. Does nothing if it was not declared.
     pub fn meet(&mut self, obligation: Obligation) {
-        self.show(obligation, Evidence::Met);
+        self.set_status(obligation, ObligationStatus::Met);
     }
 
-    // RENAME show -> set_status
     /// Records whether this run met an obligation. Does nothing if it was not declared, or is already met.
-    pub fn show(&mut self, obligation: Obligation, status: Evidence) {
+    pub fn set_status(&mut self, obligation: Obligation, status: ObligationStatus) {
         if let Some(current) = self.obligations.get_mut(&obligation)
-            && *current != Some(Evidence::Met)
+            && *current != Some(ObligationStatus::Met)
         {
             *current = Some(status);
         }
@@ -118,46 +114,44 @@ impl Witness {
     /// example, an upgrade proves nothing if both releases are the same. Does nothing if the obligation is not met.
     pub fn refute(&mut self, obligation: Obligation, why: Term) {
         if let Some(current) = self.obligations.get_mut(&obligation)
-            && *current == Some(Evidence::Met)
+            && *current == Some(ObligationStatus::Met)
         {
-            *current = Some(Evidence::Against(why));
+            *current = Some(ObligationStatus::Against(why));
         }
     }
 
-    // RENAME serves -> note_serving
     /// Notes that a node's program is listening, or that its `ready` command succeeded. If the node just switched
     /// releases, this meets the obligation to test that upgrade or rollback.
-    pub fn serves(&mut self, node: usize) {
+    pub fn note_serving(&mut self, node: usize) {
         if let Some(sort) = self.pending_release_changes.remove(&node) {
             self.meet(sort.named(&self.node_kinds[node]));
         }
     }
 
-    // RENAME on -> observe
     /// Declares and meets the obligations that follow from an event on the machine `host`. Invariants and test
     /// templates count as exercised only if `has_plan_started`, which means that the plan's steps have begun.
-    pub fn on(&mut self, host: usize, body: &Body<Installed>, has_plan_started: bool) {
+    pub fn observe(&mut self, host: usize, body: &Body<Installed>, has_plan_started: bool) {
         match body {
             Body::Client(operation) => self.observe_operation(operation),
             Body::Simulator(SimulatorEvent::ProcessStarted { .. }) if host < self.node_kinds.len() => {
-                self.meet(Sort::Spare.named(&self.node_kinds[host]));
+                self.meet(ObligationKind::Spare.named(&self.node_kinds[host]));
             }
             Body::Node(Fact::Upgraded {}) => {
-                self.pending_release_changes.insert(host, Sort::Upgrade);
+                self.pending_release_changes.insert(host, ObligationKind::Upgrade);
             }
             Body::Node(Fact::RolledBack {}) => {
-                self.pending_release_changes.insert(host, Sort::Rollback);
+                self.pending_release_changes.insert(host, ObligationKind::Rollback);
             }
             Body::Node(Fact::WorkloadBegan { name, promise }) => self.declare_workload(name, promise),
             Body::Node(Fact::Answered { name, value, is_at_rest, .. }) => {
                 self.observe_invariant_response(host, name, value, *is_at_rest, has_plan_started);
             }
             Body::Node(Fact::AssertionHeld { message, kind } | Fact::AssertionFailed { message, kind, .. })
-                if kind.as_str() == COMMAND =>
+                if kind.as_str() == COMMAND_ASSERTION =>
             {
-                self.meet(Sort::Command.named(message));
+                self.meet(ObligationKind::Command.named(message));
                 if has_plan_started {
-                    self.meet(Sort::Template.named(""));
+                    self.meet(ObligationKind::Template.named(""));
                 }
             }
             Body::Node(_) | Body::Simulator(_) => {}
@@ -166,17 +160,17 @@ impl Witness {
 
     /// Declares the obligations of the workload that this run starts: one for each of its functions and, for a lease,
     /// that some `acquire` finds it already held.
-    fn declare_workload(&mut self, name: &Text, guarantees: &workloads::Promise) {
+    fn declare_workload(&mut self, name: &Text, guarantees: &workloads::Guarantees) {
         self.workload = name.to_string();
         if guarantees.ttl_ns > 0 {
-            self.declare(Sort::Exclusion.named(name));
+            self.declare(ObligationKind::Exclusion.named(name));
         }
 
         let kind = histories::workload::Kind::ALL.iter().find(|kind| kind.as_str() == name.as_str());
         let Some(kind) = kind else { return };
-        for function in workloads::Function::of(*kind) {
+        for function in workloads::Function::for_workload(*kind) {
             if *function != workloads::Function::Acknowledge || guarantees.has_acknowledgements {
-                self.declare(Sort::Function.of(function.as_str(), name));
+                self.declare(ObligationKind::Function.qualified(function.as_str(), name));
             }
         }
     }
@@ -186,21 +180,25 @@ impl Witness {
     fn observe_operation(&mut self, operation: &Operation) {
         match operation {
             Operation::Begins { function, value, .. } => {
-                let is_removal = *function == Function::Write && value == "null";
+                let is_removal = *function == KeyFunction::Write && value == "null";
                 self.declare_operation(if is_removal { "remove" } else { function.as_str() });
-                if *function == Function::Cas && !self.is_linearizable {
-                    self.declare(Sort::Comparison.named(""));
-                    self.show(Sort::Comparison.named(""), Evidence::Lacking(Why::NotLinearizable.into()));
+                if *function == KeyFunction::Cas && !self.is_linearizable {
+                    self.declare(ObligationKind::Comparison.named(""));
+                    self.set_status(
+                        ObligationKind::Comparison.named(""),
+                        ObligationStatus::Lacking(UnmetReason::NotLinearizable.into()),
+                    );
                 }
             }
             Operation::Calls { number, function, .. } => {
-                self.pending_calls.insert(*number, Sort::Function.of(function.as_str(), &self.workload));
+                self.pending_calls
+                    .insert(*number, ObligationKind::Function.qualified(function.as_str(), &self.workload));
             }
             Operation::Ends { .. } => {}
             Operation::Returns { number, answer, value, .. } => {
                 let Some(call) = self.pending_calls.remove(number) else { return };
-                if *answer == Answer::Ok && call.name == workloads::Function::Acquire.as_str() && value == "false" {
-                    self.meet(Sort::Exclusion.named(&call.of));
+                if *answer == Completion::Ok && call.name == workloads::Function::Acquire.as_str() && value == "false" {
+                    self.meet(ObligationKind::Exclusion.named(&call.qualifier));
                 }
             }
         }
@@ -222,7 +220,7 @@ impl Witness {
             responders.at_rest.insert(node);
         }
         responders.has_claim |= !value.is_empty();
-        let has_two_numbers = number(value).is_some() && !responders.with_number.insert(node);
+        let has_two_numbers = parse_number(value).is_some() && !responders.with_number.insert(node);
         if !has_plan_started {
             return;
         }
@@ -235,7 +233,7 @@ impl Witness {
         ];
         for (property, was_tested) in properties {
             if was_tested {
-                self.meet(Sort::Invariant.of(invariant, property.as_str()));
+                self.meet(ObligationKind::Invariant.qualified(invariant, property.as_str()));
             }
         }
     }
@@ -245,10 +243,10 @@ impl Witness {
     pub fn rows(&self) -> impl Iterator<Item = (Row, u64)> {
         self.obligations.iter().map(|(obligation, status)| {
             let row = match status.clone() {
-                Some(Evidence::Met) => Row::Met(obligation.term()),
-                Some(Evidence::Lacking(why)) => Row::Lacking(obligation.term(), why),
-                Some(Evidence::Against(why)) => Row::Against(obligation.term(), why),
-                None => Row::Lacking(obligation.term(), obligation.lack().into()),
+                Some(ObligationStatus::Met) => Row::Met(obligation.term()),
+                Some(ObligationStatus::Lacking(why)) => Row::Lacking(obligation.term(), why),
+                Some(ObligationStatus::Against(why)) => Row::Against(obligation.term(), why),
+                None => Row::Lacking(obligation.term(), obligation.default_unmet_reason().into()),
             };
             (row, 1)
         })

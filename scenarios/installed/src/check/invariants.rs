@@ -10,7 +10,7 @@ use harness::{
     Event,
     check::{Check, Judged},
     event::{Body, NodeId, SimulatorEvent, Text},
-    failure::Failure,
+    failure::ReportedFailure,
 };
 
 use super::single_event::{failures_from_fact, violation_at};
@@ -19,7 +19,7 @@ use crate::{
         Fact,
         excuse::{Excuse, Excused},
     },
-    last_words::shown,
+    log_tail::display_line,
     spec::{Installed, operator::Property},
 };
 
@@ -66,9 +66,8 @@ pub struct PrintedNumber {
     float: f64,
 }
 
-// RENAME number -> parse_number
 /// Parses the output of an invariant's command as a number. Returns `None` unless the whole text is a finite number.
-pub fn number(text: &str) -> Option<PrintedNumber> {
+pub fn parse_number(text: &str) -> Option<PrintedNumber> {
     let float = text.parse::<f64>().ok().filter(|float| float.is_finite())?;
     Some(PrintedNumber { integer: text.parse().ok(), float })
 }
@@ -115,7 +114,7 @@ impl InvariantChecker {
             .try_for_each(|property| check_property(*property, name, &response, previous.as_ref(), others));
 
         // A response without a number must not replace the last number, or a later fall would go unnoticed.
-        let lacks_number = properties.contains(&Property::NeverFalls) && number(&response.value).is_none();
+        let lacks_number = properties.contains(&Property::NeverFalls) && parse_number(&response.value).is_none();
         let latest = match previous {
             Some(previous) if lacks_number && !response.is_at_rest => previous,
             _ => response,
@@ -166,7 +165,7 @@ impl Check<Installed> for InvariantChecker {
         }
     }
 
-    fn failures(&mut self, reported: Failure, event: Option<&Event<Installed>>) -> Vec<Failure> {
+    fn failures(&mut self, reported: ReportedFailure, event: Option<&Event<Installed>>) -> Vec<ReportedFailure> {
         match event.map(|event| &event.body) {
             Some(Body::Node(fact)) => failures_from_fact(reported, fact),
             _ => vec![reported],
@@ -199,9 +198,9 @@ fn check_property(
     let Some(other) = conflicting else { return Ok(()) };
 
     let machine = &response.machine;
-    let value = shown(&response.value);
+    let value = display_line(&response.value);
     let other_machine = &other.machine;
-    let other_value = shown(&other.value);
+    let other_value = display_line(&other.value);
     let detail = match property {
         Property::NeverFalls => format!("`{name}` falls from {other_value} to `{value}` on {machine}"),
         Property::EqualAtRest => {
@@ -214,8 +213,8 @@ fn check_property(
 
 /// Whether `current` is a lower number than `previous`. At rest, a response that is no longer a number counts as lower.
 fn has_fallen(previous: &Response, current: &Response) -> bool {
-    let Some(previous_number) = number(&previous.value) else { return false };
-    match number(&current.value) {
+    let Some(previous_number) = parse_number(&previous.value) else { return false };
+    match parse_number(&current.value) {
         Some(current_number) => current_number < previous_number,
         None => current.is_at_rest,
     }

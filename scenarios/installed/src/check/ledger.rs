@@ -21,12 +21,12 @@ use harness::{
     system::State,
 };
 
-pub use self::values::{contents, entries, parse_json, plain, quoted, short};
+pub use self::values::{abbreviated, decode_entries, encode_entries, normalize_value, parse_json, quoted};
 use crate::{
     facts::{
-        Answer, Fact, Function, Operation,
+        Completion, Fact, KeyFunction, Operation,
         excuse::{Excuse, Excused},
-        text,
+        json_to_text,
     },
     spec::Installed,
 };
@@ -113,7 +113,7 @@ struct AcknowledgedWrite {
 
 /// A client's operation on a key that has begun but not ended.
 struct PendingOperation {
-    function: Function,
+    function: KeyFunction,
     key: String,
     /// The value to write or append. For a `cas`, this is the new value.
     value: String,
@@ -152,13 +152,13 @@ impl Ledger {
     pub fn observe(&mut self, event: &Event<Installed>) -> Judged {
         if let Some(excuse) = Excuse::from_event(&event.body, Excused::Writes) {
             self.may_have_lost_initial |= excuse.kept.keys.is_none();
-            let retained = excuse.kept.keys.as_ref().map(contents).unwrap_or_default();
+            let retained = excuse.kept.keys.as_ref().map(decode_entries).unwrap_or_default();
             self.allow_loss(&retained, excuse.kept.adds_keys);
         }
 
         match &event.body {
             Body::Node(Fact::FirstContents { entries, are_reads_fresh }) => {
-                self.initial = entries.as_ref().map(contents);
+                self.initial = entries.as_ref().map(decode_entries);
                 self.are_reads_fresh = *are_reads_fresh;
                 Ok(())
             }
@@ -173,9 +173,8 @@ impl Ledger {
         self.history = Some(Vec::new());
     }
 
-    // RENAME at -> as_of
     /// Reconstructs the ledger as it was at `time_ns`, from the events stored since [`Ledger::keep_history`].
-    pub fn at(&self, time_ns: u64) -> Self {
+    pub fn as_of(&self, time_ns: u64) -> Self {
         let mut earlier = Self::default();
         for event in self.history.iter().flatten().filter(|event| event.time_ns <= time_ns) {
             earlier.on(event);
@@ -225,11 +224,11 @@ impl Ledger {
             Operation::Ends { number, answer, value, .. } => {
                 let Some(pending) = self.pending.remove(number) else { return Ok(()) };
                 match (pending.function, answer) {
-                    (Function::Read, Answer::Ok) => return self.check_read(&pending, value),
-                    (Function::Read, _) => {}
+                    (KeyFunction::Read, Completion::Ok) => return self.check_read(&pending, value),
+                    (KeyFunction::Read, _) => {}
                     // The write stays undecided, so it may or may not be in effect from now on.
-                    _ if *answer == Answer::Info || pending.may_be_lost => {}
-                    _ => self.finish_write(pending, (*answer == Answer::Ok).then_some(seq)),
+                    _ if *answer == Completion::Info || pending.may_be_lost => {}
+                    _ => self.finish_write(pending, (*answer == Completion::Ok).then_some(seq)),
                 }
             }
             Operation::Calls { .. } | Operation::Returns { .. } => {}
@@ -238,22 +237,22 @@ impl Ledger {
     }
 
     /// Records that the operation `number` is pending. If it is a write, the key may have its value from here on.
-    fn begin_operation(&mut self, seq: u64, number: u64, function: Function, key_json: &str, argument_json: &str) {
-        let key = text(&parse_json(key_json));
+    fn begin_operation(&mut self, seq: u64, number: u64, function: KeyFunction, key_json: &str, argument_json: &str) {
+        let key = json_to_text(&parse_json(key_json));
         let argument = parse_json(argument_json);
-        let value = plain(&text(if function == Function::Cas { &argument[1] } else { &argument }));
+        let value = normalize_value(&json_to_text(if function == KeyFunction::Cas { &argument[1] } else { &argument }));
 
         let state = self.keys.entry(key.clone()).or_default();
         match function {
-            Function::Write | Function::Cas => {
+            KeyFunction::Write | KeyFunction::Cas => {
                 let first_write = WritesOfValue { first_start_seq: seq, ..WritesOfValue::default() };
                 state.writes.entry(value.clone()).or_insert(first_write).undecided += 1;
             }
-            Function::Append => {
+            KeyFunction::Append => {
                 state.appends.get_or_insert_default();
                 state.possible_appends.push(value.clone());
             }
-            Function::Read => {}
+            KeyFunction::Read => {}
         }
 
         let latest_at_start = if self.are_reads_fresh { state.latest.clone() } else { None };
@@ -268,7 +267,7 @@ impl Ledger {
             return Ok(());
         }
         self.reads_checked += 1;
-        let found = plain(&text(&parse_json(result_json)));
+        let found = normalize_value(&json_to_text(&parse_json(result_json)));
 
         // A lagging replica may lack a key that the setup wrote, so a stale read does not show that it was missing.
         let may_show_initial_value = self.initial.is_none() && (self.are_reads_fresh || !found.is_empty());
@@ -286,7 +285,7 @@ impl Ledger {
         let key = self.keys.get_mut(&key).expect("the write has begun");
         let acknowledged = ack_seq.map(|ack_seq| AcknowledgedWrite { value: value.clone(), start_seq, ack_seq });
 
-        if function == Function::Append {
+        if function == KeyFunction::Append {
             if let Some(append) = acknowledged {
                 key.appends.get_or_insert_default().push(append);
             } else if let Some(index) = key.possible_appends.iter().rposition(|possible| *possible == value) {
@@ -315,10 +314,9 @@ impl Ledger {
         self.pending.get(&number).map(|operation| operation.key.as_str())
     }
 
-    // RENAME is_open -> has_pending_write
     /// Whether a write, a removal, a `cas` or an append to `key` has begun but not ended.
-    pub fn is_open(&self, key: &str) -> bool {
-        self.pending.values().any(|operation| operation.function != Function::Read && operation.key == key)
+    pub fn has_pending_write(&self, key: &str) -> bool {
+        self.pending.values().any(|operation| operation.function != KeyFunction::Read && operation.key == key)
     }
 
     /// Whether the key `name` is certain to exist: it has an acknowledged or an initial value, and no removal with an
@@ -342,9 +340,8 @@ impl Ledger {
         self.initial.as_ref()?.get(name)
     }
 
-    // RENAME first -> initial_contents
     /// Returns the keys and values from before the first operation, or `None` if they are unknown.
-    pub fn first(&self) -> Option<&Contents> {
+    pub fn initial_contents(&self) -> Option<&Contents> {
         self.initial.as_ref()
     }
 
@@ -354,16 +351,14 @@ impl Ledger {
         self.initial.as_ref().unwrap_or(&self.inferred_initial).iter().filter(|(_, value)| !value.is_empty())
     }
 
-    // RENAME has_long_value -> has_multiline_value
     /// Whether a client has tried to write a value that contains a line break.
-    pub fn has_long_value(&self) -> bool {
+    pub fn has_multiline_value(&self) -> bool {
         self.keys.values().any(|key| key.writes.keys().any(|value| value.contains('\n')))
     }
 
-    // RENAME judge -> check_contents
     /// Checks the full contents that `machine` returned, and returns a result for every key that it has or should have.
     /// Returns nothing if the client reports no operations, because such a client checks its own data.
-    pub fn judge(&self, found: &Contents, machine: &str) -> Vec<(String, Judged)> {
+    pub fn check_contents(&self, found: &Contents, machine: &str) -> Vec<(String, Judged)> {
         if self.keys.is_empty() {
             return Vec::new();
         }
@@ -420,7 +415,7 @@ impl Ledger {
             None => self.initial.is_none() && writes.is_none(),
         };
         let name = quoted(name);
-        let value = short(found);
+        let value = abbreviated(found);
 
         // The last event at which the key may have received this value.
         let written_until = match writes.and_then(WritesOfValue::last_possible_effect) {
@@ -433,7 +428,7 @@ impl Ledger {
         };
         let Some(lost) = latest.filter(|latest| latest.start_seq > written_until) else { return Ok(()) };
 
-        let lost_value = short(&lost.value);
+        let lost_value = abbreviated(&lost.value);
         let (rule, detail) = if lost.value.is_empty() {
             (LOST_REMOVAL, format!("is {value}, although its removal was acknowledged"))
         } else if found.is_empty() {
@@ -463,13 +458,13 @@ mod tests {
             let begins = |function, value| Operation::Begins { number, function, key: quoted("k"), value };
             let ends = |answer, value| Operation::Ends { number, answer, value, function: None };
             let operation = match kind {
-                "w" => begins(Function::Write, value),
-                "a" => begins(Function::Append, value),
-                "c" => begins(Function::Cas, format!("[null, {value}]")),
-                "r" => begins(Function::Read, value),
-                "ok" => ends(Answer::Ok, value),
-                "fail" => ends(Answer::Fail, value),
-                _ => ends(Answer::Info, value),
+                "w" => begins(KeyFunction::Write, value),
+                "a" => begins(KeyFunction::Append, value),
+                "c" => begins(KeyFunction::Cas, format!("[null, {value}]")),
+                "r" => begins(KeyFunction::Read, value),
+                "ok" => ends(Completion::Ok, value),
+                "fail" => ends(Completion::Fail, value),
+                _ => ends(Completion::Info, value),
             };
             if let Err(violation) = ledger.observe_operation(seq, &operation) {
                 return Some(format!("read: {}", violation.rule));
@@ -477,7 +472,7 @@ mod tests {
         }
 
         let (key, value) = found.split_once('=').unwrap_or(("k", found));
-        let results = ledger.judge(&Contents::from([(key.to_owned(), value.to_owned())]), "db");
+        let results = ledger.check_contents(&Contents::from([(key.to_owned(), value.to_owned())]), "db");
         results.into_iter().find_map(|(_, result)| result.err()).map(|violation| violation.rule)
     }
 

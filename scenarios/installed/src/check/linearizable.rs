@@ -9,7 +9,7 @@ use harness::{
     Event,
     check::{Check, Judged, Violation},
     event::{Body, Header, NodeId},
-    failure::{Failure, Subject, SubjectKind},
+    failure::{FailureSubject, ReportedFailure, SubjectKind},
     system::State,
 };
 use histories::{
@@ -25,9 +25,9 @@ use crate::{
         workload::subject_name,
     },
     facts::{
-        Answer, Fact, Function, Operation,
+        Completion, Fact, KeyFunction, Operation,
         excuse::{Excuse, Excused},
-        text,
+        json_to_text,
     },
     spec::Installed,
 };
@@ -44,7 +44,7 @@ pub struct LinearizabilityChecker {
     /// The clients' events since the last excused loss of writes, each with its sequence number.
     events: Vec<(u64, Operation)>,
     /// For each operation that began in `events`, its client and its type. The key is its process in the history.
-    processes: BTreeMap<Value, (NodeId, Function)>,
+    processes: BTreeMap<Value, (NodeId, KeyFunction)>,
     /// Supplies the values that keys had before the first operation.
     ledger: Ledger,
     /// The names of the servers and clients, indexed by `NodeId`.
@@ -88,10 +88,10 @@ impl Check<Installed> for LinearizabilityChecker {
         Ok(())
     }
 
-    fn failures(&mut self, reported: Failure, _: Option<&Event<Installed>>) -> Vec<Failure> {
+    fn failures(&mut self, reported: ReportedFailure, _: Option<&Event<Installed>>) -> Vec<ReportedFailure> {
         let Some(Offender { key, client }) = self.offender.take() else { return vec![reported.without_machine()] };
-        let mut failure = reported.with_subject(Subject::new(SubjectKind::Key, &key));
-        failure.about.machine = client;
+        let mut failure = reported.with_subject(FailureSubject::new(SubjectKind::Key, &key));
+        failure.details.machine = client;
         vec![failure]
     }
 
@@ -107,10 +107,10 @@ impl LinearizabilityChecker {
         let mut removals = BTreeMap::new();
         for (_, operation) in std::mem::take(&mut self.events) {
             match operation {
-                Operation::Begins { number, function: Function::Write, key, value } if value == "null" => {
+                Operation::Begins { number, function: KeyFunction::Write, key, value } if value == "null" => {
                     removals.insert(number, key);
                 }
-                Operation::Ends { number, answer: Answer::Fail, .. } => {
+                Operation::Ends { number, answer: Completion::Fail, .. } => {
                     removals.remove(&number);
                 }
                 _ => {}
@@ -131,10 +131,10 @@ impl LinearizabilityChecker {
 
         for (_, operation) in &self.events {
             match operation {
-                Operation::Begins { number, function: Function::Read, key, .. } => {
+                Operation::Begins { number, function: KeyFunction::Read, key, .. } => {
                     read_keys.insert(number, key.as_str());
                 }
-                Operation::Begins { function: Function::Cas, key, value, .. } => {
+                Operation::Begins { function: KeyFunction::Cas, key, value, .. } => {
                     let pair = parse_json(value);
                     let expected = (key.as_str(), pair[0].to_string());
                     if !written.contains(&expected) {
@@ -145,7 +145,7 @@ impl LinearizabilityChecker {
                 Operation::Begins { key, value, .. } => {
                     written.insert((key.as_str(), value.clone()));
                 }
-                Operation::Ends { number, answer: Answer::Ok, value, .. } if value != "null" => {
+                Operation::Ends { number, answer: Completion::Ok, value, .. } if value != "null" => {
                     let Some(key) = read_keys.get(number) else { continue };
                     let found = (*key, value.clone());
                     if !written.contains(&found) {
@@ -161,7 +161,7 @@ impl LinearizabilityChecker {
     /// Returns the numbers of the writes and `cas` operations whose outcome is unknown, and whose value no operation
     /// can have observed. A valid order never needs them, and each one would double the number of orders to try.
     fn unobserved_writes(&self) -> BTreeSet<u64> {
-        let normalize = |value: &serde_json::Value| ledger::plain(&text(value));
+        let normalize = |value: &serde_json::Value| ledger::normalize_value(&json_to_text(value));
 
         // Find the operations without a definite outcome, and the key-value pairs that successful operations saw.
         let mut undecided = BTreeMap::new();
@@ -171,12 +171,12 @@ impl LinearizabilityChecker {
                 Operation::Begins { number, function, key, value } => {
                     undecided.insert(*number, (*function, key, parse_json(value)));
                 }
-                Operation::Ends { number, answer: Answer::Ok, value, .. } => match undecided.remove(number) {
-                    Some((Function::Read, key, _)) => observed.push((key, normalize(&parse_json(value)))),
-                    Some((Function::Cas, key, pair)) => observed.push((key, normalize(&pair[0]))),
+                Operation::Ends { number, answer: Completion::Ok, value, .. } => match undecided.remove(number) {
+                    Some((KeyFunction::Read, key, _)) => observed.push((key, normalize(&parse_json(value)))),
+                    Some((KeyFunction::Cas, key, pair)) => observed.push((key, normalize(&pair[0]))),
                     _ => {}
                 },
-                Operation::Ends { number, answer: Answer::Fail, .. } => {
+                Operation::Ends { number, answer: Completion::Fail, .. } => {
                     undecided.remove(number);
                 }
                 _ => {}
@@ -187,9 +187,9 @@ impl LinearizabilityChecker {
         let mut unobserved: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for (number, (function, key, argument)) in undecided {
             let (new_value, expected) = match function {
-                Function::Write => (normalize(&argument), None),
-                Function::Cas => (normalize(&argument[1]), Some(normalize(&argument[0]))),
-                Function::Read | Function::Append => continue,
+                KeyFunction::Write => (normalize(&argument), None),
+                KeyFunction::Cas => (normalize(&argument[1]), Some(normalize(&argument[0]))),
+                KeyFunction::Read | KeyFunction::Append => continue,
             };
             unobserved.entry((key, new_value)).or_default().push((number, expected));
         }
@@ -223,7 +223,7 @@ impl LinearizabilityChecker {
     fn push_writes_from_before_loss(&self, history: &mut Builder) -> Judged {
         for (key, value) in self.values_from_before_loss() {
             let key: Value = parse(key)?;
-            let value = normalize_for_history(&parse(&value)?, Function::Write);
+            let value = normalize_for_history(&parse(&value)?, KeyFunction::Write);
             let process = Value::List([key.clone(), value.clone()].into_iter().collect());
             let write = history::Event::new(process, Phase::Invoke, history::Function::Write, value);
             history.push(write.with_key(key), 0).map_err(unreadable)?;
@@ -246,15 +246,15 @@ impl LinearizabilityChecker {
     /// Adds the clients' requests and responses to the history, except for writes that cannot have been observed.
     fn push_operations(&self, history: &mut Builder) -> Judged {
         // The whitespace in an appended item becomes part of the whole value, so values must not be normalized then.
-        let has_appends = self.processes.values().any(|(_, function)| *function == Function::Append);
+        let has_appends = self.processes.values().any(|(_, function)| *function == KeyFunction::Append);
         let omitted = if has_appends { BTreeSet::new() } else { self.unobserved_writes() };
 
         for (seq, operation) in &self.events {
             let (number, phase, value) = match operation {
                 Operation::Begins { number, value, .. } => (number, Phase::Invoke, value),
-                Operation::Ends { number, answer: Answer::Ok, value, .. } => (number, Phase::Ok, value),
-                Operation::Ends { number, answer: Answer::Fail, value, .. } => (number, Phase::Fail, value),
-                Operation::Ends { number, answer: Answer::Info, value, .. } => (number, Phase::Info, value),
+                Operation::Ends { number, answer: Completion::Ok, value, .. } => (number, Phase::Ok, value),
+                Operation::Ends { number, answer: Completion::Fail, value, .. } => (number, Phase::Fail, value),
+                Operation::Ends { number, answer: Completion::Info, value, .. } => (number, Phase::Info, value),
                 Operation::Calls { .. } | Operation::Returns { .. } => continue,
             };
             // An operation that began before an excused loss of writes has no process.
@@ -265,10 +265,10 @@ impl LinearizabilityChecker {
 
             let value = if has_appends { parse(value)? } else { normalize_for_history(&parse(value)?, *function) };
             let function = match function {
-                Function::Read => history::Function::Read,
-                Function::Write => history::Function::Write,
-                Function::Cas => history::Function::CompareAndSet,
-                Function::Append => history::Function::Append,
+                KeyFunction::Read => history::Function::Read,
+                KeyFunction::Write => history::Function::Write,
+                KeyFunction::Cas => history::Function::CompareAndSet,
+                KeyFunction::Append => history::Function::Append,
             };
             let mut event = history::Event::new(process_id(*number), phase, function, value);
             if let Operation::Begins { key, .. } = operation {
@@ -321,9 +321,9 @@ impl LinearizabilityChecker {
 
         let (node, _) = self.processes[&process_id(number)];
         let client = &self.node_names[usize::from(node)];
-        self.offender = Some(Offender { key: text(&parse_json(&key)), client: Some(client.clone()) });
+        self.offender = Some(Offender { key: json_to_text(&parse_json(&key)), client: Some(client.clone()) });
 
-        let expected = ledger::short(&expected);
+        let expected = ledger::abbreviated(&expected);
         let detail = format!("a `cas` of {client} on key {key} says no, although the key had {expected} all that time");
         let violation = Violation::new("no-order", detail).against(proof_seq, "the key has had the value since then");
         Err(violation.against(end_seq, "no order explains this answer"))
@@ -342,13 +342,13 @@ fn parse<T: serde::de::DeserializeOwned>(json: &str) -> Result<T, Box<Violation>
 
 /// Converts an argument or a result to a history value, normalized in the same way as in the ledger. An empty value
 /// becomes `Nil`. For a `cas`, both halves of the `[expected, new]` pair are converted.
-fn normalize_for_history(value: &serde_json::Value, function: Function) -> Value {
-    if function == Function::Cas
+fn normalize_for_history(value: &serde_json::Value, function: KeyFunction) -> Value {
+    if function == KeyFunction::Cas
         && let Some(pair) = value.as_array()
     {
-        return Value::List(pair.iter().map(|value| normalize_for_history(value, Function::Write)).collect());
+        return Value::List(pair.iter().map(|value| normalize_for_history(value, KeyFunction::Write)).collect());
     }
-    let normalized = ledger::plain(&text(value));
+    let normalized = ledger::normalize_value(&json_to_text(value));
     if normalized.is_empty() { Value::Nil } else { Value::Text(normalized.into()) }
 }
 
@@ -365,7 +365,7 @@ mod tests {
 
     /// Runs the checker on sequential operations on one key. Each tuple holds the client, the function, the argument,
     /// the completion and the result.
-    fn run_checker(operations: &[(NodeId, Function, &str, Answer, &str)]) -> Checks<Installed> {
+    fn run_checker(operations: &[(NodeId, KeyFunction, &str, Completion, &str)]) -> Checks<Installed> {
         let header = Header::new(["server", "client-1", "client-2"].map(str::to_owned).to_vec(), "");
         let mut checks = Checks::only(&header, &["linearizable"]).expect("the table has this checker");
         let mut bodies = Vec::new();
@@ -387,8 +387,10 @@ mod tests {
 
     #[test]
     fn a_violation_names_the_clients_of_its_operations() {
-        let checks =
-            run_checker(&[(2, Function::Write, "7", Answer::Ok, "7"), (1, Function::Read, "null", Answer::Ok, "null")]);
+        let checks = run_checker(&[
+            (2, KeyFunction::Write, "7", Completion::Ok, "7"),
+            (1, KeyFunction::Read, "null", Completion::Ok, "null"),
+        ]);
         let [violation] = checks.violations() else { panic!("{:?}", checks.violations()) };
         assert_eq!(violation.detail, "client-1 reads nil on key \"k1\", which no order of the operations explains");
         assert_eq!(violation.order, ["client-2 writes \"7\" on key \"k1\""]);
@@ -398,13 +400,13 @@ mod tests {
     #[test]
     fn only_writes_that_no_operation_can_have_observed_are_omitted() {
         let chain = [
-            (1, Function::Write, "0", Answer::Ok, "0"),
-            (1, Function::Write, "1", Answer::Info, "1"),
-            (1, Function::Cas, "[1,2]", Answer::Info, "[1,2]"),
-            (1, Function::Write, "3", Answer::Info, "3"),
+            (1, KeyFunction::Write, "0", Completion::Ok, "0"),
+            (1, KeyFunction::Write, "1", Completion::Info, "1"),
+            (1, KeyFunction::Cas, "[1,2]", Completion::Info, "[1,2]"),
+            (1, KeyFunction::Write, "3", Completion::Info, "3"),
         ];
         for (found, violations) in [("2", 0), ("3", 0), ("4", 1)] {
-            let checks = run_checker(&[&chain[..], &[(2, Function::Read, "null", Answer::Ok, found)]].concat());
+            let checks = run_checker(&[&chain[..], &[(2, KeyFunction::Read, "null", Completion::Ok, found)]].concat());
             assert_eq!(checks.violations().len(), violations, "{found}");
         }
     }
@@ -414,24 +416,26 @@ mod tests {
         let values: Vec<[String; 2]> = (10..70).map(|n| [n.to_string(), format!("[{n},{}]", n + 100)]).collect();
         let mut operations = Vec::new();
         for [write, cas] in &values {
-            operations.push((1, Function::Write, &write[..], Answer::Info, "null"));
+            operations.push((1, KeyFunction::Write, &write[..], Completion::Info, "null"));
             operations.extend([
-                (1, Function::Cas, &cas[..], Answer::Info, "null"),
-                (2, Function::Write, "1", Answer::Ok, "1"),
+                (1, KeyFunction::Cas, &cas[..], Completion::Info, "null"),
+                (2, KeyFunction::Write, "1", Completion::Ok, "1"),
             ]);
         }
         operations.extend([
-            (2, Function::Cas, "[1,2]", Answer::Ok, "[1,2]"),
-            (2, Function::Cas, "[1,3]", Answer::Ok, "[1,3]"),
+            (2, KeyFunction::Cas, "[1,2]", Completion::Ok, "[1,2]"),
+            (2, KeyFunction::Cas, "[1,3]", Completion::Ok, "[1,3]"),
         ]);
         assert_eq!(run_checker(&operations).violations()[0].rule, "no-order");
     }
 
     #[test]
     fn operations_count_as_checked_only_if_a_read_has_a_result() {
-        for (answer, reached) in [(Answer::Ok, 2), (Answer::Info, 0)] {
-            let checks =
-                run_checker(&[(1, Function::Write, "7", Answer::Ok, "7"), (1, Function::Read, "null", answer, "7")]);
+        for (answer, reached) in [(Completion::Ok, 2), (Completion::Info, 0)] {
+            let checks = run_checker(&[
+                (1, KeyFunction::Write, "7", Completion::Ok, "7"),
+                (1, KeyFunction::Read, "null", answer, "7"),
+            ]);
             assert_eq!((checks.violations(), checks.tallies()[0].reached), (&[][..], reached));
         }
     }

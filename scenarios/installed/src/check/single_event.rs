@@ -7,12 +7,14 @@ use harness::{
     Event,
     check::{Check, Judged, Violation},
     event::Body,
-    failure::{Failure, Subject, SubjectKind},
+    failure::{FailureSubject, ReportedFailure, SubjectKind},
     verdict::cause,
 };
 
 use crate::{
-    facts::{COMMAND, Fact, Status, TestFailure, Way, WrongLines, excuse::Excuses, frozen},
+    facts::{
+        COMMAND_ASSERTION, Fact, ProcessStatus, TestFailure, TestFailureKind, WrongLines, excuse::ActiveExcuses, frozen,
+    },
     spec::Installed,
 };
 
@@ -23,7 +25,7 @@ type CheckFact = fn(&Fact) -> Option<Judged>;
 pub struct SingleEventChecker {
     check_fact: CheckFact,
     /// The exits and alarms that are currently tolerated, and never reach `check_fact`.
-    excuses: Excuses,
+    excuses: ActiveExcuses,
     /// The number of facts that were relevant to the property.
     facts_checked: u64,
 }
@@ -75,7 +77,7 @@ impl SingleEventChecker {
     pub const USER_TEST: Self = Self::new(|fact| match fact {
         Fact::TestEnded { failure, .. } if failure.is_empty() => Some(Ok(())),
         Fact::TestEnded { failure, site, failures, .. } => {
-            let rule = failures.first().map_or(Way::Fails, |first| first.way).as_str();
+            let rule = failures.first().map_or(TestFailureKind::Fails, |first| first.way).as_str();
             Some(Err(violation_at(rule, site.clone(), failure.to_string())))
         }
         _ => None,
@@ -107,7 +109,7 @@ impl SingleEventChecker {
         Fact::AssertionHeld { .. } => Some(Ok(())),
         Fact::AssertionFailed { message, kind, place, details } => {
             let (rule, outcome) = match kind.as_str() {
-                COMMAND => ("command-fails", "fails"),
+                COMMAND_ASSERTION => ("command-fails", "fails"),
                 "unreachable" => ("reached", "is reached"),
                 _ => ("false", "is false"),
             };
@@ -120,7 +122,7 @@ impl SingleEventChecker {
     });
 
     const fn new(check_fact: CheckFact) -> Self {
-        Self { check_fact, excuses: Excuses::new(), facts_checked: 0 }
+        Self { check_fact, excuses: ActiveExcuses::new(), facts_checked: 0 }
     }
 }
 
@@ -134,7 +136,7 @@ pub(super) fn violation_at(rule: &'static str, site: String, detail: String) -> 
 
 impl Check<Installed> for SingleEventChecker {
     fn on(&mut self, event: &Event<Installed>, (): &()) -> Judged {
-        let is_excused = self.excuses.on(event.node, &event.body);
+        let is_excused = self.excuses.observe(event.node, &event.body);
         if is_excused {
             return Ok(());
         }
@@ -149,7 +151,7 @@ impl Check<Installed> for SingleEventChecker {
         self.facts_checked
     }
 
-    fn failures(&mut self, reported: Failure, event: Option<&Event<Installed>>) -> Vec<Failure> {
+    fn failures(&mut self, reported: ReportedFailure, event: Option<&Event<Installed>>) -> Vec<ReportedFailure> {
         match event.map(|event| &event.body) {
             Some(Body::Node(fact)) => failures_from_fact(reported, fact),
             _ => vec![reported],
@@ -159,27 +161,29 @@ impl Check<Installed> for SingleEventChecker {
 
 /// Adds the details from `fact`, such as the subject and the exit status, to the failure that it caused. If the fact
 /// describes several failures, such as several failed test cases, the others follow `reported` in the result.
-pub(super) fn failures_from_fact(reported: Failure, fact: &Fact) -> Vec<Failure> {
-    let file = |path: &Option<String>| path.as_deref().map(|path| Subject::new(SubjectKind::File, path));
+pub(super) fn failures_from_fact(reported: ReportedFailure, fact: &Fact) -> Vec<ReportedFailure> {
+    let file = |path: &Option<String>| path.as_deref().map(|path| FailureSubject::new(SubjectKind::File, path));
     let failure = match fact {
         Fact::Ended { how, status, missing_file, .. } => {
             with_status(reported, *status).with_subject(file(missing_file)).quoting(how)
         }
         Fact::Silent { why, missing_file, .. } => reported.with_subject(file(missing_file)).quoting(why),
-        Fact::Alarm { text, line, .. } => reported.with_subject(Subject::new(SubjectKind::Alarm, text)).quoting(line),
+        Fact::Alarm { text, line, .. } => {
+            reported.with_subject(FailureSubject::new(SubjectKind::Alarm, text)).quoting(line)
+        }
         Fact::Judged { objection, .. } => reported.quoting(objection),
         Fact::AdminFailed { name, why, .. } => {
-            reported.with_subject(Subject::new(SubjectKind::Admin, name)).quoting(why)
+            reported.with_subject(FailureSubject::new(SubjectKind::Admin, name)).quoting(why)
         }
         Fact::Answered { name, value: text, .. } | Fact::Objected { name, why: text, .. } => {
-            reported.with_subject(Subject::new(SubjectKind::Invariant, name)).quoting(text)
+            reported.with_subject(FailureSubject::new(SubjectKind::Invariant, name)).quoting(text)
         }
         Fact::AssertionFailed { message, details, .. } => {
-            reported.with_subject(Subject::new(SubjectKind::Assertion, message)).quoting(details)
+            reported.with_subject(FailureSubject::new(SubjectKind::Assertion, message)).quoting(details)
         }
         Fact::TestEnded { status, failures, .. } => return convert_test_failures(&reported, *status, failures),
         Fact::StateDiffers { name, kind, lines, others, .. } => {
-            let first = reported.with_subject(Subject::line(name, kind)).quoting(lines);
+            let first = reported.with_subject(FailureSubject::line(name, kind)).quoting(lines);
             return convert_state_failures(first, name, others);
         }
         _ => reported,
@@ -188,14 +192,18 @@ pub(super) fn failures_from_fact(reported: Failure, fact: &Fact) -> Vec<Failure>
 }
 
 /// Records a process's exit code or signal in `failure`.
-fn with_status(mut failure: Failure, status: Status) -> Failure {
-    failure.about.exit_status = status.code;
-    failure.about.signal = status.signal;
+fn with_status(mut failure: ReportedFailure, status: ProcessStatus) -> ReportedFailure {
+    failure.details.exit_status = status.code;
+    failure.details.signal = status.signal;
     failure
 }
 
 /// Converts each failure of the user's test to the harness's type. `reported` corresponds to the first one.
-fn convert_test_failures(reported: &Failure, status: Status, test_failures: &[TestFailure]) -> Vec<Failure> {
+fn convert_test_failures(
+    reported: &ReportedFailure,
+    status: ProcessStatus,
+    test_failures: &[TestFailure],
+) -> Vec<ReportedFailure> {
     // Event files from earlier releases describe only the first failure, and have no list.
     if test_failures.is_empty() {
         return vec![reported.clone()];
@@ -206,9 +214,9 @@ fn convert_test_failures(reported: &Failure, status: Status, test_failures: &[Te
         let failure = if index == 0 {
             reported.clone()
         } else {
-            reported.further(&violation_at(way.as_str(), site.clone(), message.clone()))
+            reported.sibling(&violation_at(way.as_str(), site.clone(), message.clone()))
         };
-        let subject = case.as_ref().map(|name| Subject::new(SubjectKind::TestCase, name));
+        let subject = case.as_ref().map(|name| FailureSubject::new(SubjectKind::TestCase, name));
         failures.push(with_status(failure, status).with_subject(subject).quoting(text));
     }
     failures
@@ -216,12 +224,12 @@ fn convert_test_failures(reported: &Failure, status: Status, test_failures: &[Te
 
 /// Returns `first`, followed by one failure for each other group of wrong lines in the output of the `survives`
 /// invariant `name`.
-fn convert_state_failures(first: Failure, name: &str, others: &[WrongLines]) -> Vec<Failure> {
+fn convert_state_failures(first: ReportedFailure, name: &str, others: &[WrongLines]) -> Vec<ReportedFailure> {
     let mut failures = vec![first.clone()];
     for WrongLines { kind, how, listing } in others {
         let detail = format!("`{name}` differs in lines `{kind}`:{listing}");
         let violation = violation_at(how.as_str(), super::state::site(name, kind), detail);
-        failures.push(first.further(&violation).with_subject(Subject::line(name, kind)).quoting(listing));
+        failures.push(first.sibling(&violation).with_subject(FailureSubject::line(name, kind)).quoting(listing));
     }
     failures
 }

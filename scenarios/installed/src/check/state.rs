@@ -16,11 +16,11 @@ use std::{
 
 use harness::{cli::output::counted, event::path_matches, verdict::normal};
 
-pub use self::varying::Varying;
+pub use self::varying::VaryingLines;
 use super::SURVIVES;
 use crate::{
-    facts::{Change, WrongLines},
-    last_words::shown,
+    facts::{LineChange, WrongLines},
+    log_tail::display_line,
 };
 
 /// Separates a line of state from its expiry time.
@@ -40,10 +40,9 @@ const LISTED_DIFFERENCES_MAX: usize = 4;
 /// When a message shortens two long lines, it keeps this many characters before the first one that differs.
 const CONTEXT_CHARS: usize = 30;
 
-// RENAME Lines -> StateLines
 /// The system's state as printed by a `survives` invariant: a multiset of lines, without their `until=` suffixes.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Lines(BTreeMap<String, LineInfo>);
+pub struct StateLines(BTreeMap<String, LineInfo>);
 
 /// How often one distinct line occurs in a state, when it expires, and where it came from.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -55,14 +54,13 @@ struct LineInfo {
     node: Option<usize>,
 }
 
-// RENAME Difference -> LineDifference
 /// One line that is missing, changed or unexpected in the output of a `survives` invariant. Sorting groups these by
 /// `kind`, and then by `how`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Difference {
+pub struct LineDifference {
     /// The line's first word, normalized for use in a fingerprint.
     pub kind: String,
-    pub how: Change,
+    pub how: LineChange,
     /// The line's first two words.
     pub key: String,
     /// The line from the expected state, or `None` if a line was added.
@@ -71,15 +69,13 @@ pub struct Difference {
     found: Option<String>,
 }
 
-// RENAME Leeway -> Exemptions
 /// Says which lines to skip when comparing two states: those that have expired, and those with a known difference.
 #[derive(Clone, Copy)]
-pub struct Leeway<'a> {
+pub struct Exemptions<'a> {
     /// The current time, in Unix seconds. Lines that expire at or before it are skipped.
     pub now: f64,
-    // RENAME keys -> known_keys
     /// The keys (first two words) of the lines that are skipped because their difference is a known failure.
-    pub keys: &'a BTreeSet<String>,
+    pub known_keys: &'a BTreeSet<String>,
 }
 
 /// The missing and the unexpected lines that begin with the same two words.
@@ -89,7 +85,7 @@ struct KeyDiff<'a> {
     added: Vec<&'a str>,
 }
 
-impl Lines {
+impl StateLines {
     /// Parses the output of a `survives` invariant, skipping blank lines and lines that match an `ignore` pattern. Also
     /// returns the kinds (first words) of the ignored lines.
     pub fn parse(output: &str, ignore: &[String]) -> (Self, BTreeSet<String>) {
@@ -109,10 +105,9 @@ impl Lines {
         (Self(lines), ignored_kinds)
     }
 
-    // RENAME add_part -> merge_shard
     /// Adds the state of a node that stores only some of the data. Shards may be replicated, so a line that several
     /// nodes print is not counted again.
-    pub fn add_part(&mut self, node: usize, shard: Self) {
+    pub fn merge_shard(&mut self, node: usize, shard: Self) {
         for (line, new) in shard.0 {
             let info = self.0.entry(line).or_insert(LineInfo { node: Some(node), ..new });
             info.count = info.count.max(new.count);
@@ -120,15 +115,13 @@ impl Lines {
         }
     }
 
-    // RENAME holder -> source_node
     /// If this state combines several shards, returns the node that printed the difference's expected or found line.
-    pub fn holder(&self, difference: &Difference) -> Option<usize> {
+    pub fn source_node(&self, difference: &LineDifference) -> Option<usize> {
         difference.expected.iter().chain(&difference.found).find_map(|line| self.0.get(line)?.node)
     }
 
-    // RENAME kinds -> unexpired_kinds
     /// Returns the kinds (normalized first words) of the lines that have not expired at `now`, in Unix seconds.
-    pub fn kinds(&self, now: f64) -> impl Iterator<Item = String> {
+    pub fn unexpired_kinds(&self, now: f64) -> impl Iterator<Item = String> {
         let unexpired = self.0.iter().filter(move |(_, info)| info.expires_at > now);
         let first_words: BTreeSet<&str> = unexpired.filter_map(|(line, _)| line.split_whitespace().next()).collect();
         first_words.into_iter().map(line_kind)
@@ -139,15 +132,13 @@ impl Lines {
         self.0.values().map(|info| info.count).sum()
     }
 
-    // RENAME has_any_after -> has_unexpired_lines
     /// Whether any line has not expired at `now`, in Unix seconds.
-    pub fn has_any_after(&self, now: f64) -> bool {
+    pub fn has_unexpired_lines(&self, now: f64) -> bool {
         self.0.values().any(|info| info.expires_at > now)
     }
 
-    // RENAME has_lines_of -> has_same_lines_as
     /// Whether both states contain the same lines equally often. Expiry times are not compared.
-    pub fn has_lines_of(&self, other: &Self) -> bool {
+    pub fn has_same_lines_as(&self, other: &Self) -> bool {
         self.0.keys().eq(other.0.keys()) && self.0.iter().all(|(line, info)| info.count == other.count_of(line))
     }
 
@@ -158,10 +149,12 @@ impl Lines {
 
     /// Returns the lines that a comparison must check, with their counts. These have not expired, and are not known to
     /// differ.
-    fn checked_lines<'a>(&'a self, exemptions: Leeway<'a>) -> impl Iterator<Item = (&'a str, u64)> {
+    fn checked_lines<'a>(&'a self, exemptions: Exemptions<'a>) -> impl Iterator<Item = (&'a str, u64)> {
         self.0
             .iter()
-            .filter(move |(line, info)| info.expires_at > exemptions.now && !exemptions.keys.contains(line_key(line)))
+            .filter(move |(line, info)| {
+                info.expires_at > exemptions.now && !exemptions.known_keys.contains(line_key(line))
+            })
             .map(|(line, info)| (line.as_str(), info.count))
     }
 
@@ -169,24 +162,24 @@ impl Lines {
     ///
     /// Several states are allowed if a crash interrupted an operation. If this one is a mix of them, the differences
     /// are those from the last allowed state, marked as half-done.
-    pub fn differences(&self, allowed: &[&Self], exemptions: Leeway<'_>) -> Vec<Difference> {
+    pub fn differences(&self, allowed: &[&Self], exemptions: Exemptions<'_>) -> Vec<LineDifference> {
         let from_all = self.differences_from_all(allowed, exemptions);
         if !from_all.is_empty() || allowed.len() < 2 {
             return from_all;
         }
 
-        let mut from_each: Vec<Vec<Difference>> =
+        let mut from_each: Vec<Vec<LineDifference>> =
             allowed.iter().map(|state| self.differences_from_all(&[state], exemptions)).collect();
         if from_each.iter().any(Vec::is_empty) {
             return Vec::new();
         }
         let from_last = from_each.pop().unwrap_or_default();
-        from_last.into_iter().map(|difference| Difference { how: Change::HalfDone, ..difference }).collect()
+        from_last.into_iter().map(|difference| LineDifference { how: LineChange::HalfDone, ..difference }).collect()
     }
 
     /// Returns the sorted differences that no `allowed` state explains: lines that are missing here although all of
     /// them contain the line, and lines that are here although none of them does.
-    fn differences_from_all(&self, allowed: &[&Self], exemptions: Leeway<'_>) -> Vec<Difference> {
+    fn differences_from_all(&self, allowed: &[&Self], exemptions: Exemptions<'_>) -> Vec<LineDifference> {
         let Some(last_allowed) = allowed.last() else { return Vec::new() };
         let is_lost_from = |state: &Self, line: &str| {
             state.0.get(line).is_some_and(|info| info.count > self.count_of(line) && info.expires_at > exemptions.now)
@@ -212,11 +205,11 @@ impl Lines {
                 let expected = lost.get(index).copied().or_else(replaced).map(str::to_owned);
                 let found = added.get(index).map(|line| (*line).to_owned());
                 let how = match (&expected, &found) {
-                    (Some(_), Some(_)) => Change::Changed,
-                    (Some(_), None) => Change::Lost,
-                    (None, _) => Change::Added,
+                    (Some(_), Some(_)) => LineChange::Changed,
+                    (Some(_), None) => LineChange::Lost,
+                    (None, _) => LineChange::Added,
                 };
-                differences.push(Difference { kind: line_kind(key), how, key: key.to_owned(), expected, found });
+                differences.push(LineDifference { kind: line_kind(key), how, key: key.to_owned(), expected, found });
             }
         }
         differences.sort();
@@ -230,7 +223,7 @@ impl Lines {
     }
 }
 
-impl Difference {
+impl LineDifference {
     /// Returns the fingerprint under which this difference is reported, such as `survives/changed/data: job`.
     pub fn fingerprint(&self, invariant: &str) -> String {
         format!("{SURVIVES}/{}/{}", self.how.as_str(), site(invariant, &self.kind))
@@ -245,18 +238,19 @@ pub fn site(invariant: &str, kind: &str) -> String {
 
 /// Groups sorted differences by their kind of line and type of change, so that each group has its own fingerprint.
 /// Returns all groups except the one that contains `reported`.
-pub fn other_groups(differences: &[Difference], reported: &Difference) -> Vec<WrongLines> {
-    let same_group = |one: &Difference, other: &Difference| one.kind == other.kind && one.how == other.how;
+pub fn other_groups(differences: &[LineDifference], reported: &LineDifference) -> Vec<WrongLines> {
+    let same_group = |one: &LineDifference, other: &LineDifference| one.kind == other.kind && one.how == other.how;
     let others = differences.chunk_by(same_group).filter(|group| !same_group(&group[0], reported));
-    others.map(|group| WrongLines { kind: group[0].kind.clone(), how: group[0].how, listing: listing(group) }).collect()
+    others
+        .map(|group| WrongLines { kind: group[0].kind.clone(), how: group[0].how, listing: format_differences(group) })
+        .collect()
 }
 
-// RENAME listing -> format_differences
 /// Formats the first few differences like `diff`, with `-` before each expected line and `+` before each found one.
 /// Every line of the result starts with a newline, so that it can be appended to a message.
-pub fn listing(differences: &[Difference]) -> String {
+pub fn format_differences(differences: &[LineDifference]) -> String {
     let mut text = String::new();
-    for Difference { key, expected, found, .. } in differences.iter().take(LISTED_DIFFERENCES_MAX) {
+    for LineDifference { key, expected, found, .. } in differences.iter().take(LISTED_DIFFERENCES_MAX) {
         let common_chars = match (expected, found) {
             (Some(expected), Some(found)) => expected.chars().zip(found.chars()).take_while(|(a, b)| a == b).count(),
             _ => 0,
@@ -272,7 +266,7 @@ pub fn listing(differences: &[Difference]) -> String {
             } else {
                 line.clone()
             };
-            text += &format!("\n{sign} {}", shown(&line));
+            text += &format!("\n{sign} {}", display_line(&line));
         }
     }
 
@@ -311,11 +305,11 @@ mod tests {
 
     /// Returns the differences at Unix time 2000000100, each as `HOW KIND`. In the inputs, commas separate the lines.
     fn differences(allowed: &[&str], found: &str) -> String {
-        let parse = |text: &str| Lines::parse(&text.replace(", ", "\r\n"), &["idle *".to_owned()]).0;
-        let allowed: Vec<Lines> = allowed.iter().map(|text| parse(text)).collect();
-        let exemptions = Leeway { now: 2_000_000_100.0, keys: &["key known".to_owned()].into() };
+        let parse = |text: &str| StateLines::parse(&text.replace(", ", "\r\n"), &["idle *".to_owned()]).0;
+        let allowed: Vec<StateLines> = allowed.iter().map(|text| parse(text)).collect();
+        let exemptions = Exemptions { now: 2_000_000_100.0, known_keys: &["key known".to_owned()].into() };
         let differences = parse(found).differences(&allowed.iter().collect::<Vec<_>>(), exemptions);
-        let describe = |difference: &Difference| format!("{} {}", difference.how.as_str(), difference.kind);
+        let describe = |difference: &LineDifference| format!("{} {}", difference.how.as_str(), difference.kind);
         differences.iter().map(describe).collect::<Vec<_>>().join(", ")
     }
 
@@ -358,9 +352,10 @@ mod tests {
 
     #[test]
     fn a_long_line_is_shown_where_it_differs() {
-        let lines = |end: &str| Lines::parse(&format!("list l {}{end}", "é".repeat(900)), &[]).0;
-        let differences = lines("new").differences(&[&lines("old")], Leeway { now: 0.0, keys: &BTreeSet::new() });
+        let lines = |end: &str| StateLines::parse(&format!("list l {}{end}", "é".repeat(900)), &[]).0;
+        let differences =
+            lines("new").differences(&[&lines("old")], Exemptions { now: 0.0, known_keys: &BTreeSet::new() });
         let context = "é".repeat(CONTEXT_CHARS);
-        assert_eq!(listing(&differences), format!("\n- list l …{context}old\n+ list l …{context}new"));
+        assert_eq!(format_differences(&differences), format!("\n- list l …{context}old\n+ list l …{context}new"));
     }
 }

@@ -7,12 +7,12 @@ use harness::{
     Event,
     check::{Check, Judged, Violation},
     event::Body,
-    failure::{Failure, Subject, SubjectKind},
+    failure::{FailureSubject, ReportedFailure, SubjectKind},
 };
 use histories::workload::{Anomaly, Kind};
 
 use crate::{
-    check::judge::Judge,
+    check::history_checker::HistoryChecker,
     facts::{
         Fact,
         excuse::{Excuse, Excused},
@@ -24,7 +24,7 @@ use crate::{
 pub struct WorkloadChecker {
     kind: Kind,
     /// `None` until the run starts a workload of this kind.
-    history: Option<Judge>,
+    history: Option<HistoryChecker>,
     /// Whether to ignore the next `workload-ended` fact. In event files from earlier releases, one follows each
     /// `may-lose` fact without ending the history.
     ignores_next_end: bool,
@@ -45,10 +45,12 @@ impl Check<Installed> for WorkloadChecker {
         let to_list = |first: Option<&Anomaly>| -> Vec<Anomaly> { first.cloned().into_iter().collect() };
         let anomalies = match (&event.body, &mut self.history) {
             (Body::Node(Fact::WorkloadBegan { name, promise }), _) if name.as_str() == self.kind.as_str() => {
-                self.history = Some(Judge::new(self.kind, promise));
+                self.history = Some(HistoryChecker::new(self.kind, promise));
                 return Ok(());
             }
-            (Body::Client(operation), Some(history)) => history.on(event.seq, event.time_ns, operation).map(to_list),
+            (Body::Client(operation), Some(history)) => {
+                history.observe(event.seq, event.time_ns, operation).map(to_list)
+            }
             (body, Some(history)) if let Some(excuse) = Excuse::from_event(body, Excused::Writes) => {
                 self.ignores_next_end = matches!(body, Body::Node(Fact::MayLose { .. }));
                 history.allow_loss(&excuse.kept.reads).map(to_list)
@@ -71,7 +73,7 @@ impl Check<Installed> for WorkloadChecker {
         }
     }
 
-    fn failures(&mut self, reported: Failure, event: Option<&Event<Installed>>) -> Vec<Failure> {
+    fn failures(&mut self, reported: ReportedFailure, event: Option<&Event<Installed>>) -> Vec<ReportedFailure> {
         // If an operation revealed the anomaly, the failure names its client. Any other event checks the history as a
         // whole, so the event's machine is irrelevant.
         let is_client_event = event.is_some_and(|event| matches!(event.body, Body::Client(_)));
@@ -79,16 +81,16 @@ impl Check<Installed> for WorkloadChecker {
 
         let kind = if self.kind == Kind::Transactions { SubjectKind::Key } else { SubjectKind::Element };
         let subject =
-            |anomaly: &Anomaly| anomaly.subject.as_ref().map(|value| Subject::new(kind, &subject_name(value)));
+            |anomaly: &Anomaly| anomaly.subject.as_ref().map(|value| FailureSubject::new(kind, &subject_name(value)));
         let mut failures = vec![reported.clone().with_subject(self.anomalies.first().and_then(subject))];
         for anomaly in self.anomalies.iter().skip(1) {
-            failures.push(reported.further(&to_violation(anomaly.clone())).with_subject(subject(anomaly)));
+            failures.push(reported.sibling(&to_violation(anomaly.clone())).with_subject(subject(anomaly)));
         }
         failures
     }
 
     fn reached(&self) -> u64 {
-        self.history.as_ref().map_or(0, Judge::judged)
+        self.history.as_ref().map_or(0, HistoryChecker::results_checked)
     }
 }
 

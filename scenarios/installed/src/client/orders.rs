@@ -10,33 +10,30 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::{facts::Answer, spec::workloads::Function};
+use crate::{facts::Completion, spec::workloads::Function};
 
-// RENAME VARIABLE -> ORDERS_VARIABLE
 /// The environment variable that gives a client the path of the file from which it reads its orders.
-pub const VARIABLE: &str = "REENACT_ORDERS";
+pub const ORDERS_VARIABLE: &str = "REENACT_ORDERS";
 
-// RENAME WORKLOAD -> WORKLOAD_VARIABLE
 /// The environment variable that tells a client which workload to serve, such as `queue`. It is not set for the
 /// key-value workload.
-pub const WORKLOAD: &str = "REENACT_WORKLOAD";
+pub const WORKLOAD_VARIABLE: &str = "REENACT_WORKLOAD";
 
 /// A batch of requests that the run sends to a client, which executes them in sequence.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Order {
     #[serde(flatten)]
-    pub start: Start,
+    pub start: OrderStart,
     /// The deadline in Unix seconds, after which the client skips the remaining requests. Without one, it skips them
     /// after the first failed operation on a key.
     pub until: Option<f64>,
     pub requests: Vec<Request>,
 }
 
-// RENAME Start -> OrderStart
 /// When a client begins to execute an [`Order`].
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Start {
+pub enum OrderStart {
     /// After sleeping for this many seconds.
     Pause(f64),
     /// At this time on the client's wall clock, in Unix seconds.
@@ -47,17 +44,16 @@ pub enum Start {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Request {
     #[serde(flatten)]
-    pub what: What,
+    pub what: RequestAction,
     /// The name of the server's machine, which commands receive as `$NODE`.
     pub node: String,
 }
 
-// RENAME What -> RequestAction
 /// The action that a [`Request`] asks a client to perform. The run generates orders in advance, so the client fills in
 /// whatever depends on earlier results, such as its position in a log.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "do", rename_all = "lowercase")]
-pub enum What {
+pub enum RequestAction {
     /// Calls the workload function `f` with the argument `value`.
     Call { f: Function, value: Value },
     /// Reads the log entries that follow the last one received from this server. With `anew`, reads from the beginning.
@@ -71,7 +67,7 @@ pub enum What {
     /// Performs an operation on a key. `value` is the value to write, and `old` is the value that a `cas` expects.
     #[serde(untagged)]
     Key {
-        kind: Kind,
+        kind: KeyOperation,
         key: String,
         value: Option<String>,
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -79,11 +75,10 @@ pub enum What {
     },
 }
 
-// RENAME Kind -> KeyOperation
 /// An operation on a key that the run can order a client to perform. Each has its own command in the `[client]` table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Kind {
+pub enum KeyOperation {
     /// Stores a value.
     Write,
     /// Returns the value of a key.
@@ -94,7 +89,7 @@ pub enum Kind {
     Cas,
 }
 
-impl Kind {
+impl KeyOperation {
     /// Returns the name of the `[client]` key, or of the Python function, that implements this operation.
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -113,13 +108,13 @@ pub enum Notice {
     /// The client imported `reenact.py`, so it will probably accept orders.
     Imported,
     /// The client is ready for orders, and supports these operations on keys.
-    Can { kinds: Vec<Kind> },
+    Can { kinds: Vec<KeyOperation> },
     /// The client is ready for orders, and supports these functions of a `[workload.KIND]` table.
     Serves { functions: Vec<Function> },
     /// The client is about to call the workload function `f` with the argument `value`.
     Calls { f: Function, value: Value },
     /// The call completed. `value` is its result, or its error message.
-    Returns { answer: Answer, value: Value },
+    Returns { answer: Completion, value: Value },
     /// The client finished an order.
     Done,
     /// The client exits, because its order tells it to simulate a crash.

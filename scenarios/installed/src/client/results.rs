@@ -6,7 +6,7 @@
 use histories::workload::Kind;
 use serde_json::{Value, json};
 
-use crate::{last_words::shown, spec::workloads::Function};
+use crate::{log_tail::display_line, spec::workloads::Function};
 
 /// The error for a workload function that returned something that cannot be interpreted, such as text in place of a
 /// number.
@@ -21,16 +21,20 @@ pub struct MalformedResult {
 
 /// Formats a function's result for an error message, on one line and cut off if it is long.
 fn display_result(result: &Value) -> String {
-    shown(&result.to_string())
+    display_line(&result.to_string())
 }
 
-// RENAME shape -> normalize
 /// Converts the `result` of calling `function` with `argument` to the form that the workload's checker expects. For
 /// functions whose result is not used, such as `put`, that is `null`.
-pub fn shape(workload: Kind, function: Function, argument: &Value, result: &Value) -> Result<Value, MalformedResult> {
+pub fn normalize(
+    workload: Kind,
+    function: Function,
+    argument: &Value,
+    result: &Value,
+) -> Result<Value, MalformedResult> {
     let (normalized, expected) = match (function, workload) {
         (Function::Transact, _) => (fill_in_reads(argument, result), "one list of numbers for each read"),
-        (Function::Append, _) => (Some(position(result)), ""),
+        (Function::Append, _) => (Some(normalize_position(result)), ""),
         (Function::Follow, _) => (parse_pairs(result).map(log_entries), "pairs of a position and a number"),
         (Function::Take, _) => (parse_optional_integer(result), "the number of a message, or nothing"),
         (Function::Read, Kind::Set) => (parse_integers(result).map(Value::from), "the numbers in the set"),
@@ -53,19 +57,17 @@ pub fn has_content(result: &Value) -> bool {
     }
 }
 
-// RENAME looks_like_no -> looks_like_refusal
 /// Whether a result is one of the values with which systems commonly refuse a request, such as 0, `"false"` or an empty
 /// list.
-pub fn looks_like_no(result: &Value) -> bool {
+pub fn looks_like_refusal(result: &Value) -> bool {
     !has_content(result)
         || result.as_f64() == Some(0.0)
         || result.as_str().is_some_and(|text| !super::is_affirmative(text))
 }
 
-// RENAME position -> normalize_position
 /// Normalizes a position in a log, such as an offset. A string is trimmed, and becomes a number if it is an integer, or
 /// `null` if it is empty. Other values stay as they are.
-pub fn position(value: &Value) -> Value {
+pub fn normalize_position(value: &Value) -> Value {
     match value.as_str().map(str::trim) {
         Some("") => Value::Null,
         Some(text) => text.parse::<i64>().map_or_else(|_| text.into(), Value::from),
@@ -125,7 +127,8 @@ fn fill_in_reads(steps: &Value, result: &Value) -> Option<Value> {
 /// Parses a result as pairs of a label, which is a log position or an account name, and an integer. A command prints
 /// one pair per line. A Python function returns a dictionary or a list of pairs.
 fn parse_pairs(result: &Value) -> Option<Vec<(Value, i64)>> {
-    let pair = |label: &Value, number: &Value| Some((position(label), parse_optional_integer(number)?.as_i64()?));
+    let pair =
+        |label: &Value, number: &Value| Some((normalize_position(label), parse_optional_integer(number)?.as_i64()?));
     match result {
         Value::String(text) => {
             let parse_line = |line: &str| {
@@ -159,7 +162,7 @@ fn parse_balances(result: &Value) -> Option<Value> {
 
 /// Converts the result of `acquire` or `renew`: `false` for a refusal, and a fencing token or `true` for a grant.
 fn normalize_lease_result(result: &Value) -> Value {
-    match position(result) {
+    match normalize_position(result) {
         Value::Null | Value::Bool(false) => Value::Bool(false),
         token if token.is_i64() => token,
         _ => Value::Bool(true),
@@ -174,15 +177,16 @@ mod tests {
     fn python_lists_and_command_output_give_the_same_result() {
         let steps = json!([["r", 1, null], ["append", 1, 7], ["r", 2, null]]);
         for result in [json!([["3", 4], null]), json!("{3,4}\r\n\r\n"), json!(["[3, 4]", []])] {
-            let normalized = shape(Kind::Transactions, Function::Transact, &steps, &result);
+            let normalized = normalize(Kind::Transactions, Function::Transact, &steps, &result);
             assert_eq!(normalized, Ok(json!([["r", 1, [3, 4]], ["append", 1, 7], ["r", 2, []]])), "{result}");
         }
         for result in [json!([[3]]), json!("3\n4\n5\n"), json!("ERROR\n\n")] {
-            let error = shape(Kind::Transactions, Function::Transact, &steps, &result).expect_err("it does not fit");
+            let error =
+                normalize(Kind::Transactions, Function::Transact, &steps, &result).expect_err("it does not fit");
             assert_eq!(error.expected, "one list of numbers for each read");
         }
         for result in [json!([["5-1", "7"], ["6", 8]]), json!("5-1 7\n6|8\n")] {
-            assert_eq!(shape(Kind::Log, Function::Follow, &Value::Null, &result), Ok(json!([["5-1", 7], [6, 8]])));
+            assert_eq!(normalize(Kind::Log, Function::Follow, &Value::Null, &result), Ok(json!([["5-1", 7], [6, 8]])));
         }
     }
 }

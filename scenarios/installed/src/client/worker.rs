@@ -8,18 +8,18 @@ use histories::workload::Kind;
 use serde_json::{Value, json};
 
 use super::{
-    Commands, Flow, Job, REFUSED_STATUS, is_affirmative,
-    orders::{Notice, What},
+    ClientCommands, ClientConfig, Flow, REFUSED_STATUS, is_affirmative,
+    orders::{Notice, RequestAction},
     print_line, results, run_command,
 };
 use crate::{
-    facts::{Answer, text},
+    facts::{Completion, json_to_text},
     spec::workloads::Function,
 };
 
 /// Executes the built-in client's requests for workloads other than key-value, and keeps the state that they need.
 pub struct Worker<'a> {
-    config: &'a Job,
+    config: &'a ClientConfig,
     /// For the log workload, the position of the last entry that each server returned, by machine name.
     log_positions: BTreeMap<String, Value>,
     /// The identity under which this client believes that it holds the lease, or `None` if it does not.
@@ -27,22 +27,22 @@ pub struct Worker<'a> {
 }
 
 impl<'a> Worker<'a> {
-    pub fn new(config: &'a Job) -> Self {
+    pub fn new(config: &'a ClientConfig) -> Self {
         Self { config, log_positions: BTreeMap::new(), lease_holder: None }
     }
 
     /// Performs one action against the server `node`. A failed command is reported to the run, and does not stop the
     /// order.
-    pub fn execute(&mut self, action: &What, node: &str) -> io::Result<Flow> {
+    pub fn execute(&mut self, action: &RequestAction, node: &str) -> io::Result<Flow> {
         match action {
-            What::Key { .. } => unreachable!("the client makes these itself"),
-            What::Call { f, value } => {
+            RequestAction::Key { .. } => unreachable!("the client makes these itself"),
+            RequestAction::Call { f, value } => {
                 self.call(*f, value, node, "")?;
             }
-            What::Follow { anew } => self.follow_log(*anew, node)?,
-            What::Take { crashes } => return self.take_message(*crashes, node),
-            What::Hold { holder } => self.acquire_or_renew_lease(*holder, node)?,
-            What::Release { crashes } => return self.release_lease(*crashes, node),
+            RequestAction::Follow { anew } => self.follow_log(*anew, node)?,
+            RequestAction::Take { crashes } => return self.take_message(*crashes, node),
+            RequestAction::Hold { holder } => self.acquire_or_renew_lease(*holder, node)?,
+            RequestAction::Release { crashes } => return self.release_lease(*crashes, node),
         }
         Ok(Flow::Continue)
     }
@@ -52,7 +52,7 @@ impl<'a> Worker<'a> {
         let position = self.log_positions.remove(node).filter(|_| !from_beginning).unwrap_or_default();
         let output = self.call(Function::Follow, &position, node, "")?.unwrap_or_default();
 
-        let entries = results::shape(Kind::Log, Function::Follow, &position, &output.into()).unwrap_or_default();
+        let entries = results::normalize(Kind::Log, Function::Follow, &position, &output.into()).unwrap_or_default();
         let last_entry = entries.as_array().and_then(|entries| entries.last());
         self.log_positions.insert(node.to_owned(), last_entry.map_or(position, |entry| entry[0].clone()));
         Ok(())
@@ -102,7 +102,7 @@ impl<'a> Worker<'a> {
 
     /// Returns the user's shell command for `function`, if the workload's table defines one.
     fn command(&self, function: Function) -> Option<&str> {
-        let Commands::Workload(commands) = &self.config.commands else { return None };
+        let ClientCommands::Workload(commands) = &self.config.commands else { return None };
         commands.iter().find(|(other, _)| *other == function).map(|(_, command)| command.as_str())
     }
 
@@ -114,12 +114,12 @@ impl<'a> Worker<'a> {
     fn call(&self, function: Function, argument: &Value, node: &str, receipt: &str) -> io::Result<Option<String>> {
         let variables = match function {
             Function::Transact => vec![("STEPS", format_steps(argument))],
-            Function::Follow => vec![("POSITION", text(argument))],
+            Function::Follow => vec![("POSITION", json_to_text(argument))],
             Function::Transfer => {
-                ["FROM", "TO", "AMOUNT"].map(|name| (name, text(&argument[name.to_lowercase()]))).into()
+                ["FROM", "TO", "AMOUNT"].map(|name| (name, json_to_text(&argument[name.to_lowercase()]))).into()
             }
-            Function::Acquire | Function::Renew | Function::Release => vec![("HOLDER", text(argument))],
-            _ => vec![("VALUE", text(argument)), ("RECEIPT", receipt.to_owned())],
+            Function::Acquire | Function::Renew | Function::Release => vec![("HOLDER", json_to_text(argument))],
+            _ => vec![("VALUE", json_to_text(argument)), ("RECEIPT", receipt.to_owned())],
         };
         let environment: Vec<_> =
             variables.iter().map(|(name, value)| (*name, value.as_str())).chain([("NODE", node)]).collect();
@@ -129,11 +129,13 @@ impl<'a> Worker<'a> {
         let result = run_command(command, &environment, self.config.timeout)?.map(|output| output.stdout);
 
         let (answer, value) = match (&result, function) {
-            (Ok(output), Function::Take) => (Answer::Ok, split_message_and_receipt(output).0.into()),
-            (Ok(output), Function::Acquire | Function::Renew) if !is_affirmative(output) => (Answer::Ok, false.into()),
-            (Ok(output), _) => (Answer::Ok, output.as_str().into()),
+            (Ok(output), Function::Take) => (Completion::Ok, split_message_and_receipt(output).0.into()),
+            (Ok(output), Function::Acquire | Function::Renew) if !is_affirmative(output) => {
+                (Completion::Ok, false.into())
+            }
+            (Ok(output), _) => (Completion::Ok, output.as_str().into()),
             (Err(failure), _) => {
-                let answer = if failure.status == Some(REFUSED_STATUS) { Answer::Fail } else { Answer::Info };
+                let answer = if failure.status == Some(REFUSED_STATUS) { Completion::Fail } else { Completion::Info };
                 (answer, failure.message.as_str().into())
             }
         };

@@ -18,7 +18,7 @@ use harness::{
 use machine::native::RealKernel;
 
 use crate::{
-    run::{self, IoError, Job, Measured, Purpose, RunError, commands, workloads::keys},
+    run::{self, IoError, Job, Measurement, Purpose, RunError, commands, workloads::keys},
     search::{FAULTS, Planner},
     spec::{Installed, SystemFile, file, images, machines::Machines},
 };
@@ -56,7 +56,7 @@ pub fn measure(file: &Path, repeat: Option<u64>) -> Result<u8, Refused> {
 /// Runs the random plans of seeds 1 to `repeat`, and prints their runs, operations and faults per CPU second.
 fn print_throughput(planner: &Planner, repeat: u64) -> Result<(), Refused> {
     let refused = |error: String| Refused(format!("cannot measure: {error}"));
-    let mut total = Measured::default();
+    let mut total = Measurement::default();
     for seed in 1..=repeat {
         let plan =
             planner.try_plan(FAULTS.name, seed, &GenerateOptions::default()).map_err(|failed| refused(failed.why))?;
@@ -104,17 +104,17 @@ fn print_real_kernel_comparison(system: SystemFile, repeat: u64) {
 }
 
 /// Starts an isolated process that runs the plan, and returns its CPU time and counts instead of a verdict.
-fn measure_isolated(plan: &Plan<Installed>, purpose: Purpose) -> Result<Measured, RunError> {
-    Job::new(plan, purpose, false, None).ask(plan, &RunOptions::default())?
+fn measure_isolated(plan: &Plan<Installed>, purpose: Purpose) -> Result<Measurement, RunError> {
+    Job::new(plan, purpose, false, None).run_isolated(plan, &RunOptions::default())?
 }
 
 /// Handles a request from [`measure_isolated`] inside the isolated process. The job's purpose selects between simulated
 /// machines and the real kernel.
-pub fn measure_in_this_process(plan: &Plan<Installed>, job: &Job) -> Result<Measured, RunError> {
+pub fn measure_in_this_process(plan: &Plan<Installed>, job: &Job) -> Result<Measurement, RunError> {
     match job.purpose {
         Purpose::MeasureRealKernel => {
             let seconds = cpu_seconds_on_real_kernel(plan)?;
-            Ok(Measured { seconds, ..Measured::default() })
+            Ok(Measurement { seconds, ..Measurement::default() })
         }
         _ => run::measure(plan, job),
     }
@@ -130,17 +130,17 @@ fn cpu_seconds_on_real_kernel(plan: &Plan<Installed>) -> Result<f64, RunError> {
 
     let mut machines = Machines::new(plan);
     machines.addresses = Some(vec![Ipv4Addr::LOCALHOST; system.nodes.len()]);
-    let kernel = RealKernel::new(&system.endpoints(), &system.here())?;
+    let kernel = RealKernel::new(&system.endpoints(), &system.project_entries())?;
 
     let mut servers = Vec::new();
     for (number, node) in system.nodes.iter().enumerate() {
-        servers.push(kernel.start(&node.name, &commands::of_node(&machines, number, &node.command))?);
+        servers.push(kernel.start(&node.name, &commands::node_program(&machines, number, &node.command))?);
     }
     thread::sleep(SERVER_STARTUP_WAIT);
 
     let mut clients = Vec::new();
-    for (number, name) in system.clients().iter().enumerate() {
-        clients.push(kernel.start(name, &keys::programs::operations_without_a_run(&machines, number))?);
+    for (number, name) in system.client_names().iter().enumerate() {
+        clients.push(kernel.start(name, &keys::programs::standalone_client_program(&machines, number))?);
     }
     for client in &mut clients {
         let status = client.wait().map_err(|error| RunError::WaitForClient(IoError::new(&error)))?;

@@ -32,7 +32,7 @@ use harness::{
 
 use self::totals::Totals;
 use crate::{
-    run::counts::{self, Wish},
+    run::counts::{self, CoverageRequest},
     search::{FAULTS, Planner},
     spec::{SystemFile, file},
 };
@@ -155,10 +155,13 @@ impl Args {
         let worker = || {
             while !should_stop() {
                 let Some((scenario, seed)) = lock(&queue).next() else { break };
-                let request =
-                    Wish { further: self.library.clone(), known: lock(&totals).described_files(), ..Wish::default() };
+                let request = CoverageRequest {
+                    extra_file_patterns: self.library.clone(),
+                    already_described: lock(&totals).described_files(),
+                    ..CoverageRequest::default()
+                };
                 let plan = planner.try_plan(scenario, seed, &GenerateOptions::default());
-                let covered = plan.map(|plan| counts::cover(&plan, &request));
+                let covered = plan.map(|plan| counts::run_coverage(&plan, &request));
                 if !interrupt::happened() {
                     lock(&totals).add_run(&format!("{scenario} seed {seed}"), covered);
                 }

@@ -92,10 +92,10 @@ fn run_smoke_test() -> Result<(), HostProblem> {
         Plan::<Installed>::parse(SMOKE_TEST_PLAN, &Vocabulary::of::<Installed>()).expect("the plan is valid");
     // Use an empty project directory, because the current one may be large, or inaccessible to this user.
     let directory = tempfile::tempdir().map_err(HostProblem::CreateTempDirectory)?;
-    plan.setup.folder = directory.path().display().to_string();
+    plan.setup.directory = directory.path().display().to_string();
 
-    let first = run::outside(&plan, &RunOptions::default(), None);
-    let second = run::outside(&plan, &RunOptions::default(), None);
+    let first = run::run_plan(&plan, &RunOptions::default(), None);
+    let second = run::run_plan(&plan, &RunOptions::default(), None);
     if first.verdict.class != Class::Pass {
         return Err(HostProblem::SmokeTestFailed(Box::new(first.verdict.clone())));
     }

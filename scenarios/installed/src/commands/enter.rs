@@ -19,7 +19,7 @@ use harness::{
 };
 
 use crate::{
-    run::{self, visit},
+    run::{self, enter},
     spec::{Installed, machines::Machines},
 };
 
@@ -72,11 +72,11 @@ impl Args {
 
         let has_prompt = self.command.is_empty() && io::stdin().is_terminal();
         if has_prompt {
-            output::print(&format!("Replaying the plan. Each line is a command; {}.\n", visit::ORDERS));
+            output::print(&format!("Replaying the plan. Each line is a command; {}.\n", enter::DIRECTIVES_HELP));
         }
 
         let socket_directory = tempfile::tempdir()?;
-        let request = visit::Wish {
+        let request = enter::EnterRequest {
             socket: socket_directory.path().join("user"),
             machine,
             at_ns: self.at.map(|at| at.0),
@@ -86,7 +86,7 @@ impl Args {
         let relay_thread = thread::spawn(move || relay(&listener, &self.command));
 
         // The message already includes its source, which `anyhow` would print a second time.
-        let has_failed = run::visit(&plan, &request).map_err(|error| anyhow!("{error}"))?;
+        let has_failed = run::enter(&plan, &request).map_err(|error| anyhow!("{error}"))?;
         relay_thread.join().expect("the thread does not panic")?;
         Ok(if has_failed { exit::VIOLATION } else { exit::PASSED })
     }

@@ -49,11 +49,13 @@ pub fn inside() -> Option<ExitCode> {
 /// dispatches the other purposes, because some of them are implemented in layers that `run` must not import.
 fn serve_run_request() -> ExitCode {
     run::serve(|plan, job| match job.purpose {
-        Purpose::Cover => run::answer(&run::counts::inside(plan, job)),
-        Purpose::Recording | Purpose::RecordingFunctions => run::answer(&recording::inside(plan, job)),
-        Purpose::Learn => run::answer(&run::generator::learn_inside(plan, job)),
-        Purpose::RecordingPlaces => run::answer(&run::test::sharing::inside(plan, job)),
-        Purpose::ListFiles => run::answer(&run::used::inside(plan, job)),
-        _ => run::answer(&bench::measure_in_this_process(plan, job)),
+        Purpose::Cover => run::respond_and_exit(&run::counts::run_coverage_inside(plan, job)),
+        Purpose::Recording | Purpose::RecordingFunctions => {
+            run::respond_and_exit(&recording::record_in_this_process(plan, job))
+        }
+        Purpose::Learn => run::respond_and_exit(&run::generator::learn_inside(plan, job)),
+        Purpose::RecordingPlaces => run::respond_and_exit(&run::test::sharing::record_inside(plan, job)),
+        Purpose::ListFiles => run::respond_and_exit(&run::used::list_files_inside(plan, job)),
+        _ => run::respond_and_exit(&bench::measure_in_this_process(plan, job)),
     })
 }

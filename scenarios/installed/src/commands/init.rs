@@ -209,7 +209,7 @@ impl Template {
 
         let mut files = self.files.to_vec();
         if files.iter().any(|(_, text)| text.contains("import reenact")) {
-            files.push(("reenact.py", crate::run::MODULE));
+            files.push(("reenact.py", crate::run::PYTHON_MODULE));
         }
 
         let is_valkey = self.name.starts_with("valkey");

@@ -26,8 +26,8 @@ use serde::{Deserialize, Serialize};
 use tempfile::NamedTempFile;
 
 use crate::{
-    run::{commands::of_node, used::State},
-    spec::{Installed, machines::Machines, names, secrets},
+    run::{commands::node_program, used::FailureState},
+    spec::{Installed, dns, machines::Machines, secrets},
 };
 
 /// The script that starts the interactive shell of `open`: bash if it exists, and otherwise sh. It turns off the
@@ -62,7 +62,7 @@ impl Args {
     /// machine with a container image, it prints a `docker run` command instead. Returns the exit status.
     pub fn open(self) -> Result<u8, Refused> {
         let refused = |problem: String| Refused(format!("{}: {problem}", self.state.display()));
-        let state: State = state::read(&self.state)?;
+        let state: FailureState = state::read(&self.state)?;
         let plan = Plan::<Installed>::parse(&state.plan, &Vocabulary::of::<Installed>())
             .map_err(|error| refused(error.to_string()))?;
 
@@ -153,8 +153,8 @@ fn run_job(job_path: &Path) -> anyhow::Result<u8> {
 
     let mut machines = Machines::new(&plan);
     let addresses = machines.nodes().map(|node| ip_of(node as u32).into());
-    machines.addresses = names::are_served(&plan).then(|| addresses.collect());
-    let machine = Alone::new(&system.endpoints(), job.node, &job.directory, &system.here())?;
+    machines.addresses = dns::is_enabled(&plan).then(|| addresses.collect());
+    let machine = Alone::new(&system.endpoints(), job.node, &job.directory, &system.project_entries())?;
 
     // Restore the file owners. A program that does not run as root also owns the top directory of its disk.
     let user = system.nodes[job.node].login.user;
@@ -165,7 +165,7 @@ fn run_job(job_path: &Path) -> anyhow::Result<u8> {
     machine.give(&owners)?;
 
     let command = system.nodes[job.node].command.trim();
-    let mut server = machine.command(&of_node(&machines, job.node, command), user);
+    let mut server = machine.command(&node_program(&machines, job.node, command), user);
     output::print(&format!("Its program sees them in {DISK}, and has a network of its own: {command}\n"));
     if !job.has_shell {
         output::print("It runs until you press Ctrl-C.\n");
@@ -182,7 +182,7 @@ fn run_job(job_path: &Path) -> anyhow::Result<u8> {
         }
     });
 
-    let shell = of_node(&machines, job.node, SHELL_SCRIPT);
+    let shell = node_program(&machines, job.node, SHELL_SCRIPT);
     machine.command(&shell, 0).envs(std::env::var_os("TERM").map(|terminal| ("TERM", terminal))).status()?;
     Ok(server_exit.try_recv().unwrap_or(exit::PASSED))
 }

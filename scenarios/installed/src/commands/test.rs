@@ -121,15 +121,15 @@ impl Args {
     pub fn test(self) -> anyhow::Result<u8> {
         let system = self.system_with_test()?;
         if self.print {
-            output::print(&format!("{}\n", test::without_table(&system.text).trim_end()));
+            output::print(&format!("{}\n", test::without_shell_table(&system.text).trim_end()));
             return Ok(exit::PASSED);
         }
 
         let test = system.test.clone().expect("the text has the table");
         progress::during("compiling the tests", || compile::commands(&system, &test))
             .map_err(|error| Refused(error.to_string()))?;
-        let setup = |system| AnyPlan::of_setup::<Installed>(AnySystem::of::<Installed>(), system);
-        if !test.is_alone {
+        let setup = |system| AnyPlan::from_setup::<Installed>(AnySystem::of::<Installed>(), system);
+        if !test.is_standalone {
             return cli::test::run_setup(setup(system), self.runs, None);
         }
 
@@ -156,7 +156,7 @@ impl Args {
             Some(_) if self.command.is_empty() => {
                 return Err(Refused("give the test command after `--`".to_owned()));
             }
-            Some(system) => (system.text.clone(), system.folder.clone(), !system.known.is_empty()),
+            Some(system) => (system.text.clone(), system.directory.clone(), !system.known.is_empty()),
             None => (format!("[run]\ndate = {}", date::today()), ".".to_owned(), false),
         };
 
@@ -253,10 +253,13 @@ impl Args {
             };
 
             // Keep a secret out of the plans if the test inherits the same value from the user's shell anyway.
-            if test::is_secret(&name) && !self.isolated && env::var(&name).is_ok_and(|inherited| inherited == value) {
+            if test::has_secret_word(&name)
+                && !self.isolated
+                && env::var(&name).is_ok_and(|inherited| inherited == value)
+            {
                 continue;
             }
-            if test::is_secret(&name) || test::has_login(&value) {
+            if test::has_secret_word(&name) || test::has_url_credentials(&value) {
                 let more = if self.isolated { ", and leave out `--isolated`" } else { "" };
                 hint(&format!(
                     "plans will contain the value of `{name}`; if it is a secret, export it in your shell instead{more}"

@@ -17,7 +17,7 @@ use super::{Entries, Fact};
 use crate::spec::{
     Installed,
     settings::Restart,
-    terms::{self, Relaxed},
+    terms::{self, ExcuseTerm},
 };
 
 /// Tells the checkers to tolerate certain failures, such as exits or lost writes, on some machines for a limited time.
@@ -27,9 +27,9 @@ pub struct Excuse {
     pub what: Vec<Excused>,
     /// The machines that the excuse applies to. Lost writes are always excused for the whole system.
     pub machines: Vec<NodeId>,
-    pub span: Span,
+    pub span: ExcuseSpan,
     /// If lost writes are excused, the data that must survive anyway.
-    pub kept: Kept,
+    pub kept: RetainedData,
 }
 
 /// Something that an [`Excuse`] tells the checkers to tolerate.
@@ -50,11 +50,10 @@ pub enum Excused {
     LateFailures,
 }
 
-// RENAME Span -> ExcuseSpan
 /// The period that an [`Excuse`] covers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Span {
+pub enum ExcuseSpan {
     /// Covers the writes and invariant queries that started before the excuse.
     #[default]
     Before,
@@ -66,11 +65,10 @@ pub enum Span {
     AfterTheEnd,
 }
 
-// RENAME Kept -> RetainedData
 /// The data that must survive a procedure that may lose writes, such as a restore or a forced failover. It was read
 /// from a surviving machine, or by the procedure's `remember` step.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Kept {
+pub struct RetainedData {
     /// The keys and values that must survive, or `None` if they could not be read with `dump`.
     pub keys: Option<Entries>,
     /// Whether the keys that had to survive the previous loss must survive this one, too.
@@ -80,11 +78,10 @@ pub struct Kept {
     pub reads: Vec<u64>,
 }
 
-// RENAME Cause -> ExcuseReason
 /// The reason why the checkers must tolerate a failure. It determines what the [`Excuse`] covers, and for how long.
-pub enum Cause<'a> {
+pub enum ExcuseReason<'a> {
     /// The admin table with this name removes so many replicas that writes may be lost. The given data must survive.
-    Loss(&'a str, Kept),
+    Loss(&'a str, RetainedData),
     /// A machine's disk is erased or replaced by an empty one.
     EmptyDisk,
     /// A step corrupted a file on the machine.
@@ -105,45 +102,44 @@ pub enum Cause<'a> {
     EarlyEnd,
 }
 
-impl Cause<'_> {
+impl ExcuseReason<'_> {
     /// Returns the term under which the run's evidence counts this excuse. `kind` is the kind of machine, and `policy`
     /// is its `restart` setting.
     pub fn term(&self, kind: &str, policy: Restart) -> Term {
         match self {
-            Self::Loss(name, _) => Relaxed::Loss.with(&[name]),
-            Self::EmptyDisk => Relaxed::EmptyDisk.with(&[kind]),
-            Self::Damage => Relaxed::Damage.with(&[kind]),
-            Self::DiskError => Relaxed::DiskError.with(&[kind]),
-            Self::FailedCall(_) => Relaxed::FailedCall.with(&[kind]),
-            Self::Watchdog => Relaxed::Watchdog.with(&[kind]),
-            Self::RestartPolicy => Relaxed::RestartPolicy.with(&[kind, policy.as_str()]),
-            Self::Joining => Relaxed::Joining.with(&[kind]),
-            Self::KilledProcess => Relaxed::KilledProcess.with(&[kind]),
-            Self::EarlyEnd => Relaxed::EarlyEnd.into(),
+            Self::Loss(name, _) => ExcuseTerm::Loss.with(&[name]),
+            Self::EmptyDisk => ExcuseTerm::EmptyDisk.with(&[kind]),
+            Self::Damage => ExcuseTerm::Damage.with(&[kind]),
+            Self::DiskError => ExcuseTerm::DiskError.with(&[kind]),
+            Self::FailedCall(_) => ExcuseTerm::FailedCall.with(&[kind]),
+            Self::Watchdog => ExcuseTerm::Watchdog.with(&[kind]),
+            Self::RestartPolicy => ExcuseTerm::RestartPolicy.with(&[kind, policy.as_str()]),
+            Self::Joining => ExcuseTerm::Joining.with(&[kind]),
+            Self::KilledProcess => ExcuseTerm::KilledProcess.with(&[kind]),
+            Self::EarlyEnd => ExcuseTerm::EarlyEnd.into(),
         }
     }
 
-    // RENAME fact -> into_fact
     /// Builds the `excused` fact that announces this excuse for `machines`, which are all of the given `kind`.
-    pub fn fact(self, machines: &[usize], kind: &str) -> Fact {
+    pub fn into_fact(self, machines: &[usize], kind: &str) -> Fact {
         use Excused::{Alarms, Answers, Ends, LateFailures, Silence, Writes};
         let (what, span): (&[Excused], _) = match &self {
-            Self::Loss(..) => (&[Writes, Answers], Span::Before),
-            Self::EmptyDisk => (&[Answers], Span::Before),
-            Self::Damage => (&[Ends, Alarms, Silence], Span::UntilWiped),
-            Self::FailedCall(Alarms) => (&[Alarms], Span::Once),
+            Self::Loss(..) => (&[Writes, Answers], ExcuseSpan::Before),
+            Self::EmptyDisk => (&[Answers], ExcuseSpan::Before),
+            Self::Damage => (&[Ends, Alarms, Silence], ExcuseSpan::UntilWiped),
+            Self::FailedCall(Alarms) => (&[Alarms], ExcuseSpan::Once),
             Self::DiskError
             | Self::FailedCall(_)
             | Self::Watchdog
             | Self::RestartPolicy
             | Self::Joining
-            | Self::KilledProcess => (&[Ends], Span::Once),
-            Self::EarlyEnd => (&[LateFailures], Span::AfterTheEnd),
+            | Self::KilledProcess => (&[Ends], ExcuseSpan::Once),
+            Self::EarlyEnd => (&[LateFailures], ExcuseSpan::AfterTheEnd),
         };
 
         // The description does not mention the restart policy, so any value will do.
-        let description = terms::words(&self.term(kind, Restart::Always)).unwrap_or_default();
-        let kept = if let Self::Loss(_, kept) = self { kept } else { Kept::default() };
+        let description = terms::describe(&self.term(kind, Restart::Always)).unwrap_or_default();
+        let kept = if let Self::Loss(_, kept) = self { kept } else { RetainedData::default() };
         let machines = machines.iter().map(|node| *node as NodeId).collect();
         Fact::Excused { from: description.into(), excuse: Excuse { what: what.to_vec(), machines, span, kept } }
     }
@@ -162,8 +158,8 @@ impl Excuse {
             Body::Node(Fact::MayLose { kept, has_excuse: false }) => Cow::Owned(Self {
                 what: vec![Excused::Writes, Excused::Answers],
                 machines: (0..LEGACY_MACHINE_COUNT).collect(),
-                span: Span::Before,
-                kept: Kept { keys: kept.clone(), ..Kept::default() },
+                span: ExcuseSpan::Before,
+                kept: RetainedData { keys: kept.clone(), ..RetainedData::default() },
             }),
             _ => return None,
         };
@@ -171,32 +167,32 @@ impl Excuse {
     }
 }
 
-// RENAME Excuses -> ActiveExcuses
 /// Tracks the excuses that are currently in force, to decide whether a later exit, alarm or refusal is tolerated.
 #[derive(Default)]
-pub struct Excuses(Vec<ActiveExcuse>);
+pub struct ActiveExcuses(Vec<ActiveExcuse>);
 
 /// One kind of failure that is currently tolerated on one machine.
 #[derive(PartialEq)]
 struct ActiveExcuse {
     node: NodeId,
     what: Excused,
-    span: Span,
+    span: ExcuseSpan,
 }
 
-impl Excuses {
+impl ActiveExcuses {
     pub const fn new() -> Self {
         Self(Vec::new())
     }
 
-    // RENAME on -> observe
     /// Updates the active excuses with an event from `node`. Returns true if the event is an exit or an alarm that is
     /// excused, which uses up any one-time excuse for it.
-    pub fn on(&mut self, node: NodeId, body: &Body<Installed>) -> bool {
+    pub fn observe(&mut self, node: NodeId, body: &Body<Installed>) -> bool {
         let what = match body {
             Body::Node(Fact::Ended { .. }) => Excused::Ends,
             Body::Node(Fact::Alarm { .. }) => Excused::Alarms,
-            Body::Node(Fact::Excused { excuse, .. }) if matches!(excuse.span, Span::Once | Span::UntilWiped) => {
+            Body::Node(Fact::Excused { excuse, .. })
+                if matches!(excuse.span, ExcuseSpan::Once | ExcuseSpan::UntilWiped) =>
+            {
                 for &node in &excuse.machines {
                     self.0.extend(excuse.what.iter().map(|&what| ActiveExcuse { node, what, span: excuse.span }));
                 }
@@ -209,15 +205,14 @@ impl Excuses {
             _ => return false,
         };
 
-        let is_excused = self.cover(node, what);
-        let used_up = ActiveExcuse { node, what, span: Span::Once };
+        let is_excused = self.covers(node, what);
+        let used_up = ActiveExcuse { node, what, span: ExcuseSpan::Once };
         self.0.retain(|active| *active != used_up);
         is_excused
     }
 
-    // RENAME cover -> covers
     /// Whether `what` is currently excused on `node`.
-    pub fn cover(&self, node: NodeId, what: Excused) -> bool {
+    pub fn covers(&self, node: NodeId, what: Excused) -> bool {
         self.0.iter().any(|active| active.node == node && active.what == what)
     }
 }
@@ -231,21 +226,21 @@ mod tests {
         let ended =
             Body::Node(Fact::Ended { how: "".into(), site: String::new(), status: <_>::default(), missing_file: None });
         let alarm = Body::Node(Fact::Alarm { text: "".into(), line: "".into(), site: String::new() });
-        let mut excuses = Excuses::new();
+        let mut excuses = ActiveExcuses::new();
 
-        excuses.on(0, &Body::Node(Cause::RestartPolicy.fact(&[0], "db")));
+        excuses.observe(0, &Body::Node(ExcuseReason::RestartPolicy.into_fact(&[0], "db")));
         assert_eq!(
-            [(1, &ended), (0, &alarm), (0, &ended), (0, &ended)].map(|(node, body)| excuses.on(node, body)),
+            [(1, &ended), (0, &alarm), (0, &ended), (0, &ended)].map(|(node, body)| excuses.observe(node, body)),
             [false, false, true, false]
         );
 
-        excuses.on(0, &Body::Node(Cause::Damage.fact(&[0], "db")));
+        excuses.observe(0, &Body::Node(ExcuseReason::Damage.into_fact(&[0], "db")));
         assert_eq!(
-            [(1, &alarm), (0, &alarm), (0, &ended), (0, &ended)].map(|(node, body)| excuses.on(node, body)),
+            [(1, &alarm), (0, &alarm), (0, &ended), (0, &ended)].map(|(node, body)| excuses.observe(node, body)),
             [false, true, true, true]
         );
 
-        excuses.on(0, &Body::Simulator(SimulatorEvent::DiskWiped {}));
-        assert!(!excuses.on(0, &ended));
+        excuses.observe(0, &Body::Simulator(SimulatorEvent::DiskWiped {}));
+        assert!(!excuses.observe(0, &ended));
     }
 }

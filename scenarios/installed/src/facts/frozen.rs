@@ -15,7 +15,7 @@ use std::{fmt::Display, process::ExitStatus};
 
 use harness::{plan::Nanos, verdict};
 
-use crate::last_words::cause_with_files;
+use crate::log_tail::cause_with_files;
 
 /// An error that can become part of a fingerprint.
 pub trait FrozenText: Display {

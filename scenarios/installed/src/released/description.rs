@@ -6,12 +6,12 @@
 use std::path::{Path, PathBuf};
 
 use harness::{
-    plan::{Fields, Kernels, Nanos, PlanError},
+    plan::{Fields, KernelVersions, Nanos, PlanError},
     system::Setup,
 };
 use machine::disk::DiskModel;
 
-use crate::spec::{self, SystemFile, files};
+use crate::spec::{self, SystemFile, project_files};
 
 /// A parsed system file: the programs to test, the client that uses them, and the limits of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -99,12 +99,12 @@ impl Description {
 
     /// Whether a text looks like a system file rather than a plan. This does not check that it is valid.
     pub fn is_one(text: &str) -> bool {
-        SystemFile::is_one(text)
+        SystemFile::looks_like_system_file(text)
     }
 
     /// Returns the files and directories next to the system file that the simulated programs see in `/here`.
     pub fn here(&self) -> Vec<PathBuf> {
-        files::beside(&self.text, Path::new(&self.folder))
+        project_files::visible_entries(&self.text, Path::new(&self.folder))
     }
 
     /// Returns the names of the client machines.
@@ -134,7 +134,7 @@ impl Description {
         let spec::Limits { time, recovery, faults, disk, .. } = file.limits.clone();
         Self {
             text: file.text.clone(),
-            folder: file.folder.clone(),
+            folder: file.directory.clone(),
             nodes: file.nodes.iter().map(to_released_node).collect(),
             client: Client {
                 command: client.command,
@@ -158,7 +158,7 @@ impl Description {
 
 impl Setup for Description {
     const KEYS: &'static [&'static str] = SystemFile::KEYS;
-    const KERNELS: Option<Kernels> = SystemFile::KERNELS;
+    const KERNELS: Option<KernelVersions> = SystemFile::KERNELS;
     const STEP_ALIASES: &'static [(&'static str, &'static str)] = SystemFile::STEP_ALIASES;
 
     fn read(plan: &Fields<'_, '_>) -> Result<Self, PlanError> {

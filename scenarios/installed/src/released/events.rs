@@ -26,7 +26,7 @@ pub const CHECKS: &[CheckSpec<Installed>] = adapted_checks!(0 1 2 3 4 5 6 7 8 9 
 ///
 /// The index is a const parameter because `make` is a function pointer without arguments, so it cannot capture one.
 const fn adapted_check<const INDEX: usize>() -> CheckSpec<Installed> {
-    let CheckSpec { name, family, class, property, source, topics, .. } = check::ALL[INDEX];
+    let CheckSpec { name, family, class, property, source, topics, .. } = check::CHECK_SPECS[INDEX];
     CheckSpec {
         name,
         family,
@@ -34,7 +34,7 @@ const fn adapted_check<const INDEX: usize>() -> CheckSpec<Installed> {
         property,
         source,
         topics,
-        make: || Box::new(CheckAdapter((check::ALL[INDEX].make)())),
+        make: || Box::new(CheckAdapter((check::CHECK_SPECS[INDEX].make)())),
     }
 }
 

@@ -13,7 +13,7 @@ use harness::{
     evidence::{Evidence, Term},
     plan::{Needs, Recorded},
     registry::Entry,
-    result::{Notes, RunResult},
+    result::{RunResult, SystemNotes},
     run::{Coverage, LeftOut},
     system::{Asked, External, FalliblePlanner, PlannerWithEvidence, PlansFor, Unplanned},
     verdict::Verdict,
@@ -36,12 +36,12 @@ use crate::{
 /// that a failure quotes. The notes come from their copy in the saved state, and the quoted output from the verdict's
 /// message, after its first line.
 fn to_run_result(outcome: &Outcome) -> RunResult {
-    let notes: Option<used::Notes> = outcome.state.as_deref().and_then(|state| serde_json::from_str(state).ok());
+    let notes: Option<used::RunNotes> = outcome.state.as_deref().and_then(|state| serde_json::from_str(state).ok());
     let message = outcome.verdict.detail.as_str();
     let quoted = message.split_once('\n').map_or(message, |(_, later_lines)| later_lines);
 
     let mut result = RunResult::from(outcome.clone());
-    result.notes = Notes::new(&notes);
+    result.notes = SystemNotes::new(&notes);
     for failure in &mut result.failures {
         failure.quoted = quoted.to_owned();
     }
@@ -67,7 +67,7 @@ impl External<Self> for Installed {
     }
 
     fn first_at_hand(&self, system: &Description, wanted: &[(&str, u64)], options: &GenerateOptions) -> Option<usize> {
-        Planner::new(&system.to_system_file()).first_at_hand(wanted, options)
+        Planner::new(&system.to_system_file()).first_without_recording(wanted, options)
     }
 
     fn failed_recording(&self, system: &Description) -> Option<Plan<Self>> {
@@ -87,7 +87,7 @@ impl External<Self> for Installed {
     }
 
     fn words(&self, term: &Term) -> Option<String> {
-        PrivateInstalled.released_words(term)
+        PrivateInstalled.describe_term_as_released(term)
     }
 
     fn summary(&self, system: &Description, coverage: &Coverage) -> Vec<String> {
@@ -99,17 +99,17 @@ impl External<Self> for Installed {
     }
 
     fn programs(&self, system: &Description) -> Vec<String> {
-        used::of_system(&system.to_system_file())
+        used::files_used_by_system(&system.to_system_file())
     }
 
     fn place_of_file(&self, system: &Description, name: &str) -> PathBuf {
-        used::place(&system.to_system_file(), name)
+        used::host_path(&system.to_system_file(), name)
     }
 
     fn listing(&self, system: &Description, outcome: Option<&Outcome>) -> Vec<String> {
         match outcome {
-            Some(outcome) => used::Notes::of(&to_run_result(outcome)).listing,
-            None => used::listing(&system.to_system_file()),
+            Some(outcome) => used::RunNotes::from_result(&to_run_result(outcome)).listing,
+            None => used::project_listing(&system.to_system_file()),
         }
     }
 
@@ -168,11 +168,11 @@ impl External<Self> for Installed {
     }
 
     fn output(&self, outcome: &Outcome) -> Vec<String> {
-        PrivateInstalled.output(&to_run_result(outcome))
+        PrivateInstalled.test_output(&to_run_result(outcome))
     }
 
     fn can_open(&self, system: &Description) -> bool {
-        system.to_system_file().lone_test().is_none()
+        system.to_system_file().standalone_test().is_none()
     }
 
     fn can_enter(&self) -> bool {

@@ -29,15 +29,14 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use self::store::Store;
 use super::{IsolatedRequest, RunError, parts::assertions};
-use crate::spec::{SystemFile, container::Source, files, secrets};
+use crate::spec::{SystemFile, container::MountSource, project_files, secrets};
 
 /// While another process computes the same cache entry, a request waits at most its time limit divided by this number.
 const LOCK_WAIT_DIVISOR: u32 = 4;
 
-// RENAME Computed -> Cacheable
 /// An isolated process's response to a request that can be cached, along with the host files that it depends on.
 #[derive(Serialize, Deserialize)]
-pub struct Computed<T> {
+pub struct Cacheable<T> {
     pub value: T,
     /// The host files that the run looked up, and their hash. `None` if the value must not be cached.
     pub inputs: Option<Inputs>,
@@ -65,7 +64,7 @@ impl CachedRequest<'_> {
         identity: &impl Serialize,
     ) -> Result<(T, Vec<u8>), RunError> {
         let compute = || {
-            machine::ask_watched::<Computed<T>>(self.request, self.attached, &[], super::PROGRESS_WATCHER)
+            machine::ask_watched::<Cacheable<T>>(self.request, self.attached, &[], super::PROGRESS_WATCHER)
                 .map_err(RunError::IsolatedProcess)
         };
         let cache = Store::open().and_then(|store| Some((store, self.host_snapshot()?)));
@@ -77,7 +76,7 @@ impl CachedRequest<'_> {
         let key = self.key(identity, &snapshot);
         // Workers start together and need the same entry. One of them computes it, while the others wait and load it.
         let _lock = store.lock(&key, self.limit / LOCK_WAIT_DIVISOR);
-        if let Some((Computed { value, inputs: Some(inputs) }, bytes)) = store.load(&key)
+        if let Some((Cacheable { value, inputs: Some(inputs) }, bytes)) = store.load(&key)
             && self.are_inputs_unchanged(inputs)
         {
             return Ok((value, bytes));
@@ -96,10 +95,12 @@ impl CachedRequest<'_> {
     fn key(&self, identity: &impl Serialize, snapshot: &Snapshot) -> String {
         // Command clients inherit the `REENACT_` variables. The listing of `/here` is left out, because the entry's
         // `Inputs` cover it wherever it matters.
-        let is_input = |name: &str| name.starts_with("REENACT_") && ![SIZE, files::LISTING].contains(&name);
-        let variables: BTreeMap<_, _> = secrets::environment().into_iter().filter(|(name, _)| is_input(name)).collect();
+        let is_input =
+            |name: &str| name.starts_with("REENACT_") && ![SIZE, project_files::LISTING_VARIABLE].contains(&name);
+        let variables: BTreeMap<_, _> =
+            secrets::process_environment().into_iter().filter(|(name, _)| is_input(name)).collect();
         // If the project is below `/tmp`, the machines have a link at its real path, so programs can see that path.
-        let directory = format!("{:?}", fs::canonicalize(&self.system.folder).ok());
+        let directory = format!("{:?}", fs::canonicalize(&self.system.directory).ok());
         let attached_hashes: Vec<u128> = self.attached.iter().map(|bytes| xxh3_128(bytes)).collect();
 
         let json = serde_json::to_vec(&(identity, attached_hashes, variables, directory, &snapshot.hash));
@@ -110,18 +111,18 @@ impl CachedRequest<'_> {
     /// mounted into containers. Returns `None` if the mounts are too large, in which case nothing is cached.
     fn host_snapshot(&self) -> Option<Snapshot> {
         let system = self.system;
-        let project = Path::new(&system.folder);
+        let project = Path::new(&system.directory);
         let logins = system.nodes.iter().map(|node| &node.login).chain([&system.client.login]);
         let mounts = logins.flat_map(|login| &login.container).flat_map(|container| &container.mounts);
 
         let mut trees = Vec::new();
         for mount in mounts {
-            let Source::Path(path) = &mount.source else { continue };
+            let MountSource::Path(path) = &mount.source else { continue };
             let path = project.join(path);
             if resolve_links(&path) == resolve_links(project) {
                 // This mount is `/here`. Reenact writes its results to `target`, so the snapshot leaves that directory
                 // out, and only the files that programs look up in it count.
-                let entries = self.here.iter().filter(|entry| !entry.ends_with(files::OUTPUT));
+                let entries = self.here.iter().filter(|entry| !entry.ends_with(project_files::OUTPUT_DIRECTORY));
                 trees.extend(entries.map(|entry| resolve_links(entry)));
             } else {
                 trees.push(resolve_links(&path));
@@ -164,6 +165,7 @@ pub(super) struct InputCheck {
 /// the paths must be resolved in the root file system that a run would have.
 pub(super) fn serve_input_check(InputCheck { here, inputs }: &InputCheck) -> ! {
     let cluster = Cluster::new(BootOptions::default(), here);
-    let is_unchanged = cluster.is_ok_and(|cluster| assertions::make_files().is_ok() && cluster.has_inputs(inputs));
-    super::answer(&is_unchanged)
+    let is_unchanged =
+        cluster.is_ok_and(|cluster| assertions::create_sdk_files().is_ok() && cluster.has_inputs(inputs));
+    super::respond_and_exit(&is_unchanged)
 }

@@ -17,14 +17,14 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Job,
-    controls::{sweeps, watchdogs::Stall},
-    core::{Doubt, Stop, fail},
-    failures, resolve_plan,
-    script::{self, Props, evidence::Releases},
+    controls::{sweeps, watchdogs::ExitDuringHold},
+    core::{Stop, SuspectedMistake, fail},
+    enter, failures, resolve_plan,
+    script::{self, ScriptInputs, evidence::Releases},
     stalls, story, summary,
-    used::{self, Notes, State},
-    users, visit,
-    workloads::{self, operations::Reading},
+    used::{self, FailureState, RunNotes},
+    users,
+    workloads::{self, operations::StateOutputs},
     world::World,
 };
 use crate::spec::Installed;
@@ -62,13 +62,13 @@ impl CheckedRun {
 #[derive(Default, Serialize, Deserialize)]
 pub struct OpenQuestions {
     /// A command failed that has never succeeded, so the cause may be a mistake in the system file instead of a bug.
-    pub possible_mistake: Option<Doubt>,
+    pub possible_mistake: Option<SuspectedMistake>,
     /// The first simulated power loss whose disk state failed in a sweep. An ordinary power loss must confirm it.
-    pub sweep_suspect: Option<sweeps::Moment>,
+    pub sweep_suspect: Option<sweeps::SweptPowerLoss>,
     /// A program exited cleanly while one of its threads was suspended for long, so its watchdog may have stopped it.
-    pub exit_during_hold: Option<Stall>,
+    pub exit_during_hold: Option<ExitDuringHold>,
     /// The state after the operation of a `begin` step, if this run is the control that was asked to find it.
-    pub state_after_operation: Option<Reading>,
+    pub state_after_operation: Option<StateOutputs>,
 }
 
 /// How the script of a run ended. A violation is not included, because the recorder holds it.
@@ -78,9 +78,9 @@ struct ScriptEnd {
     /// The reason why the run has no verdict.
     failure: Option<Failure>,
     /// Set if the violation may be a mistake in the system file.
-    possible_mistake: Option<Doubt>,
+    possible_mistake: Option<SuspectedMistake>,
     /// The first simulated power loss whose disk state failed in a sweep.
-    sweep_suspect: Option<sweeps::Moment>,
+    sweep_suspect: Option<sweeps::SweptPowerLoss>,
 }
 
 /// File listings that a run's result needs from the host. They are read before the run, because creating the machines
@@ -107,22 +107,22 @@ pub fn run_inside(original_plan: &Plan<Installed>, options: &RunOptions, job: &J
     let listings = HostListings {
         releases: Releases::list(&plan.setup.paths),
         mounted: used::mounted_files(&plan.setup),
-        project: used::listing(&plan.setup),
+        project: used::project_listing(&plan.setup),
     };
-    let user_session = job.enter_request.as_ref().map(visit::Visit::new).transpose();
+    let user_session = job.enter_request.as_ref().map(enter::EnterSession::new).transpose();
     let user_session = user_session.or_else(|error| fail("files", format!("cannot reach the user: {error}")))?;
 
     let mut world = job.create_world(plan, options)?;
-    world.admit(user_session);
+    world.set_enter_session(user_session);
     if plan.setup.has_servers() {
-        world.cluster().limits.loop_patience_ns = script::loops::PATIENCE.0;
+        world.cluster().limits.loop_patience_ns = script::endless_loops::ENDLESS_AFTER.0;
     }
     if let Some(file) = transcript {
         world.cluster().transcribe(file);
     }
 
     let end = run_script(&mut world, job.script_inputs(options));
-    if world.has_visit() {
+    if world.has_enter_session() {
         return Err(Stop::Failed(serve_user_after_run(&mut world, end)));
     }
     build_response(&mut world, original_plan, job, end, listings)
@@ -135,23 +135,24 @@ fn create_file(path: &Path) -> Result<File, Stop> {
 
 /// Takes the run through all of its phases. If it passes, checks that it tested enough, and then checks the disk states
 /// of its sweeps.
-fn run_script(world: &mut World<'_>, inputs: Props<'_>) -> ScriptEnd {
-    let played = script::play(world, inputs);
+fn run_script(world: &mut World<'_>, inputs: ScriptInputs<'_>) -> ScriptEnd {
+    let played = script::run_all_phases(world, inputs);
     let mut end = ScriptEnd { is_complete: played.is_ok(), failure: None, possible_mistake: None, sweep_suspect: None };
 
-    let checked =
-        played.and_then(|()| script::proof::demand_proof(world)).and_then(|()| script::sweep::check_all(world));
+    let checked = played
+        .and_then(|()| script::sufficiency::require_sufficient_testing(world))
+        .and_then(|()| script::sweep::check_all(world));
     match checked {
         Ok(suspect) => end.sweep_suspect = suspect,
-        Err(Stop::Violated | Stop::Observed) => {}
-        Err(Stop::Doubted(possible_mistake)) => {
+        Err(Stop::Violated | Stop::ObserverDone) => {}
+        Err(Stop::NeedsControl(possible_mistake)) => {
             if world.recorder().has_violation() {
                 end.possible_mistake = Some(possible_mistake);
             }
         }
         Err(Stop::Failed(failure)) => {
             // An endless loop in a server that was ready becomes a violation. Any other failure leaves no verdict.
-            if let Err(failure) = script::loops::report(world, failure) {
+            if let Err(failure) = script::endless_loops::report(world, failure) {
                 end.failure = Some(users::flag_root_refusal(world, failure));
             }
         }
@@ -168,7 +169,7 @@ fn serve_user_after_run(world: &mut World<'_>, end: ScriptEnd) -> Failure {
         None if world.recorder().has_violation() || end.sweep_suspect.is_some() => "has failed".to_owned(),
         None => "has passed".to_owned(),
     };
-    visit::stay(world, &outcome)
+    enter::serve_after_run(world, &outcome)
 }
 
 /// Assembles the response for a run whose script has ended: the verdict, the evidence, the open questions and, after a
@@ -189,7 +190,7 @@ fn build_response(
 
     let used_files = [used::files_used_by_run(world, job), listings.mounted].concat();
     record.evidence.extend(script::evidence::rows(world, &listings.releases, end.is_complete));
-    record.evidence.extend(script::aims::rows(world));
+    record.evidence.extend(script::search_coverage::rows(world));
     record.evidence.extend(summary::evidence_rows(world));
     record.evidence.extend(used_files.iter().map(|name| (Row::Used(name.clone()), 1)));
 
@@ -209,16 +210,17 @@ fn build_response(
 
     if result.verdict.class.is_violation() {
         let notes =
-            Notes { used: used_files, listing: listings.project, swept: job.swept.clone(), ..failure_notes(world) };
-        result.notes = result::Notes::new(&notes);
+            RunNotes { used: used_files, listing: listings.project, swept: job.swept.clone(), ..failure_notes(world) };
+        result.notes = result::SystemNotes::new(&notes);
         let failed_node = failed_node.and_then(|node| world.system().nodes.get(usize::from(node)));
         let failed = failed_node.map(|node| node.name.clone());
-        let disks = world.machines().nodes().map(|node| (world.name(node), world.cluster().image(node as HostId)));
-        result.keep_state(&State { plan: original_plan.to_string(), disks: disks.collect(), failed, notes });
+        let disks =
+            world.machines().nodes().map(|node| (world.machine_name(node), world.cluster().image(node as HostId)));
+        result.set_state(&FailureState { plan: original_plan.to_string(), disks: disks.collect(), failed, notes });
     } else {
-        let compared = workloads::operations::compared_lines(world);
+        let compared = workloads::operations::compared_line_kinds(world);
         if !compared.is_empty() {
-            result.notes = result::Notes::new(&Notes { compared, ..Notes::default() });
+            result.notes = result::SystemNotes::new(&RunNotes { compared, ..RunNotes::default() });
         }
     }
     result.losses = std::mem::take(&mut world.cluster().losses.happened);
@@ -226,31 +228,31 @@ fn build_response(
     let questions = OpenQuestions {
         possible_mistake: end.possible_mistake,
         sweep_suspect: end.sweep_suspect,
-        exit_during_hold: world.servers().stall().cloned(),
-        state_after_operation: workloads::operations::foreseen(world),
+        exit_during_hold: world.servers().exit_during_hold().cloned(),
+        state_after_operation: workloads::operations::take_control_result(world),
     };
     Ok(CheckedRun { result, events, questions })
 }
 
 /// Collects what later commands need to shrink and explain a failure, such as the steps that took effect and the
 /// threads' delays. The caller fills in the notes that do not come from the world.
-fn failure_notes(world: &mut World<'_>) -> Notes {
+fn failure_notes(world: &mut World<'_>) -> RunNotes {
     let stall_totals = world.cluster().stall_totals();
     let stalls = stalls::describe(world);
     let positions = 0..world.plan().steps.len();
     let now = world.stamp();
-    Notes {
-        effective: positions.clone().filter(|position| world.core().has_had_effect(*position)).collect(),
-        targets: positions.filter_map(|position| Some((position, world.core().target(position)?))).collect(),
-        timings: world.core().timings().collect(),
+    RunNotes {
+        effective: positions.clone().filter(|position| world.core().took_effect(*position)).collect(),
+        targets: positions.filter_map(|position| Some((position, world.core().target_node(position)?))).collect(),
+        timings: world.core().step_timings().collect(),
         has_lost_writes: world.core().journal.has_lost_writes(),
-        recovery: world.core().journal.recovery(now),
+        recovery: world.core().journal.recovery_cost(now),
         function: world.servers().crashed_in().map(str::to_owned),
         delays: world.delays().count() + stall_totals.count,
         longest_delay_ns: world.delays().longest_ns().max(stall_totals.longest_ns),
         groups_of_delays: stall_totals.groups,
         stalls,
         test: workloads::test::notes(world),
-        ..Notes::default()
+        ..RunNotes::default()
     }
 }

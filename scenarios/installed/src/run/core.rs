@@ -34,27 +34,26 @@ pub use self::{
     command_error::{CommandError, OutputTail, RoleError},
     error::RunError,
     io_error::{IoError, MachineFailure, WithPath},
-    journal::{Entry, Timing},
+    journal::{JournalEntry, StepTiming},
     no_effect::NoEffect,
     observer::Observer,
     phase::Phase,
-    stop::{Doubt, Stop, fail},
+    stop::{Stop, SuspectedMistake, fail},
     task::Task,
 };
 use self::{journal::Journal, task::DueSteps};
 use crate::{
-    check::evidence::Witness,
+    check::evidence::ObligationTracker,
     facts::{
         Fact, Operation,
-        excuse::{Cause, Excused, Excuses},
+        excuse::{ActiveExcuses, ExcuseReason, Excused},
     },
     spec::{Installed, SystemFile, machines::Machines, steps::Action},
 };
 
-// RENAME LOOK -> BACKGROUND_POLL_INTERVAL
 /// How often, in simulated time, the run polls for changes that cause no event, such as a new line in a log file, a
 /// newly opened port or the exit of a background process.
-pub const LOOK: Nanos = Nanos::millis(25);
+pub const BACKGROUND_POLL_INTERVAL: Nanos = Nanos::millis(25);
 
 /// The state that all parts of a run share: the simulated machines, the recorded events and the scheduled tasks.
 pub struct Core<'a> {
@@ -63,9 +62,8 @@ pub struct Core<'a> {
     pub machines: Machines<'a>,
     pub cluster: Cluster,
     pub recorder: Arc<EventRecorder<Installed>>,
-    // RENAME witness -> obligations
     /// Tracks which of the things that the system file declares, such as admin tables, this run exercised.
-    pub witness: Witness,
+    pub obligations: ObligationTracker,
     pub journal: Journal,
     /// The callbacks of a recording run, which see each event from the fault phase on. `None` in any other run.
     pub observer: Option<Observer<'a>>,
@@ -92,7 +90,7 @@ pub struct Core<'a> {
     /// the initial release, and 1 for the upgraded one.
     ready_lineages: [BTreeSet<(usize, Lineage)>; 2],
     /// The failures, such as a server's next exit, that the checkers currently tolerate.
-    excuses: Excuses,
+    excuses: ActiveExcuses,
     /// Rows for the summary: how often the run tolerated each kind of failure, and what it could not check.
     excuse_and_gap_counts: BTreeMap<Row, u64>,
     /// Whether the user asked to see the run's events and log lines on standard error.
@@ -128,7 +126,7 @@ impl<'a> Core<'a> {
             machines,
             cluster,
             recorder,
-            witness: Witness::new(system),
+            obligations: ObligationTracker::new(system),
             journal: Journal::new(is_for_report),
             observer: None,
             phase: Phase::Start,
@@ -142,7 +140,7 @@ impl<'a> Core<'a> {
             effective_steps: Vec::new(),
             starts: vec![Starts::default(); system.nodes.len()],
             ready_lineages: Default::default(),
-            excuses: Excuses::default(),
+            excuses: ActiveExcuses::default(),
             excuse_and_gap_counts: BTreeMap::new(),
             prints_log,
         })
@@ -155,9 +153,8 @@ impl Core<'_> {
         self.phase
     }
 
-    // RENAME enter -> enter_phase
     /// Moves the run to `phase`. The fault phase lets steps begin to wait, and its end drops the scheduled tasks.
-    pub fn enter(&mut self, phase: Phase) {
+    pub fn enter_phase(&mut self, phase: Phase) {
         self.phase = phase;
         self.show_phase();
         match phase {
@@ -169,7 +166,7 @@ impl Core<'_> {
             Phase::Healed => {
                 self.healed_ns = self.now_ns();
                 // A server that was asked to stop must still be killed if it ignores the request.
-                self.agenda.retain(|_, task| matches!(task, Task::Kill(..)));
+                self.agenda.retain(|_, task| matches!(task, Task::StopTimeout(..)));
             }
             Phase::Start | Phase::Trial => {}
         }
@@ -183,27 +180,23 @@ impl Core<'_> {
         self.cluster.set_phase(&format!("{run} is in {phase}"));
     }
 
-    // RENAME began_ns -> faults_began_ns
     /// Returns the simulated time at which the fault phase began, or 0 before that. Times in plans count from here.
-    pub fn began_ns(&self) -> u64 {
+    pub fn faults_began_ns(&self) -> u64 {
         self.faults_began_ns
     }
 
-    // RENAME time -> fault_phase_length
     /// Returns the planned length of the fault phase. It can end earlier.
-    pub fn time(&self) -> Nanos {
+    pub fn fault_phase_length(&self) -> Nanos {
         self.fault_phase_length
     }
 
-    // RENAME extend -> extend_fault_phase
     /// Makes the fault phase longer by `overtime`. Call it before that phase begins.
-    pub fn extend(&mut self, overtime: Nanos) {
+    pub fn extend_fault_phase(&mut self, overtime: Nanos) {
         self.fault_phase_length = Nanos(self.fault_phase_length.0.saturating_add(overtime.0));
     }
 
-    // RENAME finish -> end_fault_phase_early
     /// Makes the task that ends the fault phase due now, and gets the clients to drop their remaining work.
-    pub fn finish(&mut self) {
+    pub fn end_fault_phase_early(&mut self) {
         // The deadlines of the clients' orders are wall-clock times, so move their clocks past the planned end.
         let length_ns = i64::try_from(self.fault_phase_length.0).unwrap_or(i64::MAX);
         for client in self.machines.client(0)..self.machines.operator() {
@@ -223,9 +216,8 @@ impl Core<'_> {
         self.cluster.now_ns()
     }
 
-    // RENAME after -> deadline_after
     /// Returns the simulated time, in nanoseconds, at which `duration` will have passed.
-    pub fn after(&mut self, duration: Nanos) -> u64 {
+    pub fn deadline_after(&mut self, duration: Nanos) -> u64 {
         self.now_ns().saturating_add(duration.0)
     }
 
@@ -237,11 +229,10 @@ impl Core<'_> {
 
 /// The agenda of scheduled tasks.
 impl Core<'_> {
-    // RENAME at -> schedule
     /// Schedules `task` to run once `delay` has passed in simulated time.
-    pub fn at(&mut self, delay: Nanos, task: Task) {
+    pub fn schedule(&mut self, delay: Nanos, task: Task) {
         self.last_task_number += 1;
-        let at_ns = self.after(delay);
+        let at_ns = self.deadline_after(delay);
         self.agenda.insert((at_ns, self.last_task_number), task);
     }
 
@@ -257,9 +248,8 @@ impl Core<'_> {
         }
     }
 
-    // RENAME cancel -> cancel_tasks
     /// Removes the scheduled tasks for which `should_cancel` returns true.
-    pub fn cancel(&mut self, should_cancel: impl Fn(Task) -> bool) {
+    pub fn cancel_tasks(&mut self, should_cancel: impl Fn(Task) -> bool) {
         self.agenda.retain(|_, task| !should_cancel(*task));
     }
 
@@ -277,16 +267,15 @@ impl Core<'_> {
 
     /// Whether a start of the node's server is scheduled.
     pub fn will_start(&self, node: usize) -> bool {
-        self.tasks().any(|(_, task)| task == Task::Start(node))
+        self.tasks().any(|(_, task)| task == Task::StartServer(node))
     }
 }
 
 /// The steps of the plan.
 impl Core<'_> {
-    // RENAME subject -> implied_node
     /// Returns the node that the step at `position` means if it names none: the node on which its awaited fact
     /// happened, or, for a step that follows another after a delay, the node of that other step.
-    pub fn subject(&self, position: usize) -> Option<usize> {
+    pub fn implied_node(&self, position: usize) -> Option<usize> {
         let source = match self.plan.steps[position].when {
             When::After { step, .. } => step as usize - 1,
             _ => position,
@@ -295,37 +284,32 @@ impl Core<'_> {
         self.step_hosts.get(&source).copied().filter(|host| *host < self.starts.len())
     }
 
-    // RENAME earlier -> preceding_step
     /// Returns the position of the step that must finish before the step at `position` begins to wait, if any.
-    pub fn earlier(&self, position: usize) -> Option<usize> {
+    pub fn preceding_step(&self, position: usize) -> Option<usize> {
         match self.plan.steps[position].when {
             When::After { step, .. } | When::On(On { after: Some(step), .. }) => Some(step as usize - 1),
             When::At(_) | When::On(_) => None,
         }
     }
 
-    // RENAME target -> target_node
     /// Returns the node that the step at `position` acted on, if the step names a node and has run.
-    pub fn target(&self, position: usize) -> Option<usize> {
+    pub fn target_node(&self, position: usize) -> Option<usize> {
         self.plan.steps[position].action.target()?;
         self.step_hosts.get(&position).copied()
     }
 
-    // RENAME has_had_effect -> took_effect
     /// Whether the step at `position` has run and had an effect.
-    pub fn has_had_effect(&self, position: usize) -> bool {
+    pub fn took_effect(&self, position: usize) -> bool {
         self.effective_steps.iter().any(|(effective, _)| *effective == position)
     }
 
-    // RENAME effective_until -> effective_steps_until
     /// Returns the positions of the steps that took effect at or before `time_ns`, in chronological order.
-    pub fn effective_until(&self, time_ns: u64) -> impl Iterator<Item = usize> {
+    pub fn effective_steps_until(&self, time_ns: u64) -> impl Iterator<Item = usize> {
         self.effective_steps.iter().filter(move |(_, at_ns)| *at_ns <= time_ns).map(|(position, _)| *position)
     }
 
-    // RENAME timings -> step_timings
     /// Returns when each step took effect, in chronological order. Steps without an effect are left out.
-    pub fn timings(&self) -> impl Iterator<Item = Timing> {
+    pub fn step_timings(&self) -> impl Iterator<Item = StepTiming> {
         let began_ns = self.faults_began_ns;
         self.effective_steps.iter().map(move |(position, at_ns)| self.journal.timing(*position, *at_ns, began_ns))
     }
@@ -357,7 +341,7 @@ impl Core<'_> {
             if let When::After { step: preceding, wait } = step.when
                 && preceding == number
             {
-                self.at(wait, Task::Step(follower));
+                self.schedule(wait, Task::Step(follower));
             }
         }
     }
@@ -369,7 +353,7 @@ impl Core<'_> {
             if let (When::On(on), Action::Await {}) = (&step.when, &step.action)
                 && on.after == after
             {
-                self.at(on.within, Task::GiveUp(position));
+                self.schedule(on.within, Task::AwaitTimeout(position));
             }
         }
     }
@@ -377,15 +361,13 @@ impl Core<'_> {
 
 /// The machines.
 impl Core<'_> {
-    // RENAME name -> machine_name
     /// Returns the name of a simulated machine, such as `db-1`.
-    pub fn name(&self, host: usize) -> String {
+    pub fn machine_name(&self, host: usize) -> String {
         self.machines.name(host)
     }
 
-    // RENAME starts -> start_count
     /// Returns how many times the node's server has started in this run.
-    pub fn starts(&self, node: usize) -> u32 {
+    pub fn start_count(&self, node: usize) -> u32 {
         self.starts[node].count
     }
 
@@ -394,17 +376,15 @@ impl Core<'_> {
         self.starts[node].is_upgraded
     }
 
-    // RENAME lineages -> ready_lineages
     /// Returns the lineage (the executables of a process and its ancestors) of each process that was running when a
     /// node became ready, together with that node. `is_upgraded` selects the release that the node was running.
-    pub fn lineages(&self, is_upgraded: bool) -> &BTreeSet<(usize, Lineage)> {
+    pub fn ready_lineages(&self, is_upgraded: bool) -> &BTreeSet<(usize, Lineage)> {
         &self.ready_lineages[usize::from(is_upgraded)]
     }
 
-    // RENAME kind -> machine_kind
     /// Returns the word for a machine in fingerprints: the name of its table, such as `db`, or `client`. An upgraded
     /// node is `upgraded db`, because each release has its own bugs.
-    pub fn kind(&self, host: usize) -> String {
+    pub fn machine_kind(&self, host: usize) -> String {
         match self.system.nodes.get(host) {
             Some(node) if self.is_upgraded(host) => format!("upgraded {}", node.kind),
             Some(node) => node.kind.clone(),
@@ -416,46 +396,42 @@ impl Core<'_> {
 /// Excuses, which make the checkers tolerate a failure, and gaps, which are things that the run cannot check.
 impl Core<'_> {
     /// Tells the checkers to tolerate the failures that `cause` explains on `nodes`, and counts that for the summary.
-    pub fn excuse(&mut self, cause: Cause<'_>, nodes: &[usize]) {
+    pub fn excuse(&mut self, cause: ExcuseReason<'_>, nodes: &[usize]) {
         // An empty disk only excuses the outputs of invariants.
-        if matches!(cause, Cause::EmptyDisk) && self.system.operator.invariants.is_empty() {
+        if matches!(cause, ExcuseReason::EmptyDisk) && self.system.operator.invariants.is_empty() {
             return;
         }
         let first = nodes.first().copied().unwrap_or(0);
         let config = &self.system.nodes[first];
-        self.relax(cause.term(&config.kind, config.restart));
-        self.fact(first, cause.fact(nodes, &config.kind));
+        self.count_excuse(cause.term(&config.kind, config.restart));
+        self.record_fact(first, cause.into_fact(nodes, &config.kind));
     }
 
-    // RENAME relax -> count_excuse
     /// Counts, for the summary, a failure that the run tolerated. The checkers are not told.
-    pub fn relax(&mut self, excuse: Term) {
+    pub fn count_excuse(&mut self, excuse: Term) {
         *self.excuse_and_gap_counts.entry(Row::Excuse(excuse)).or_default() += 1;
     }
 
     /// Whether the checkers would currently tolerate this kind of failure, such as an exit, on the machine.
     pub fn is_excused(&self, host: usize, failure: Excused) -> bool {
-        self.excuses.cover(host as NodeId, failure)
+        self.excuses.covers(host as NodeId, failure)
     }
 
-    // RENAME gap -> record_gap
     /// Records, for the summary, something that the run cannot check. The same gap counts only once.
-    pub fn gap(&mut self, gap: impl Into<Term>) {
+    pub fn record_gap(&mut self, gap: impl Into<Term>) {
         self.excuse_and_gap_counts.insert(Row::Gap(gap.into()), 1);
     }
 
-    // RENAME reservations -> excuse_and_gap_counts
     /// Returns rows for the summary: how often the run tolerated each kind of failure, and what it could not check.
-    pub fn reservations(&self) -> &BTreeMap<Row, u64> {
+    pub fn excuse_and_gap_counts(&self) -> &BTreeMap<Row, u64> {
         &self.excuse_and_gap_counts
     }
 }
 
 /// Events and the log.
 impl Core<'_> {
-    // RENAME fact -> record_fact
     /// Records a fact about a machine, such as a log line or an exit, as an event that happens now.
-    pub fn fact(&mut self, host: usize, fact: Fact) {
+    pub fn record_fact(&mut self, host: usize, fact: Fact) {
         if let (Fact::Ready {}, Some(starts)) = (&fact, self.starts.get(host)) {
             let lineages = self.cluster.lineages(host as HostId).into_iter().map(|lineage| (host, lineage));
             self.ready_lineages[usize::from(starts.is_upgraded)].extend(lineages);
@@ -464,21 +440,19 @@ impl Core<'_> {
         self.record(host, now_ns, Body::Node(fact));
     }
 
-    // RENAME happened -> record_simulator_event
     /// Records an event that the simulator observed on a node just now, such as a process start or a file operation.
-    pub fn happened(&mut self, node: usize, event: SimulatorEvent) {
+    pub fn record_simulator_event(&mut self, node: usize, event: SimulatorEvent) {
         if let SimulatorEvent::ProcessStarted { release } = &event {
             // The initial release has no name.
-            self.starts[node] = Starts { count: self.starts(node) + 1, is_upgraded: !release.is_empty() };
+            self.starts[node] = Starts { count: self.start_count(node) + 1, is_upgraded: !release.is_empty() };
         }
         let now_ns = self.now_ns();
         self.record(node, now_ns, Body::Simulator(event));
     }
 
-    // RENAME operation -> record_operation
     /// Records a client's operation as an event. `time_ns` is the time at which the client printed its line about it.
-    pub fn operation(&mut self, host: usize, time_ns: u64, operation: Operation) {
-        self.log(Some(host), || operation.in_log());
+    pub fn record_operation(&mut self, host: usize, time_ns: u64, operation: Operation) {
+        self.print_log_line(Some(host), || operation.log_line());
         self.record(host, time_ns, Body::Client(operation));
     }
 
@@ -486,8 +460,8 @@ impl Core<'_> {
     /// `time_ns` is the simulated time of the event, which may be in the past.
     pub fn record(&mut self, host: usize, time_ns: u64, body: Body<Installed>) {
         match &body {
-            Body::Node(fact) => self.log_at(Some(host), time_ns, || fact.in_log()),
-            Body::Simulator(event) => self.log(Some(host), || describe_for_log(event)),
+            Body::Node(fact) => self.log_at(Some(host), time_ns, || fact.log_line()),
+            Body::Simulator(event) => self.print_log_line(Some(host), || describe_for_log(event)),
             Body::Client(_) => {}
         }
 
@@ -495,10 +469,10 @@ impl Core<'_> {
         let stamp = Stamp { time_ns, ..now };
         let faults_began = self.phase >= Phase::Work;
         if faults_began && let Some(observer) = &mut self.observer {
-            (observer.on)(host, now.time_ns - self.faults_began_ns, &body);
+            (observer.on_event)(host, now.time_ns - self.faults_began_ns, &body);
         }
-        self.witness.on(host, &body, faults_began);
-        self.excuses.on(host as NodeId, &body);
+        self.obligations.observe(host, &body, faults_began);
+        self.excuses.observe(host as NodeId, &body);
         self.journal.record(host, stamp, &body);
 
         // The machines of the clients and the operator never restart.
@@ -514,10 +488,9 @@ impl Core<'_> {
         }
     }
 
-    // RENAME log -> print_log_line
     /// Prints a line about a machine to standard error, or about the plan if `host` is `None`. It does nothing, and
     /// does not call `text`, unless the user asked for a log.
-    pub fn log(&mut self, host: Option<usize>, text: impl FnOnce() -> String) {
+    pub fn print_log_line(&mut self, host: Option<usize>, text: impl FnOnce() -> String) {
         let now_ns = self.now_ns();
         self.log_at(host, now_ns, text);
     }
@@ -529,7 +502,7 @@ impl Core<'_> {
         }
         let seconds = time_ns.saturating_sub(self.faults_began_ns) as f64 / 1e9;
         let time = if self.phase < Phase::Work { "set-up".to_owned() } else { format!("{seconds:.6}") };
-        let name = host.map_or("plan".to_owned(), |host| self.name(host));
+        let name = host.map_or("plan".to_owned(), |host| self.machine_name(host));
         let text: String = text().chars().filter(|c| *c == '\t' || !c.is_control()).collect();
         // If standard error is closed, there is no reader to tell about the error.
         let _ = writeln!(io::stderr(), "{time:>10} {name}: {text}");

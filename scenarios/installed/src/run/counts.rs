@@ -12,7 +12,7 @@ use machine::cluster::{CodeFile, Entry};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Job, Observed, Observer, Purpose, RunError,
+    Job, Observer, Purpose, RecordingOutcome, RunError,
     core::{Phase, Stop},
     ensure_variables_and_images,
     observed::{outcome_after_setup, play_with_observer},
@@ -21,10 +21,9 @@ use super::{
 };
 use crate::spec::Installed;
 
-// RENAME COUNT_MAX -> RECORDED_ENTRIES_MAX
 /// The maximum number of times that a recording run notes entering the same function after the steps begin. It is
 /// limited because each entry costs two signals.
-pub const COUNT_MAX: u8 = 32;
+pub const RECORDED_ENTRIES_MAX: u8 = 32;
 
 /// The error message for a system in which Reenact finds no functions, because none of its programs is compiled.
 pub const NO_CODE: &str =
@@ -38,35 +37,30 @@ const REJECTS_BREAKPOINTS: &str = "the system starts only without breakpoints, w
 /// Identifies an executable or a library by its path on the simulated machine and its size in bytes.
 pub type FileId = (String, u64);
 
-// RENAME Wish -> CoverageRequest
 /// The options of a coverage run ([`Purpose::Cover`]): the files whose functions it counts and describes, and how far
 /// it runs.
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub struct Wish {
-    // RENAME further -> extra_file_patterns
+pub struct CoverageRequest {
     /// Patterns for files, such as libraries, whose functions are counted in addition to those of the system's own
     /// code.
     #[serde(rename = "further")]
-    pub further: Vec<String>,
-    // RENAME known -> already_described
+    pub extra_file_patterns: Vec<String>,
     /// The files whose functions the caller already knows from an earlier run. They are not described again.
     #[serde(rename = "known")]
-    pub known: BTreeSet<FileId>,
-    // RENAME is_list -> is_list_only
+    pub already_described: BTreeSet<FileId>,
     /// Whether the caller only wants the list of functions. The run then counts no entries, and skips the recovery and
     /// the final checks.
     #[serde(rename = "is_list")]
-    pub is_list: bool,
+    pub is_list_only: bool,
     /// Whether this is a control run without breakpoints, which shows whether they keep the system from starting.
     pub is_control: bool,
 }
 
-// RENAME Covered -> RunCoverage
 /// The result of a coverage run: the functions in the programs' files, and which of them the run entered.
 #[derive(Default, Serialize, Deserialize)]
-pub struct Covered {
+pub struct RunCoverage {
     /// The functions in each counted file, except for the files that the request marked as already described.
-    pub described: Vec<(FileId, Vec<Function>)>,
+    pub described: Vec<(FileId, Vec<FunctionInfo>)>,
     /// For each counted file, the addresses of the functions that were entered.
     pub reached: Vec<(FileId, Vec<u64>)>,
     /// The paths of the programs and libraries that ran without being counted, except for the C and C++ runtimes.
@@ -81,10 +75,9 @@ pub struct Covered {
     has_started: bool,
 }
 
-// RENAME Function -> FunctionInfo
 /// Describes one function in an executable or a library, for coverage reports and function lists.
 #[derive(Clone, Serialize, Deserialize)]
-pub struct Function {
+pub struct FunctionInfo {
     /// The name by which a plan's steps refer to the function.
     pub name: String,
     /// Whether the function has a symbol. Otherwise, Reenact made up its `name`.
@@ -95,50 +88,43 @@ pub struct Function {
     pub package: String,
     /// The source file and the line number, if they are known.
     pub source: Option<(String, u32)>,
-    // RENAME is_own -> is_in_program
     /// Whether the function belongs to the program itself, as opposed to a dependency or the language runtime.
-    pub is_own: bool,
-    // RENAME is_of_runtime -> is_in_runtime
+    pub is_in_program: bool,
     /// Whether the function belongs to the runtime of the program's language.
-    pub is_of_runtime: bool,
+    pub is_in_runtime: bool,
     /// Whether the function is also inlined into other functions, where its breakpoint does not see it run.
     pub is_inlined: bool,
 }
 
-// RENAME Counted -> FunctionEntryTimes
 /// The times at which a recording run entered one function, and the function's properties that the search uses to
 /// decide whether to suspend threads there. It is stored in the cache.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Counted {
-    // RENAME is_own -> is_in_program
+pub struct FunctionEntryTimes {
     /// Whether the function belongs to the program itself, as opposed to a dependency or the language runtime.
     #[serde(rename = "is_own")]
-    pub is_own: bool,
-    // RENAME is_of_first_start -> is_entered_before_steps
+    pub is_in_program: bool,
     /// Whether the function was already entered before the steps began, such as during the first start.
     #[serde(rename = "is_of_first_start")]
-    pub is_of_first_start: bool,
-    // RENAME is_of_go -> runs_on_goroutine
+    pub is_entered_before_steps: bool,
     /// Whether a `hold` step at the function's entry suspends only a goroutine, instead of a whole thread.
     #[serde(rename = "is_of_go")]
-    pub is_of_go: bool,
+    pub runs_on_goroutine: bool,
     /// The times of the first [`RECORDED_ENTRIES_MAX`] entries after the steps began, measured from that moment.
     pub times_ns: Vec<u64>,
 }
 
-// RENAME cover -> run_coverage
 /// Runs a plan in an isolated process, and returns the functions that it reached. If the system does not start, a
 /// control run checks whether the breakpoints are to blame, and the result's `problem` then says so.
-pub fn cover(plan: &Plan<Installed>, request: &Wish) -> Covered {
-    let from_error = |error: RunError| Covered { problem: Some(error.to_string()), ..Covered::default() };
+pub fn run_coverage(plan: &Plan<Installed>, request: &CoverageRequest) -> RunCoverage {
+    let from_error = |error: RunError| RunCoverage { problem: Some(error.to_string()), ..RunCoverage::default() };
     if let Err(error) = ensure_variables_and_images(plan) {
         return from_error(error);
     }
-    let run_as = |request: &Wish, as_ordinary_user| {
+    let run_as = |request: &CoverageRequest, as_ordinary_user| {
         let job = Job::new(plan, Purpose::Cover, as_ordinary_user, Some(Installed::RUN_TIMEOUT));
-        Job { coverage: request.clone(), ..job }.ask(plan, &RunOptions::default()).unwrap_or_else(from_error)
+        Job { coverage: request.clone(), ..job }.run_isolated(plan, &RunOptions::default()).unwrap_or_else(from_error)
     };
-    let run = |request: &Wish| {
+    let run = |request: &CoverageRequest| {
         let as_root = run_as(request, false);
         if as_root.needs_user { run_as(request, true) } else { as_root }
     };
@@ -146,36 +132,35 @@ pub fn cover(plan: &Plan<Installed>, request: &Wish) -> Covered {
     let mut coverage = run(request);
     if !coverage.has_started
         && let Some(problem) = &mut coverage.problem
-        && run(&Wish { is_control: true, ..Wish::default() }).has_started
+        && run(&CoverageRequest { is_control: true, ..CoverageRequest::default() }).has_started
     {
         *problem = format!("{REJECTS_BREAKPOINTS}; with them, {problem}");
     }
     coverage
 }
 
-// RENAME inside -> run_coverage_inside
 /// Executes a coverage run in this isolated process, and returns the functions that it reached.
-pub fn inside(plan: &Plan<Installed>, job: &Job) -> Covered {
+pub fn run_coverage_inside(plan: &Plan<Installed>, job: &Job) -> RunCoverage {
     let request = &job.coverage;
     let options = RunOptions::default();
     let mut world = match job.create_world(plan, &options) {
         Ok(world) => world,
-        Err(stop) => return Covered { problem: Some(stop.to_string()), ..Covered::default() },
+        Err(stop) => return RunCoverage { problem: Some(stop.to_string()), ..RunCoverage::default() },
     };
     if !request.is_control {
         // The first entry of a function is enough to cover it.
-        let entries_max = if request.is_list { 0 } else { 1 };
-        world.count_entries(request.further.clone(), (entries_max, None));
+        let entries_max = if request.is_list_only { 0 } else { 1 };
+        world.count_function_entries(request.extra_file_patterns.clone(), (entries_max, None));
     }
-    let played = if request.is_list || request.is_control {
-        script::play_faults(&mut world, job.script_inputs(&options))
+    let played = if request.is_list_only || request.is_control {
+        script::run_through_fault_phase(&mut world, job.script_inputs(&options))
     } else {
-        script::play(&mut world, job.script_inputs(&options))
+        script::run_all_phases(&mut world, job.script_inputs(&options))
     };
 
     let has_failed = world.recorder().has_violation();
     let has_started = world.phase() >= Phase::Work;
-    let mut coverage = Covered { has_failed, has_started, ..Covered::default() };
+    let mut coverage = RunCoverage { has_failed, has_started, ..RunCoverage::default() };
     if let Err(Stop::Failed(failure)) = played {
         let failure = users::flag_root_refusal(&world, failure);
         coverage.needs_user = failure.check == users::NEEDS_USER;
@@ -187,7 +172,7 @@ pub fn inside(plan: &Plan<Installed>, job: &Job) -> Covered {
 
 /// Fills in `coverage` after a run: the files that were not counted, and for each counted file, the functions that were
 /// entered and, unless the caller already has it, the list of all its functions.
-fn add_functions(world: &mut World<'_>, request: &Wish, coverage: &mut Covered) {
+fn add_functions(world: &mut World<'_>, request: &CoverageRequest, coverage: &mut RunCoverage) {
     let mut reached_by_file = BTreeMap::<usize, Vec<u64>>::new();
     for entry in world.cluster().counted_entries() {
         reached_by_file.entry(entry.file).or_default().push(entry.address);
@@ -196,7 +181,7 @@ fn add_functions(world: &mut World<'_>, request: &Wish, coverage: &mut Covered) 
     let uncounted = world.cluster().code_files().iter().filter(|file| !file.is_counted && !file.is_runtime());
     coverage.left_out = uncounted.map(|file| file.path.to_string_lossy().into_owned()).collect();
 
-    let mut described_files = request.known.clone();
+    let mut described_files = request.already_described.clone();
     for (position, file) in world.cluster().code_files().iter().enumerate().filter(|(_, file)| file.is_counted) {
         let id = (file.path.to_string_lossy().into_owned(), file.bytes());
         if described_files.insert(id.clone()) {
@@ -208,39 +193,44 @@ fn add_functions(world: &mut World<'_>, request: &Wish, coverage: &mut Covered) 
 
 /// Describes every function in an executable or a library, except for the wrappers that a compiler generates, which
 /// only lead to another function.
-fn describe_functions(file: &CodeFile) -> Vec<Function> {
+fn describe_functions(file: &CodeFile) -> Vec<FunctionInfo> {
     let description = file.describe();
-    let describe = |function: &functions::Function| Function {
+    let describe = |function: &functions::Function| FunctionInfo {
         name: file.name_of(function),
         is_named: !function.names.is_empty(),
         aliases: function.names.iter().skip(1).cloned().collect(),
         address: function.address,
         package: function.package(),
         source: function.source.clone(),
-        is_own: function.owner == Owner::Program,
-        is_of_runtime: function.owner == Owner::Runtime,
+        is_in_program: function.owner == Owner::Program,
+        is_in_runtime: function.owner == Owner::Runtime,
         is_inlined: function.names.iter().any(|name| description.inlined.contains(name)),
     };
     description.functions.iter().filter(|function| function.role != Role::Wrapper).map(describe).collect()
 }
 
-// RENAME observe -> record_functions_inside
 /// Executes a recording run with breakpoints in this isolated process. Returns how it ended, and when each function was
 /// entered, by name.
 ///
 /// A program that checks its own code may not start with breakpoints. That is not an error, and yields no functions.
-pub fn observe(plan: &Plan<Installed>, job: &Job, observer: Observer<'_>) -> (Observed, BTreeMap<String, Counted>) {
+pub fn record_functions_inside(
+    plan: &Plan<Installed>,
+    job: &Job,
+    observer: Observer<'_>,
+) -> (RecordingOutcome, BTreeMap<String, FunctionEntryTimes>) {
     let mut world = match job.create_world(plan, &RunOptions::default()) {
         Ok(world) => world,
-        Err(stop) => return (Observed::Broken(stop.to_string()), BTreeMap::new()),
+        Err(stop) => return (RecordingOutcome::Broken(stop.to_string()), BTreeMap::new()),
     };
     // Count one entry per function before the steps begin, and more afterwards.
-    world.count_entries(Vec::new(), (1, Some(COUNT_MAX)));
+    world.count_function_entries(Vec::new(), (1, Some(RECORDED_ENTRIES_MAX)));
 
     let outcome = match play_with_observer(&mut world, job, observer) {
-        Some(failure) if failure.check == users::NEEDS_USER => return (Observed::NeedsUser, BTreeMap::new()),
-        Some(failure) if failure.check == RUN_TIMEOUT => return (Observed::Broken(failure.detail), BTreeMap::new()),
-        _ if world.phase() < Phase::Work => return (Observed::Ended, BTreeMap::new()),
+        Some(failure) if failure.check == users::NEEDS_USER => return (RecordingOutcome::NeedsUser, BTreeMap::new()),
+        Some(failure) if failure.check == RUN_TIMEOUT => {
+            return (RecordingOutcome::Broken(failure.detail), BTreeMap::new());
+        }
+        _ if world.phase() < Phase::Work => return (RecordingOutcome::Ended, BTreeMap::new()),
         failure => outcome_after_setup(&mut world, failure),
     };
     (outcome, recorded_functions(&mut world))
@@ -248,10 +238,10 @@ pub fn observe(plan: &Plan<Installed>, job: &Job, observer: Observer<'_>) -> (Ob
 
 /// Groups the function entries of a finished recording run by function name. It keeps only the functions in files that
 /// already ran before the steps began, because every plan runs those files.
-fn recorded_functions(world: &mut World<'_>) -> BTreeMap<String, Counted> {
-    let steps_began_ns = world.core().began_ns();
+fn recorded_functions(world: &mut World<'_>) -> BTreeMap<String, FunctionEntryTimes> {
+    let steps_began_ns = world.core().faults_began_ns();
     let mut startup_files = BTreeSet::new();
-    let mut functions = BTreeMap::<String, Counted>::new();
+    let mut functions = BTreeMap::<String, FunctionEntryTimes>::new();
     for Entry { at_ns, file, function, owner, is_goroutine, .. } in world.cluster().counted_entries() {
         let is_before_steps = at_ns < steps_began_ns;
         if is_before_steps {
@@ -262,10 +252,10 @@ fn recorded_functions(world: &mut World<'_>) -> BTreeMap<String, Counted> {
         }
 
         let recorded = functions.entry(function).or_default();
-        recorded.is_own = owner == Owner::Program;
-        recorded.is_of_go = is_goroutine;
+        recorded.is_in_program = owner == Owner::Program;
+        recorded.runs_on_goroutine = is_goroutine;
         if is_before_steps {
-            recorded.is_of_first_start = true;
+            recorded.is_entered_before_steps = true;
         } else {
             recorded.times_ns.push(at_ns - steps_began_ns);
         }

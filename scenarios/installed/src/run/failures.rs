@@ -2,7 +2,7 @@
 //! failing machine, and the step that the failure most likely relates to.
 
 use harness::{
-    failure::{About, SubjectKind},
+    failure::{FailureDetails, SubjectKind},
     recorder::Record,
 };
 
@@ -14,10 +14,10 @@ use crate::spec::steps::Action;
 pub fn add_machine_kind_and_step(core: &Core<'_>, record: &mut Record) {
     let Some(violation) = &record.run.violation else { return };
     // A crash can be reported at the end of the run. Its violation has the time of the crash, so later steps drop out.
-    let effective_steps: Vec<usize> = core.effective_until(violation.time_ns).collect();
+    let effective_steps: Vec<usize> = core.effective_steps_until(violation.time_ns).collect();
 
     for failure in &mut record.failures {
-        let about = &mut failure.about;
+        let about = &mut failure.details;
         let node = core.system.nodes.iter().position(|node| about.machine.as_ref() == Some(&node.name));
         about.machine_kind = node.map(|node| core.system.nodes[node].kind.clone());
         about.step = related_step(core, &effective_steps, about, node).map(|position| position + 1);
@@ -28,16 +28,21 @@ pub fn add_machine_kind_and_step(core: &Core<'_>, record: &mut Record) {
 /// command, or else the last one that targeted the failing `node`, or else the last fault or command of any kind.
 ///
 /// `effective_steps` lists the positions of the steps that took effect before the failure, in that order.
-fn related_step(core: &Core<'_>, effective_steps: &[usize], about: &About, node: Option<usize>) -> Option<usize> {
+fn related_step(
+    core: &Core<'_>,
+    effective_steps: &[usize],
+    about: &FailureDetails,
+    node: Option<usize>,
+) -> Option<usize> {
     let action = |position: usize| &core.plan.steps[position].action;
     let latest_first =
-        || effective_steps.iter().rev().copied().filter(|position| !action(*position).sort().is_passive());
+        || effective_steps.iter().rev().copied().filter(|position| !action(*position).step_kind().is_passive());
 
     let admin_subject = about.subject.as_ref().filter(|subject| subject.kind == SubjectKind::Admin);
     let failing_admin = admin_subject.map(|subject| &subject.name);
     let starts_failing_admin =
         |position: &usize| matches!(action(*position), Action::Admin { name, .. } if Some(name) == failing_admin);
-    let targets_failing_node = |position: &usize| node.is_some() && core.target(*position) == node;
+    let targets_failing_node = |position: &usize| node.is_some() && core.target_node(*position) == node;
 
     latest_first()
         .find(starts_failing_admin)

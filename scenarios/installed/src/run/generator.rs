@@ -9,14 +9,14 @@ use harness::{Plan, RunOptions, System as _, plan::Vocabulary};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Computed, IsolatedRequest, Job, PROGRESS_WATCHER, Purpose, RunError, cache,
+    Cacheable, IsolatedRequest, Job, PROGRESS_WATCHER, Purpose, RunError, cache,
     core::{Stop, fail},
-    parts::{assertions, commands::of_client},
-    script::{self, SETUP_MAX},
+    parts::{assertions, commands::client_shell_program},
+    script::{self, SETUP_TIMEOUT},
     users,
-    world::{World, workload::States},
+    world::{World, workload::WorkloadStates},
 };
-use crate::spec::{Installed, SystemFile, images, machines::Machines, operations::Source, secrets};
+use crate::spec::{Installed, SystemFile, images, machines::Machines, operations::OperationSource, secrets};
 
 /// Asks an isolated process to run the user's `generate` command, which prints the operations for one plan.
 #[derive(Serialize, Deserialize)]
@@ -40,10 +40,10 @@ struct GeneratorCommands<'a> {
 impl<'a> GeneratorCommands<'a> {
     fn from_system(system: &'a SystemFile) -> Self {
         match system.operator.operations.as_ref().map(|table| &table.source) {
-            Some(Source::Generator { generate, learn }) => {
+            Some(OperationSource::Generator { generate, learn }) => {
                 Self { learn: learn.as_deref().unwrap_or_default(), generate }
             }
-            Some(Source::Files(_)) | None => Self::default(),
+            Some(OperationSource::Files(_)) | None => Self::default(),
         }
     }
 }
@@ -51,19 +51,19 @@ impl<'a> GeneratorCommands<'a> {
 /// Returns the output of the user's `learn` command for the system of `plan`, which has no steps. It comes from the
 /// cache if possible.
 pub fn learn(plan: &Plan<Installed>) -> Output {
-    images::fetch(&plan.setup).map_err(RunError::of_images)?;
+    images::fetch(&plan.setup).map_err(RunError::missing_images)?;
     users::try_as_root_or_user(|as_ordinary_user| {
-        Job::new(plan, Purpose::Learn, as_ordinary_user, None).ask_cache_first::<Output>(plan)?
+        Job::new(plan, Purpose::Learn, as_ordinary_user, None).run_cached::<Output>(plan)?
     })
 }
 
 /// Starts the system and runs the user's `learn` command, in this isolated process. The output goes into the cache, so
 /// secret values in it are replaced by references to their variables, or hidden. Errors are not cached.
-pub fn learn_inside(plan: &Plan<Installed>, job: &Job) -> Computed<Output> {
+pub fn learn_inside(plan: &Plan<Installed>, job: &Job) -> Cacheable<Output> {
     let options = RunOptions::default();
     let mut world = match job.create_world(plan, &options) {
         Ok(world) => world,
-        Err(stop) => return Computed { value: Err(stop.into()), inputs: None },
+        Err(stop) => return Cacheable { value: Err(stop.into()), inputs: None },
     };
     cache::track_inputs(world.cluster());
 
@@ -74,7 +74,7 @@ pub fn learn_inside(plan: &Plan<Installed>, job: &Job) -> Computed<Output> {
         Err(stop) => Err(learn_error(&mut world, stop).masked(&job.mask)),
     };
     let inputs = world.cluster().inputs().filter(|_| value.is_ok());
-    Computed { value, inputs }
+    Cacheable { value, inputs }
 }
 
 /// Converts the reason why the run for the `learn` command ended early into an error for the user.
@@ -91,28 +91,29 @@ fn learn_error(world: &mut World<'_>, stop: Stop) -> RunError {
 /// Runs the user's `generate` command with the seed of `plan`, which has no steps, and with `learned` as its input. The
 /// output may contain secrets, but an error does not.
 pub fn generate(plan: &Plan<Installed>, learned: &str) -> Output {
-    images::fetch(&plan.setup).map_err(RunError::of_images)?;
-    let revealed = Plan { setup: secrets::revealed(&plan.setup).map_err(RunError::of_variables)?, ..plan.clone() };
-    let request = GenerateRequest { plan: revealed.to_string(), learned: secrets::in_plain_text(learned, &plan.setup) };
+    images::fetch(&plan.setup).map_err(RunError::missing_images)?;
+    let revealed = Plan { setup: secrets::revealed(&plan.setup).map_err(RunError::missing_variables)?, ..plan.clone() };
+    let request =
+        GenerateRequest { plan: revealed.to_string(), learned: secrets::expand_in_plain_text(learned, &plan.setup) };
 
     let (output, _): (Output, _) =
         machine::ask_watched(&IsolatedRequest::Generate(request), &[], &[], PROGRESS_WATCHER)
             .map_err(RunError::IsolatedProcess)?;
-    let mask = secrets::Mask::of(&plan.setup);
+    let mask = secrets::Mask::for_system(&plan.setup);
     output.map_err(|error| error.masked(&mask))
 }
 
 /// Runs the user's `generate` command in this isolated process, responds with its output, and exits.
 pub fn serve(request: &GenerateRequest) -> ! {
-    super::answer(&generate_inside(request).map_err(RunError::from))
+    super::respond_and_exit(&generate_inside(request).map_err(RunError::from))
 }
 
 /// Creates the machines, without starting any server, and runs the user's `generate` command on them.
 fn generate_inside(request: &GenerateRequest) -> Result<String, Stop> {
     let plan = Plan::<Installed>::parse(&request.plan, &Vocabulary::of::<Installed>());
     let plan = plan.or_else(|error| fail("plan", error.to_string()))?;
-    let mut world = World::new(Machines::new(&plan), &RunOptions::default(), States::default())?;
-    assertions::make_files()
+    let mut world = World::new(Machines::new(&plan), &RunOptions::default(), WorkloadStates::default())?;
+    assertions::create_sdk_files()
         .or_else(|error| fail("files", format!("cannot make the files for assertions: {error}")))?;
 
     let command = GeneratorCommands::from_system(&plan.setup).generate;
@@ -123,8 +124,8 @@ fn generate_inside(request: &GenerateRequest) -> Result<String, Stop> {
 /// command's key in the system file, for the error message.
 fn run_command(world: &mut World<'_>, key: &str, command: &str, input: &str) -> Result<String, Stop> {
     world.cluster().limits.deadline = Instant::now().checked_add(Installed::RUN_TIMEOUT);
-    let mut program = of_client(world.machines(), command, 0);
+    let mut program = client_shell_program(world.machines(), command, 0);
     input.clone_into(&mut program.input);
-    let output = world.ask(world.machines().operator(), &program, SETUP_MAX)?;
+    let output = world.run_command(world.machines().operator(), &program, SETUP_TIMEOUT)?;
     output.or_else(|why| fail("operations", format!("`{key}` fails: {why}")))
 }

@@ -25,10 +25,9 @@ const HOST_DEPENDENT_CHECKS: [&str; 4] = [RUN_TIMEOUT, "machine", DISK_SPACE, "f
 /// The simulated time for which a recording run continues after its steps have ended.
 const RECORDING_TAIL: Nanos = Nanos::secs(1);
 
-// RENAME Observed -> RecordingOutcome
 /// How a recording run ended.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Observed {
+pub enum RecordingOutcome {
     /// The run ended without a failure.
     #[default]
     Ended,
@@ -42,10 +41,9 @@ pub enum Observed {
     Broken(String),
 }
 
-// RENAME Measured -> Measurement
 /// The CPU time that a run used, and how much testing it did in that time. `bench` reports these numbers.
 #[derive(Default, Serialize, Deserialize)]
-pub struct Measured {
+pub struct Measurement {
     /// The CPU time of the harness and of all programs.
     pub seconds: f64,
     /// The number of client operations that succeeded.
@@ -54,19 +52,18 @@ pub struct Measured {
     pub faults: u64,
 }
 
-// RENAME observe -> record_events_inside
 /// Executes a recording run in this isolated process, and passes its events to `observer`. The run ends one simulated
 /// second after its steps, without the recovery and the final checks.
-pub fn observe(plan: &Plan<Installed>, job: &Job, observer: Observer<'_>) -> Observed {
+pub fn record_events_inside(plan: &Plan<Installed>, job: &Job, observer: Observer<'_>) -> RecordingOutcome {
     let options = RunOptions::default();
     let mut world = match job.create_world(plan, &options) {
         Ok(world) => world,
-        Err(stop) => return Observed::Broken(stop.to_string()),
+        Err(stop) => return RecordingOutcome::Broken(stop.to_string()),
     };
     match play_with_observer(&mut world, job, observer) {
-        Some(failure) if failure.check == users::NEEDS_USER => Observed::NeedsUser,
+        Some(failure) if failure.check == users::NEEDS_USER => RecordingOutcome::NeedsUser,
         Some(failure) if failure.check == RUN_TIMEOUT || world.phase() < Phase::Work => {
-            Observed::Broken(failure.detail)
+            RecordingOutcome::Broken(failure.detail)
         }
         failure => outcome_after_setup(&mut world, failure),
     }
@@ -74,11 +71,11 @@ pub fn observe(plan: &Plan<Installed>, job: &Job, observer: Observer<'_>) -> Obs
 
 /// Classifies how a recording run ended, given that its setup succeeded. `failure` is the error that stopped it, if
 /// any. A violation takes precedence over that error.
-pub(super) fn outcome_after_setup(world: &mut World<'_>, failure: Option<Failure>) -> Observed {
+pub(super) fn outcome_after_setup(world: &mut World<'_>, failure: Option<Failure>) -> RecordingOutcome {
     match (world.recorder().recorded().violation, failure) {
-        (Some(record), _) => Observed::Violated(record.violation.fingerprint()),
-        (None, Some(failure)) => Observed::Stopped(failure.detail),
-        (None, None) => Observed::Ended,
+        (Some(record), _) => RecordingOutcome::Violated(record.violation.fingerprint()),
+        (None, Some(failure)) => RecordingOutcome::Stopped(failure.detail),
+        (None, None) => RecordingOutcome::Ended,
     }
 }
 
@@ -92,8 +89,8 @@ pub(super) fn play_with_observer<'a>(world: &mut World<'a>, job: &Job, observer:
     world.cluster().limits.standstill = Some(Installed::RUN_TIMEOUT / STANDSTILL_DIVISOR);
     cache::track_inputs(world.cluster());
 
-    let played = script::play_faults(world, job.script_inputs(&RunOptions::default()));
-    let failure = match played.and_then(|()| world.pause(RECORDING_TAIL)) {
+    let played = script::run_through_fault_phase(world, job.script_inputs(&RunOptions::default()));
+    let failure = match played.and_then(|()| world.run_for(RECORDING_TAIL)) {
         Err(Stop::Failed(failure)) => Some(users::flag_root_refusal(world, failure)),
         _ => None,
     };
@@ -106,10 +103,10 @@ pub(super) fn play_with_observer<'a>(world: &mut World<'a>, job: &Job, observer:
 }
 
 /// Runs a plan on simulated machines in this isolated process, and returns its CPU time and how much it did.
-pub fn measure(plan: &Plan<Installed>, job: &Job) -> Result<Measured, RunError> {
+pub fn measure(plan: &Plan<Installed>, job: &Job) -> Result<Measurement, RunError> {
     let options = RunOptions::default();
     let mut world = job.create_world(plan, &options)?;
-    let played = script::play(&mut world, job.script_inputs(&options));
+    let played = script::run_all_phases(&mut world, job.script_inputs(&options));
     // A campaign also pays for the runs that its faults end early, so these count when measuring random plans.
     let may_end_early = matches!(job.purpose, Purpose::Count) && world.phase() >= Phase::Work;
     if !may_end_early {
@@ -118,7 +115,7 @@ pub fn measure(plan: &Plan<Installed>, job: &Job) -> Result<Measured, RunError> 
 
     let (cpu_seconds, _) = world.cluster().stop();
     let recorded = world.recorder().recorded();
-    Ok(Measured {
+    Ok(Measurement {
         seconds: cpu_seconds.iter().sum(),
         operations: recorded.operations + world.unrecorded_operations(),
         faults: recorded.faults.values().sum(),

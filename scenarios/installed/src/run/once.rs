@@ -24,15 +24,15 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     IsolatedRequest,
-    cache::{self, CachedRequest, Computed},
+    cache::{self, Cacheable, CachedRequest},
     core::{CommandError, OutputTail, RunError, Stop, fail},
     parts::{
         assertions, commands,
-        disks::{Disks, Kept},
+        disks::{PreparedDisk, PreparedDisks},
     },
-    script::SETUP_MAX,
+    script::SETUP_TIMEOUT,
     users,
-    world::{World, workload::States},
+    world::{World, workload::WorkloadStates},
 };
 use crate::spec::{Installed, SystemFile, kernel, machines::Machines, secrets, settings::Variables};
 
@@ -83,14 +83,14 @@ type UsedFilesAndSdkLines = (Vec<PathBuf>, Vec<String>);
 /// Everything that a successful `once` command leaves behind.
 struct OnceOutput {
     /// The host files that the command used, its SDK lines, and the inputs that the cache must check.
-    response: Computed<UsedFilesAndSdkLines>,
+    response: Cacheable<UsedFilesAndSdkLines>,
     disk: Image,
 }
 
 /// Returns the initial disk for each kind of node in `plan` that has a `once` command. It runs the commands whose disks
 /// are neither in this process's memory nor in the cache, each within the real time `limit`.
-pub fn prepare_disks(plan: &Plan<Installed>, as_ordinary_user: bool, limit: Option<Duration>) -> Disks {
-    let mut disks = Disks::new();
+pub fn prepare_disks(plan: &Plan<Installed>, as_ordinary_user: bool, limit: Option<Duration>) -> PreparedDisks {
+    let mut disks = PreparedDisks::new();
     if plan.setup.nodes.iter().all(|node| node.once.is_none()) {
         return disks;
     }
@@ -111,9 +111,9 @@ pub fn prepare_disks(plan: &Plan<Installed>, as_ordinary_user: bool, limit: Opti
 /// Returns the recipe for the disk of `node`, and the system in which its `once` command runs. Returns `None` if the
 /// node has no such command. `system` is that of `plan`, with its variables and its user filled in.
 fn recipe_for_node(plan: &Plan<Installed>, system: &SystemFile, node: usize) -> Option<(Recipe, SystemFile)> {
-    let Program { arguments, environment, .. } = commands::once(system, node)?;
+    let Program { arguments, environment, .. } = commands::once_program(system, node)?;
     let login = &system.nodes[node].login;
-    let knobs = kernel::of_once(&plan.knobs);
+    let knobs = kernel::knobs_for_once(&plan.knobs);
 
     if login.container.is_some() {
         // The values of `choices` reach the command only through its own variables, which are in the recipe. Leaving
@@ -135,12 +135,12 @@ fn recipe_for_node(plan: &Plan<Installed>, system: &SystemFile, node: usize) -> 
 
 /// Returns the disk for `recipe` from this process's memory, or else from the cache, or else by running the `once`
 /// command in an isolated process. Failures are not remembered.
-fn get_or_prepare_disk(system: &SystemFile, recipe: Recipe, limit: Duration) -> Result<Kept, RunError> {
+fn get_or_prepare_disk(system: &SystemFile, recipe: Recipe, limit: Duration) -> Result<PreparedDisk, RunError> {
     /// The disks that this process has already obtained, by their recipe and the project files in `/here`.
-    static PREPARED: Mutex<BTreeMap<(Recipe, Vec<PathBuf>), Kept>> = Mutex::new(BTreeMap::new());
+    static PREPARED: Mutex<BTreeMap<(Recipe, Vec<PathBuf>), PreparedDisk>> = Mutex::new(BTreeMap::new());
 
     let mut prepared = PREPARED.lock().unwrap_or_else(PoisonError::into_inner);
-    let entry = match prepared.entry((recipe, system.here())) {
+    let entry = match prepared.entry((recipe, system.project_entries())) {
         Entry::Occupied(entry) => return Ok(entry.get().clone()),
         Entry::Vacant(entry) => entry,
     };
@@ -150,18 +150,19 @@ fn get_or_prepare_disk(system: &SystemFile, recipe: Recipe, limit: Duration) -> 
     let cached = CachedRequest { system, here, request, attached: &[], limit };
     let (response, image_bytes) = cached.get_or_compute::<Result<UsedFilesAndSdkLines, RunError>>(recipe)?;
     let (used_files, sdk_lines) = response?;
-    let disk = Kept { length: image_bytes.len(), bytes: Arc::new(image_bytes), used: used_files, notes: sdk_lines };
+    let disk =
+        PreparedDisk { length: image_bytes.len(), bytes: Arc::new(image_bytes), used: used_files, notes: sdk_lines };
     Ok(entry.insert(disk).clone())
 }
 
 /// Returns the raw bytes of each successfully prepared disk. They are sent to the isolated process after the JSON of a
 /// job, and [`receive_disk_bytes`] reads them in the same order.
-pub fn disk_bytes(disks: &Disks) -> Vec<&[u8]> {
+pub fn disk_bytes(disks: &PreparedDisks) -> Vec<&[u8]> {
     disks.values().flatten().map(|disk| &disk.bytes[..]).collect()
 }
 
 /// Fills in the contents of a job's `disks` from the raw bytes that follow its JSON. It runs in the isolated process.
-pub fn receive_disk_bytes(disks: &mut Disks) {
+pub fn receive_disk_bytes(disks: &mut PreparedDisks) {
     for disk in disks.values_mut().flatten() {
         disk.bytes = Arc::new(machine::attached(disk.length).unwrap_or_default());
     }
@@ -170,10 +171,10 @@ pub fn receive_disk_bytes(disks: &mut Disks) {
 /// Runs a `once` command in this isolated process, responds with its disk, and exits. An error is not cached.
 pub fn serve(request: OnceRequest) -> ! {
     let (response, image_bytes) = match run_inside(request) {
-        Ok(OnceOutput { response: Computed { value, inputs }, disk }) => {
-            (Computed { value: Ok(value), inputs }, disk.to_bytes())
+        Ok(OnceOutput { response: Cacheable { value, inputs }, disk }) => {
+            (Cacheable { value: Ok(value), inputs }, disk.to_bytes())
         }
-        Err(stop) => (Computed { value: Err(RunError::from(stop)), inputs: None }, Vec::new()),
+        Err(stop) => (Cacheable { value: Err(RunError::from(stop)), inputs: None }, Vec::new()),
     };
     machine::answer_with(&serde_json::to_string(&response).expect("paths and texts are plain data"), &image_bytes)
 }
@@ -204,7 +205,7 @@ fn run_on_single_machine(
     user: u32,
     limit: Duration,
 ) -> Result<OnceOutput, Stop> {
-    program.environment.splice(..0, assertions::variables());
+    program.environment.splice(..0, assertions::sdk_variables());
     let host = cluster.host("once")?;
     prepare_cluster(&mut cluster, limit)?;
 
@@ -217,7 +218,7 @@ fn run_on_single_machine(
     sdk_lines.extend(cluster.take_notes().into_iter().map(|note| note.line));
 
     let used_files = only_utf8(cluster.used_files());
-    let response = Computed { value: (used_files, sdk_lines), inputs: cluster.inputs() };
+    let response = Cacheable { value: (used_files, sdk_lines), inputs: cluster.inputs() };
     Ok(OnceOutput { response, disk: cluster.image(host) })
 }
 
@@ -226,15 +227,15 @@ fn run_on_single_machine(
 fn run_in_container(plan: &str, node: usize, program: &Program, limit: Duration) -> Result<OnceOutput, Stop> {
     let plan = Plan::<Installed>::parse(plan, &Vocabulary::of::<Installed>());
     let plan = plan.or_else(|error| fail("plan", error.to_string()))?;
-    let mut world = World::new(Machines::new(&plan), &RunOptions::default(), States::default())?;
+    let mut world = World::new(Machines::new(&plan), &RunOptions::default(), WorkloadStates::default())?;
     prepare_cluster(world.cluster(), limit)?;
 
-    world.ask(node, program, SETUP_MAX)?.or_else(|why| fail("node-setup", why.to_string()))?;
+    world.run_command(node, program, SETUP_TIMEOUT)?.or_else(|why| fail("node-setup", why.to_string()))?;
     let used_files = only_utf8(world.used_paths());
     let cluster = world.cluster();
     cluster.kill(node as HostId);
 
-    let response = Computed { value: (used_files, Vec::new()), inputs: cluster.inputs() };
+    let response = Cacheable { value: (used_files, Vec::new()), inputs: cluster.inputs() };
     Ok(OnceOutput { response, disk: cluster.image(node as HostId) })
 }
 
@@ -248,7 +249,8 @@ fn only_utf8(paths: impl IntoIterator<Item = PathBuf>) -> Vec<PathBuf> {
 fn prepare_cluster(cluster: &mut Cluster, limit: Duration) -> Result<(), Stop> {
     cluster.limits.deadline = Instant::now().checked_add(limit);
     cache::track_inputs(cluster);
-    assertions::make_files().or_else(|error| fail("files", format!("cannot make the files for assertions: {error}")))
+    assertions::create_sdk_files()
+        .or_else(|error| fail("files", format!("cannot make the files for assertions: {error}")))
 }
 
 /// Runs `program` as `user` on the machine `host` until it exits, and appends the lines that it sends through an
@@ -260,7 +262,7 @@ fn run_to_completion(
     user: u32,
     sdk_lines: &mut Vec<String>,
 ) -> Result<(), Stop> {
-    let deadline_ns = cluster.now_ns() + SETUP_MAX.0;
+    let deadline_ns = cluster.now_ns() + SETUP_TIMEOUT.0;
     let mut output = String::new();
     let id = cluster.start_as(host, program, user)?;
     while cluster.now_ns() < deadline_ns {
@@ -279,5 +281,5 @@ fn run_to_completion(
             }
         }
     }
-    fail("node-setup", CommandError::TimedOut { limit: SETUP_MAX, output: OutputTail::new(&output) }.to_string())
+    fail("node-setup", CommandError::TimedOut { limit: SETUP_TIMEOUT, output: OutputTail::new(&output) }.to_string())
 }

@@ -27,18 +27,18 @@
 //! | `assertions` | handles the messages that programs send through the Antithesis SDKs |
 
 pub mod assertions;
+pub mod breakpoints;
 pub mod calls;
 pub mod clients;
 pub mod commands;
 pub mod containers;
 pub mod delays;
 pub mod disks;
-pub mod entries;
 pub mod faults;
 mod forks;
 pub mod invariants;
 pub mod logs;
-pub mod missing;
+pub mod missing_files;
 pub mod operator;
 pub mod pairs;
 pub mod programs;

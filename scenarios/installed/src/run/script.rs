@@ -26,25 +26,25 @@
 //! | `invariants` | queries the invariants while no fault is active |
 //! | `costs` | counts messages, disk calls and system calls |
 
-pub mod aims;
-pub mod comeback;
 mod costs;
 mod early_end;
+pub mod endless_loops;
 pub mod evidence;
 mod fault_phase;
 mod invariants;
 pub mod last_calls;
 mod last_start;
 mod load_limit;
-pub mod loops;
 pub mod loss;
 mod procedures;
-pub mod proof;
 pub mod recovery;
 mod releases;
 pub mod requests;
+pub mod search_coverage;
+pub mod server_recovery;
 mod start;
 mod stuck_procedure;
+pub mod sufficiency;
 pub mod sweep;
 mod waiting_steps;
 
@@ -52,52 +52,49 @@ use harness::plan::Nanos;
 
 use super::{
     core::Stop,
-    parts::disks::Disks,
+    parts::disks::PreparedDisks,
     world::{World, workload::Stage},
 };
 
 pub use self::{
-    early_end::finale,
-    start::{MODULE, SETUP_MAX, start_all},
+    early_end::closing_steps_start,
+    start::{PYTHON_MODULE, SETUP_TIMEOUT, start_all},
 };
 
-// RENAME Props -> ScriptInputs
 /// The inputs of a run that are not part of its plan.
 #[derive(Clone, Copy)]
-pub struct Props<'a> {
+pub struct ScriptInputs<'a> {
     /// The initial disks that the nodes' `once` commands prepared.
-    pub disks: &'a Disks,
+    pub disks: &'a PreparedDisks,
     /// When to freeze the run so that a debugger can attach, measured from the start of the fault phase.
     pub halt: Option<Nanos>,
 }
 
-// RENAME play -> run_all_phases
 /// Runs a plan from the first start of the servers to the final checks. Without servers, it only runs the user's test.
-pub fn play(world: &mut World<'_>, inputs: Props<'_>) -> Result<(), Stop> {
+pub fn run_all_phases(world: &mut World<'_>, inputs: ScriptInputs<'_>) -> Result<(), Stop> {
     if !world.system().has_servers() {
         world.begin_standalone_test(inputs.halt);
-        return world.play(Stage::Alone);
+        return world.run_stage(Stage::StandaloneTest);
     }
-    play_faults(world, inputs)?;
+    run_through_fault_phase(world, inputs)?;
     recovery::verify_recovery(world, inputs.disks)?;
     last_start::watch_servers(world)?;
-    world.play(Stage::LastLook)
+    world.run_stage(Stage::AfterLastStart)
 }
 
-// RENAME play_faults -> run_through_fault_phase
 /// Runs a plan until its faults and admin procedures have ended, without the recovery and the final checks. Does
 /// nothing if the system has no servers.
-pub fn play_faults(world: &mut World<'_>, inputs: Props<'_>) -> Result<(), Stop> {
+pub fn run_through_fault_phase(world: &mut World<'_>, inputs: ScriptInputs<'_>) -> Result<(), Stop> {
     if !world.system().has_servers() {
         return Ok(());
     }
     start_all(world, inputs.disks)?;
-    world.play(Stage::SetUp)?;
+    world.run_stage(Stage::SetUp)?;
 
-    world.play(Stage::Trial)?;
+    world.run_stage(Stage::Trial)?;
     start::require_roles(world)?;
     invariants::check_at_rest(world)?;
-    world.play(Stage::BeforeFaults)?;
+    world.run_stage(Stage::BeforeFaults)?;
 
     fault_phase::begin(world, inputs.halt)?;
     let costs_before = costs::current_totals(world);

@@ -10,7 +10,7 @@ use machine::cluster;
 use serde::{Deserialize, Serialize};
 
 use super::world::World;
-use crate::last_words::shown;
+use crate::log_tail::display_line;
 
 /// If a run has more thread stalls than this, none of them is described. A long list would not help the reader, and
 /// describing a stall takes time.
@@ -73,12 +73,12 @@ pub(super) fn describe(world: &mut World<'_>) -> Stalls {
     let count = world.cluster().stall_totals().count;
     let stalls = if count <= DESCRIBED_STALLS_MAX { world.cluster().stalls() } else { Vec::new() };
     let describe_stall = |stall: cluster::Stall| StallDescription {
-        at_ns: stall.at_ns.saturating_sub(world.core().began_ns()),
+        at_ns: stall.at_ns.saturating_sub(world.core().faults_began_ns()),
         lasting_ns: stall.lasting_ns,
         outlasted_ns: stall.outlasted_ns,
-        machine: world.system().has_servers().then(|| world.name(stall.host as usize)),
+        machine: world.system().has_servers().then(|| world.machine_name(stall.host as usize)),
         tid: stall.tid,
-        thread: shown(&stall.thread),
+        thread: display_line(&stall.thread),
         site: Site::from(stall.site),
         meanwhile: group_by_thread(stall.meanwhile),
     };
@@ -171,10 +171,10 @@ impl StallDescription {
 
 impl From<cluster::Site> for Site {
     fn from(site: cluster::Site) -> Self {
-        let file_name = |path: &str| shown(&Path::new(path).file_name().unwrap_or_default().to_string_lossy());
+        let file_name = |path: &str| display_line(&Path::new(path).file_name().unwrap_or_default().to_string_lossy());
         match site {
             cluster::Site::Code { function, line } => Self::Code {
-                function: shown(without_import_path(&function)),
+                function: display_line(without_import_path(&function)),
                 line: line.map(|(path, line)| (file_name(&path), line)),
             },
             cluster::Site::Bytecode => Self::Bytecode,

@@ -22,7 +22,7 @@ use crate::{
     facts::Fact,
     spec::{
         secrets::Mask,
-        steps::{Action, Kind},
+        steps::{Action, StepKind},
     },
 };
 
@@ -30,7 +30,8 @@ use crate::{
 const FAULTS_SHOWN_MAX: usize = 6;
 
 /// The kinds of steps that terminate a process, so that it loses what it had in memory.
-const TERMINATING_STEPS: [Kind; 5] = [Kind::Kill, Kind::PowerLoss, Kind::Restart, Kind::KillProcess, Kind::Upgrade];
+const TERMINATING_STEPS: [StepKind; 5] =
+    [StepKind::Kill, StepKind::PowerLoss, StepKind::Restart, StepKind::KillProcess, StepKind::Upgrade];
 
 /// One event in the story of a lost or duplicated item.
 struct StoryLine {
@@ -86,7 +87,7 @@ pub fn add_item_story(core: &Core<'_>, mask: &Mask, record: &mut Record) {
     let trail::Trail { mut lines, mut holders } = trail::follow(core, mask, &item);
     if holders.is_empty() {
         // The item left no trail, so any machine that stores data may have had it.
-        holders.extend(core.machines.holders());
+        holders.extend(core.machines.data_nodes());
     }
 
     let (since_ns, until_ns) = item.failure_window(failed_ns);
@@ -103,7 +104,7 @@ pub fn add_item_story(core: &Core<'_>, mask: &Mask, record: &mut Record) {
     lines.extend(item.client_lines(core, failed_ns));
     lines.extend(shown.iter().map(|fault| StoryLine { at_ns: fault.at_ns, text: fault.describe() }));
     lines.sort_by_key(|line| line.at_ns);
-    story.lines = lines.iter().map(|line| line.format(core.began_ns())).collect();
+    story.lines = lines.iter().map(|line| line.format(core.faults_began_ns())).collect();
 
     let omitted = suspects.len() - shown.len();
     if suspects.is_empty() {
@@ -135,28 +136,30 @@ impl StoryLine {
 
 /// Returns the faults and admin steps that took effect in the run, in that order.
 fn effective_faults(core: &Core<'_>) -> Vec<Fault> {
-    let heals = core.timings().filter(|timing| core.plan.steps[timing.position].action == Action::Heal { node: None });
-    let heal_times_ns: Vec<u64> = heals.map(|timing| timing.at_ns + core.began_ns()).collect();
+    let heals =
+        core.step_timings().filter(|timing| core.plan.steps[timing.position].action == Action::Heal { node: None });
+    let heal_times_ns: Vec<u64> = heals.map(|timing| timing.at_ns + core.faults_began_ns()).collect();
 
     let mut faults = Vec::new();
-    for timing in core.timings() {
+    for timing in core.step_timings() {
         let position = timing.position;
         let planned = &core.plan.steps[position].action;
-        if planned.sort().is_passive() {
+        if planned.step_kind().is_passive() {
             continue;
         }
-        let node = core.target(position);
+        let node = core.target_node(position);
         let mut action = match node {
-            Some(node) => planned.aimed_at(&core.name(node)),
+            Some(node) => planned.aimed_at(&core.machine_name(node)),
             None => planned.clone(),
         };
 
-        let at_ns = timing.at_ns + core.began_ns();
-        let planned_end_ns = at_ns.saturating_add(action.lasting_mut().map_or(0, |lasting| lasting.0));
+        let at_ns = timing.at_ns + core.faults_began_ns();
+        let planned_end_ns = at_ns.saturating_add(action.fault_duration_mut().map_or(0, |lasting| lasting.0));
         let later_heals_ns = heal_times_ns.iter().copied().filter(|heal_ns| *heal_ns >= at_ns);
         let ends_ns = later_heals_ns.fold(planned_end_ns, u64::min);
 
-        let write_loss = if action.sort() == Kind::PowerLoss { write_loss_at(core, at_ns, node) } else { None };
+        let write_loss =
+            if action.step_kind() == StepKind::PowerLoss { write_loss_at(core, at_ns, node) } else { None };
         faults.push(Fault { position, at_ns, ends_ns, node, action, write_loss });
     }
     faults
@@ -179,7 +182,7 @@ impl Fault {
         // A network fault targets no single machine.
         let Some(node) = self.node else { return Distance::NearItem };
         let had_item = holders.contains(&node);
-        let is_crash = TERMINATING_STEPS.contains(&self.action.sort()) && self.at_ns >= since_ns;
+        let is_crash = TERMINATING_STEPS.contains(&self.action.step_kind()) && self.at_ns >= since_ns;
         match (had_item, is_crash) {
             (true, true) => Distance::CrashWithItem,
             (true, false) => Distance::NearItem,

@@ -10,19 +10,19 @@ use harness::{
     run::Coverage,
 };
 
-use super::{controls::sweeps::SWEEP_STATES_ROW, parts::clients::Counts, world::World};
+use super::{controls::sweeps::SWEEP_STATES_ROW, parts::clients::OperationCounts, world::World};
 use crate::{
     check,
     spec::{
         SystemFile,
-        terms::{self, Relaxed},
+        terms::{self, ExcuseTerm},
     },
 };
 
 /// Returns the counts that one finished run contributes to the summary: its operations by outcome, the number of items
 /// that each checker checked, its excuses and gaps, its assertions, and the disk states that its sweeps checked.
 pub(super) fn evidence_rows(world: &mut World<'_>) -> Vec<(Row, u64)> {
-    let total = |count: fn(&Counts) -> u64| world.clients().counts().values().map(count).sum();
+    let total = |count: fn(&OperationCounts) -> u64| world.clients().counts().values().map(count).sum();
     let mut rows = vec![
         (Row::Operations(Ending::Succeeded), total(|counts| counts.succeeded)),
         (Row::Operations(Ending::Failed), total(|counts| counts.failed)),
@@ -31,10 +31,10 @@ pub(super) fn evidence_rows(world: &mut World<'_>) -> Vec<(Row, u64)> {
 
     let tallies = world.recorder().tallies();
     rows.extend(tallies.into_iter().map(|tally| (Row::Checked(tally.check.to_string()), tally.reached)));
-    rows.extend(world.core().reservations().iter().map(|(row, count)| (row.clone(), *count)));
+    rows.extend(world.core().excuse_and_gap_counts().iter().map(|(row, count)| (row.clone(), *count)));
     rows.extend(world.assertions().rows());
 
-    let sweep_states = world.sweep().passed();
+    let sweep_states = world.sweep().passed_states();
     if sweep_states > 0 {
         rows.push((Row::Checked(SWEEP_STATES_ROW.to_owned()), sweep_states));
     }
@@ -45,7 +45,7 @@ pub(super) fn evidence_rows(world: &mut World<'_>) -> Vec<(Row, u64)> {
 /// not check. `coverage` and `evidence` are the totals over all of the runs.
 pub fn lines(system: &SystemFile, coverage: &Coverage, evidence: &Evidence) -> Vec<String> {
     let mut lines = checked_lines(system, coverage, evidence);
-    lines.extend(harness::properties::lines_of_evidence(evidence));
+    lines.extend(harness::properties::summary_lines(evidence));
     lines.extend(excuse_and_gap_lines(evidence));
     if let Some(kills) = coverage.facts.get("not-stopped") {
         lines.push(format!("{} ended with a kill, because a process ignored SIGTERM", counted(*kills, "stop")));
@@ -60,14 +60,14 @@ fn checked_lines(system: &SystemFile, coverage: &Coverage, evidence: &Evidence) 
     let mut lines =
         vec![format!("operations: {succeeded} succeeded, {failed} failed, {unknown} with an unknown outcome")];
 
-    for checker in check::TABLE.iter() {
+    for checker in check::CHECKERS.iter() {
         // Without any `alarms` in the system file, that checker has nothing to look for.
         if checker.name == check::NO_ALARMS && system.alarms.is_empty() {
             continue;
         }
         let checked = evidence.count(&Row::Checked(checker.name.to_owned()));
         if checked > 0 {
-            lines.push(format!("`{}` checked {}", checker.name, counted(checked, checker.thing)));
+            lines.push(format!("`{}` checked {}", checker.name, counted(checked, checker.counted_noun)));
         }
     }
     if let Some(checks) = coverage.facts.get("checked") {
@@ -83,13 +83,13 @@ fn checked_lines(system: &SystemFile, coverage: &Coverage, evidence: &Evidence) 
 /// Returns the summary lines about the limits of the runs: how many ended early, how often a checker's rule was relaxed
 /// (an excuse), and what could not be checked at all (a gap).
 fn excuse_and_gap_lines(evidence: &Evidence) -> Vec<String> {
-    let describe = |term: &Term| terms::words(term).unwrap_or_else(|| term.plain_words());
+    let describe = |term: &Term| terms::describe(term).unwrap_or_else(|| term.plain_words());
     let mut lines = Vec::new();
     let mut excuses = Vec::new();
     let mut gaps = Vec::new();
     for (row, count) in evidence.rows() {
         match row {
-            Row::Excuse(excuse) if *excuse == Term::from(Relaxed::EarlyEnd) => lines.push(format!(
+            Row::Excuse(excuse) if *excuse == Term::from(ExcuseTerm::EarlyEnd) => lines.push(format!(
                 "{} ended soon after the last fault, to save time; with `without = [\"early-ends\"]`, runs wait \
                  for late failures",
                 counted(count, "run")

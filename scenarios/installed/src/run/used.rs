@@ -13,14 +13,13 @@ use harness::{Plan, RunOptions, System as _, plan::Nanos, result::RunResult};
 use machine::{HERE, disk::Image, kernel::delays::GROUPINGS};
 use serde::{Deserialize, Serialize};
 
-pub use super::core::Timing;
+pub use super::core::StepTiming;
 use super::{Job, Purpose, controls::sweeps, core::Stop, script, stalls::Stalls, users, workloads::test, world::World};
-use crate::spec::{Installed, SystemFile, container::Source, files, knobs};
+use crate::spec::{Installed, SystemFile, container::MountSource, knobs, project_files};
 
-// RENAME State -> FailureState
 /// The machines' disks at the end of a failing run. It is saved as JSON, so that the `open` command can show them.
 #[derive(Serialize, Deserialize)]
-pub struct State {
+pub struct FailureState {
     /// The text of the plan that failed.
     pub plan: String,
     /// The disk of each node, by its name.
@@ -31,15 +30,14 @@ pub struct State {
     /// A copy of the run's notes. The released API passes only an `Outcome`, which has a field for this state but none
     /// for notes.
     #[serde(flatten, skip_deserializing)]
-    pub notes: Notes,
+    pub notes: RunNotes,
 }
 
-// RENAME Notes -> RunNotes
 /// The details of a failing run that later commands need to shrink the plan, explain the failure and save it as a
 /// regression test. They travel as JSON in [`RunResult::notes`]. A passing run sets only `compared`.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Notes {
+pub struct RunNotes {
     /// The host-independent names of the host files that the run used.
     pub used: Vec<String>,
     /// The names of the entries that programs saw in `/here`, as [`project_listing`] returns them.
@@ -49,7 +47,7 @@ pub struct Notes {
     /// Maps the position of each step that targets a node to the node that it hit.
     pub targets: BTreeMap<usize, usize>,
     /// The steps that took effect, with their times, in the order in which they did so.
-    pub timings: Vec<Timing>,
+    pub timings: Vec<StepTiming>,
     /// Whether any power loss in the run discarded an unsynced write.
     pub has_lost_writes: bool,
     /// The number of system calls, and the simulated nanoseconds, from the end of the faults to the end of the run.
@@ -71,34 +69,32 @@ pub struct Notes {
     pub stalls: Stalls,
     /// The power loss that failed in a sweep, if this run repeated it as an ordinary step.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub swept: Option<sweeps::Moment>,
+    pub swept: Option<sweeps::SweptPowerLoss>,
     /// The output of the user's own test, if the system file has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub test: Option<test::state::Notes>,
+    pub test: Option<test::state::TestNotes>,
 }
 
-impl Notes {
-    // RENAME of -> from_result
+impl RunNotes {
     /// Parses the notes in `result`. If it has none, all fields have their default values.
-    pub fn of(result: &RunResult) -> Self {
+    pub fn from_result(result: &RunResult) -> Self {
         result.notes.typed()
     }
 }
 
-// RENAME of_system -> files_used_by_system
 /// Returns the names of the host files that runs of `system` use, without needing a particular plan.
 ///
 /// It starts the system once and lists the files that it uses. It then adds those that only later steps would use: the
 /// files that the system file mentions, such as admin scripts and the programs of the other release, and the files
 /// with operations.
-pub fn of_system(system: &SystemFile) -> Vec<String> {
+pub fn files_used_by_system(system: &SystemFile) -> Vec<String> {
     let operations = operation_files(system);
 
     let mut plan = Plan::<Installed>::new(Installed::swarm().name, 0, system.clone());
     plan.knobs.set(knobs::TIME, Nanos::millis(1));
     let used_at_start = |as_ordinary_user| -> Option<Vec<String>> {
         let job = Job::new(&plan, Purpose::ListFiles, as_ordinary_user, Some(Installed::RUN_TIMEOUT));
-        job.ask(&plan, &RunOptions::default()).unwrap_or_else(|_| Some(Vec::new()))
+        job.run_isolated(&plan, &RunOptions::default()).unwrap_or_else(|_| Some(Vec::new()))
     };
     let mut names = used_at_start(false).or_else(|| used_at_start(true)).unwrap_or_default();
     names.extend(mentioned_files(system));
@@ -116,19 +112,20 @@ fn mentioned_files(system: &SystemFile) -> Vec<String> {
 
     let in_project = words.iter().map(|word| Path::new(HERE).join(word.trim_start_matches("./")));
     let in_releases =
-        system.paths.all().flat_map(|directory| words.iter().map(move |word| Path::new(directory).join(word)));
+        system.paths.directories().flat_map(|directory| words.iter().map(move |word| Path::new(directory).join(word)));
     let candidates = in_project.chain(in_releases).filter_map(into_utf8);
 
     // If a word is an absolute path, `join` returns it unchanged, so it may lie anywhere.
-    let is_in_project_or_release =
-        |name: &String| name.starts_with(HERE) || system.paths.all().any(|directory| name.starts_with(directory));
-    candidates.filter(|name| is_in_project_or_release(name) && place(system, name).is_file()).collect()
+    let is_in_project_or_release = |name: &String| {
+        name.starts_with(HERE) || system.paths.directories().any(|directory| name.starts_with(directory))
+    };
+    candidates.filter(|name| is_in_project_or_release(name) && host_path(system, name).is_file()).collect()
 }
 
 /// Returns the names of the files from which `[workload.operations]` reads its operations.
 fn operation_files(system: &SystemFile) -> Vec<String> {
     let Some(table) = &system.operator.operations else { return Vec::new() };
-    let relative_paths = table.files(Path::new(&system.folder)).unwrap_or_default();
+    let relative_paths = table.files(Path::new(&system.directory)).unwrap_or_default();
     relative_paths.into_iter().filter_map(|path| into_utf8(Path::new(HERE).join(path))).collect()
 }
 
@@ -137,15 +134,14 @@ fn into_utf8(path: PathBuf) -> Option<String> {
     path.into_os_string().into_string().ok()
 }
 
-// RENAME inside -> list_files_inside
 /// Starts the system in this isolated process, and returns the names of the host files that it used, even if the start
 /// fails. Returns `None` if the programs seem to refuse root, so that the caller retries as an ordinary user.
-pub fn inside(plan: &Plan<Installed>, job: &Job) -> Option<Vec<String>> {
+pub fn list_files_inside(plan: &Plan<Installed>, job: &Job) -> Option<Vec<String>> {
     let options = RunOptions::default();
     let mounted = mounted_files(&plan.setup);
     let Ok(mut world) = job.create_world(plan, &options) else { return Some(mounted) };
 
-    if let Err(Stop::Failed(failure)) = script::play_faults(&mut world, job.script_inputs(&options))
+    if let Err(Stop::Failed(failure)) = script::run_through_fault_phase(&mut world, job.script_inputs(&options))
         && users::flag_root_refusal(&world, failure.clone()).check == users::NEEDS_USER
     {
         return None;
@@ -163,7 +159,7 @@ pub(super) fn files_used_by_run(world: &mut World<'_>, job: &Job) -> Vec<String>
     let is_shell_test = !world.system().has_servers() && world.system().shell().is_some();
     let used_by_programs = if is_shell_test { Vec::new() } else { world.used_paths() };
 
-    let mut names = files::grouped(used_by_programs.into_iter().chain(used_by_once).collect());
+    let mut names = project_files::collapse_to_globs(used_by_programs.into_iter().chain(used_by_once).collect());
     names.extend(used_by_workloads);
     names
 }
@@ -175,13 +171,13 @@ pub(super) fn files_used_by_run(world: &mut World<'_>, job: &Job) -> Vec<String>
 pub(super) fn mounted_files(system: &SystemFile) -> Vec<String> {
     let logins = system.nodes.iter().map(|node| &node.login).chain([&system.client.login]);
     let mounts = logins.flat_map(|login| &login.container).flat_map(|container| &container.mounts);
-    mounts.filter_map(|mount| mount_name(Path::new(&system.folder), &mount.source)).collect()
+    mounts.filter_map(|mount| mount_name(Path::new(&system.directory), &mount.source)).collect()
 }
 
 /// Returns the name under which a plan records a container mount. Returns `None` if the source is not an existing host
 /// path, or if it contains the `project` directory.
-fn mount_name(project: &Path, source: &Source) -> Option<String> {
-    let Source::Path(path) = source else { return None };
+fn mount_name(project: &Path, source: &MountSource) -> Option<String> {
+    let MountSource::Path(path) = source else { return None };
     let real_path = project.join(path).canonicalize().ok()?;
     let mut name = Path::new(HERE).join(path);
     if real_path.is_dir() {
@@ -196,24 +192,22 @@ fn mount_name(project: &Path, source: &Source) -> Option<String> {
     into_utf8(name.components().collect())
 }
 
-// RENAME listing -> project_listing
 /// Returns the file names of the entries in the system file's directory that programs see in `/here`.
-pub fn listing(system: &SystemFile) -> Vec<String> {
-    system.here().iter().filter_map(|path| Some(path.file_name()?.to_string_lossy().into_owned())).collect()
+pub fn project_listing(system: &SystemFile) -> Vec<String> {
+    system.project_entries().iter().filter_map(|path| Some(path.file_name()?.to_string_lossy().into_owned())).collect()
 }
 
-// RENAME place -> host_path
 /// Converts the name under which a plan records a file to the file's path on this host. It replaces the placeholder for
 /// the home directory, and replaces `/here` with the system file's directory.
-pub fn place(system: &SystemFile, name: &str) -> PathBuf {
+pub fn host_path(system: &SystemFile, name: &str) -> PathBuf {
     let name = Path::new(name);
     if let Some(home) = std::env::home_dir()
-        && let Ok(relative) = name.strip_prefix(files::HOME)
+        && let Ok(relative) = name.strip_prefix(project_files::HOME_PLACEHOLDER)
     {
         return home.join(relative);
     }
     match name.strip_prefix(HERE) {
-        Ok(relative) => Path::new(&system.folder).join(relative),
+        Ok(relative) => Path::new(&system.directory).join(relative),
         Err(_) => name.to_owned(),
     }
 }

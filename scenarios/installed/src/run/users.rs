@@ -35,7 +35,7 @@ pub fn run_as_root_or_user<T>(run: impl Fn(bool) -> (RunResult, T)) -> (RunResul
 /// of `attempt(true)`, which runs as an ordinary user.
 pub fn try_as_root_or_user<T>(attempt: impl Fn(bool) -> Result<T, RunError>) -> Result<T, RunError> {
     match attempt(false) {
-        Err(error) if error.check() == NEEDS_USER => attempt(true),
+        Err(error) if error.check_name() == NEEDS_USER => attempt(true),
         result => result,
     }
 }
@@ -56,6 +56,7 @@ pub fn apply_user(mut system: SystemFile, as_ordinary_user: bool) -> SystemFile 
 pub fn flag_root_refusal(world: &World<'_>, failure: Failure) -> Failure {
     let all_run_as_root =
         world.system().nodes.iter().all(|node| node.login.user == 0 && node.login.container.is_none());
-    let may_refuse_root = world.logs().doubts_root() && all_run_as_root && STARTUP_CHECKS.contains(&failure.check);
+    let may_refuse_root =
+        world.logs().has_root_complaint() && all_run_as_root && STARTUP_CHECKS.contains(&failure.check);
     if may_refuse_root { Failure { check: NEEDS_USER, ..failure } } else { failure }
 }

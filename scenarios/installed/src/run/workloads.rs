@@ -22,7 +22,7 @@ use std::sync::Arc;
 use harness::plan::{Fields, PlanError};
 
 use super::world::workload::Workload;
-use crate::spec::{Installed, Parsed, declared::Registry};
+use crate::spec::{Installed, ParsedSystem, declared::Registry};
 
 /// All kinds of workloads, in the order in which they act in each stage of a run. Traces depend on this order:
 ///
@@ -37,7 +37,7 @@ struct WorkloadKind {
     /// table with `spec::workloads::spot`.
     table: Option<&'static str>,
     /// Creates the workload if the system file uses it. Receives the tables that are already parsed, and the raw file.
-    parse: fn(&Parsed, &Fields<'_, '_>) -> ParseResult,
+    parse: fn(&ParsedSystem, &Fields<'_, '_>) -> ParseResult,
 }
 
 /// The result of looking for a workload in a system file: `None` if the file does not use it.
@@ -50,7 +50,7 @@ impl Registry for Installed {
         KINDS.iter().filter_map(|kind| kind.table).collect()
     }
 
-    fn read(system: &Parsed, file: &Fields<'_, '_>) -> Result<Vec<Arc<dyn Workload>>, PlanError> {
+    fn read(system: &ParsedSystem, file: &Fields<'_, '_>) -> Result<Vec<Arc<dyn Workload>>, PlanError> {
         KINDS.iter().filter_map(|kind| (kind.parse)(system, file).transpose()).collect()
     }
 }

@@ -22,11 +22,11 @@ mod actions;
 pub mod damage;
 pub mod data;
 mod dispatch;
+pub mod enter;
 mod phases;
 mod records;
 pub mod steps;
 pub mod targets;
-pub mod visit;
 pub mod workload;
 
 use std::path::{Path, PathBuf};
@@ -37,28 +37,28 @@ use machine::{
     cluster::{Cluster, HostId, ProgramId},
 };
 
-use self::workload::States;
+use self::workload::WorkloadStates;
 use super::{
-    core::{CommandError, Core, LOOK, Phase, Stop, Task, fail},
+    core::{BACKGROUND_POLL_INTERVAL, CommandError, Core, Phase, Stop, Task, fail},
     parts::{
         assertions::Assertions,
-        calls::Calls,
+        breakpoints::FunctionWatcher,
+        calls::CallWatcher,
         clients::Clients,
-        containers::Opened,
+        containers::ContainerSources,
         delays::Delays,
-        entries::Entries,
         faults::Faults,
-        invariants::{self, Questions},
+        invariants::{self, InvariantQueries},
         logs::Logs,
         operator::Operator,
-        pairs::{Activity, Pairs},
+        pairs::{Activity, PairCoverage},
         programs::{Owner, Programs},
         servers::{self, Servers},
         sweep::Sweep,
         traffic::Traffic,
     },
 };
-use crate::spec::{SystemFile, defects::SYNCS_DO_NOTHING, files, kernel, machines::Machines, names};
+use crate::spec::{SystemFile, defects::SYNCS_DO_NOTHING, dns, kernel, machines::Machines, project_files};
 
 /// The longest simulated time between two polls of the cluster, if nothing requires a shorter interval.
 const IDLE_POLL_INTERVAL: Nanos = Nanos::secs(1);
@@ -88,27 +88,27 @@ pub struct World<'a> {
     faults: Faults,
     delays: Delays,
     sweep: Sweep,
-    function_entries: Entries,
-    calls: Calls,
-    pairs: Pairs,
+    function_entries: FunctionWatcher,
+    calls: CallWatcher,
+    pairs: PairCoverage,
     servers: Servers,
     clients: Clients,
     operator: Operator,
-    invariant_queries: Questions,
+    invariant_queries: InvariantQueries,
     assertions: Assertions,
     traffic: Traffic,
     /// The connection to the user, if this run is a replay for `reenact enter`.
-    enter_session: Option<visit::Visit>,
+    enter_session: Option<enter::EnterSession>,
     /// The number of network messages recorded for the failure report so far. It also serves as the last message's ID.
     reported_messages: u64,
-    states: States,
+    states: WorkloadStates,
 }
 
 impl<'a> World<'a> {
     /// Creates the simulated machines and the parts of a run, without starting any program. `states` holds inputs that
     /// were computed for the workloads outside of the run, such as a compiled test.
-    pub fn new(mut machines: Machines<'a>, options: &RunOptions, mut states: States) -> Result<Self, Stop> {
-        let images = Opened::new(machines.system).or_else(|error| fail("images", error.to_string()))?;
+    pub fn new(mut machines: Machines<'a>, options: &RunOptions, mut states: WorkloadStates) -> Result<Self, Stop> {
+        let images = ContainerSources::new(machines.system).or_else(|error| fail("images", error.to_string()))?;
         for workload in &machines.system.workloads {
             workload.prepare(machines.plan, &mut states)?;
         }
@@ -117,7 +117,7 @@ impl<'a> World<'a> {
         let (containers, gaps) = images
             .install(machines.names(), machines.system, &mut cluster)
             .or_else(|error| fail("images", error.to_string()))?;
-        if names::are_served(machines.plan) {
+        if dns::is_enabled(machines.plan) {
             enable_name_server(&mut machines, &mut cluster)?;
         }
         cluster.limits.space = Some(machines.system.limits.disk_space.0);
@@ -125,22 +125,22 @@ impl<'a> World<'a> {
         let mut core = Core::new(machines, cluster, options)?;
         core.show_phase();
         for gap in gaps {
-            core.gap(gap);
+            core.record_gap(gap);
         }
 
         Ok(Self {
             programs: Programs::new(containers),
             servers: Servers::new(core.system.nodes.len()),
-            function_entries: Entries::new(&mut core),
-            calls: Calls::new(&core),
-            pairs: Pairs::default(),
+            function_entries: FunctionWatcher::new(&mut core),
+            calls: CallWatcher::new(&core),
+            pairs: PairCoverage::default(),
             delays: Delays::new(&mut core),
             sweep: Sweep::new(&core),
             logs: Logs::default(),
             faults: Faults::default(),
             clients: Clients::default(),
             operator: Operator::default(),
-            invariant_queries: Questions::default(),
+            invariant_queries: InvariantQueries::default(),
             assertions: Assertions::default(),
             traffic: Traffic::default(),
             reported_messages: 0,
@@ -150,12 +150,11 @@ impl<'a> World<'a> {
         })
     }
 
-    // RENAME go_on -> run_until
     /// Runs the simulation until the time `until_ns`, or until `is_done` returns true. This is the event loop of a run:
     /// it executes scheduled tasks, lets the programs run, and dispatches what they did.
     ///
     /// It returns [`Stop::Violated`] as soon as a checker has reported a violation, even if `until_ns` has passed.
-    pub fn go_on(&mut self, until_ns: u64, is_done: &dyn Fn(&Self) -> bool) -> Result<(), Stop> {
+    pub fn run_until(&mut self, until_ns: u64, is_done: &dyn Fn(&Self) -> bool) -> Result<(), Stop> {
         loop {
             while let Some(task) = self.core.take_due() {
                 self.execute_task(task)?;
@@ -167,24 +166,25 @@ impl<'a> World<'a> {
             {
                 return Err(Stop::Violated);
             }
-            if let Some(calls_max) = self.core.observer.as_ref().map(|observer| observer.calls_max)
+            if let Some(calls_max) = self.core.observer.as_ref().map(|observer| observer.system_calls_max)
                 && self.core.stamp().step > calls_max
             {
-                return Err(Stop::Observed);
+                return Err(Stop::ObserverDone);
             }
             if self.core.now_ns() >= until_ns || is_done(self) {
                 return Ok(());
             }
 
-            let session_due_ns = visit::poll(self);
+            let session_due_ns = enter::poll(self);
             let next_task_ns = self.core.tasks().next().map_or(until_ns, |(at_ns, _)| at_ns);
-            let poll_interval = if self.needs_frequent_polling() { LOOK } else { IDLE_POLL_INTERVAL };
+            let poll_interval =
+                if self.needs_frequent_polling() { BACKGROUND_POLL_INTERVAL } else { IDLE_POLL_INTERVAL };
 
             dispatch::subscribe(&mut self.core);
             self.function_entries.watch(&mut self.core);
             self.calls.watch(&mut self.core);
 
-            let next_poll_ns = self.core.after(poll_interval);
+            let next_poll_ns = self.core.deadline_after(poll_interval);
             let wake_ns = until_ns.min(next_task_ns).min(session_due_ns).min(next_poll_ns);
             self.core.cluster.go_on(wake_ns)?;
             dispatch::dispatch_all(self)?;
@@ -198,139 +198,133 @@ impl<'a> World<'a> {
         let system = self.core.system;
         let awaits_ready = !system.operator.invariants.is_empty() || self.core.recorder.is_waiting_for("ready", now_ns);
         system.nodes.iter().any(|node| !node.logs.is_empty())
-            || self.faults.is_alert()
+            || self.faults.throttle_needs_polling()
             || self.core.phase() != Phase::Work
-            || self.servers.have_silent_work(awaits_ready)
+            || self.servers.need_polling(awaits_ready)
     }
 
     /// Executes a scheduled task that has become due, such as a plan step or a server restart.
     fn execute_task(&mut self, task: Task) -> Result<(), Stop> {
         match task {
             Task::Step(position) => steps::execute(self, position)?,
-            Task::GiveUp(position) => steps::time_out_await(&self.core, position),
-            Task::End(position) => self.faults.end(&mut self.core, position),
-            Task::Start(node) => {
+            Task::AwaitTimeout(position) => steps::time_out_await(&self.core, position),
+            Task::EndFault(position) => self.faults.end(&mut self.core, position),
+            Task::StartServer(node) => {
                 self.start_server(node)?;
                 self.note_activity(Activity::Return);
             }
-            Task::Kill(node, start) => {
+            Task::StopTimeout(node, start) => {
                 let (servers, mut context) = self.servers_with_context();
-                servers.end_stop(&mut context, node, start)?;
+                servers.handle_stop_timeout(&mut context, node, start)?;
             }
-            Task::Ask(invariant) => {
+            Task::QueryInvariant(invariant) => {
                 // The task is periodic, so schedule its next occurrence.
-                self.core.at(self.core.system.operator.invariants[invariant].every, task);
+                self.core.schedule(self.core.system.operator.invariants[invariant].every, task);
                 let (queries, mut context) = self.queries_with_context();
-                queries.ask(&mut context, invariant, None)?;
+                queries.start_queries(&mut context, invariant, None)?;
             }
-            Task::Resume => self.hold_clients(self.operator.holds_clients()),
-            Task::Workload(name) => self.workload(name).wake(self)?,
+            Task::ResumeClients => self.set_clients_paused(self.operator.keeps_clients_paused()),
+            Task::WakeWorkload(name) => self.workload(name).wake(self)?,
             Task::Heal => steps::end_fault_phase(self)?,
-            Task::Halt => halt(self.core.now_ns() - self.core.began_ns()),
+            Task::Halt => halt(self.core.now_ns() - self.core.faults_began_ns()),
         }
         Ok(())
     }
 
-    // RENAME pause -> run_for
     /// Runs the simulation for `duration`. With a duration of zero, it only executes the tasks that are due, and stops
     /// the run if a checker has reported a violation.
-    pub fn pause(&mut self, duration: Nanos) -> Result<(), Stop> {
-        let until_ns = self.core.after(duration);
-        self.go_on(until_ns, &|_| false)
+    pub fn run_for(&mut self, duration: Nanos) -> Result<(), Stop> {
+        let until_ns = self.core.deadline_after(duration);
+        self.run_until(until_ns, &|_| false)
     }
 
-    // RENAME persist -> retry
     /// Calls `attempt` with exponential backoff until it succeeds, or until the system file's `recovery` timeout
     /// expires. Returns the result of the last attempt.
     ///
     /// The second argument of `attempt` says whether at least half of the timeout has passed.
-    pub fn persist<T, E>(
+    pub fn retry<T, E>(
         &mut self,
         attempt: impl FnMut(&mut Self, bool) -> Result<Result<T, E>, Stop>,
     ) -> Result<Result<T, E>, Stop> {
-        self.persist_for(self.core.system.limits.recovery, attempt)
+        self.retry_for(self.core.system.limits.recovery, attempt)
     }
 
-    // RENAME persist_for -> retry_for
     /// Calls `attempt` with exponential backoff until it succeeds, or until `timeout` expires. Returns the result of
     /// the last attempt.
     ///
     /// The second argument of `attempt` says whether at least half of the timeout has passed. This never gives up
     /// before one such late attempt was made, even if an early attempt used up all the time.
-    pub fn persist_for<T, E>(
+    pub fn retry_for<T, E>(
         &mut self,
         timeout: Nanos,
         mut attempt: impl FnMut(&mut Self, bool) -> Result<Result<T, E>, Stop>,
     ) -> Result<Result<T, E>, Stop> {
-        let deadline_ns = self.core.after(timeout);
+        let deadline_ns = self.core.deadline_after(timeout);
         let delay_max_ns = FIRST_RETRY_DELAY.0.max(timeout.0 / RETRY_DELAY_DIVISOR);
         let mut delay_ns = FIRST_RETRY_DELAY.0;
         loop {
-            let is_late = self.core.after(Nanos(timeout.0 / 2)) >= deadline_ns;
+            let is_late = self.core.deadline_after(Nanos(timeout.0 / 2)) >= deadline_ns;
             let result = attempt(self, is_late)?;
             let remaining_ns = deadline_ns.saturating_sub(self.core.now_ns());
             if result.is_ok() || (remaining_ns == 0 && is_late) {
                 return Ok(result);
             }
 
-            self.pause(Nanos(delay_ns.min(remaining_ns)))?;
+            self.run_for(Nanos(delay_ns.min(remaining_ns)))?;
             delay_ns = (2 * delay_ns).min(delay_max_ns);
         }
     }
 
-    // RENAME ask -> run_command
     /// Runs a command on a machine, and returns its standard output. The command is killed after `timeout`.
-    pub fn ask(
+    pub fn run_command(
         &mut self,
         host: usize,
         program: &Program,
         timeout: Nanos,
     ) -> Result<Result<String, CommandError>, Stop> {
-        let id = self.programs.run(&mut self.core, host, Owner::Harness, program)?;
-        self.wait_for(id, timeout)
+        let id = self.programs.spawn(&mut self.core, host, Owner::Harness, program)?;
+        self.wait_for_command(id, timeout)
     }
 
-    // RENAME wait_for -> wait_for_command
     /// Waits for a command that was started with [`Owner::Harness`] to exit, and returns its standard output. The
     /// command is killed after `timeout`.
-    pub fn wait_for(&mut self, id: ProgramId, timeout: Nanos) -> Result<Result<String, CommandError>, Stop> {
-        let deadline_ns = self.core.after(timeout);
-        self.go_on(deadline_ns, &|world| world.programs.has_ended(id))?;
-        self.result(id, timeout)
+    pub fn wait_for_command(&mut self, id: ProgramId, timeout: Nanos) -> Result<Result<String, CommandError>, Stop> {
+        let deadline_ns = self.core.deadline_after(timeout);
+        self.run_until(deadline_ns, &|world| world.programs.has_exited(id))?;
+        self.take_command_result(id, timeout)
     }
 
     /// Handles a line that a program sent through an assertion SDK, such as that of Antithesis.
     fn handle_sdk_line(&mut self, host: usize, line: &str) -> Result<(), Stop> {
-        self.assertions.noted(&mut self.core, (&self.logs, &mut self.faults), host, line)
+        self.assertions.handle_line(&mut self.core, (&self.logs, &mut self.faults), host, line)
     }
 
-    // RENAME end_all_lines -> flush_partial_lines
     /// Processes the last line of every program's output and log file, even if it lacks a newline. Call this at the end
     /// of a run, when no more output will follow.
-    pub fn end_all_lines(&mut self) -> Result<(), Stop> {
-        for program in self.programs.all() {
+    pub fn flush_partial_lines(&mut self) -> Result<(), Stop> {
+        for program in self.programs.ids() {
             dispatch::flush_output(self, program)?;
         }
-        self.logs.follow_files(&mut self.core, true)
+        self.logs.poll_files(&mut self.core, true)
     }
 
     /// Whether the system is undisturbed: no fault is active, no procedure is running, and every server is serving.
     fn is_calm(&self) -> bool {
-        !self.faults.lasts()
-            && !self.operator.is_busy()
+        !self.faults.any_active()
+            && !self.operator.is_in_procedure()
             && self.core.machines.members().into_iter().all(|node| self.servers.is_serving(node))
     }
 
     /// Borrows the servers together with the other parts that their methods need.
-    fn servers_with_context(&mut self) -> (&mut Servers, servers::Around<'_, 'a>) {
+    fn servers_with_context(&mut self) -> (&mut Servers, servers::ExitContext<'_, 'a>) {
         let Self { core, programs, logs, faults, servers, .. } = self;
-        (servers, servers::Around { core, programs, logs, faults })
+        (servers, servers::ExitContext { core, programs, logs, faults })
     }
 
     /// Borrows the background queries of invariants together with the other parts that their methods need.
-    fn queries_with_context(&mut self) -> (&mut Questions, invariants::Around<'_, 'a>) {
+    fn queries_with_context(&mut self) -> (&mut InvariantQueries, invariants::InvariantContext<'_, 'a>) {
         let Self { core, programs, servers, operator, invariant_queries, .. } = self;
-        (invariant_queries, invariants::Around { core, programs, servers, operator })
+        (invariant_queries, invariants::InvariantContext { core, programs, servers, operator })
     }
 }
 
@@ -355,7 +349,7 @@ fn create_cluster(machines: &Machines<'_>) -> Result<Cluster, Stop> {
         cluster.wake_at_epoll_ctl();
     }
     for workload in &machines.system.workloads {
-        workload.tune(machines.system, &mut cluster);
+        workload.configure_cluster(machines.system, &mut cluster);
     }
     cluster.set_date(machines.system.date_ns);
     for name in machines.names() {
@@ -368,9 +362,9 @@ fn create_cluster(machines: &Machines<'_>) -> Result<Cluster, Stop> {
 /// Lists the user's files that the machines see in `/here`. Fails if the system file's directory is missing, or has too
 /// many entries.
 fn project_entries(system: &SystemFile) -> Result<Vec<PathBuf>, Stop> {
-    let directory = Path::new(&system.folder);
+    let directory = Path::new(&system.directory);
     // A test without servers that runs in the user's shell environment receives its whole project instead.
-    let entries = if system.has_servers() || system.shell().is_none() { system.here() } else { Vec::new() };
+    let entries = if system.has_servers() || system.shell().is_none() { system.project_entries() } else { Vec::new() };
 
     let reject = |problem: &str| fail("folder", format!("{} {problem}", directory.display()));
     if !directory.is_dir() {
@@ -378,8 +372,8 @@ fn project_entries(system: &SystemFile) -> Result<Vec<PathBuf>, Stop> {
             "is not a directory; run the command where the system file was, or correct `folder` in the plan",
         );
     }
-    if entries.len() > files::ENTRIES_MAX {
-        let limit = files::ENTRIES_MAX;
+    if entries.len() > project_files::ENTRIES_MAX {
+        let limit = project_files::ENTRIES_MAX;
         return reject(&format!("has {limit} entries or more; give the system file a folder of its own"));
     }
     Ok(entries)
@@ -390,7 +384,7 @@ fn project_entries(system: &SystemFile) -> Result<Vec<PathBuf>, Stop> {
 fn enable_name_server(machines: &mut Machines<'_>, cluster: &mut Cluster) -> Result<(), Stop> {
     let mut services = Vec::new();
     for (host, node) in (0..).zip(&machines.system.nodes) {
-        services.extend(node.services.iter().map(|(name, port)| (name.clone(), host, *port)));
+        services.extend(node.srv_records.iter().map(|(name, port)| (name.clone(), host, *port)));
     }
     machines.addresses = Some(machines.nodes().map(|node| cluster.address(node as HostId)).collect());
     Ok(cluster.serve_names(&services)?)

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use harness::cases::CaseOutcome;
 
-use crate::facts::Way;
+use crate::facts::TestFailureKind;
 
 /// The separators between a test case's name and the name of a subtest, as in `TestA/one` or `outer > inner`.
 const SUBTEST_SEPARATORS: [&str; 2] = ["/", " > "];
@@ -27,7 +27,7 @@ pub struct Cases {
     /// The cases that have started but not ended.
     running: BTreeSet<String>,
     /// The cases whose own process crashed or hung while the runner continued, and which of the two happened.
-    pub abnormal_exits: BTreeMap<String, Way>,
+    pub abnormal_exits: BTreeMap<String, TestFailureKind>,
     /// The files, classes and suites that failed outside of their cases, for example in a fixture.
     failed_groups: BTreeSet<String>,
     /// The failed cases and groups that have not passed on a retry within the same invocation of the runner.

@@ -7,7 +7,7 @@ use harness::cases::CaseOutcome::{self, Failed, Passed, Skipped, Tolerated};
 use serde::Deserialize;
 
 use super::cases::Cases;
-use crate::facts::Way;
+use crate::facts::TestFailureKind;
 
 /// Parses one line of a test runner's output, and updates the cases. Returns the text to show the user in place of the
 /// line, or `None` to hide it.
@@ -38,7 +38,7 @@ pub fn parse_hook_event(cases: &mut Cases, line: &str) {
         "group-failed" => cases.fail_group(&name, &output),
         "failed" | "crashed" => {
             if event == "crashed" {
-                cases.abnormal_exits.insert(name.clone(), Way::Crashes);
+                cases.abnormal_exits.insert(name.clone(), TestFailureKind::Crashes);
             }
             cases.record_outcome(&name, Failed);
             cases.append_output(&name, &output);
@@ -135,7 +135,7 @@ pub fn parse_libtest(cases: &mut Cases, line: &str) -> Option<String> {
         Some((program, case)) => {
             let (package, target) = program.split_once("::").unwrap_or((program, program));
             let (case, attempt) = case.split_once('#').unwrap_or((case, ""));
-            (format!("{} {case}", program_of_rust(package, target)), !attempt.is_empty())
+            (format!("{} {case}", rust_program_name(package, target)), !attempt.is_empty())
         }
         None => (format!("{} {name}", cases.program), false),
     };
@@ -174,10 +174,9 @@ fn split_libtest_event(line: &str) -> Option<(&str, LibtestEvent)> {
     Some((test_output, serde_json::from_str(json).ok()?))
 }
 
-// RENAME program_of_rust -> rust_program_name
 /// Returns the name of a Rust test program as nextest shows it: `PACKAGE::TARGET`, or just the package if the target
 /// has the same name.
-pub fn program_of_rust(package: &str, target: &str) -> String {
+pub fn rust_program_name(package: &str, target: &str) -> String {
     let target = target.replace('-', "_");
     if package.replace('-', "_") == target { package.to_owned() } else { format!("{package}::{target}") }
 }
@@ -197,13 +196,13 @@ pub fn parse_nextest(cases: &mut Cases, line: &str) -> Option<String> {
         && duration.starts_with('[')
     {
         let (package, target) = program.split_once("::").unwrap_or((program, program));
-        let name = format!("{} {case}", program_of_rust(package, target.trim_start_matches("bin/")));
+        let name = format!("{} {case}", rust_program_name(package, target.trim_start_matches("bin/")));
         if status == "SLOW" && duration.starts_with("[>") {
             cases.start(&name);
         } else if status == "TIMEOUT" {
-            cases.abnormal_exits.insert(name, Way::Hangs);
+            cases.abnormal_exits.insert(name, TestFailureKind::Hangs);
         } else if status.starts_with("SIG") || status == "ABORT" {
-            cases.abnormal_exits.insert(name, Way::Crashes);
+            cases.abnormal_exits.insert(name, TestFailureKind::Crashes);
         }
     }
     Some(line.to_owned())
@@ -230,9 +229,9 @@ pub fn parse_ctest(cases: &mut Cases, line: &str) -> Option<String> {
 /// Records the outcome of a ctest case from the `result` on its progress line, such as `Passed` or `Timeout`.
 fn record_ctest_result(cases: &mut Cases, name: &str, result: &str) {
     if result.starts_with("Exception") || result.starts_with("Subprocess") {
-        cases.abnormal_exits.insert(name.to_owned(), Way::Crashes);
+        cases.abnormal_exits.insert(name.to_owned(), TestFailureKind::Crashes);
     } else if result.starts_with("Timeout") {
-        cases.abnormal_exits.insert(name.to_owned(), Way::Hangs);
+        cases.abnormal_exits.insert(name.to_owned(), TestFailureKind::Hangs);
     }
 
     let outcome = if result.starts_with("Passed") {
@@ -333,7 +332,7 @@ mod tests {
         parse_nextest(&mut cases, "        FAIL [   0.003s] (2/2) shop c");
         assert_eq!(
             Vec::from_iter(cases.abnormal_exits),
-            [("a".to_owned(), Way::Crashes), ("shop b".to_owned(), Way::Crashes)]
+            [("a".to_owned(), TestFailureKind::Crashes), ("shop b".to_owned(), TestFailureKind::Crashes)]
         );
         assert_eq!(
             failed_and_running(

@@ -18,10 +18,9 @@ const LINES_BEFORE_CASE: usize = 10;
 /// The number of characters that a report shows of each line of a test's output.
 const LINE_CHARS_MAX: usize = 500;
 
-// RENAME Report -> TestReport
 /// The cases, failures and output of a user's test, after it exited or ran out of time.
 #[derive(Default)]
-pub struct Report {
+pub struct TestReport {
     /// The outcome of every test case, or `None` if the runner does not report individual cases.
     pub cases: Option<Vec<TestCase>>,
     /// All failures. Hangs, crashes and failures of a whole program come before ordinary failed cases.
@@ -39,10 +38,9 @@ pub struct Report {
     pub(super) part_by_fingerprint: BTreeMap<String, usize>,
 }
 
-impl Report {
-    // RENAME count -> cases_run
+impl TestReport {
     /// Returns the number of test cases that were not skipped, or `None` if the runner does not report its cases.
-    pub fn count(&self) -> Option<usize> {
+    pub fn cases_run(&self) -> Option<usize> {
         Some(self.cases.as_ref()?.iter().filter(|case| case.outcome != CaseOutcome::Skipped).count())
     }
 
@@ -51,10 +49,9 @@ impl Report {
         self.has_hung
     }
 
-    // RENAME hide -> hide_secrets
     /// Masks secrets in the case names, fingerprints and messages, as a simulated run does. The test's output is left
     /// unchanged.
-    pub fn hide(&mut self, mask: &Mask) {
+    pub fn hide_secrets(&mut self, mask: &Mask) {
         let part_by_fingerprint = std::mem::take(&mut self.part_by_fingerprint);
         self.part_by_fingerprint =
             part_by_fingerprint.into_iter().map(|(fingerprint, part)| (mask.hide(&fingerprint), part)).collect();
@@ -83,12 +80,11 @@ impl Report {
     pub fn last_lines(&self, failure: &TestFailure) -> Vec<String> {
         let case_output: Vec<String> = failure.text.lines().map(str::to_owned).collect();
         let lines = if case_output.is_empty() { self.output(failure) } else { &case_output };
-        lines[lines.len().saturating_sub(EXCERPT_LINES)..].iter().map(|line| plain(line)).collect()
+        lines[lines.len().saturating_sub(EXCERPT_LINES)..].iter().map(|line| clean_output_line(line)).collect()
     }
 
-    // RENAME lines -> failure_excerpt
     /// Returns the lines of output to show the user for `failure`: those around the failed case, and the last ones.
-    pub fn lines(&self, failure: &TestFailure) -> Vec<String> {
+    pub fn failure_excerpt(&self, failure: &TestFailure) -> Vec<String> {
         let output: Vec<&str> = self.output(failure).iter().map(String::as_str).collect();
 
         // Locate the case in the program's output by searching for its longest line.
@@ -121,15 +117,14 @@ pub fn excerpt(lines: &[&str], case_index: Option<usize>) -> Vec<String> {
             selected.push(format!("[{omitted} more; `replay --log info` shows all lines]"));
         }
         previous_end = range.end;
-        selected.extend(lines[range].iter().map(|line| plain(line)));
+        selected.extend(lines[range].iter().map(|line| clean_output_line(line)));
     }
     selected
 }
 
-// RENAME plain -> clean_output_line
 /// Prepares a line of a test's output for a report or a log. Removes colours and all control characters except tabs,
 /// and cuts the line off after [`LINE_CHARS_MAX`] characters.
-pub fn plain(line: &str) -> String {
+pub fn clean_output_line(line: &str) -> String {
     without_colours(line).chars().filter(|c| *c == '\t' || !c.is_control()).take(LINE_CHARS_MAX).collect()
 }
 

@@ -14,21 +14,20 @@ use std::{
 use harness::cases::{CaseOutcome, TestCase};
 
 use super::{
-    Commands, HOOK_EVENTS_FILE, Part, REPORTS_DIRECTORY, Report, Runner, TAP_IN_OUTPUT, cases::Cases, junit, lines,
-    summaries, tap, without_colours,
+    HOOK_EVENTS_FILE, REPORTS_DIRECTORY, Runner, TAP_IN_OUTPUT, TestCommands, TestPart, TestReport, cases::Cases,
+    junit, lines, summaries, tap, without_colours,
 };
 use crate::{
-    facts::{Status, TestFailure, Way, frozen},
-    last_words::{self, LastWords},
+    facts::{ProcessStatus, TestFailure, TestFailureKind, frozen},
+    log_tail::{self, LogTail},
     spec::test::Test,
 };
 
 /// The lowest exit status with which a shell reports that it could not start a program, or that a signal killed it.
 const SHELL_ERROR_STATUS_MIN: i32 = 126;
 
-// RENAME Files -> ResultFiles
 /// The contents of the files that a test runner wrote to the results directory, by their relative paths.
-pub type Files = BTreeMap<PathBuf, String>;
+pub type ResultFiles = BTreeMap<PathBuf, String>;
 
 /// The reason why the results of a user's test cannot be trusted, so that it counts as neither a pass nor a failure.
 #[derive(Debug, thiserror::Error)]
@@ -44,10 +43,9 @@ pub enum ResultsError {
     UnfinishedCase { case: String },
 }
 
-// RENAME Results -> ResultCollector
 /// Collects the output and the exit status of each part of a running test, and finally turns them into a
 /// [`TestReport`].
-pub struct Results {
+pub struct ResultCollector {
     runner: &'static Runner,
     /// Whether the test prints its results as TAP to its output.
     has_tap_output: bool,
@@ -63,17 +61,17 @@ struct PartState {
     is_single_case: bool,
     has_started: bool,
     /// `None` until the program exits. If it is still `None` at the end, a program that started has hung.
-    exit_status: Option<Status>,
+    exit_status: Option<ProcessStatus>,
     /// The lines of output, as the user sees them.
     output: Vec<String>,
     /// Whether TAP that belongs to no particular test file bailed out, or has the wrong number of results.
     has_incomplete_tap: bool,
 }
 
-impl Results {
+impl ResultCollector {
     /// Creates a collector for `test`, which runs as the given `commands`.
-    pub fn new(test: &Test, commands: &Commands) -> Self {
-        let (runner, _) = Runner::of(test);
+    pub fn new(test: &Test, commands: &TestCommands) -> Self {
+        let (runner, _) = Runner::detect(test);
         let parts = commands.parts.iter().map(|part| PartState::new(part, runner)).collect();
         let has_tap_output = runner.ignores_status && test.results.as_deref() == Some(TAP_IN_OUTPUT);
         Self { runner, has_tap_output, parts }
@@ -84,10 +82,9 @@ impl Results {
         self.parts[part].has_started = true;
     }
 
-    // RENAME printed -> push_line
     /// Parses a line that the part with this index printed. Returns the lines to show the user in its place, which may
     /// be none if it was meant only for Reenact.
-    pub fn printed(&mut self, part: usize, line: &str) -> &[String] {
+    pub fn push_line(&mut self, part: usize, line: &str) -> &[String] {
         let PartState { cases, output, is_single_case, .. } = &mut self.parts[part];
         let parse_line = if *is_single_case { lines::pass_through } else { self.runner.parse_line };
         let old_len = output.len();
@@ -98,16 +95,16 @@ impl Results {
     }
 
     /// Notes that the part with this index exited with `status`.
-    pub fn end(&mut self, part: usize, status: Status) {
+    pub fn end(&mut self, part: usize, status: ProcessStatus) {
         self.parts[part].exit_status = Some(status);
     }
 
     /// Parses the `files` from the results directory, and decides what failed. Call this when all parts have exited or
     /// the time is up. `time_limit` describes that time, for the message about a hang.
-    pub fn conclude(mut self, files: &Files, time_limit: &str) -> Report {
+    pub fn conclude(mut self, files: &ResultFiles, time_limit: &str) -> TestReport {
         let problem = self.parse_files(files).err();
         let has_hung = self.parts.iter().any(|part| part.has_started && part.exit_status.is_none());
-        let mut report = Report { problem, has_hung, ..Report::default() };
+        let mut report = TestReport { problem, has_hung, ..TestReport::default() };
 
         let runner = self.runner;
         let mut outcomes = BTreeMap::new();
@@ -138,7 +135,7 @@ impl Results {
 
     /// Adds the cases from the hooks' events, from TAP in the output, and from report files. Does nothing for a test
     /// with several parts, because only a single command produces these.
-    fn parse_files(&mut self, files: &Files) -> Result<(), ResultsError> {
+    fn parse_files(&mut self, files: &ResultFiles) -> Result<(), ResultsError> {
         let [part] = &mut self.parts[..] else { return Ok(()) };
         let hook_events = files.get(Path::new(HOOK_EVENTS_FILE)).map_or("", String::as_str);
         for line in hook_events.lines() {
@@ -163,7 +160,7 @@ impl Results {
 }
 
 impl PartState {
-    fn new(part: &Part, runner: &Runner) -> Self {
+    fn new(part: &TestPart, runner: &Runner) -> Self {
         let mut cases = Cases::default();
         cases.program.clone_from(&part.name);
         // A script that calls several runners may well stop after one that failed.
@@ -238,7 +235,7 @@ impl PartState {
         let may_miss_cases = runner.is_script() || !self.reports_cases(runner);
         if may_miss_cases
             && self.has_succeeded()
-            && let Some(problem) = self.output.iter().find_map(|line| summaries::lost_failure(line))
+            && let Some(problem) = self.output.iter().find_map(|line| summaries::detect_hidden_failure(line))
         {
             return Some(problem);
         }
@@ -264,7 +261,7 @@ impl PartState {
         }
         let mut failures = Vec::new();
         for name in &failed_cases {
-            let kind = self.cases.abnormal_exits.get(*name).copied().unwrap_or(Way::Fails);
+            let kind = self.cases.abnormal_exits.get(*name).copied().unwrap_or(TestFailureKind::Fails);
             failures.push(self.case_failure(kind, name));
         }
         if excuses_retries {
@@ -293,12 +290,12 @@ impl PartState {
         if running.is_empty() {
             return vec![self.program_failure(frozen::TEST_TIMEOUT, &format!("has not ended after {time_limit}"))];
         }
-        running.iter().map(|name| self.case_failure(Way::Hangs, name)).collect()
+        running.iter().map(|name| self.case_failure(TestFailureKind::Hangs, name)).collect()
     }
 
     /// Returns an additional failure if a part exited in a way that its `failed_cases` do not account for: in the
     /// middle of a case, with incomplete TAP, or with an unexpected status.
-    fn exit_failure(&self, runner: &Runner, status: Status, failed_cases: &[&str]) -> Option<TestFailure> {
+    fn exit_failure(&self, runner: &Runner, status: ProcessStatus, failed_cases: &[&str]) -> Option<TestFailure> {
         let mut interrupted = self.cases.running();
         interrupted.retain(|name| !failed_cases.contains(name));
 
@@ -308,7 +305,7 @@ impl PartState {
             }
             ([], _) if self.is_status_expected(runner, status, !failed_cases.is_empty()) => return None,
             // Blame a case only if it ran alone. If several were running, any of them may have caused the exit.
-            ([name], _) => self.case_failure(Way::Crashes, name),
+            ([name], _) => self.case_failure(TestFailureKind::Crashes, name),
             (_, Some(code)) => self.program_failure(frozen::TEST_EXIT, &format!("exits with status {code}")),
             (_, None) => self.program_failure(frozen::TEST_SIGNAL, "is ended by a signal"),
         };
@@ -318,7 +315,7 @@ impl PartState {
     /// Whether the exit status needs no failure of its own: it is 0, or the runner's normal way to say that cases
     /// failed or that there were none. For a program that counts as a single case, the status is already that case's
     /// outcome.
-    fn is_status_expected(&self, runner: &Runner, status: Status, has_failed_cases: bool) -> bool {
+    fn is_status_expected(&self, runner: &Runner, status: ProcessStatus, has_failed_cases: bool) -> bool {
         match status.code {
             _ if self.is_single_case => true,
             None => false,
@@ -333,10 +330,13 @@ impl PartState {
     }
 
     /// Builds the failure for the test case `name`, which failed, hung or crashed as `kind` says.
-    fn case_failure(&self, kind: Way, name: &str) -> TestFailure {
+    fn case_failure(&self, kind: TestFailureKind, name: &str) -> TestFailure {
         // A group needs a distinct site, because a `known` entry for its name alone would also accept the cases in it.
-        let site =
-            if kind == Way::Fails && self.cases.is_group(name) { frozen::whole_group(name) } else { name.to_owned() };
+        let site = if kind == TestFailureKind::Fails && self.cases.is_group(name) {
+            frozen::whole_group(name)
+        } else {
+            name.to_owned()
+        };
         TestFailure {
             way: kind,
             case: Some(name.to_owned()),
@@ -352,27 +352,25 @@ impl PartState {
         let program = &self.cases.program;
         let (site, subject) = match program.as_str() {
             "" if kind == frozen::TEST_TIMEOUT => (kind.to_owned(), "the test".to_owned()),
-            "" => (whole_site(kind, &self.output), "the test".to_owned()),
+            "" => (site_outside_cases(kind, &self.output), "the test".to_owned()),
             _ => (format!("{kind}: {program}"), format!("the test program `{program}`")),
         };
         let message = format!("{subject} {description}");
-        TestFailure { way: Way::Fails, case: None, site, message, text: String::new() }
+        TestFailure { way: TestFailureKind::Fails, case: None, site, message, text: String::new() }
     }
 }
 
-// RENAME whole_site -> site_outside_cases
 /// Returns the last part of the fingerprint for a test that failed outside any case. It consists of `kind`, such as
 /// `exit`, and the stable words of the error line in the test's `output`, if there is one.
-pub fn whole_site(kind: &str, output: &[impl AsRef<str>]) -> String {
-    let tail = LastWords::from_lines(output.iter().map(AsRef::as_ref));
-    let cause = tail.error().map(|error| last_words::clauses(&error)).unwrap_or_default();
+pub fn site_outside_cases(kind: &str, output: &[impl AsRef<str>]) -> String {
+    let tail = LogTail::from_lines(output.iter().map(AsRef::as_ref));
+    let cause = tail.error_line().map(|error| log_tail::fingerprint_clauses(&error)).unwrap_or_default();
     format!("{kind}{cause}")
 }
 
-// RENAME read_directory -> read_result_files
 /// Reads the report files and the hooks' events that a test wrote to its results `directory`. Files that cannot be read
 /// are skipped.
-pub fn read_directory(directory: &Path) -> Files {
+pub fn read_result_files(directory: &Path) -> ResultFiles {
     let read = |path: PathBuf| {
         let contents = String::from_utf8_lossy(&fs::read(&path).ok()?).into_owned();
         Some((path.strip_prefix(directory).ok()?.to_owned(), contents))

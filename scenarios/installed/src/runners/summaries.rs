@@ -23,10 +23,9 @@ const FAILURE_SUMMARIES: [(&str, &str); 12] = [
     ("make: *** ", "make"),
 ];
 
-// RENAME lost_failure -> detect_hidden_failure
 /// If a line of a test's output is the summary of a failed runner, returns the error to report in case the command
 /// still exits with status 0.
-pub fn lost_failure(line: &str) -> Option<ResultsError> {
+pub fn detect_hidden_failure(line: &str) -> Option<ResultsError> {
     failed_runner(line).map(|runner| ResultsError::HiddenFailure { runner })
 }
 

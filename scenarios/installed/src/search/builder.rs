@@ -13,19 +13,20 @@ use harness::{
 use super::recordings::RecordingsView;
 use crate::spec::{
     Node, SystemFile,
-    faults::suitable,
-    steps::{Action, Damage, Kind, Target},
+    faults::applicable_faults,
+    steps::{Action, Damage, StepKind, Target},
 };
 
 /// The faults that terminate a program and later restart it. The search calls all of them crashes, even the clean stop.
-pub const CRASHES: [Kind; 3] = [Kind::Kill, Kind::PowerLoss, Kind::Restart];
+pub const CRASHES: [StepKind; 3] = [StepKind::Kill, StepKind::PowerLoss, StepKind::Restart];
 
 /// The faults that terminate a program without giving it a chance to shut down.
-pub const HARD_CRASHES: [Kind; 2] = [Kind::Kill, Kind::PowerLoss];
+pub const HARD_CRASHES: [StepKind; 2] = [StepKind::Kill, StepKind::PowerLoss];
 
 /// The faults that cannot be generated from just a machine and a time. They also need an event to wait for, a file to
 /// damage, or earlier file operations to rewind to.
-pub const NON_STANDALONE_FAULTS: [Kind; 4] = [Kind::Hold, Kind::FailedCall, Kind::Damage, Kind::Sweep];
+pub const NON_STANDALONE_FAULTS: [StepKind; 4] =
+    [StepKind::Hold, StepKind::FailedCall, StepKind::Damage, StepKind::Sweep];
 
 /// The state of one plan while its steps are generated.
 pub struct PlanBuilder<'a> {
@@ -42,9 +43,9 @@ pub struct PlanBuilder<'a> {
     /// long the steps may outlast the system file's `time`.
     pub extra_overtime: Nanos,
     /// The kinds of faults that the system file allows, and that can affect this system.
-    pub allowed_faults: Vec<Kind>,
+    pub allowed_faults: Vec<StepKind>,
     /// A random subset of `allowed_faults`. Long rounds prefer these kinds when they add a further crash.
-    pub preferred_faults: Vec<Kind>,
+    pub preferred_faults: Vec<StepKind>,
     /// The crash points and other targets of the plan's faults, for the coverage summary. Their step numbers refer to
     /// the plan's only chain of steps.
     pub aims: Vec<Aim>,
@@ -54,13 +55,14 @@ pub struct PlanBuilder<'a> {
 
 impl<'a> PlanBuilder<'a> {
     pub fn new(system: &'a SystemFile, fault_phase: Nanos, recordings: RecordingsView<'a>, mut stream: Stream) -> Self {
-        let allowed_faults = if system.has_faults { suitable(system) } else { Vec::new() };
+        let allowed_faults = if system.has_faults { applicable_faults(system) } else { Vec::new() };
 
         // Plans with few kinds of faults reach states that plans with all kinds miss.
-        let is_standalone =
-            |kind: &Kind| !NON_STANDALONE_FAULTS.contains(kind) && (*kind != Kind::Upgrade || system.has_rollback);
-        let standalone: Vec<Kind> = allowed_faults.iter().copied().filter(is_standalone).collect();
-        let subset: Vec<Kind> = standalone.iter().copied().filter(|_| stream.ratio(1, 2)).collect();
+        let is_standalone = |kind: &StepKind| {
+            !NON_STANDALONE_FAULTS.contains(kind) && (*kind != StepKind::Upgrade || system.has_rollback)
+        };
+        let standalone: Vec<StepKind> = allowed_faults.iter().copied().filter(is_standalone).collect();
+        let subset: Vec<StepKind> = standalone.iter().copied().filter(|_| stream.ratio(1, 2)).collect();
         let preferred_faults = if subset.is_empty() { standalone } else { subset };
 
         Self {
@@ -98,13 +100,13 @@ impl<'a> PlanBuilder<'a> {
     /// Adds the last fault to a plan whose steps run at fixed times instead of waiting for the system. This crashes all
     /// machines if the system file allows it, and otherwise injects one other fault.
     pub fn add_final_fault(&mut self) {
-        let end = crate::run::finale(self.fault_phase);
+        let end = crate::run::closing_steps_start(self.fault_phase);
 
         // Replicas hide what a single machine lost, so only a power loss on all machines reveals unsynced writes.
-        if self.allows(Kind::PowerLoss) {
+        if self.allows(StepKind::PowerLoss) {
             // At the end of the run, the power loss does not interfere with the other steps.
             let at = if self.stream.ratio(1, 3) { self.random_time() } else { end };
-            self.crash_all_at(Kind::PowerLoss, at);
+            self.crash_all_at(StepKind::PowerLoss, at);
             return;
         }
 
@@ -116,7 +118,7 @@ impl<'a> PlanBuilder<'a> {
         }
 
         // A fault that needs a connection or an event may have no effect.
-        let unreliable = [&NON_STANDALONE_FAULTS[..], &[Kind::Reset, Kind::Forget, Kind::Upgrade]].concat();
+        let unreliable = [&NON_STANDALONE_FAULTS[..], &[StepKind::Reset, StepKind::Forget, StepKind::Upgrade]].concat();
         let mut kinds = self.allowed_faults.clone();
         kinds.retain(|kind| !unreliable.contains(kind));
         if let Some(kind) = self.stream.pick(&kinds).copied() {
@@ -129,7 +131,7 @@ impl<'a> PlanBuilder<'a> {
     }
 
     /// Crashes every machine without `keep-up` at the time `at`, and restarts it half a second later.
-    fn crash_all_at(&mut self, kind: Kind, at: Nanos) {
+    fn crash_all_at(&mut self, kind: StepKind, at: Nanos) {
         let mut steps = Vec::new();
         for node in self.faultable_nodes() {
             let action = self.fault_action(kind, Target::new(node), Nanos::millis(500));
@@ -150,7 +152,7 @@ impl<'a> PlanBuilder<'a> {
     /// empty if the table itself names a role or a single machine.
     pub fn admin_nodes(&self, admin: usize) -> Vec<String> {
         let admin = &self.system.operator.admins[admin];
-        let data_holders = self.system.holders();
+        let data_holders = self.system.data_nodes();
         let is_eligible = |(index, node): &(usize, &Node)| match &admin.node {
             Some(kind) => node.kind == *kind,
             None if data_holders.is_empty() => !node.is_spare,
@@ -196,7 +198,7 @@ impl<'a> PlanBuilder<'a> {
     }
 
     /// Whether the plan may inject this kind of fault.
-    pub fn allows(&self, kind: Kind) -> bool {
+    pub fn allows(&self, kind: StepKind) -> bool {
         self.allowed_faults.contains(&kind)
     }
 
@@ -206,7 +208,7 @@ impl<'a> PlanBuilder<'a> {
     }
 
     /// Returns those of `kinds` that the plan may inject. It keeps their order and any duplicates.
-    pub fn allowed_among(&self, kinds: &[Kind]) -> Vec<Kind> {
+    pub fn allowed_among(&self, kinds: &[StepKind]) -> Vec<StepKind> {
         kinds.iter().copied().filter(|kind| self.allows(*kind)).collect()
     }
 
@@ -215,7 +217,9 @@ impl<'a> PlanBuilder<'a> {
     pub fn runnable_admins(&self) -> Vec<usize> {
         let admins = &self.system.operator.admins;
         let machines = self.system.members().count() as u64;
-        (0..admins.len()).filter(|admin| admins[*admin].is_drawn && admins[*admin].machines <= machines).collect()
+        (0..admins.len())
+            .filter(|admin| admins[*admin].is_in_random_plans && admins[*admin].machines_min <= machines)
+            .collect()
     }
 
     /// Returns the indices of the admin tables that the plan may run and that are single commands, not procedures.

@@ -7,9 +7,9 @@ use harness::plan::{Nanos, On, Step, When};
 
 use super::builder::{CRASHES, HARD_CRASHES, PlanBuilder};
 use crate::spec::{
-    operator::{BY_TRAFFIC, Property},
+    operator::{BUSIEST_TARGETS, Property},
     settings::SearchPart,
-    steps::{Action, Kind, Target},
+    steps::{Action, StepKind, Target},
 };
 
 /// The duration for a fault that should last until a later `heal` step ends it.
@@ -74,7 +74,7 @@ impl<'b, 'a> Chain<'b, 'a> {
 
     /// Whether the chain contains no fault and no admin step so far.
     pub fn is_passive(&self) -> bool {
-        self.steps.iter().all(|step| step.action.sort().is_passive())
+        self.steps.iter().all(|step| step.action.step_kind().is_passive())
     }
 
     /// Adds `time` to the delay before the next step in the sequence.
@@ -104,7 +104,7 @@ impl<'b, 'a> Chain<'b, 'a> {
 
     /// Crashes all `nodes` at the same time, and returns the number of the last step. `kind` is a kill, a power loss or
     /// a clean stop. If none of the `nodes` may be crashed, this crashes the first machine that may.
-    pub fn crash(&mut self, kind: Kind, nodes: &[String]) -> u64 {
+    pub fn crash(&mut self, kind: StepKind, nodes: &[String]) -> u64 {
         // Machines with `keep-up` must not crash, and a spare machine may not have started.
         let mut targets = self.builder.faultable_nodes();
         targets.retain(|node| nodes.contains(node));
@@ -119,7 +119,7 @@ impl<'b, 'a> Chain<'b, 'a> {
             self.delay(INVARIANT_RESPONSE_TIME);
         }
 
-        self.has_power_loss |= kind == Kind::PowerLoss;
+        self.has_power_loss |= kind == StepKind::PowerLoss;
         let down = self.builder.short_outage();
         for node in &targets {
             let action = self.builder.fault_action(kind, Target::new(node), down);
@@ -166,12 +166,12 @@ impl<'b, 'a> Chain<'b, 'a> {
     /// The final checks then have to get the data from the disks. This also ensures that the plan contains a power loss
     /// if the system file allows one.
     pub fn finish_with_crash(mut self, nodes: &[String]) {
-        let allows_power_loss = self.builder.allows(Kind::PowerLoss);
+        let allows_power_loss = self.builder.allows(StepKind::PowerLoss);
         if allows_power_loss && self.builder.stream.ratio(1, 3) {
             self.work_briefly();
-            self.crash(Kind::PowerLoss, &self.builder.faultable_nodes());
+            self.crash(StepKind::PowerLoss, &self.builder.faultable_nodes());
         } else if allows_power_loss && !self.has_power_loss {
-            self.crash(Kind::PowerLoss, nodes);
+            self.crash(StepKind::PowerLoss, nodes);
         } else {
             self.crash_with_any_kind(nodes);
         }
@@ -188,15 +188,15 @@ impl<'b, 'a> Chain<'b, 'a> {
 impl PlanBuilder<'_> {
     /// Whether plans query the invariants just before a fault of this kind. They do so before a kill or a power loss,
     /// so that a `never-falls` invariant notices if its number is lower afterwards.
-    pub fn queries_invariants_before(&self, kind: Kind) -> bool {
+    pub fn queries_invariants_before(&self, kind: StepKind) -> bool {
         let invariants = &self.system.operator.invariants;
-        let has_never_falls = invariants.iter().any(|invariant| invariant.holds.contains(&Property::NeverFalls));
+        let has_never_falls = invariants.iter().any(|invariant| invariant.properties.contains(&Property::NeverFalls));
         has_never_falls && HARD_CRASHES.contains(&kind) && self.system.searches_with(SearchPart::Checks)
     }
 
     /// Picks a target that is likely to be the cluster's leader: one of the system file's roles, or `busiest`.
     pub fn pick_leader(&mut self) -> Target {
-        let [busiest, _] = BY_TRAFFIC;
+        let [busiest, _] = BUSIEST_TARGETS;
         let roles = self.system.operator.roles.iter().map(|(name, _)| name.as_str());
         let names: Vec<&str> = roles.chain([busiest]).collect();
         Target::new(self.pick(&names))
@@ -205,7 +205,8 @@ impl PlanBuilder<'_> {
     /// Picks a fault that makes `node` unavailable to its peers: usually an isolation, and otherwise a kill, a power
     /// loss or a pause. Returns `None` if the system file allows none of them.
     pub fn pick_outage(&mut self, node: Target, lasting: Nanos) -> Option<Action> {
-        let weighted = [[Kind::Isolate; 9].as_slice(), &[Kind::Kill, Kind::PowerLoss, Kind::Pause]].concat();
+        let weighted =
+            [[StepKind::Isolate; 9].as_slice(), &[StepKind::Kill, StepKind::PowerLoss, StepKind::Pause]].concat();
         let kinds = self.allowed_among(&weighted);
         let kind = *self.stream.pick(&kinds)?;
         Some(self.fault_action(kind, node, lasting))

@@ -5,7 +5,7 @@ use harness::{
     plan::{Ratio, Size},
 };
 
-use crate::spec::{Installed, SystemFile, faults, knobs, settings::SearchPart, steps::Kind};
+use crate::spec::{Installed, SystemFile, faults, knobs, settings::SearchPart, steps::StepKind};
 
 /// The sizes at which plans split TCP writes: the segment size for an MTU of 1500, listed twice to make it more likely,
 /// and the size that every host must accept. Real networks hardly ever split a shorter write, so a failure that needs
@@ -22,7 +22,7 @@ pub fn generate_delivery_knobs(plan: &mut Plan<Installed>, system: &SystemFile, 
 
     if splits_writes && system.searches_with(SearchPart::SplitWrites) {
         plan.knobs.set(knobs::TCP_SEGMENT, segment_size);
-        if breaks_connections && faults::suitable(&plan.setup).contains(&Kind::Reset) {
+        if breaks_connections && faults::applicable_faults(&plan.setup).contains(&StepKind::Reset) {
             plan.knobs.set(knobs::TCP_BREAKS, Ratio::percent(20));
         }
     }

@@ -14,7 +14,7 @@ use super::{
     short_rounds::{self, Batch},
     situation::Situation,
 };
-use crate::spec::{Installed, settings::SearchPart, steps::Kind};
+use crate::spec::{Installed, settings::SearchPart, steps::StepKind};
 
 /// A strategy for generating the steps of a plan. Seeds take turns among the families.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -164,7 +164,7 @@ pub const FAMILIES: [FamilyDefinition; 7] = [
         family: Family::Sweep,
         slots: Slots { open: &[2, 10, 18], ..NO_SLOTS },
         is_available: |builder, subject| {
-            subject.is_none() && builder.allows(Kind::Sweep) && is_enabled(builder, SearchPart::Sweeps)
+            subject.is_none() && builder.allows(StepKind::Sweep) && is_enabled(builder, SearchPart::Sweeps)
         },
         // Replicas hide bugs, and each machine makes every tested power loss more expensive.
         choices: |turn| if turn.number % 3 == 2 { ChoicePolicy::MostMachines } else { ChoicePolicy::FewestMachines },
@@ -173,7 +173,7 @@ pub const FAMILIES: [FamilyDefinition; 7] = [
     FamilyDefinition {
         family: Family::Damage,
         slots: Slots { open: &[5], ..NO_SLOTS },
-        is_available: |builder, subject| subject.is_none() && builder.allows(Kind::Damage),
+        is_available: |builder, subject| subject.is_none() && builder.allows(StepKind::Damage),
         choices: |_| ChoicePolicy::MostMachines,
         add_steps: |builder, _, _| builder.add_damage_steps(),
     },

@@ -6,7 +6,7 @@
 use harness::plan::{Endpoint, Nanos, Ratio, Sides, SignedNanos, Size};
 
 use super::builder::PlanBuilder;
-use crate::spec::steps::{Action, DiskFault, Isolation, Kind, Target};
+use crate::spec::steps::{Action, DiskFault, Isolation, StepKind, Target};
 
 impl PlanBuilder<'_> {
     /// Returns a fault of this kind, with random values for its other parameters.
@@ -16,58 +16,60 @@ impl PlanBuilder<'_> {
     ///
     /// # Panics
     /// If `kind` is not a fault, or is `damage` or `sweep`.
-    pub fn fault_action(&mut self, kind: Kind, node: Target, lasting: Nanos) -> Action {
+    pub fn fault_action(&mut self, kind: StepKind, node: Target, lasting: Nanos) -> Action {
         match kind {
-            Kind::Kill => Action::Kill { node, down: lasting },
-            Kind::KillProcess => Action::KillProcess { node, younger: self.stream.below(12) },
-            Kind::Restart => Action::Restart { node, down: lasting },
-            Kind::Upgrade => {
+            StepKind::Kill => Action::Kill { node, down: lasting },
+            StepKind::KillProcess => Action::KillProcess { node, younger: self.stream.below(12) },
+            StepKind::Restart => Action::Restart { node, down: lasting },
+            StepKind::Upgrade => {
                 let node = Target::new(self.pick(&self.upgradable_nodes()));
                 Action::Upgrade { node, back: self.stream.ratio(1, 3) }
             }
-            Kind::Pause => Action::Pause { node, lasting },
-            Kind::PowerLoss => Action::PowerLoss { node, down: lasting, disk: None, draw: 0 },
-            Kind::Isolate => Action::Isolate { node, lasting, how: Isolation::Alone },
-            Kind::Stall => Action::Stall { node, lasting },
-            Kind::Hold => Action::Hold { lasting },
-            Kind::FailedCall => Action::FailedCall {},
-            Kind::Partition => Action::Partition { sides: self.pick_partition_sides(), lasting },
-            Kind::Cut => {
+            StepKind::Pause => Action::Pause { node, lasting },
+            StepKind::PowerLoss => Action::PowerLoss { node, down: lasting, disk: None, draw: 0 },
+            StepKind::Isolate => Action::Isolate { node, lasting, how: Isolation::Alone },
+            StepKind::Stall => Action::Stall { node, lasting },
+            StepKind::Hold => Action::Hold { lasting },
+            StepKind::FailedCall => Action::FailedCall {},
+            StepKind::Partition => Action::Partition { sides: self.pick_partition_sides(), lasting },
+            StepKind::Cut => {
                 let [from, to] = self.pick_link();
                 Action::Cut { from, to, lasting }
             }
-            Kind::SlowLink => self.slow_link_action(lasting),
-            Kind::Reset => {
+            StepKind::SlowLink => self.slow_link_action(lasting),
+            StepKind::Reset => {
                 let [from, to] = self.pick_link();
                 Action::Reset { from, to }
             }
-            Kind::Forget => {
+            StepKind::Forget => {
                 let [from, to] = self.pick_link();
                 Action::Forget { from, to }
             }
-            Kind::Clock => self.clock_action(node),
-            Kind::DiskFault => {
+            StepKind::Clock => self.clock_action(node),
+            StepKind::DiskFault => {
                 // `enospc` is missing, because the `disk-full` step covers it.
                 let kind = self.pick(&[DiskFault::WriteEio, DiskFault::SyncEio, DiskFault::Stall]);
                 let skip = self.stream.below(60);
                 let count = self.stream.range(1..=3);
                 Action::DiskFault { node, kind, skip, count }
             }
-            Kind::DiskFull => Action::DiskFull { node, lasting },
-            Kind::Damage | Kind::Admin | Kind::Sweep => unreachable!("these steps need more than a machine"),
-            Kind::Mark
-            | Kind::Check
-            | Kind::Ask
-            | Kind::Work
-            | Kind::Idle
-            | Kind::Heal
-            | Kind::Count
-            | Kind::Await
-            | Kind::Finish
-            | Kind::Apply
-            | Kind::Begin
-            | Kind::ReadState
-            | Kind::CompareState => {
+            StepKind::DiskFull => Action::DiskFull { node, lasting },
+            StepKind::Damage | StepKind::Admin | StepKind::Sweep => {
+                unreachable!("these steps need more than a machine")
+            }
+            StepKind::Mark
+            | StepKind::Check
+            | StepKind::Ask
+            | StepKind::Work
+            | StepKind::Idle
+            | StepKind::Heal
+            | StepKind::Count
+            | StepKind::Await
+            | StepKind::Finish
+            | StepKind::Apply
+            | StepKind::Begin
+            | StepKind::ReadState
+            | StepKind::CompareState => {
                 unreachable!("these steps are no faults")
             }
         }
@@ -96,7 +98,7 @@ impl PlanBuilder<'_> {
     /// same parameters and the same direction. Links to servers come before links to clients.
     ///
     /// For a partition, this returns a single step with random sides.
-    pub fn faults_on_all_links(&mut self, kind: Kind, node: &str, lasting: Nanos) -> Vec<Action> {
+    pub fn faults_on_all_links(&mut self, kind: StepKind, node: &str, lasting: Nanos) -> Vec<Action> {
         use Action::{Cut, Forget, Reset, SlowLink};
 
         let template = self.fault_action(kind, Target::new(node), lasting);

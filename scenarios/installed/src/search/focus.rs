@@ -10,20 +10,20 @@ use machine::DISK;
 use super::{recording::path_pattern, situation::Situation};
 use crate::spec::{
     Installed, SystemFile,
-    steps::Kind,
-    terms::{Sort, Why},
+    steps::StepKind,
+    terms::{ObligationKind, UnmetReason},
 };
 
 /// The `--focus` words that are not step names, or that select more than one kind of fault, each with the faults that
 /// it selects. Reports and the `without` key use these words.
-const FAULT_SYNONYMS: [(&str, &[Kind]); 7] = [
-    ("crash", &[Kind::Kill, Kind::PowerLoss]),
-    ("race", &[Kind::Hold]),
-    ("thread-holds", &[Kind::Hold]),
-    ("failed-calls", &[Kind::FailedCall]),
-    ("disk-fault", &[Kind::DiskFault, Kind::FailedCall]),
-    ("disk-full", &[Kind::DiskFull, Kind::FailedCall]),
-    ("partition", &[Kind::Partition, Kind::Isolate]),
+const FAULT_SYNONYMS: [(&str, &[StepKind]); 7] = [
+    ("crash", &[StepKind::Kill, StepKind::PowerLoss]),
+    ("race", &[StepKind::Hold]),
+    ("thread-holds", &[StepKind::Hold]),
+    ("failed-calls", &[StepKind::FailedCall]),
+    ("disk-fault", &[StepKind::DiskFault, StepKind::FailedCall]),
+    ("disk-full", &[StepKind::DiskFull, StepKind::FailedCall]),
+    ("partition", &[StepKind::Partition, StepKind::Isolate]),
 ];
 
 /// The situations, faults, files and functions on which the search concentrates. Without words, it searches everything.
@@ -49,7 +49,7 @@ pub enum Meaning {
     /// Something that the system does, such as starting or running an admin table.
     Situation(Situation),
     /// Any of these kinds of faults.
-    Faults(Vec<Kind>),
+    Faults(Vec<StepKind>),
     /// Any file, function or admin table whose name matches one of these lower-case patterns.
     Names(Vec<String>),
 }
@@ -60,7 +60,7 @@ pub type WordSet = u64;
 impl Word {
     /// Returns the evidence row that reports that this `--focus` word matches nothing that the search can target.
     pub fn unmatched_row(&self) -> Row {
-        Row::Against(Sort::Focus.with(&[&self.text]), Why::NothingToFocus.into())
+        Row::Against(ObligationKind::Focus.with(&[&self.text]), UnmetReason::NothingToFocus.into())
     }
 }
 
@@ -102,7 +102,7 @@ impl Focus {
     }
 
     /// Returns the focus words that name this kind of fault.
-    pub fn words_for_fault(&self, kind: Kind) -> WordSet {
+    pub fn words_for_fault(&self, kind: StepKind) -> WordSet {
         self.words_where(|meaning| matches!(meaning, Meaning::Faults(kinds) if kinds.contains(&kind)))
     }
 
@@ -128,7 +128,7 @@ impl Focus {
     }
 
     /// Whether any focus word refers to this kind of fault.
-    pub fn names_fault(&self, kind: Kind) -> bool {
+    pub fn names_fault(&self, kind: StepKind) -> bool {
         self.words_for_fault(kind) != 0
     }
 
@@ -138,7 +138,7 @@ impl Focus {
     }
 
     /// Returns the kinds of faults among `candidates` that a focus word refers to.
-    pub fn named_faults(&self, candidates: &[Kind]) -> Vec<Kind> {
+    pub fn named_faults(&self, candidates: &[StepKind]) -> Vec<StepKind> {
         candidates.iter().copied().filter(|kind| self.names_fault(*kind)).collect()
     }
 }
@@ -146,7 +146,7 @@ impl Focus {
 /// Decides what a lower-case `--focus` word refers to. It tries admin tables and the other situations first, and then
 /// kinds of faults. Any other word is taken to be part of a name.
 fn interpret(system: &SystemFile, word: &str) -> Meaning {
-    let admins = system.operator.admins.iter().enumerate().filter(|(_, admin)| admin.is_drawn);
+    let admins = system.operator.admins.iter().enumerate().filter(|(_, admin)| admin.is_in_random_plans);
     let mut situations = admins.map(|(index, _)| Situation::Admin(index)).chain(Situation::BUILT_IN);
     let is_named = |situation: &Situation| {
         let is_admin_name =
@@ -161,8 +161,8 @@ fn interpret(system: &SystemFile, word: &str) -> Meaning {
     if let Some((_, kinds)) = FAULT_SYNONYMS.iter().find(|(synonym, _)| *synonym == step_name) {
         return Meaning::Faults(kinds.to_vec());
     }
-    let is_fault = |kind: Kind| !kind.is_passive() && kind != Kind::Admin;
-    match Kind::ALL.iter().copied().find(|kind| kind.as_str() == step_name && is_fault(*kind)) {
+    let is_fault = |kind: StepKind| !kind.is_passive() && kind != StepKind::Admin;
+    match StepKind::ALL.iter().copied().find(|kind| kind.as_str() == step_name && is_fault(*kind)) {
         Some(kind) => Meaning::Faults(vec![kind]),
         None => Meaning::Names(name_patterns(word)),
     }
@@ -200,14 +200,14 @@ mod tests {
     #[test]
     fn each_alias_of_a_fault_selects_it() {
         for (word, kind) in [
-            ("restart", Kind::Restart),
-            ("clean-restart", Kind::Restart),
-            ("bounce", Kind::PowerLoss),
-            ("clog", Kind::Cut),
-            ("reset-connections", Kind::Reset),
-            ("thread-holds", Kind::Hold),
+            ("restart", StepKind::Restart),
+            ("clean-restart", StepKind::Restart),
+            ("bounce", StepKind::PowerLoss),
+            ("clog", StepKind::Cut),
+            ("reset-connections", StepKind::Reset),
+            ("thread-holds", StepKind::Hold),
         ] {
-            assert_eq!(focus_on(word).named_faults(Kind::ALL), [kind], "{word}");
+            assert_eq!(focus_on(word).named_faults(StepKind::ALL), [kind], "{word}");
         }
     }
 

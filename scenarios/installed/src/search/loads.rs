@@ -30,7 +30,7 @@ impl PlanBuilder<'_> {
     /// small logs roll over, and then crashes all machines.
     pub fn add_full_log_steps(&mut self, plan: &mut Plan<Installed>) {
         // Each replica writes a value several times, so the values may only use a small part of the disk space.
-        let replicas = self.system.holders().len().max(1) as u64;
+        let replicas = self.system.data_nodes().len().max(1) as u64;
         let total_bytes = self.system.limits.disk_space.0 / 32 / replicas;
         let writes = (total_bytes / self.system.client.value_size.0.max(1)).min(FILL_WRITES_MAX);
 

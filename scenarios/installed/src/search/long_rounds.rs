@@ -26,7 +26,7 @@ use super::{
     round_options::{Activity, Aftermath, Condition, ConditionAge, ConditionTarget, Onset, OptionLists, RoundOptions},
     situation::Situation,
 };
-use crate::spec::steps::{Action, Kind, Target};
+use crate::spec::steps::{Action, StepKind, Target};
 
 /// The number of long rounds in one plan.
 const ROUNDS_PER_PLAN: u64 = 4;
@@ -114,7 +114,7 @@ impl PlanBuilder<'_> {
         }
 
         // The rounds rarely leave all machines upgraded, but the final checks must see that state too.
-        let can_upgrade = rounds.chain.builder.allows(Kind::Upgrade);
+        let can_upgrade = rounds.chain.builder.allows(StepKind::Upgrade);
         if subject == Some(Situation::Upgrade) && can_upgrade && number.is_multiple_of(2) {
             rounds.change_releases(Condition::Upgraded);
         }
@@ -148,7 +148,7 @@ impl LongRounds<'_, '_> {
                     options.onset = Onset::Anytime;
                 }
             }
-            Situation::Upgrade if self.chain.builder.allows(Kind::Upgrade) => {
+            Situation::Upgrade if self.chain.builder.allows(StepKind::Upgrade) => {
                 let goals: &[Condition] = if is_first_round {
                     &[Condition::MixedReleases, Condition::Upgraded]
                 } else {
@@ -178,9 +178,9 @@ impl LongRounds<'_, '_> {
         }
 
         let mut kinds = focus.named_faults(&builder.allowed_faults);
-        kinds.retain(|kind| ![Kind::Damage, Kind::Sweep].contains(kind));
+        kinds.retain(|kind| ![StepKind::Damage, StepKind::Sweep].contains(kind));
         if let Some(kind) = builder.stream.pick(&kinds).copied() {
-            if kind.lasts() && kind != Kind::Hold && builder.stream.ratio(1, 2) {
+            if kind.has_duration() && kind != StepKind::Hold && builder.stream.ratio(1, 2) {
                 options.condition = Condition::Fault(kind);
             } else {
                 options.fault = Some(kind);
@@ -320,8 +320,8 @@ impl LongRounds<'_, '_> {
 
         if aftermath == Aftermath::PowerLoss {
             let nodes = self.chain.builder.faultable_nodes();
-            if self.chain.builder.allows(Kind::PowerLoss) {
-                self.chain.crash(Kind::PowerLoss, &nodes);
+            if self.chain.builder.allows(StepKind::PowerLoss) {
+                self.chain.crash(StepKind::PowerLoss, &nodes);
             } else {
                 self.chain.crash_with_any_kind(&nodes);
             }

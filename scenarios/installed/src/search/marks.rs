@@ -5,7 +5,7 @@
 
 use harness::plan::{Nanos, On, Step, When};
 
-use crate::spec::steps::{Action, Kind};
+use crate::spec::steps::{Action, StepKind};
 
 /// Removes the `mark` steps that are not needed for the timing of other steps.
 ///
@@ -35,7 +35,7 @@ pub fn remove_redundant(steps: Vec<Step<Action>>) -> (Vec<Step<Action>>, Vec<usi
         // A mark's delay can move to its followers, unless one of them waits for an event: a step cannot wait for both.
         // A delayed mark without followers also stays, because `work` steps wait for it.
         let can_move_delay = followers.wait_for_time && !followers.wait_for_event;
-        if action.sort() == Kind::Mark && (time.wait == Nanos::ZERO || can_move_delay) {
+        if action.step_kind() == StepKind::Mark && (time.wait == Nanos::ZERO || can_move_delay) {
             times.push(time);
             continue;
         }

@@ -16,9 +16,9 @@ use crate::{
     run::{RunError, generator},
     spec::{
         Installed, SystemFile,
-        operations::{Line, Source, Table},
+        operations::{Line, OperationSource, OperationsTable},
         secrets::Mask,
-        terms::{Sort, Why},
+        terms::{ObligationKind, UnmetReason},
     },
 };
 
@@ -68,7 +68,7 @@ impl OperationLoader {
     /// lists. `root` seeds the `generate` command, and `plan_number` cycles through the files.
     pub fn load(
         &self,
-        table: &Table,
+        table: &OperationsTable,
         system_file: &SystemFile,
         plan_system: &SystemFile,
         root: Seed,
@@ -76,12 +76,12 @@ impl OperationLoader {
     ) -> Result<(Vec<Line>, Vec<Row>), LoadError> {
         let mut evidence = Vec::new();
         let (origin, text) = match &table.source {
-            Source::Generator { learn, .. } => {
+            OperationSource::Generator { learn, .. } => {
                 let text = self.run_generator(learn.is_some(), system_file, plan_system, root)?;
                 ("the output of `generate`".to_owned(), text)
             }
-            Source::Files(_) => {
-                let directory = Path::new(&system_file.folder);
+            OperationSource::Files(_) => {
+                let directory = Path::new(&system_file.directory);
                 let no_match = |pattern: &str| LoadError::NoMatchingFile { pattern: pattern.to_owned() };
                 let files = table.files(directory).map_err(no_match)?;
                 let selected = &files[(plan_number % files.len() as u64) as usize];
@@ -96,7 +96,7 @@ impl OperationLoader {
             }
         };
 
-        let mask = Mask::of(system_file);
+        let mask = Mask::for_system(system_file);
         let text = mask.with_references(&text);
         if mask.has_secret(&text) {
             return Err(LoadError::ContainsSecret { origin });
@@ -115,7 +115,7 @@ impl OperationLoader {
     ) -> Result<String, LoadError> {
         let learned = self.learned.get_or_init(|| {
             if has_learn_command {
-                generator::learn(&Plan::<Installed>::new(HAND_WRITTEN, 0, system_file.chosen(|_| 0)))
+                generator::learn(&Plan::<Installed>::new(HAND_WRITTEN, 0, system_file.with_picked_values(|_| 0)))
             } else {
                 Ok(String::new())
             }
@@ -132,8 +132,8 @@ impl OperationLoader {
 /// Returns the evidence row that says whether a plan takes its operations from `file`. Across all runs, these rows show
 /// which files were never used.
 fn file_usage_row(file: &Path, is_used: bool) -> Row {
-    let term = Sort::Input.with(&[&file.to_string_lossy()]);
-    if is_used { Row::Met(term) } else { Row::Lacking(term, Why::NotDrawn.into()) }
+    let term = ObligationKind::Input.with(&[&file.to_string_lossy()]);
+    if is_used { Row::Met(term) } else { Row::Lacking(term, UnmetReason::NotDrawn.into()) }
 }
 
 /// Reads a file of operations. Fails if it is not valid UTF-8, or larger than [`BYTES_MAX`].
@@ -153,7 +153,7 @@ fn read_text_file(path: &Path) -> Result<String, LoadError> {
 
 /// Splits `text` into operations, one per line. It skips empty lines, `#` comments, and the operations that match the
 /// table's `avoid` patterns. Fails if none are left. `origin` names the text in errors.
-fn parse_operations(origin: String, text: &str, table: &Table) -> Result<Vec<Line>, LoadError> {
+fn parse_operations(origin: String, text: &str, table: &OperationsTable) -> Result<Vec<Line>, LoadError> {
     let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
     let numbered = (1..).zip(text.split(['\n', '\r']).map(str::trim));
     let lines: Vec<(usize, &str)> = numbered.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')).collect();

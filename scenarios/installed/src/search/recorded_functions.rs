@@ -10,7 +10,7 @@ use harness::{Stream, plan::Nanos};
 
 use super::{log_uniform, points::Span, recording::Recording, situation::Situation};
 use crate::{
-    run::counts::{COUNT_MAX, Counted},
+    run::counts::{FunctionEntryTimes, RECORDED_ENTRIES_MAX},
     spec::SystemFile,
 };
 
@@ -85,7 +85,7 @@ impl RecordedFunction {
     /// Picks which entry into the function a step waits for, counting from 1. Early entries are more likely.
     pub fn pick_entry(&self, stream: &mut Stream, system: &SystemFile) -> u64 {
         if self.category == FunctionCategory::Frequent {
-            return log_uniform(stream, 1..=u64::from(COUNT_MAX) / 2);
+            return log_uniform(stream, 1..=u64::from(RECORDED_ENTRIES_MAX) / 2);
         }
         if stream.ratio(1, 3) {
             return 1;
@@ -127,7 +127,7 @@ pub fn by_situation(recording: &Recording, spans: &[Span]) -> BTreeMap<Situation
                 found.functions.push(RecordedFunction {
                     name: name.clone(),
                     category,
-                    holds_only_goroutine: counted.is_of_go,
+                    holds_only_goroutine: counted.runs_on_goroutine,
                     entry_count: entries_ns.len() as u64,
                     first_entry: Nanos(entries_ns.first().map_or(0, |at_ns| at_ns - period.start)),
                 });
@@ -142,20 +142,25 @@ pub fn by_situation(recording: &Recording, spans: &[Span]) -> BTreeMap<Situation
 ///
 /// `is_entered` says whether an entry was counted during the situation. `work_end_ns` is when the normal client work at
 /// the start of the recording run ended.
-fn categorize(counted: &Counted, situation: Situation, is_entered: bool, work_end_ns: u64) -> Option<FunctionCategory> {
+fn categorize(
+    counted: &FunctionEntryTimes,
+    situation: Situation,
+    is_entered: bool,
+    work_end_ns: u64,
+) -> Option<FunctionCategory> {
     let is_during_work = |at_ns: &u64| *at_ns < work_end_ns;
-    let is_routine = counted.is_of_first_start || counted.times_ns.first().is_some_and(is_during_work);
+    let is_routine = counted.is_entered_before_steps || counted.times_ns.first().is_some_and(is_during_work);
     let is_routine_elsewhere = is_routine && situation != Situation::Work;
 
     // A frequent function reaches the counting limit during normal work, so its later entries are missing.
-    let is_frequent = counted.times_ns.get(usize::from(COUNT_MAX) - 1).is_some_and(is_during_work);
+    let is_frequent = counted.times_ns.get(usize::from(RECORDED_ENTRIES_MAX) - 1).is_some_and(is_during_work);
     if is_frequent {
-        return (counted.is_own && !is_routine_elsewhere).then_some(FunctionCategory::Frequent);
+        return (counted.is_in_program && !is_routine_elsewhere).then_some(FunctionCategory::Frequent);
     }
     if !is_entered {
         return None;
     }
-    match (counted.is_own, is_routine_elsewhere) {
+    match (counted.is_in_program, is_routine_elsewhere) {
         (true, false) => Some(FunctionCategory::Rare),
         (true, true) | (false, false) => Some(FunctionCategory::Other),
         (false, true) => None,

@@ -16,11 +16,11 @@ use machine::kernel::failable::Failable;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    facts::{COMMAND, Fact},
-    run::{self, Computed, Job, Observed, Observer, Purpose, counts::Counted},
+    facts::{COMMAND_ASSERTION, Fact},
+    run::{self, Cacheable, Job, Observer, Purpose, RecordingOutcome, counts::FunctionEntryTimes},
     spec::{
         Installed,
-        calls::{CALL, CALLS, OF},
+        calls::{CALL_FIELD, CALLS_FACT, SUBJECT_FIELD},
         secrets::Mask,
     },
 };
@@ -72,9 +72,9 @@ pub struct Recording {
     /// `events` before it.
     pub steps: BTreeMap<usize, (u64, usize)>,
     /// The times at which each function was entered, by function name. Empty unless the run counted function entries.
-    pub functions: BTreeMap<String, Counted>,
+    pub functions: BTreeMap<String, FunctionEntryTimes>,
     /// How the run ended: normally, with a violation, or with an error.
-    pub observed: Observed,
+    pub observed: RecordingOutcome,
 }
 
 impl Recording {
@@ -139,7 +139,7 @@ impl EventPattern {
     pub fn to_on(&self, within: Nanos) -> On {
         let on = On::new(&self.fact, within).with(&self.field, self.pattern.as_str());
         match &self.call {
-            Some(call) => on.with(CALL, call.as_str()),
+            Some(call) => on.with(CALL_FIELD, call.as_str()),
             None => on,
         }
     }
@@ -150,20 +150,19 @@ impl EventPattern {
 /// The run ends after the plan's last step. If it fails before that, the recording has fewer events or none, and its
 /// `observed` field says why. If the system refuses to start as root, this repeats the run as an ordinary user.
 pub fn record(plan: &Plan<Installed>, purpose: Purpose) -> Recording {
-    let attempt = |as_user| match Job::new(plan, purpose, as_user, None).ask_cache_first(plan) {
+    let attempt = |as_user| match Job::new(plan, purpose, as_user, None).run_cached(plan) {
         Ok(recording) => recording,
-        Err(error) => Recording { observed: Observed::Broken(error.to_string()), ..Recording::default() },
+        Err(error) => Recording { observed: RecordingOutcome::Broken(error.to_string()), ..Recording::default() },
     };
     let as_root = attempt(false);
-    if as_root.observed == Observed::NeedsUser { attempt(true) } else { as_root }
+    if as_root.observed == RecordingOutcome::NeedsUser { attempt(true) } else { as_root }
 }
 
-// RENAME inside -> record_in_this_process
 /// Executes a recording run. This is the part of [`record`] that runs inside the isolated process.
 ///
 /// The result lists the host files that the run depended on, so that it can be cached. A run whose setup failed omits
 /// them, and is therefore not cached.
-pub fn inside(plan: &Plan<Installed>, job: &Job) -> Computed<Recording> {
+pub fn record_in_this_process(plan: &Plan<Installed>, job: &Job) -> Cacheable<Recording> {
     let recording = RefCell::new(Recording::default());
     let mut pattern_indices = BTreeMap::new();
     // The number of failable calls since the last step, by machine and pattern index.
@@ -202,29 +201,29 @@ pub fn inside(plan: &Plan<Installed>, job: &Job) -> Computed<Recording> {
     };
     let mut inputs = None;
     let observer = Observer {
-        on: Box::new(on_event),
+        on_event: Box::new(on_event),
         on_step: Box::new(on_step),
         on_inputs: Box::new(|found| inputs = Some(found)),
-        calls_max: CALLS_MAX,
-        wants_calls: matches!(job.purpose, Purpose::Recording),
+        system_calls_max: CALLS_MAX,
+        wants_failable_calls: matches!(job.purpose, Purpose::Recording),
     };
 
     let (observed, functions) = match job.purpose {
-        Purpose::RecordingFunctions => run::counts::observe(plan, job, observer),
-        _ => (run::observe(plan, job, observer), BTreeMap::new()),
+        Purpose::RecordingFunctions => run::counts::record_functions_inside(plan, job, observer),
+        _ => (run::record_events_inside(plan, job, observer), BTreeMap::new()),
     };
 
     // These messages leave the isolated process, so they must not contain secrets.
     let observed = match observed {
-        Observed::Violated(fingerprint) => Observed::Violated(job.mask.hide(&fingerprint)),
-        Observed::Stopped(reason) => Observed::Stopped(job.mask.hide(&reason)),
-        Observed::Broken(reason) => Observed::Broken(job.mask.hide(&reason)),
-        Observed::Ended | Observed::NeedsUser => observed,
+        RecordingOutcome::Violated(fingerprint) => RecordingOutcome::Violated(job.mask.hide(&fingerprint)),
+        RecordingOutcome::Stopped(reason) => RecordingOutcome::Stopped(job.mask.hide(&reason)),
+        RecordingOutcome::Broken(reason) => RecordingOutcome::Broken(job.mask.hide(&reason)),
+        RecordingOutcome::Ended | RecordingOutcome::NeedsUser => observed,
     };
-    if matches!(observed, Observed::Broken(_)) {
+    if matches!(observed, RecordingOutcome::Broken(_)) {
         inputs = None;
     }
-    Computed { value: Recording { observed, functions, ..recording.into_inner() }, inputs }
+    Cacheable { value: Recording { observed, functions, ..recording.into_inner() }, inputs }
 }
 
 /// Returns the pattern with which a step can wait for an event like this one, or `None` if recording runs ignore such
@@ -236,7 +235,7 @@ fn event_pattern(body: &Body<Installed>, is_node: bool, mask: &Mask) -> Option<E
             ("log", "line", line_pattern(&mask.hide(line))?)
         }
         Body::Node(fact @ Fact::Event { name, .. }) => (fact.name(), "name", mask.hide(name.as_str())),
-        Body::Node(fact @ Fact::AssertionHeld { message, kind }) if kind.as_str() != COMMAND => {
+        Body::Node(fact @ Fact::AssertionHeld { message, kind }) if kind.as_str() != COMMAND_ASSERTION => {
             (fact.name(), "message", mask.hide(message.as_str()))
         }
         Body::Simulator(event) => {
@@ -251,7 +250,12 @@ fn event_pattern(body: &Body<Installed>, is_node: bool, mask: &Mask) -> Option<E
 /// Returns the pattern for a failable system call of the kind `call`. `operand` is what the call acts on, usually a
 /// path.
 fn call_pattern(call: String, operand: String) -> EventPattern {
-    let mut event = EventPattern { fact: CALLS.to_owned(), field: OF.to_owned(), pattern: operand, call: Some(call) };
+    let mut event = EventPattern {
+        fact: CALLS_FACT.to_owned(),
+        field: SUBJECT_FIELD.to_owned(),
+        pattern: operand,
+        call: Some(call),
+    };
     if event.has_path() {
         event.pattern = path_pattern(&event.pattern);
     }

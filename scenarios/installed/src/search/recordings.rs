@@ -32,14 +32,14 @@ use super::{
     situation::{Situation, SituationGroup},
 };
 use crate::{
-    run::{Observed, Purpose},
+    run::{Purpose, RecordingOutcome},
     spec::{
         Installed, SystemFile,
-        choices::{self, Choice, Of},
+        choices::{self, Choice, ChoiceKind},
         knobs,
         settings::SearchPart,
         steps::Action,
-        terms::{Gap, Sort, Why},
+        terms::{CoverageGap, ObligationKind, UnmetReason},
     },
 };
 
@@ -93,7 +93,7 @@ struct GroupRecord {
     /// Whether a `check` step passed in the middle of the run. Only the `Main` group tries one.
     can_check: bool,
     /// How the first run ended.
-    observed: Observed,
+    observed: RecordingOutcome,
     /// The situations whose end the run did not reach, in the order of its plan. [`Variant::record_group`] takes them
     /// to decide what to record next.
     unfinished: Vec<Situation>,
@@ -124,14 +124,16 @@ impl Recordings {
             return Self::default();
         }
 
-        let variables = choices::all(&system.text).into_iter().filter(|choice| choice.of == Of::Variable);
+        let variables =
+            choices::find_all(&system.text).into_iter().filter(|choice| choice.kind == ChoiceKind::Variable);
         let longest_list = variables.map(|choice| distinct_value_positions(&choice).len()).max().unwrap_or(1);
         let largest = (true, 0);
         let smallest = (0..longest_list.min(RECORDED_VALUES_MAX)).map(|value_index| (false, value_index));
 
         let mut variants: Vec<Variant> = Vec::new();
         for (has_most_machines, value_index) in [largest].into_iter().chain(smallest) {
-            let system = system.chosen(|choice| variant_value_position(choice, has_most_machines, value_index));
+            let system =
+                system.with_picked_values(|choice| variant_value_position(choice, has_most_machines, value_index));
             if variants.iter().all(|known| known.system.text != system.text) {
                 variants.push(Variant::new(system, has_most_machines, value_index));
             }
@@ -196,10 +198,10 @@ fn distinct_value_positions(choice: &Choice) -> Vec<usize> {
 /// Returns the position of the value that a [`Variant`] takes from one list in the system file: the largest or smallest
 /// machine count, the distinct value of a variable at `value_index`, or the first disk model.
 fn variant_value_position(choice: &Choice, has_most_machines: bool, value_index: usize) -> usize {
-    match choice.of {
-        Of::Count => choice.extreme(has_most_machines),
-        Of::Variable => distinct_value_positions(choice).get(value_index).copied().unwrap_or(0),
-        Of::Disk => 0,
+    match choice.kind {
+        ChoiceKind::Count => choice.extreme_count_index(has_most_machines),
+        ChoiceKind::Variable => distinct_value_positions(choice).get(value_index).copied().unwrap_or(0),
+        ChoiceKind::Disk => 0,
     }
 }
 
@@ -227,12 +229,14 @@ impl Variant {
     /// With `may_vary`, a variant that uses the first values of the `[choices]` lists replaces about half of them with
     /// random ones.
     pub fn system_for_plan(&self, system_file: &SystemFile, may_vary: bool, stream: &mut Stream) -> SystemFile {
-        system_file.chosen(|choice| match choice.of {
-            Of::Disk => stream.below(choice.values.len() as u64) as usize,
-            Of::Variable if may_vary && self.value_index == 0 && stream.ratio(1, 2) => {
+        system_file.with_picked_values(|choice| match choice.kind {
+            ChoiceKind::Disk => stream.below(choice.values.len() as u64) as usize,
+            ChoiceKind::Variable if may_vary && self.value_index == 0 && stream.ratio(1, 2) => {
                 stream.below(choice.values.len() as u64) as usize
             }
-            Of::Count | Of::Variable => variant_value_position(choice, self.has_most_machines, self.value_index),
+            ChoiceKind::Count | ChoiceKind::Variable => {
+                variant_value_position(choice, self.has_most_machines, self.value_index)
+            }
         })
     }
 
@@ -263,7 +267,7 @@ impl Variant {
         let mut observed = record.observed.clone();
         let mut unfinished = std::mem::take(&mut record.unfinished);
 
-        while let Observed::Violated(reason) | Observed::Stopped(reason) = &observed {
+        while let RecordingOutcome::Violated(reason) | RecordingOutcome::Stopped(reason) = &observed {
             let failure = self.failure_row(&observed, reason, purpose);
             if matches!(failure, Row::Against(..)) {
                 record.violating_plan.get_or_insert(plan);
@@ -276,8 +280,8 @@ impl Variant {
             if let Some(interrupted) = unfinished.first().copied()
                 && (first_after_baseline == Some(interrupted) || baseline.contains(&interrupted))
             {
-                let term = Sort::Situation.with(&[&interrupted.name(&self.system)]);
-                record.evidence.push(Row::Lacking(term, Why::RecordingCut.with(&[reason])));
+                let term = ObligationKind::Situation.with(&[&interrupted.name(&self.system)]);
+                record.evidence.push(Row::Lacking(term, UnmetReason::RecordingCut.with(&[reason])));
                 unfinished.remove(0);
                 baseline.retain(|situation| *situation != interrupted);
             }
@@ -287,7 +291,7 @@ impl Variant {
                 break;
             }
             let next = self.record_in_one_run(&[&baseline[..], &wanted].concat(), group, purpose);
-            if matches!(next.observed, Observed::Broken(_)) {
+            if matches!(next.observed, RecordingOutcome::Broken(_)) {
                 return next;
             }
             record.situations.extend(next.situations.into_iter().filter(|(situation, _)| wanted.contains(situation)));
@@ -301,13 +305,13 @@ impl Variant {
 
     /// Returns the evidence row that reports why a recording run ended early. For a violation that is not listed in
     /// `known`, the row prevents exit status 0. Any other failure is only reported as a gap in what was checked.
-    fn failure_row(&self, observed: &Observed, reason: &str, purpose: Purpose) -> Row {
+    fn failure_row(&self, observed: &RecordingOutcome, reason: &str, purpose: Purpose) -> Row {
         // A violation does not count if the run counted function entries, because a program may notice the breakpoints.
-        let is_violation = matches!((observed, purpose), (Observed::Violated(_), Purpose::Recording));
+        let is_violation = matches!((observed, purpose), (RecordingOutcome::Violated(_), Purpose::Recording));
         if is_violation && !may_accept(&self.system.known, reason) {
-            return Row::Against(Sort::Recording.into(), Why::RecordingFails.with(&[reason]));
+            return Row::Against(ObligationKind::Recording.into(), UnmetReason::RecordingFails.with(&[reason]));
         }
-        Row::Gap(Gap::Recording.with(&[reason]))
+        Row::Gap(CoverageGap::Recording.with(&[reason]))
     }
 
     /// Performs a single recording run that goes through `situations` in order, and analyses its events.
@@ -410,7 +414,7 @@ impl<'a> RecordingsView<'a> {
     /// Returns the error to report if the setup failed in one of the recording runs that this plan used.
     pub fn setup_failure(&self) -> Option<Unplanned<Installed>> {
         let record = self.broken_record.get()?;
-        let Observed::Broken(reason) = &record.observed else { return None };
+        let RecordingOutcome::Broken(reason) = &record.observed else { return None };
         Some(Unplanned::new(record.plan.clone(), reason))
     }
 
@@ -438,7 +442,7 @@ impl<'a> RecordingsView<'a> {
 
     /// Notes that this plan depends on `record`, so that the plan reports the record's evidence and any setup failure.
     fn note_use(&self, record: &'a GroupRecord) {
-        if matches!(record.observed, Observed::Broken(_)) && self.broken_record.get().is_none() {
+        if matches!(record.observed, RecordingOutcome::Broken(_)) && self.broken_record.get().is_none() {
             self.broken_record.set(Some(record));
         }
         self.evidence.borrow_mut().extend(&record.evidence);

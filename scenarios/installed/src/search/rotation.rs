@@ -13,9 +13,9 @@ use super::{
 };
 use crate::spec::{
     Installed, knobs,
-    operator::{BY_TRAFFIC, SAME},
+    operator::{BUSIEST_TARGETS, SAME},
     settings::SearchPart,
-    steps::{Action, Isolation, Kind, Target},
+    steps::{Action, Isolation, StepKind, Target},
 };
 
 /// A rotation plan has one series of leader changes per this much of the fault phase, but at least one and at most two.
@@ -31,17 +31,20 @@ const IDLE_SECONDS: [u64; 4] = [70, 70, 130, 310];
 struct PartialIsolation {
     how: Isolation,
     /// The kind of fault that the system file must allow in addition to `isolate`.
-    required_fault: Kind,
+    required_fault: StepKind,
     duration_max: Nanos,
 }
 
 /// Cuts the leader off from its peers, and leaves the clients on its side.
-const WITH_CLIENTS: PartialIsolation =
-    PartialIsolation { how: Isolation::WithClients, required_fault: Kind::Partition, duration_max: Nanos::secs(12) };
+const WITH_CLIENTS: PartialIsolation = PartialIsolation {
+    how: Isolation::WithClients,
+    required_fault: StepKind::Partition,
+    duration_max: Nanos::secs(12),
+};
 
 /// Blocks the messages that the leader's peers send to it, but not those that it sends.
 const INBOUND_BLOCKED: PartialIsolation =
-    PartialIsolation { how: Isolation::Deaf, required_fault: Kind::Cut, duration_max: Nanos::secs(4) };
+    PartialIsolation { how: Isolation::Deaf, required_fault: StepKind::Cut, duration_max: Nanos::secs(4) };
 
 impl PlanBuilder<'_> {
     /// Adds the steps of a plan in the `Rotation` family, which takes out one leader after another. Plans with an even
@@ -114,7 +117,13 @@ impl Chain<'_, '_> {
     /// Lets the whole cluster process a few writes. Half of the time, this first injects a mild fault, such as a clock
     /// jump or a connection reset.
     fn work_with_mild_fault(&mut self) {
-        let kinds = self.builder.allowed_among(&[Kind::Clock, Kind::Reset, Kind::Forget, Kind::SlowLink, Kind::Stall]);
+        let kinds = self.builder.allowed_among(&[
+            StepKind::Clock,
+            StepKind::Reset,
+            StepKind::Forget,
+            StepKind::SlowLink,
+            StepKind::Stall,
+        ]);
         if let Some(kind) = self.builder.stream.pick(&kinds).copied()
             && self.builder.stream.ratio(1, 2)
         {
@@ -129,15 +138,15 @@ impl Chain<'_, '_> {
     /// partially isolated, so that it accepts requests that it cannot complete.
     ///
     /// `upcoming_crash` is the kind of crash that the caller injects into all machines next, if any.
-    fn take_out_one_machine(&mut self, upcoming_crash: Option<Kind>) {
+    fn take_out_one_machine(&mut self, upcoming_crash: Option<StepKind>) {
         // Before a power loss, prefer the follower. The next majority then has only the entries that the leader synced.
-        let leader_eighths = if upcoming_crash == Some(Kind::PowerLoss) { 2 } else { 7 };
+        let leader_eighths = if upcoming_crash == Some(StepKind::PowerLoss) { 2 } else { 7 };
         let is_leader = self.builder.stream.ratio(leader_eighths, 8);
-        let [_, second_busiest] = BY_TRAFFIC;
+        let [_, second_busiest] = BUSIEST_TARGETS;
         let node = if is_leader { self.builder.pick_leader() } else { Target::new(second_busiest) };
 
         let partial = self.builder.pick(&[Some(WITH_CLIENTS), Some(INBOUND_BLOCKED), Some(INBOUND_BLOCKED), None]);
-        let can_isolate_leader = upcoming_crash.is_none() && is_leader && self.builder.allows(Kind::Isolate);
+        let can_isolate_leader = upcoming_crash.is_none() && is_leader && self.builder.allows(StepKind::Isolate);
         if let Some(PartialIsolation { how, required_fault, duration_max }) = partial
             && can_isolate_leader
             && self.builder.allows(required_fault)

@@ -8,9 +8,9 @@ use harness::Seed;
 
 use super::{builder::PlanBuilder, covering};
 use crate::spec::{
-    operator::BY_TRAFFIC,
+    operator::BUSIEST_TARGETS,
     settings::SearchPart,
-    steps::{Isolation, Kind},
+    steps::{Isolation, StepKind},
 };
 
 /// The options that define one long round: the round puts the cluster into a `condition`, starts an `activity`, injects
@@ -22,7 +22,7 @@ pub struct RoundOptions {
     pub condition_age: ConditionAge,
     pub activity: Activity,
     /// The kind of fault to inject during the activity, if any.
-    pub fault: Option<Kind>,
+    pub fault: Option<StepKind>,
     pub fault_scope: FaultScope,
     pub fault_timing: FaultTiming,
     pub onset: Onset,
@@ -35,7 +35,7 @@ pub enum Condition {
     /// The round does nothing to the cluster beforehand.
     Healthy,
     /// A fault of this kind is in effect, such as a paused machine or a partition.
-    Fault(Kind),
+    Fault(StepKind),
     /// One machine is cut off from the others in this way.
     Isolated(Isolation),
     /// At least two machines are down.
@@ -159,7 +159,7 @@ pub struct OptionLists {
     conditions: Vec<Condition>,
     condition_targets: Vec<ConditionTarget>,
     activities: Vec<Activity>,
-    faults: Vec<Option<Kind>>,
+    faults: Vec<Option<StepKind>>,
     onsets: Vec<Onset>,
     aftermaths: Vec<Aftermath>,
 }
@@ -230,7 +230,7 @@ fn keep_possible<T>(candidates: impl IntoIterator<Item = (T, bool)>) -> Vec<T> {
 fn possible_conditions(builder: &PlanBuilder<'_>) -> Vec<Condition> {
     let combines_faults = builder.system.searches_with(SearchPart::ComposedFaults);
     let node_count = builder.faultable_nodes().len();
-    let can_upgrade = builder.allows(Kind::Upgrade);
+    let can_upgrade = builder.allows(StepKind::Upgrade);
 
     let fixed = [
         (Condition::Healthy, true),
@@ -242,16 +242,17 @@ fn possible_conditions(builder: &PlanBuilder<'_>) -> Vec<Condition> {
     ];
 
     // A `hold` step needs an event to wait for, and each kind of isolation is a separate condition below.
-    let can_be_condition = |kind: Kind| combines_faults && kind.lasts() && ![Kind::Hold, Kind::Isolate].contains(&kind);
+    let can_be_condition =
+        |kind: StepKind| combines_faults && kind.has_duration() && ![StepKind::Hold, StepKind::Isolate].contains(&kind);
     let faults = builder.allowed_faults.iter().map(|kind| (Condition::Fault(*kind), can_be_condition(*kind)));
 
     let isolations = Isolation::ALL.iter().map(|how| {
         let required_fault = match how {
-            Isolation::Alone => Kind::Isolate,
-            Isolation::WithClients | Isolation::OneLink => Kind::Partition,
-            Isolation::Deaf | Isolation::Mute => Kind::Cut,
+            Isolation::Alone => StepKind::Isolate,
+            Isolation::WithClients | Isolation::OneLink => StepKind::Partition,
+            Isolation::Deaf | Isolation::Mute => StepKind::Cut,
         };
-        let is_possible = combines_faults && builder.allows(Kind::Isolate) && builder.allows(required_fault);
+        let is_possible = combines_faults && builder.allows(StepKind::Isolate) && builder.allows(required_fault);
         (Condition::Isolated(*how), is_possible)
     });
 
@@ -273,7 +274,7 @@ fn possible_condition_targets(builder: &PlanBuilder<'_>) -> Vec<ConditionTarget>
     let mut targets: Vec<_> = names_by_kind.into_iter().map(|(_, names)| ConditionTarget::AnyOf(names)).collect();
     targets.extend(builder.system.operator.roles.iter().map(|(name, _)| ConditionTarget::Role(name.clone())));
     if faultable.len() > 1 {
-        let [busiest, _] = BY_TRAFFIC;
+        let [busiest, _] = BUSIEST_TARGETS;
         targets.push(ConditionTarget::Role(busiest.to_owned()));
     }
     targets
@@ -287,7 +288,7 @@ fn possible_activities(builder: &PlanBuilder<'_>) -> Vec<Activity> {
         (Activity::Work, true),
         (Activity::Idle, system.has_faults && system.searches_with(SearchPart::Idling)),
         (Activity::Return, builder.allows_crashes()),
-        (Activity::Upgrade, builder.allows(Kind::Upgrade)),
+        (Activity::Upgrade, builder.allows(StepKind::Upgrade)),
         (Activity::AdminSequence, !admins.is_empty()),
         (Activity::ConcurrentCommands, !builder.runnable_commands().is_empty()),
     ]);
@@ -297,8 +298,9 @@ fn possible_activities(builder: &PlanBuilder<'_>) -> Vec<Activity> {
 
 /// Returns the faults that a long round can inject, starting with `None` for no fault. File damage and sweeps are left
 /// to their own plan families.
-fn possible_faults(builder: &PlanBuilder<'_>) -> Vec<Option<Kind>> {
-    let kinds = builder.allowed_faults.iter().copied().filter(|kind| ![Kind::Damage, Kind::Sweep].contains(kind));
+fn possible_faults(builder: &PlanBuilder<'_>) -> Vec<Option<StepKind>> {
+    let kinds =
+        builder.allowed_faults.iter().copied().filter(|kind| ![StepKind::Damage, StepKind::Sweep].contains(kind));
     [None].into_iter().chain(kinds.map(Some)).collect()
 }
 
@@ -306,7 +308,7 @@ fn possible_faults(builder: &PlanBuilder<'_>) -> Vec<Option<Kind>> {
 /// suspended.
 fn possible_onsets(builder: &PlanBuilder<'_>) -> Vec<Onset> {
     let overlaps_work = builder.system.searches_with(SearchPart::Pairs);
-    let has_long_holds = builder.allows(Kind::Hold) && builder.system.searches_with(SearchPart::LongHolds);
+    let has_long_holds = builder.allows(StepKind::Hold) && builder.system.searches_with(SearchPart::LongHolds);
     keep_possible([
         (Onset::Anytime, true),
         (Onset::HeldInWork, overlaps_work),

@@ -34,7 +34,7 @@ use super::{
     situation::{Situation, SituationGroup},
     turns::{SUBSTITUTE_OFFSET, select_weighted},
 };
-use crate::spec::{Installed, SystemFile, faults::suitable, knobs, settings::SearchPart, steps::Kind};
+use crate::spec::{Installed, SystemFile, faults::applicable_faults, knobs, settings::SearchPart, steps::StepKind};
 
 /// A plan whose steps wait for the system has one short round per this much of the system file's `time`, within limits.
 const TIME_PER_ROUND: Nanos = Nanos::millis(500);
@@ -85,11 +85,11 @@ pub enum Theme {
 
 impl Theme {
     /// Returns the kinds of steps that inject this theme's faults.
-    const fn faults(self) -> &'static [Kind] {
+    const fn faults(self) -> &'static [StepKind] {
         match self {
             Self::Crashes => &CRASHES,
-            Self::Holds => &[Kind::Hold],
-            Self::FailedCalls => &[Kind::FailedCall],
+            Self::Holds => &[StepKind::Hold],
+            Self::FailedCalls => &[StepKind::FailedCall],
         }
     }
 }
@@ -111,7 +111,7 @@ pub struct Batch<'a> {
 /// Returns the themes of short rounds (crashes, holds, failed calls) that the system file allows, each with its
 /// relative share of the plans.
 pub fn weighted_themes(system: &SystemFile, focus: &Focus) -> Vec<(Theme, usize)> {
-    let allowed = suitable(system);
+    let allowed = applicable_faults(system);
     // A focus on two locations that names no fault usually describes a race between them.
     let describes_race = focus.location_words().count_ones() > 1 && focus.named_faults(&allowed).is_empty();
 

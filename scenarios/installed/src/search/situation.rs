@@ -12,7 +12,7 @@ use super::{
 };
 use crate::spec::{
     SystemFile,
-    steps::{Action, Kind, Target},
+    steps::{Action, StepKind, Target},
 };
 
 /// The number of client writes that a machine misses before it rejoins the cluster. Systems with low thresholds then
@@ -99,11 +99,11 @@ impl PlanBuilder<'_> {
         let has_peers = self.system.members().count() > 1;
         let built_in = [
             (Situation::Start, can_crash),
-            (Situation::Rejoin, has_peers && (can_crash || self.allows(Kind::Isolate))),
+            (Situation::Rejoin, has_peers && (can_crash || self.allows(StepKind::Isolate))),
             (Situation::Work, true),
             (Situation::CatchUp, has_peers && can_crash),
-            (Situation::Stop, self.allows(Kind::Restart)),
-            (Situation::Upgrade, self.allows(Kind::Upgrade)),
+            (Situation::Stop, self.allows(StepKind::Restart)),
+            (Situation::Upgrade, self.allows(StepKind::Upgrade)),
         ];
         let possible = built_in.into_iter().filter(|(_, is_possible)| *is_possible).map(|(situation, _)| situation);
         possible.chain(self.runnable_admins().into_iter().map(Situation::Admin)).collect()
@@ -134,7 +134,7 @@ impl Chain<'_, '_> {
         match situation {
             Situation::Work => self.then(Action::Mark {}),
             Situation::Start => self.crash_with_any_kind(restarted_nodes),
-            Situation::Stop => self.crash(Kind::Restart, restarted_nodes),
+            Situation::Stop => self.crash(StepKind::Restart, restarted_nodes),
             Situation::Upgrade => self.then(Action::Upgrade { node: Target::new(main_node), back: false }),
             Situation::Admin(admin) => {
                 let action = self.builder.admin_action(admin, main_node);
@@ -147,7 +147,10 @@ impl Chain<'_, '_> {
             }
             Situation::Rejoin => {
                 // Isolation is preferred, because a machine that did not restart answers commands while it catches up.
-                self.take_out_until_healed(main_node, &[Kind::Isolate, Kind::Kill, Kind::PowerLoss, Kind::Restart]);
+                self.take_out_until_healed(
+                    main_node,
+                    &[StepKind::Isolate, StepKind::Kill, StepKind::PowerLoss, StepKind::Restart],
+                );
                 self.then(Action::Work { writes: WRITES_MISSED_BEFORE_REJOIN, lasting: Nanos::secs(20) });
 
                 let mut others = self.builder.faultable_nodes();
@@ -164,7 +167,7 @@ impl Chain<'_, '_> {
 
     /// Makes `node` unavailable until the next `heal` step, with the first of `kinds` that the system file allows. Does
     /// nothing if it allows none.
-    fn take_out_until_healed(&mut self, node: &str, kinds: &[Kind]) {
+    fn take_out_until_healed(&mut self, node: &str, kinds: &[StepKind]) {
         if let Some(kind) = self.builder.allowed_among(kinds).first() {
             let action = self.builder.fault_action(*kind, Target::new(node), UNTIL_HEALED);
             self.then(action);

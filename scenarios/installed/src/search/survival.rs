@@ -18,7 +18,7 @@ use crate::{
         SystemFile,
         operations::{Line, Lines},
         operator::SAME,
-        steps::{Action, Kind, Target},
+        steps::{Action, StepKind, Target},
     },
 };
 
@@ -153,7 +153,7 @@ impl SurvivalRounds<'_, '_> {
 
     /// Waits for one of the first file writes, syncs or messages after the step numbered `start`. Then crashes either
     /// the machine on which that event occurred, or all machines.
-    fn interrupt_with_crash(&mut self, start: u64, kind: Kind) {
+    fn interrupt_with_crash(&mut self, start: u64, kind: StepKind) {
         let builder = &mut self.chain.builder;
         let nth = builder.pick(&[1, 1, 1, 2, 2, 3, 4]);
         let fact = builder.pick(&INTERRUPTION_EVENTS);
@@ -199,7 +199,7 @@ impl SurvivalRounds<'_, '_> {
             (Some(Situation::Admin(_)), _) => self.subject.take(),
             (Some(Situation::Upgrade), _) if can_change_release => self.subject,
             (_, 0 | 1) => builder.stream.pick(&admins).copied().map(Situation::Admin),
-            (_, 2 | 3) if builder.allows(Kind::Upgrade) && can_change_release => Some(Situation::Upgrade),
+            (_, 2 | 3) if builder.allows(StepKind::Upgrade) && can_change_release => Some(Situation::Upgrade),
             _ => None,
         }
     }
@@ -274,7 +274,7 @@ impl SurvivalRounds<'_, '_> {
     fn inject_any_fault(&mut self) {
         let builder = &mut self.chain.builder;
         let mut kinds = builder.allowed_faults.clone();
-        kinds.retain(|kind| !NON_STANDALONE_FAULTS.contains(kind) && *kind != Kind::Upgrade);
+        kinds.retain(|kind| !NON_STANDALONE_FAULTS.contains(kind) && *kind != StepKind::Upgrade);
         let Some(kind) = builder.stream.pick(&kinds).copied() else { return };
 
         let node = builder.pick_target();

@@ -9,7 +9,7 @@ use super::{builder::PlanBuilder, chain::Chain};
 use crate::spec::{
     Installed, knobs,
     settings::SearchPart,
-    steps::{Action, Kind, Target},
+    steps::{Action, StepKind, Target},
 };
 
 /// The number of power losses that a sweep tests. Together they cost about as much as two or three other plans.
@@ -41,10 +41,10 @@ impl PlanBuilder<'_> {
         let states = if has_rounds { SWEEP_STATES } else { SWEEP_STATES_WITHOUT_ROUNDS };
 
         let mut chain = Chain::new(self);
-        if number % 2 == 1 && chain.builder.allows(Kind::Kill) {
+        if number % 2 == 1 && chain.builder.allows(StepKind::Kill) {
             // The sweep then also covers the file operations of a recovery.
             chain.work(8);
-            chain.crash(Kind::Kill, &nodes);
+            chain.crash(StepKind::Kill, &nodes);
         }
         chain.work(32);
         for admin in commands.into_iter().take(COMMANDS_MAX) {

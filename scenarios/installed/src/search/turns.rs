@@ -16,7 +16,7 @@ use super::{
     short_rounds,
     situation::Situation,
 };
-use crate::spec::{settings::SearchPart, steps::Kind};
+use crate::spec::{settings::SearchPart, steps::StepKind};
 
 /// A repeating order in which plan families take turns. Each family lists its slots in the cycle in its [`Slots`].
 #[derive(Clone, Copy)]
@@ -201,12 +201,12 @@ impl PlanBuilder<'_> {
         let definitions = FAMILIES.iter().filter(|definition| (definition.is_available)(self, subject));
         let available: Vec<Family> = definitions.map(|definition| definition.family).collect();
         let is_available = |family| available.contains(&family);
-        let allows_only_damage = self.allowed_faults == [Kind::Damage] && subject.is_none();
+        let allows_only_damage = self.allowed_faults == [StepKind::Damage] && subject.is_none();
         let resolve = |family| match family {
             _ if allows_only_damage => Family::Damage,
             // Rounds never damage files or sweep, so a focus on those faults needs their own families.
-            Family::LongRounds if focus.names_fault(Kind::Damage) && is_available(Family::Damage) => Family::Damage,
-            Family::LongRounds if focus.names_fault(Kind::Sweep) && is_available(Family::Sweep) => Family::Sweep,
+            Family::LongRounds if focus.names_fault(StepKind::Damage) && is_available(Family::Damage) => Family::Damage,
+            Family::LongRounds if focus.names_fault(StepKind::Sweep) && is_available(Family::Sweep) => Family::Sweep,
             _ if is_available(family) => family,
             _ if is_available(Family::LongRounds) => Family::LongRounds,
             _ => Family::UnaimedRounds,
@@ -224,7 +224,8 @@ impl PlanBuilder<'_> {
     /// Whether plans can take one machine after another out of the cluster. That requires several machines, and a fault
     /// that makes one unavailable.
     pub fn can_rotate(&self) -> bool {
-        let has_outages = !self.allowed_among(&[Kind::Isolate, Kind::Kill, Kind::PowerLoss, Kind::Pause]).is_empty();
+        let has_outages =
+            !self.allowed_among(&[StepKind::Isolate, StepKind::Kill, StepKind::PowerLoss, StepKind::Pause]).is_empty();
         has_outages && self.faultable_nodes().len() > 1
     }
 }

@@ -8,37 +8,32 @@ use machine::kernel::failable::Failable;
 
 use super::steps::Action;
 
-// RENAME CALLS -> CALLS_FACT
 /// The name of the fact that says that a program is about to make a system call that Reenact can fail.
-pub const CALLS: &str = "calls";
+pub const CALLS_FACT: &str = "calls";
 
-// RENAME CALL -> CALL_FIELD
 /// The field of the `calls` fact that names the kind of call, such as `sync`.
-pub const CALL: &str = "call";
+pub const CALL_FIELD: &str = "call";
 
-// RENAME OF -> SUBJECT_FIELD
 /// The field of the `calls` fact that names what the call acts on, such as a file.
-pub const OF: &str = "of";
+pub const SUBJECT_FIELD: &str = "of";
 
-// RENAME all -> all_kinds
 /// Returns a bit mask of every kind of system call that Reenact can fail.
-pub fn all() -> u16 {
+pub fn all_kinds() -> u16 {
     Failable::ALL.into_iter().map(Failable::bit).sum()
 }
 
-// RENAME awaited -> awaited_kinds
 /// Returns a bit mask of the kinds of system calls that a step waits for, or `None` if it does not wait for a call. A
 /// step that names no kind waits for all of them.
-pub fn awaited(step: &Step<Action>) -> Option<u16> {
+pub fn awaited_kinds(step: &Step<Action>) -> Option<u16> {
     let When::On(on) = &step.when else { return None };
-    if on.fact != CALLS {
+    if on.fact != CALLS_FACT {
         return None;
     }
-    match on.fields.get(CALL) {
+    match on.fields.get(CALL_FIELD) {
         Some(FactValue::Text(name)) => {
             Some(Failable::ALL.into_iter().filter(|kind| kind.name() == name).map(Failable::bit).sum())
         }
-        _ => Some(all()),
+        _ => Some(all_kinds()),
     }
 }
 
@@ -46,8 +41,8 @@ pub fn awaited(step: &Step<Action>) -> Option<u16> {
 pub fn validate_steps(steps: &[Fields<'_, '_>]) -> Result<(), PlanError> {
     for spot in steps.iter().filter_map(|step| step.spot("on")) {
         let on = spot.fields("an `on`")?;
-        if let Some(call) = on.spot(CALL)
-            && on.spot("fact").is_some_and(|fact| fact.text("") == Ok(CALLS))
+        if let Some(call) = on.spot(CALL_FIELD)
+            && on.spot("fact").is_some_and(|fact| fact.text("") == Ok(CALLS_FACT))
         {
             call.word("kind of call", &Failable::ALL.map(Failable::name))?;
         }

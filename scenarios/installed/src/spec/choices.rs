@@ -20,8 +20,7 @@ use super::{
 pub struct Choice {
     /// The name of the variable, the name of the node table for a `count`, or `disk`.
     pub key: String,
-    // RENAME of -> kind
-    pub of: Of,
+    pub kind: ChoiceKind,
     /// The values as they are written in the file, including quotes. There is at least one.
     pub values: Vec<String>,
     /// The values without quotes and escapes, in the same order as `values`.
@@ -30,10 +29,9 @@ pub struct Choice {
     span: Range<usize>,
 }
 
-// RENAME Of -> ChoiceKind
 /// The setting that a [`Choice`] varies between plans.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Of {
+pub enum ChoiceKind {
     /// The number of machines for a `[node.NAME]` table.
     Count,
     /// An environment variable in `[choices]`.
@@ -43,10 +41,9 @@ pub enum Of {
 }
 
 impl Choice {
-    // RENAME ingredient -> cause_label
     /// Formats the choice and its first value as they appear in a failure's cause, such as `db count = 3`.
-    pub fn ingredient(&self) -> String {
-        let count = if self.of == Of::Count { " count" } else { "" };
+    pub fn cause_label(&self) -> String {
+        let count = if self.kind == ChoiceKind::Count { " count" } else { "" };
         // Keep the escapes, because `known` entries spell the value as the file does.
         let value = self.values[0].trim_matches(['"', '\'']);
         // Commas separate the parts of a cause.
@@ -58,11 +55,10 @@ impl Choice {
         self.unquoted_values[0].clone()
     }
 
-    // RENAME extreme -> extreme_count_index
     /// For a node's `count`, returns the index of the largest value, or of the smallest if `largest` is false. For any
     /// other choice, returns 0.
-    pub fn extreme(&self, largest: bool) -> usize {
-        if self.of != Of::Count {
+    pub fn extreme_count_index(&self, largest: bool) -> usize {
+        if self.kind != ChoiceKind::Count {
             return 0;
         }
         let parse_count = |value: &String| value.replace('_', "").parse::<u64>().unwrap_or(u64::MAX);
@@ -78,7 +74,7 @@ impl Choice {
 
     /// Whether `other`, a choice in another version of the system file, varies the same setting.
     fn has_same_key(&self, other: &Self) -> bool {
-        self.key == other.key && self.of == other.of
+        self.key == other.key && self.kind == other.kind
     }
 }
 
@@ -100,23 +96,23 @@ pub fn read_variables(file: &Fields<'_, '_>) -> Result<Vec<(String, String)>, Pl
     Ok(variables)
 }
 
-// RENAME all -> find_all
 /// Returns the choices in a system file, in the order of the text. A key with a single value counts too.
 ///
 /// Panics if `text` is not a valid system file.
-pub fn all(text: &str) -> Vec<Choice> {
+pub fn find_all(text: &str) -> Vec<Choice> {
     let read = |file: &Fields<'_, '_>| {
         let counts = table_entries(file, "node")
-            .filter_map(|node| Some((node.key, Of::Count, node.fields("").ok()?.spot("count")?)));
-        let variables = table_entries(file, "choices").map(|spot| (spot.key, Of::Variable, spot));
-        let disk = table_entries(file, "run").filter(|spot| spot.key == "disk").map(|spot| (spot.key, Of::Disk, spot));
+            .filter_map(|node| Some((node.key, ChoiceKind::Count, node.fields("").ok()?.spot("count")?)));
+        let variables = table_entries(file, "choices").map(|spot| (spot.key, ChoiceKind::Variable, spot));
+        let disk =
+            table_entries(file, "run").filter(|spot| spot.key == "disk").map(|spot| (spot.key, ChoiceKind::Disk, spot));
 
         let mut choices = Vec::new();
         for (key, kind, spot) in counts.chain(variables).chain(disk) {
             let items = one_or_many(spot)?;
             choices.push(Choice {
                 key: key.to_owned(),
-                of: kind,
+                kind,
                 values: items.iter().map(|item| text[item.value.span()].to_owned()).collect(),
                 unquoted_values: items.iter().map(read_scalar).collect::<Result<_, _>>()?,
                 span: spot.value.span(),
@@ -137,7 +133,7 @@ pub fn pick_values(text: &str, mut choose: impl FnMut(&Choice) -> usize) -> Stri
 fn replace_choices(text: &str, mut replacement: impl FnMut(&Choice) -> String) -> String {
     let mut rewritten = String::new();
     let mut copied_until = 0;
-    for choice in all(text) {
+    for choice in find_all(text) {
         rewritten += &text[copied_until..choice.span.start];
         rewritten += &replacement(&choice);
         copied_until = choice.span.end;
@@ -152,9 +148,9 @@ fn replace_choices(text: &str, mut replacement: impl FnMut(&Choice) -> String) -
 /// for each choice: its label in a failure's cause, and a copy of `picked` for each other value that `file` lists.
 /// Copies that don't parse are skipped.
 pub fn alternatives(file: &SystemFile, picked: &SystemFile) -> Vec<(String, Vec<SystemFile>)> {
-    let offered = all(&file.text);
+    let offered = find_all(&file.text);
     let mut alternatives = Vec::new();
-    for choice in all(&picked.text) {
+    for choice in find_all(&picked.text) {
         let other_values: BTreeSet<&String> = offered
             .iter()
             .filter(|list| list.has_same_key(&choice))
@@ -163,27 +159,26 @@ pub fn alternatives(file: &SystemFile, picked: &SystemFile) -> Vec<(String, Vec<
             .collect();
         let with_value = |value: &String| {
             let text = [&picked.text[..choice.span.start], value, &picked.text[choice.span.end..]].concat();
-            SystemFile::read_text(&text, &picked.folder, false).ok()
+            SystemFile::read_text(&text, &picked.directory, false).ok()
         };
-        alternatives.push((choice.ingredient(), other_values.into_iter().filter_map(with_value).collect()));
+        alternatives.push((choice.cause_label(), other_values.into_iter().filter_map(with_value).collect()));
     }
     alternatives
 }
 
-// RENAME of_plan -> carry_over
 /// Applies the values that a plan picked to `file`, which may be a newer version of the plan's system file `picked`.
 ///
 /// A choice takes its first value if the plan lacks it, or if `file` does not offer the plan's value. In the second
 /// case, the result also includes a message for the user.
-pub fn of_plan(file: &SystemFile, picked: &SystemFile) -> (SystemFile, Vec<String>) {
-    let plan_choices = all(&picked.text);
+pub fn carry_over(file: &SystemFile, picked: &SystemFile) -> (SystemFile, Vec<String>) {
+    let plan_choices = find_all(&picked.text);
     let mut differences = Vec::new();
-    let system = file.chosen(|choice| {
+    let system = file.with_picked_values(|choice| {
         let Some(in_plan) = plan_choices.iter().find(|in_plan| in_plan.has_same_key(choice)) else { return 0 };
         if let Some(index) = choice.index_of(&in_plan.first_value()) {
             return index;
         }
-        let old = in_plan.ingredient();
+        let old = in_plan.cause_label();
         let new = choice.first_value();
         differences.push(format!("the system file no longer offers `{old}`, so the plan takes `{new}`"));
         0
@@ -195,22 +190,21 @@ impl SystemFile {
     /// Returns a copy that keeps the node counts, but resets the other choices: variables become empty, and the disk
     /// model becomes `ext4`. Plans that differ only in those choices can then share the disk that `once` prepares.
     pub fn with_only_counts(&self) -> Self {
-        let text = replace_choices(&self.text, |choice| match choice.of {
-            Of::Count => choice.values[0].clone(),
-            Of::Variable => "''".to_owned(),
-            Of::Disk => "'ext4'".to_owned(),
+        let text = replace_choices(&self.text, |choice| match choice.kind {
+            ChoiceKind::Count => choice.values[0].clone(),
+            ChoiceKind::Variable => "''".to_owned(),
+            ChoiceKind::Disk => "'ext4'".to_owned(),
         });
-        Self::read_text(&text, &self.folder, false).expect("no other key depends on these values")
+        Self::read_text(&text, &self.directory, false).expect("no other key depends on these values")
     }
 
-    // RENAME chosen -> with_picked_values
     /// Returns a copy in which each choice (a list of values) is reduced to one value. `choose` returns that value's
     /// index, and is called once for each choice, in the order of the text.
-    pub fn chosen(&self, choose: impl FnMut(&Choice) -> usize) -> Self {
+    pub fn with_picked_values(&self, choose: impl FnMut(&Choice) -> usize) -> Self {
         let text = pick_values(&self.text, choose);
         if text == self.text {
             return self.clone();
         }
-        Self::read_text(&text, &self.folder, false).expect("the parser has tried the fewest and most machines")
+        Self::read_text(&text, &self.directory, false).expect("the parser has tried the fewest and most machines")
     }
 }

@@ -4,7 +4,7 @@ use harness::plan::{Field as _, Fields, Nanos, PlanError, Problem, Size};
 
 use super::{
     Node, keys, node,
-    settings::{Holds, Login},
+    settings::{Login, StoredData},
 };
 
 /// The default for `timeout` in `[client]`: how long a key operation may take before it is killed.
@@ -49,10 +49,9 @@ pub struct Client {
     pub are_reads_fresh: bool,
     /// A compare-and-set command, which stores `$VALUE` under `$KEY` if the current value is `$OLD`.
     pub cas: Option<String>,
-    // RENAME copies -> replicas_min
     /// The `copies` key: the minimum number of machines that must store each key at the end of a run. It is 0 if the
     /// key is absent.
-    pub copies: u64,
+    pub replicas_min: u64,
     /// The maximum size of a written value. It is 0 if the key is absent, and values are then a few bytes long.
     pub value_size: Size,
     /// The user, environment variables and image for the client's commands.
@@ -94,7 +93,7 @@ pub fn read(fields: &Fields<'_, '_>, nodes: &[Node], has_workloads: bool) -> Res
         // A single machine has no replica that could lag behind.
         are_reads_fresh: nodes.len() == 1 && fields.spot("linearizable").is_none(),
         cas: fields.optional("cas")?,
-        copies: read_replicas_min(fields, nodes)?,
+        replicas_min: read_replicas_min(fields, nodes)?,
         value_size: read_value_size(fields)?,
         login: Login::read(fields)?,
     };
@@ -124,7 +123,7 @@ fn read_replicas_min(client: &Fields<'_, '_>, nodes: &[Node]) -> Result<u64, Pla
     let Some(spot) = client.spot("copies") else { return Ok(0) };
     let replicas = u64::read(&spot)?;
 
-    if nodes.iter().all(|node| node.holds != Holds::Part) {
+    if nodes.iter().all(|node| node.stores != StoredData::Part) {
         return Err(
             spot.wrong_value("no node has `stores = \"part\"`, so each one must have every key; remove this key")
         );
@@ -132,7 +131,7 @@ fn read_replicas_min(client: &Fields<'_, '_>, nodes: &[Node]) -> Result<u64, Pla
     if client.spot("dump").is_none() {
         return Err(spot.wrong_value("only `dump` shows the copies; add it"));
     }
-    let data_nodes = nodes.iter().filter(|node| node.holds != Holds::Nothing && !node.is_spare).count() as u64;
+    let data_nodes = nodes.iter().filter(|node| node.stores != StoredData::Nothing && !node.is_spare).count() as u64;
     if !(1..=data_nodes).contains(&replicas) {
         return Err(spot.wrong_value(format!("name a number from 1 to {data_nodes}, that of the machines with data")));
     }

@@ -27,7 +27,9 @@ use harness::{
 use images::{Image, Store};
 
 use self::service::{is_host_setting, string_list};
-use super::{SystemError, SystemFile, error::describe_image_error, images::TEMPLATES, read::parse_toml, secrets};
+use super::{
+    SystemError, SystemFile, error::describe_image_error, images::TEMPLATE_DIRECTORY, read::parse_toml, secrets,
+};
 
 /// A table of the system file that is being built. Each value knows the source position that it came from.
 type Table = BTreeMap<String, Node>;
@@ -76,7 +78,7 @@ fn translate(
 ) -> Result<SystemFile, SystemError> {
     let tree_for = |project: &Project| build_tree(project, compose_subdirectory, overrides.as_ref());
 
-    let environment = secrets::environment();
+    let environment = secrets::process_environment();
     let mut project = compose::read(path, &environment)?;
     // Report mistakes in the file before missing images, which take a long time to get.
     toml_text::parse_tree(&tree_for(&project), directory)?;
@@ -265,13 +267,16 @@ fn is_job(service: &Service, project: &Project) -> bool {
 /// Whether a compose service appears to provide Antithesis test templates, in its image or through a mount.
 fn has_templates(service: &Service, image: &Image) -> bool {
     // In the image, the template directory may be reached through a symlink.
-    let resolved = image.tree.resolve(TEMPLATES).unwrap_or_else(|| TEMPLATES.to_owned());
-    let is_in_image = image.tree.get(TEMPLATES).is_some() || image.tree.get(&resolved).is_some();
-    let is_link_target_mounted = resolved != TEMPLATES && service.mounts.iter().any(|mount| mount.target == resolved);
+    let resolved = image.tree.resolve(TEMPLATE_DIRECTORY).unwrap_or_else(|| TEMPLATE_DIRECTORY.to_owned());
+    let is_in_image = image.tree.get(TEMPLATE_DIRECTORY).is_some() || image.tree.get(&resolved).is_some();
+    let is_link_target_mounted =
+        resolved != TEMPLATE_DIRECTORY && service.mounts.iter().any(|mount| mount.target == resolved);
 
     // A mount may be inside the template directory or above it, but one at `/opt` does not count.
-    let overlaps_templates =
-        |target: &Path| target.starts_with(TEMPLATES) || (Path::new(TEMPLATES).starts_with(target) && target != "/opt");
+    let overlaps_templates = |target: &Path| {
+        target.starts_with(TEMPLATE_DIRECTORY)
+            || (Path::new(TEMPLATE_DIRECTORY).starts_with(target) && target != "/opt")
+    };
     let is_mounted = service.mounts.iter().any(|mount| overlaps_templates(Path::new(&mount.target)));
 
     is_in_image || is_link_target_mounted || is_mounted

@@ -12,14 +12,13 @@ use std::{
 use harness::plan::{Field as _, Fields, PlanError, Problem, Spot};
 
 use super::{
-    names,
+    dns,
     settings::{Variables, read_patterns, read_scalar, read_variable},
 };
 
 harness::closed_list! {
-    // RENAME State -> StartCondition
     /// The state that a node must reach before another node, which names it in `after`, first starts.
-    State, "state", "started|ready|done" {
+    StartCondition, "state", "started|ready|done" {
         /// The node's program started.
         Started = "started",
         /// The node's program is ready to serve requests.
@@ -43,10 +42,9 @@ const IMAGE_ONLY_KEYS: [&str; 10] = [
     "stdin-open",
 ];
 
-// RENAME NUMBER -> MACHINE_NUMBER_PLACEHOLDER
 /// A placeholder at the end of a hostname alias. Each machine replaces it with its own number within its `[node.NAME]`
 /// table.
-pub const NUMBER: char = '#';
+pub const MACHINE_NUMBER_PLACEHOLDER: char = '#';
 
 /// The maximum length of a hostname on Linux.
 const HOSTNAME_BYTES_MAX: usize = 64;
@@ -81,9 +79,8 @@ pub struct Container {
     pub user: Option<String>,
     /// The user's supplementary groups.
     pub groups: Vec<String>,
-    // RENAME folder -> working_directory
     /// The working directory of the commands.
-    pub folder: Option<String>,
+    pub working_directory: Option<String>,
     pub mounts: Vec<Mount>,
     /// The hostname that programs see. It defaults to the machine's name.
     pub hostname: Option<String>,
@@ -100,7 +97,7 @@ pub struct Container {
 /// An entry of the `mounts` key: a volume, file or directory that is mounted into a machine's image.
 #[derive(Clone, Debug)]
 pub struct Mount {
-    pub source: Source,
+    pub source: MountSource,
     /// The absolute path at which the machine sees the mount.
     pub target: String,
     pub is_read_only: bool,
@@ -108,10 +105,9 @@ pub struct Mount {
     pub mode: Option<u32>,
 }
 
-// RENAME Source -> MountSource
 /// Where the contents of a [`Mount`] come from.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Source {
+pub enum MountSource {
     /// A directory that starts out with the image's files at the target path. Machines that use the same volume name
     /// share it.
     Volume(Option<String>),
@@ -146,7 +142,7 @@ impl Container {
             env: env.iter().flat_map(Fields::spots).map(|(_, spot)| read_variable(&spot)).collect::<Result<_, _>>()?,
             user: table.spot("user").map(|spot| read_scalar(&spot)).transpose()?,
             groups: table.spot("groups").map(|spot| read_scalars(&spot)).transpose()?.unwrap_or_default(),
-            folder: table.optional("folder")?,
+            working_directory: table.optional("folder")?,
             mounts: mounts.into_iter().flatten().map(|spot| read_mount(&spot)).collect::<Result<_, _>>()?,
             hostname: table.optional("hostname")?,
             aliases: read_patterns(table.spot("aliases"))?,
@@ -172,12 +168,13 @@ impl Container {
         }
 
         let is_valid_alias = |alias: &String| {
-            is_valid_hostname(alias.strip_suffix(NUMBER).unwrap_or(alias)) && alias.len() <= names::NAME_BYTES_MAX
+            is_valid_hostname(alias.strip_suffix(MACHINE_NUMBER_PLACEHOLDER).unwrap_or(alias))
+                && alias.len() <= dns::NAME_BYTES_MAX
         };
         if let Some(spot) = table.spot("aliases")
             && !self.aliases.iter().all(is_valid_alias)
         {
-            return invalid(spot, names::NAME_BYTES_MAX);
+            return invalid(spot, dns::NAME_BYTES_MAX);
         }
         Ok(())
     }
@@ -204,13 +201,12 @@ fn read_address(table: &Fields<'_, '_>) -> Result<Option<Ipv4Addr>, PlanError> {
 
 /// Parses the `stop-signal` key into a signal number.
 fn read_signal(spot: &Spot<'_, '_>) -> Result<i32, PlanError> {
-    signal(&read_scalar(spot)?).ok_or_else(|| spot.wrong_value("expected a signal such as SIGINT"))
+    parse_signal(&read_scalar(spot)?).ok_or_else(|| spot.wrong_value("expected a signal such as SIGINT"))
 }
 
-// RENAME signal -> parse_signal
 /// Converts a stop signal, given as `SIGINT`, `INT` or `2`, to its number. Returns `None` for an unsupported name, or
 /// for a number outside of 1 to 31.
-pub fn signal(name: &str) -> Option<i32> {
+pub fn parse_signal(name: &str) -> Option<i32> {
     let bare_name = name.strip_prefix("SIG").unwrap_or(name);
     match STOP_SIGNALS.iter().find(|(known, _)| known.eq_ignore_ascii_case(bare_name)) {
         Some((_, number)) => Some(*number),
@@ -269,7 +265,7 @@ fn read_scalars(spot: &Spot<'_, '_>) -> Result<Vec<String>, PlanError> {
 fn read_mount(spot: &Spot<'_, '_>) -> Result<Mount, PlanError> {
     let mount = match spot.text("") {
         Ok(target) => {
-            Mount { source: Source::Volume(None), target: target.to_owned(), is_read_only: false, mode: None }
+            Mount { source: MountSource::Volume(None), target: target.to_owned(), is_read_only: false, mode: None }
         }
         Err(_) => read_mount_table(spot)?,
     };
@@ -277,7 +273,7 @@ fn read_mount(spot: &Spot<'_, '_>) -> Result<Mount, PlanError> {
     if !mount.target.starts_with('/') || is_root_or_kernel_path(Path::new(&mount.target)) {
         return Err(spot.wrong_value("the target must be a path below `/`, and outside of /dev, /proc and /sys"));
     }
-    if let Source::Path(path) = &mount.source
+    if let MountSource::Path(path) = &mount.source
         && (is_root_or_kernel_path(path) || path.extension().is_some_and(|extension| extension == "sock"))
     {
         return Err(
@@ -297,17 +293,17 @@ fn read_mount_table(spot: &Spot<'_, '_>) -> Result<Mount, PlanError> {
     let volume = fields.optional("volume")?;
     let text = fields.optional("text")?;
     let source = match (volume, path, text, memory) {
-        (name, None, None, None | Some(false)) => Source::Volume(name),
+        (name, None, None, None | Some(false)) => MountSource::Volume(name),
         // Collecting the components drops repeated slashes and inner `.` components.
-        (None, Some(path), None, None) => Source::Path(PathBuf::from(path).components().collect()),
-        (None, None, Some(text), None) => Source::Text(text),
-        (None, None, None, Some(true)) => Source::Memory,
+        (None, Some(path), None, None) => MountSource::Path(PathBuf::from(path).components().collect()),
+        (None, None, Some(text), None) => MountSource::Text(text),
+        (None, None, None, Some(true)) => MountSource::Memory,
         _ => return Err(spot.wrong_value("a mount has one of `volume`, `path`, `text` and `memory`")),
     };
 
     let target = fields.required("target", Some("target = \"/data\""))?;
     let mode = fields.optional::<u64>("mode")?;
-    if mode.is_some_and(|mode| mode > 0o7777 || !matches!(source, Source::Text(_))) {
+    if mode.is_some_and(|mode| mode > 0o7777 || !matches!(source, MountSource::Text(_))) {
         return Err(spot.wrong_value("only a mount with `text` has a `mode`, such as 0o755"));
     }
     let is_read_only = fields.optional("read-only")?.unwrap_or(false);
@@ -323,7 +319,10 @@ fn is_root_or_kernel_path(path: &Path) -> bool {
 ///
 /// `kinds` holds the name of each machine's `[node.NAME]` table. For each of these machines, the result lists the
 /// indexes of the machines that it waits for before its first start, and the state that each must reach.
-pub fn read_start_dependencies(file: &Fields<'_, '_>, kinds: &[&str]) -> Result<Vec<Vec<(usize, State)>>, PlanError> {
+pub fn read_start_dependencies(
+    file: &Fields<'_, '_>,
+    kinds: &[&str],
+) -> Result<Vec<Vec<(usize, StartCondition)>>, PlanError> {
     let machines_of = |kind: &str| (0..kinds.len()).filter(|node| kinds[*node] == kind).collect::<Vec<_>>();
 
     let mut dependencies = vec![Vec::new(); kinds.len()];
@@ -335,7 +334,7 @@ pub fn read_start_dependencies(file: &Fields<'_, '_>, kinds: &[&str]) -> Result<
                 let allowed = kinds.iter().map(|kind| (*kind).to_owned()).collect();
                 return Err(awaited.unknown("node", awaited.key, allowed));
             }
-            let state = State::read(&awaited)?;
+            let state = StartCondition::read(&awaited)?;
             for waiter in machines_of(table.key) {
                 dependencies[waiter].extend(machines_of(awaited.key).into_iter().map(|machine| (machine, state)));
             }
@@ -350,7 +349,7 @@ pub fn read_start_dependencies(file: &Fields<'_, '_>, kinds: &[&str]) -> Result<
 
 /// Whether some machines could never start because they wait for each other. `dependencies` lists, for each machine,
 /// the indexes of those that it waits for.
-fn has_cycle(dependencies: &[Vec<(usize, State)>]) -> bool {
+fn has_cycle(dependencies: &[Vec<(usize, StartCondition)>]) -> bool {
     let mut waiting: Vec<usize> = (0..dependencies.len()).collect();
     while let Some(startable) =
         waiting.iter().position(|node| dependencies[*node].iter().all(|(awaited, _)| !waiting.contains(awaited)))

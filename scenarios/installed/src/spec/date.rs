@@ -5,6 +5,7 @@
 
 use std::time::{Duration, SystemTime};
 
+use chrono::{DateTime, NaiveDate};
 use harness::plan::{PlanError, Spot};
 use machine::kernel::EPOCH_NS;
 use toml::value::{Datetime, Offset};
@@ -47,11 +48,8 @@ fn parse(text: &str) -> Result<u64, DateError> {
         return Err(DateError::Malformed);
     };
 
-    let days_before_year: u64 =
-        (1970..date.year).flat_map(|year| (1..=12).map(move |month| days_in_month(year, month))).sum();
-    let days_before_month: u64 = (1..date.month).map(|month| days_in_month(date.year, month)).sum();
-    let days = days_before_year + days_before_month + u64::from(date.day) - 1;
-
+    let day = NaiveDate::from_ymd_opt(date.year.into(), date.month.into(), date.day.into());
+    let days = u64::try_from(day.ok_or(DateError::Malformed)?.to_epoch_days()).map_err(|_| DateError::OutOfRange)?;
     let seconds_in_day = time.map_or(0, |time| {
         u64::from(time.hour) * SECONDS_PER_HOUR + u64::from(time.minute) * 60 + u64::from(time.second)
     });
@@ -81,35 +79,13 @@ pub fn today() -> String {
 
 /// Formats a Unix time as a TOML date and time in UTC, rounded down to the hour.
 fn format_hour(seconds: u64) -> String {
-    let mut days = seconds / SECONDS_PER_DAY;
-    let mut year = 1970;
-    let mut month = 1;
-    while days >= days_in_month(year, month) {
-        days -= days_in_month(year, month);
-        if month == 12 {
-            year += 1;
-            month = 1;
-        } else {
-            month += 1;
-        }
-    }
-    let hour = seconds % SECONDS_PER_DAY / SECONDS_PER_HOUR;
-    format!("{}-{:02}-{:02}T{:02}:00:00Z", year, month, days + 1, hour)
+    let time = DateTime::UNIX_EPOCH + Duration::from_secs(seconds);
+    time.format("%Y-%m-%dT%H:00:00Z").to_string()
 }
 
-fn days_in_month(year: u16, month: u8) -> u64 {
-    match month {
-        2 if year.is_multiple_of(4) && (!year.is_multiple_of(100) || year.is_multiple_of(400)) => 29,
-        2 => 28,
-        4 | 6 | 9 | 11 => 30,
-        _ => 31,
-    }
-}
-
-// RENAME hint -> certificate_hint
 /// Returns advice to set the `date` key, if `message` looks like an error about a TLS certificate that is not yet
 /// valid. `date_ns` is the time at which the machines' clocks start.
-pub fn hint(message: &str, date_ns: u64) -> Option<String> {
+pub fn certificate_hint(message: &str, date_ns: u64) -> Option<String> {
     let message = message.to_lowercase();
     if !CERTIFICATE_ERRORS.iter().any(|fragment| message.contains(fragment)) {
         return None;

@@ -8,8 +8,8 @@ use std::{fmt, sync::Arc};
 use harness::plan::{Fields, PlanError};
 
 use super::{
-    Parsed,
-    obligations::{Obligation, Sort},
+    ParsedSystem,
+    obligations::{Obligation, ObligationKind},
 };
 
 /// A workload as the system file declares it: what the parser and the search need to know without running it.
@@ -25,8 +25,8 @@ pub trait Declared: fmt::Debug + Send + Sync {
 
     /// Returns what at least one run must exercise before a pass counts. By default, a result of the workload must have
     /// been checked.
-    fn obligations(&self, _system: &Parsed) -> Vec<Obligation> {
-        vec![Sort::Workload.named(self.name())]
+    fn obligations(&self, _system: &ParsedSystem) -> Vec<Obligation> {
+        vec![ObligationKind::Workload.named(self.name())]
     }
 }
 
@@ -41,5 +41,5 @@ pub trait Registry {
 
     /// Builds the workloads that a system file defines. `file` is its top-level table, and `system` is already complete
     /// except for its `workloads` field.
-    fn read(system: &Parsed, file: &Fields<'_, '_>) -> Result<Vec<Arc<Self::Workload>>, PlanError>;
+    fn read(system: &ParsedSystem, file: &Fields<'_, '_>) -> Result<Vec<Arc<Self::Workload>>, PlanError>;
 }

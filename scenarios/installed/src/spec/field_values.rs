@@ -41,5 +41,5 @@ pub fn possible_values(system: &SystemFile, fact: &str, field: &str) -> Option<V
 
 /// Returns the `do` value of each step in an admin table, such as `stop` or `run`.
 fn action_names(admin: &Admin) -> impl Iterator<Item = &str> {
-    admin.moves.iter().map(|step| step.action.word())
+    admin.steps.iter().map(|step| step.action.name())
 }

@@ -15,12 +15,11 @@ use super::{Installed, SystemError, SystemFile, compose, images, settings::Varia
 /// The maximum size of a system file. Every plan embeds the whole text.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-// RENAME is_named -> names_system_file
 /// Whether a command-line argument refers to a system file or compose file, and not to a scenario or a program.
 ///
 /// It does if it has a TOML or YAML extension, even if no such file exists. It also does if it names anything on the
 /// host other than an executable file.
-pub fn is_named(argument: &Path) -> bool {
+pub fn names_system_file(argument: &Path) -> bool {
     let is_toml = argument.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("toml"));
     is_toml
         || compose::has_yaml_extension(argument)

@@ -8,15 +8,13 @@ use harness::plan::{Fields, Spot};
 
 use super::{read::parse_toml, settings::read_scalar};
 
-// RENAME Flat -> FlatKeys
 /// A system file as a map from each dotted key, such as `node.db.count`, to its value as normalized text.
-pub type Flat = BTreeMap<String, String>;
+pub type FlatKeys = BTreeMap<String, String>;
 
-// RENAME of -> flatten
 /// Maps each dotted key in a system file to its value. Panics if `text` is not valid TOML.
-pub fn of(text: &str) -> Flat {
+pub fn flatten(text: &str) -> FlatKeys {
     let read = |file: &Fields<'_, '_>| {
-        let mut flat = Flat::new();
+        let mut flat = FlatKeys::new();
         insert_table(file, "", &mut flat);
         Ok(flat)
     };
@@ -25,7 +23,7 @@ pub fn of(text: &str) -> Flat {
 
 /// Inserts the keys of `table` and of its nested tables into `flat`. `prefix` is the table's own dotted path, including
 /// the trailing dot.
-fn insert_table(table: &Fields<'_, '_>, prefix: &str, flat: &mut Flat) {
+fn insert_table(table: &Fields<'_, '_>, prefix: &str, flat: &mut FlatKeys) {
     for (_, spot) in table.spots() {
         if let Ok(nested) = spot.fields("") {
             insert_table(&nested, &format!("{prefix}{}.", spot.key), flat);
@@ -42,7 +40,7 @@ fn format_value(spot: &Spot<'_, '_>) -> String {
         return format!("[{}]", items.join(", "));
     }
     if let Ok(table) = spot.fields("") {
-        let mut flat = Flat::new();
+        let mut flat = FlatKeys::new();
         insert_table(&table, "", &mut flat);
         return format!("{flat:?}");
     }

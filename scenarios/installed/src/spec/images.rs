@@ -10,9 +10,8 @@ use images::Store;
 
 use super::{SystemError, SystemFile};
 
-// RENAME TEMPLATES -> TEMPLATE_DIRECTORY
 /// The directory in an image that contains its Antithesis test templates.
-pub const TEMPLATES: &str = "/opt/antithesis/test/v1";
+pub const TEMPLATE_DIRECTORY: &str = "/opt/antithesis/test/v1";
 
 /// Returns the names of all images that the nodes and the client use, including those to upgrade to.
 pub fn names(system: &SystemFile) -> BTreeSet<&str> {
@@ -27,7 +26,7 @@ pub fn names(system: &SystemFile) -> BTreeSet<&str> {
 pub fn pin(system: SystemFile) -> Result<SystemFile, SystemError> {
     let mut lines = String::new();
     for name in names(&system).into_iter().filter(|name| !system.digests.contains_key(*name)) {
-        let image = Store::of_user().find(name, Path::new(&system.folder))?;
+        let image = Store::of_user().find(name, Path::new(&system.directory))?;
         quote(name, &mut lines);
         writeln!(lines, " = \"{}\"", image.digest).expect("a String takes every write");
     }
@@ -40,7 +39,7 @@ pub fn pin(system: SystemFile) -> Result<SystemFile, SystemError> {
         return Err(SystemError::SomeImagesUnpinned { lines });
     }
     let text = format!("{}\n\n[images]\n{lines}", system.text.trim_end());
-    SystemFile::parse(&text, &system.folder).map_err(SystemError::after_edit)
+    SystemFile::parse(&text, &system.directory).map_err(SystemError::after_edit)
 }
 
 /// Makes sure that the cache holds an intact copy of each of the system's images, with its pinned digest. Fails if an
@@ -48,7 +47,7 @@ pub fn pin(system: SystemFile) -> Result<SystemFile, SystemError> {
 pub fn fetch(system: &SystemFile) -> Result<(), SystemError> {
     for name in names(system) {
         let digest = system.digests.get(name).ok_or_else(|| SystemError::ImageUnpinned(name.to_owned()))?;
-        Store::of_user().pinned(name, Path::new(&system.folder), digest)?;
+        Store::of_user().pinned(name, Path::new(&system.directory), digest)?;
     }
     Ok(())
 }

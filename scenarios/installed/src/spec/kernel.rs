@@ -10,20 +10,20 @@
 
 use harness::{
     Plan,
-    plan::{Kernels, Knob, Knobs, Size, vocabulary::HAND_WRITTEN},
+    plan::{KernelVersions, Knob, Knobs, Size, vocabulary::HAND_WRITTEN},
 };
 use machine::kernel::version::{FIRST, Fix, NEWEST};
 
 use super::{Installed, knobs};
 
 /// Tells the plan parser which kernel versions exist, and how to infer the version of a plan without a `kernel` key.
-pub const KERNELS: Kernels = Kernels {
+pub const KERNELS: KernelVersions = KernelVersions {
     newest: NEWEST,
     // The newest kernel of release 0.6.0. Never raise it.
     default: 3,
-    former_knobs: &["name-server", "epoll-wakes"],
-    drawn_knobs: &["throttle", "forks", "test-threads"],
-    of_release: infer_version_from_knobs,
+    legacy_fix_knobs: &["name-server", "epoll-wakes"],
+    legacy_generator_knobs: &["throttle", "forks", "test-threads"],
+    legacy_version: infer_version_from_knobs,
 };
 
 /// The newest kernel version that release 0.5.0 could simulate. Plans up to this version keep that release's behaviour.
@@ -35,10 +35,9 @@ fn infer_version_from_knobs(plan_knobs: &Knobs) -> u32 {
     if has_both_fixes { RELEASE_0_5_0_KERNEL } else { FIRST }
 }
 
-// RENAME without_key -> downgrade_to_release_0_5_0
 /// Rewrites a random plan as release 0.5.0 would have written it: without the `kernel` key, and with the knobs that
 /// enabled that release's fixes. `compare` needs this form to run plans on a build of that release.
-pub fn without_key(mut plan: Plan<Installed>) -> Plan<Installed> {
+pub fn downgrade_to_release_0_5_0(mut plan: Plan<Installed>) -> Plan<Installed> {
     plan.knobs = plan.knobs.with_kernel(None);
     if plan.setup.has_servers() {
         plan.knobs.set(knobs::NAME_SERVER, true);
@@ -52,12 +51,11 @@ pub fn version(plan_knobs: &Knobs) -> u32 {
     plan_knobs.kernel().unwrap_or(NEWEST)
 }
 
-// RENAME of_once -> knobs_for_once
 /// Returns the knobs for the separate run in which a node's `once` command prepares its initial disk.
 ///
 /// That disk is part of the plan's run, so `once` uses the plan's kernel version. The exception is release 0.5.0, which
 /// ran `once` without any fixes.
-pub fn of_once(plan_knobs: &Knobs) -> Knobs {
+pub fn knobs_for_once(plan_knobs: &Knobs) -> Knobs {
     let once_version = if is_after_release_0_5_0(plan_knobs) { version(plan_knobs) } else { FIRST };
     let mut once_knobs = Knobs::default().with_kernel(Some(once_version));
     // Several machines start from this disk, so it must not depend on their addresses.
@@ -137,7 +135,7 @@ mod tests {
         let system = SystemFile::parse("node.db.command = 'x'", ".").expect("the file is valid");
         let mut plan = Plan::<Installed>::new("faults", 1, system);
         plan.knobs.set(knobs::FORKS, true);
-        let text = without_key(plan).to_string();
+        let text = downgrade_to_release_0_5_0(plan).to_string();
         let read = Plan::<Installed>::parse(&text, &Vocabulary::of::<Installed>()).expect("the plan is valid");
         assert!(!text.contains("kernel"), "{text}");
         assert_eq!(version(&read.knobs), Fix::EpollWakes.version());

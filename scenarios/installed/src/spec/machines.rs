@@ -8,7 +8,7 @@ use std::net::Ipv4Addr;
 
 use harness::{Plan, system::Setup as _};
 
-use super::{Installed, SystemFile, operator::MACHINE, settings::Holds, steps::has_check};
+use super::{Installed, SystemFile, operator::MACHINE, settings::StoredData, steps::has_check};
 
 /// The simulated machines of a run: their names and indexes, and which nodes are currently members of the system.
 /// Membership changes when a procedure starts a spare machine or removes a node.
@@ -88,10 +88,9 @@ impl<'a> Machines<'a> {
         self.members.clone()
     }
 
-    // RENAME holders -> data_nodes
     /// Returns the indexes of the current members that store client data.
-    pub fn holders(&self) -> Vec<usize> {
-        self.members().into_iter().filter(|node| self.system.nodes[*node].holds != Holds::Nothing).collect()
+    pub fn data_nodes(&self) -> Vec<usize> {
+        self.members().into_iter().filter(|node| self.system.nodes[*node].stores != StoredData::Nothing).collect()
     }
 
     /// Returns the hostnames of the simulated machines with these indexes.
@@ -99,17 +98,15 @@ impl<'a> Machines<'a> {
         hosts.into_iter().map(|host| self.name(host)).collect()
     }
 
-    // RENAME others -> peers
     /// Returns the indexes of the other current members that come from the same `[node.NAME]` table as `node`.
-    pub fn others(&self, node: usize) -> Vec<usize> {
+    pub fn peers(&self, node: usize) -> Vec<usize> {
         let nodes = &self.system.nodes;
         self.members().into_iter().filter(|other| *other != node && nodes[*other].kind == nodes[node].kind).collect()
     }
 
-    // RENAME called -> resolve_name
     /// Resolves a name to node indexes: the node with this hostname, or else all nodes from the table `[node.NAME]`.
     /// Absent nodes are included. The result is empty if nothing matches.
-    pub fn called(&self, name: &str) -> Vec<usize> {
+    pub fn resolve_name(&self, name: &str) -> Vec<usize> {
         match self.nodes().find(|node| self.names[*node] == name) {
             Some(node) => vec![node],
             None => self.nodes().filter(|node| self.system.nodes[*node].kind == name).collect(),

@@ -3,8 +3,8 @@
 use harness::plan::{Field as _, Fields, Nanos, PlanError, Problem, Spot};
 
 use super::{
-    MACHINES_MAX, aliases, choices, container, keys, names,
-    settings::{Holds, Login, Restart, read_patterns},
+    MACHINES_MAX, aliases, choices, container, dns, keys,
+    settings::{Login, Restart, StoredData, read_patterns},
     test::{self, Test},
 };
 
@@ -30,9 +30,8 @@ pub struct Node {
     pub kind: String,
     /// The user, environment variables and image for the node's commands.
     pub login: Login,
-    // RENAME holds -> stores
     /// How much of the clients' data the node stores.
-    pub holds: Holds,
+    pub stores: StoredData,
     /// Patterns for log files that Reenact reads in addition to the program's output.
     pub logs: Vec<String>,
     /// Which exits of the program lead to a restart, instead of failing the run.
@@ -48,9 +47,8 @@ pub struct Node {
     pub damage: Vec<String>,
     /// A command that prepares the machine's initial disk. It runs on its own, and its result is reused across runs.
     pub once: Option<String>,
-    // RENAME services -> srv_records
     /// The name and port of each SRV record that points to this machine.
-    pub services: Vec<(String, u16)>,
+    pub srv_records: Vec<(String, u16)>,
 }
 
 /// Parses all `[node.NAME]` tables. `file` is the top-level table, and `table` is its `node` entry.
@@ -80,7 +78,7 @@ pub fn no_nodes_error(file: &Fields<'_, '_>) -> PlanError {
 
 /// Builds the single machine for a file that has a `[test]` table but no nodes. Its program is the test's command.
 pub fn for_standalone_test(test: &Test, table: &Spot<'_, '_>) -> Result<Node, PlanError> {
-    Node::with_command(test::MACHINE, test.line.clone(), &table.fields("the test")?)
+    Node::with_command(test::MACHINE, test.command_line.clone(), &table.fields("the test")?)
 }
 
 /// Parses one `[node.NAME]` table, and expands it into one machine, or into `count` numbered ones.
@@ -140,7 +138,8 @@ impl Node {
             setup: None,
             ready: None,
             files: Vec::new(),
-            holds: aliases::lookup(table, aliases::STORES)?.map_or(Ok(Holds::All), |spot| Holds::read(&spot))?,
+            stores: aliases::lookup(table, aliases::STORES)?
+                .map_or(Ok(StoredData::All), |spot| StoredData::read(&spot))?,
             is_spare: table.optional("spare")?.unwrap_or(false),
             login: Login::read(table)?,
             logs: read_patterns(table.spot("logs"))?,
@@ -149,7 +148,7 @@ impl Node {
             is_kept_up: table.optional("keep-up")?.unwrap_or(false),
             damage: read_patterns(table.spot("damage"))?,
             once: table.optional("once")?,
-            services: names::read_srv_records(table)?,
+            srv_records: dns::read_srv_records(table)?,
         })
     }
 }

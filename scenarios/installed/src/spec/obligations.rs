@@ -10,35 +10,32 @@ mod keys;
 
 use harness::evidence::Term;
 
-use super::{SystemFile, faults, operations, operator::Property, steps::Kind, terms::Why};
+use super::{SystemFile, faults, operations, operator::Property, steps::StepKind, terms::UnmetReason};
 
-pub use super::terms::Sort;
+pub use super::terms::ObligationKind;
 
 /// Something that a system file declares, and that at least one run must exercise, such as an admin table or a kind of
 /// fault.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Obligation {
-    // RENAME sort -> kind
-    pub sort: Sort,
+    pub kind: ObligationKind,
     /// The name of the thing to exercise, such as an admin table or a pattern. It is empty if the kind says it all.
     pub name: String,
-    // RENAME of -> qualifier
     /// A second name that narrows down `name`, or an empty string. Examples are the workload of a function, the node
     /// table of a `logs` pattern, and the property of an invariant.
-    pub of: String,
+    pub qualifier: String,
 }
 
-impl Sort {
+impl ObligationKind {
     /// Returns the obligation of this kind for the thing called `name`.
     pub fn named(self, name: &str) -> Obligation {
-        self.of(name, "")
+        self.qualified(name, "")
     }
 
-    // RENAME of -> qualified
     /// Returns the obligation of this kind for the thing called `name`, narrowed down by a second name, such as a
     /// function's workload or an invariant's property.
-    pub fn of(self, name: &str, qualifier: &str) -> Obligation {
-        Obligation { sort: self, name: name.to_owned(), of: qualifier.to_owned() }
+    pub fn qualified(self, name: &str, qualifier: &str) -> Obligation {
+        Obligation { kind: self, name: name.to_owned(), qualifier: qualifier.to_owned() }
     }
 }
 
@@ -46,41 +43,44 @@ impl Obligation {
     /// Returns the term (a kind plus names) that identifies this obligation in a run's evidence. Trailing empty names
     /// are omitted.
     pub fn term(&self) -> Term {
-        let names = [self.name.as_str(), self.of.as_str()];
+        let names = [self.name.as_str(), self.qualifier.as_str()];
         let used = names.iter().rposition(|name| !name.is_empty()).map_or(0, |last| last + 1);
-        self.sort.with(&names[..used])
+        self.kind.with(&names[..used])
     }
 
-    // RENAME lack -> default_unmet_reason
     /// Returns the reason to report for this obligation if a run recorded nothing about it.
-    pub fn lack(&self) -> Why {
-        match self.sort {
-            Sort::Workload if self.name == operations::NAME => Why::NoChange,
-            Sort::Workload | Sort::Input => Why::NotDrawn,
-            Sort::Function => Why::NoLaterSuccess,
-            Sort::Exclusion => Why::NeverHeld,
-            Sort::Pair => Why::NotTogether,
-            Sort::Comparison => Why::NoRefusal,
-            Sort::Dump | Sort::Copies => Why::NotCompared,
-            Sort::Verify | Sort::Test | Sort::OwnTest | Sort::Recording | Sort::Situation => Why::NotReached,
-            Sort::Admin => Why::NotFinished,
-            Sort::Invariant if self.of == Property::NeverFalls.as_str() => Why::NoTwoNumbers,
-            Sort::Invariant if self.of == Property::EqualAtRest.as_str() => Why::NoTwoAnswers,
-            Sort::Invariant if self.of == Property::AtMostOne.as_str() => Why::NoClaim,
-            Sort::Invariant if self.of == Property::Survives.as_str() => Why::NoTwoStates,
-            Sort::Invariant => Why::NoAnswer,
-            Sort::Role => Why::NoMachine,
-            Sort::Logs => Why::NoFile,
-            Sort::Pattern => Why::NotSearched,
-            Sort::Damage => Why::NotDamaged,
-            Sort::Spare => Why::NotStarted,
-            Sort::Upgrade => Why::NeverReady,
-            Sort::Rollback => Why::NoRollback,
-            Sort::Folder => Why::NotUpgraded,
-            Sort::Template => Why::NoEnd,
-            Sort::Command => Why::Unfinished,
-            Sort::Fault => Why::NoEffect,
-            Sort::Focus => Why::NothingToFocus,
+    pub fn default_unmet_reason(&self) -> UnmetReason {
+        match self.kind {
+            ObligationKind::Workload if self.name == operations::NAME => UnmetReason::NoChange,
+            ObligationKind::Workload | ObligationKind::Input => UnmetReason::NotDrawn,
+            ObligationKind::Function => UnmetReason::NoLaterSuccess,
+            ObligationKind::Exclusion => UnmetReason::NeverHeld,
+            ObligationKind::Pair => UnmetReason::NotTogether,
+            ObligationKind::Comparison => UnmetReason::NoRefusal,
+            ObligationKind::Dump | ObligationKind::ReplicaCount => UnmetReason::NotCompared,
+            ObligationKind::Verify
+            | ObligationKind::CheckUnderFaults
+            | ObligationKind::OwnTest
+            | ObligationKind::Recording
+            | ObligationKind::Situation => UnmetReason::NotReached,
+            ObligationKind::Admin => UnmetReason::NotFinished,
+            ObligationKind::Invariant if self.qualifier == Property::NeverFalls.as_str() => UnmetReason::NoTwoNumbers,
+            ObligationKind::Invariant if self.qualifier == Property::EqualAtRest.as_str() => UnmetReason::NoTwoAnswers,
+            ObligationKind::Invariant if self.qualifier == Property::AtMostOne.as_str() => UnmetReason::NoClaim,
+            ObligationKind::Invariant if self.qualifier == Property::Survives.as_str() => UnmetReason::NoTwoStates,
+            ObligationKind::Invariant => UnmetReason::NoAnswer,
+            ObligationKind::Role => UnmetReason::NoMachine,
+            ObligationKind::Logs => UnmetReason::NoFile,
+            ObligationKind::DamagePattern => UnmetReason::NotSearched,
+            ObligationKind::Damage => UnmetReason::NotDamaged,
+            ObligationKind::Spare => UnmetReason::NotStarted,
+            ObligationKind::Upgrade => UnmetReason::NeverReady,
+            ObligationKind::Rollback => UnmetReason::NoRollback,
+            ObligationKind::ReleaseDirectory => UnmetReason::NotUpgraded,
+            ObligationKind::Template => UnmetReason::NoEnd,
+            ObligationKind::Command => UnmetReason::Unfinished,
+            ObligationKind::Fault => UnmetReason::NoEffect,
+            ObligationKind::Focus => UnmetReason::NothingToFocus,
         }
     }
 }
@@ -94,38 +94,39 @@ pub fn declared(system: &SystemFile) -> Vec<Obligation> {
         system.workloads.iter().flat_map(|workload| workload.obligations(system)).collect();
 
     let operator = &system.operator;
-    obligations.extend(operator.admins.iter().map(|admin| Sort::Admin.named(&admin.name)));
-    obligations.extend(operator.roles.iter().map(|(name, _)| Sort::Role.named(name)));
+    obligations.extend(operator.admins.iter().map(|admin| ObligationKind::Admin.named(&admin.name)));
+    obligations.extend(operator.roles.iter().map(|(name, _)| ObligationKind::Role.named(name)));
     for invariant in operator.all_invariants() {
-        for property in &invariant.holds {
-            obligations.push(Sort::Invariant.of(&invariant.name, property.as_str()));
+        for property in &invariant.properties {
+            obligations.push(ObligationKind::Invariant.qualified(&invariant.name, property.as_str()));
         }
     }
 
     for node in &system.nodes {
-        obligations.extend(node.logs.iter().map(|pattern| Sort::Logs.of(pattern, &node.kind)));
+        obligations.extend(node.logs.iter().map(|pattern| ObligationKind::Logs.qualified(pattern, &node.kind)));
         for pattern in &node.damage {
-            obligations.push(Sort::Pattern.of(pattern, &node.kind));
-            obligations.push(Sort::Damage.of(pattern, &node.kind));
+            obligations.push(ObligationKind::DamagePattern.qualified(pattern, &node.kind));
+            obligations.push(ObligationKind::Damage.qualified(pattern, &node.kind));
         }
         if node.is_spare {
-            obligations.push(Sort::Spare.named(&node.kind));
+            obligations.push(ObligationKind::Spare.named(&node.kind));
         } else if node.upgrade.is_some() {
-            obligations.push(Sort::Upgrade.named(&node.kind));
+            obligations.push(ObligationKind::Upgrade.named(&node.kind));
             if system.has_rollback {
-                obligations.push(Sort::Rollback.named(&node.kind));
+                obligations.push(ObligationKind::Rollback.named(&node.kind));
             }
         }
     }
-    obligations.extend(system.paths.all().map(|directory| Sort::Folder.named(directory)));
+    obligations.extend(system.paths.directories().map(|directory| ObligationKind::ReleaseDirectory.named(directory)));
 
-    let expected_kinds = faults::drawn(system);
-    for kind in Kind::ALL {
+    let expected_kinds = faults::expected_step_kinds(system);
+    for kind in StepKind::ALL {
         let is_expected = expected_kinds.contains(kind);
         // Admin tables, and the upgrades and damage that plans can generate, got more specific obligations above.
-        let is_covered = *kind == Kind::Admin || (is_expected && matches!(kind, Kind::Upgrade | Kind::Damage));
-        if (is_expected || faults::is_asked(system, *kind)) && !is_covered && !kind.is_passive() {
-            obligations.push(Sort::Fault.named(kind.as_str()));
+        let is_covered =
+            *kind == StepKind::Admin || (is_expected && matches!(kind, StepKind::Upgrade | StepKind::Damage));
+        if (is_expected || faults::is_listed_in_faults(system, *kind)) && !is_covered && !kind.is_passive() {
+            obligations.push(ObligationKind::Fault.named(kind.as_str()));
         }
     }
     obligations

@@ -28,13 +28,12 @@ const PART_SEPARATOR: &str = " ; ";
 /// most this many parts.
 const SHRINK_ITEMS_MAX: usize = 64;
 
-// RENAME Table -> OperationsTable
 /// The `[workload.operations]` table, which says where operations come from and how to execute them.
 #[derive(Clone, Debug)]
-pub struct Table {
+pub struct OperationsTable {
     /// The command that reads operations from its standard input, one per line, and executes them.
     pub apply: String,
-    pub source: Source,
+    pub source: OperationSource,
     /// Patterns for the operations that random plans must not use.
     pub avoid: Vec<String>,
     /// Patterns for the operations that a crash may leave partly applied.
@@ -45,17 +44,16 @@ pub struct Table {
     pub timeout: Nanos,
 }
 
-// RENAME Source -> OperationSource
 /// Where random plans get the operations for `[workload.operations]` from.
 #[derive(Clone, Debug)]
-pub enum Source {
+pub enum OperationSource {
     /// The `generate` command prints them. It can read the output of `learn`, which runs once against the live system.
     Generator { generate: String, learn: Option<String> },
     /// They come from the files that match these patterns, one operation per line.
     Files(Vec<String>),
 }
 
-impl Table {
+impl OperationsTable {
     /// Parses `[workload.operations]`, if the file has it.
     ///
     /// `targets` lists the machines, node tables and roles that its `node` key may name. `has_state` says whether the
@@ -70,11 +68,11 @@ impl Table {
         let learn = fields.optional("learn")?;
         let files = read_patterns(fields.spot("files"))?;
         let source = match (fields.optional("generate")?, files.is_empty()) {
-            (Some(generate), true) => Source::Generator { generate, learn },
+            (Some(generate), true) => OperationSource::Generator { generate, learn },
             (Some(_), false) => return conflict("operations come from `generate` or from `files`, so remove one"),
             (None, true) => return conflict("the workload needs `generate`, or `files = \"operations/*.txt\"`"),
             (None, false) if learn.is_some() => return conflict("only `generate` reads the output of `learn`"),
-            (None, false) => Source::Files(files),
+            (None, false) => OperationSource::Files(files),
         };
         if !has_state {
             return conflict("nothing would check these operations; add an invariant with `property = \"survives\"`");
@@ -94,7 +92,7 @@ impl Table {
     /// to it. The list is empty if a generator supplies the operations. The error is the first pattern that matches no
     /// file.
     pub fn files(&self, directory: &Path) -> Result<Vec<PathBuf>, &str> {
-        let Source::Files(patterns) = &self.source else { return Ok(Vec::new()) };
+        let OperationSource::Files(patterns) = &self.source else { return Ok(Vec::new()) };
         let mut files = Vec::new();
         for pattern in patterns {
             let mut matches = vec![directory.to_owned()];

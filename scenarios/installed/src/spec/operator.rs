@@ -12,10 +12,9 @@ use super::{
     settings::{Variables, read_env, read_patterns},
 };
 
-// RENAME USUAL_PERIOD -> DEFAULT_QUERY_INTERVAL
 /// The default for an invariant's `every` key, the time between two queries. An invariant with a longer interval is
 /// assumed to be slow, and some extra queries skip it.
-pub const USUAL_PERIOD: Nanos = Nanos::secs(5);
+pub const DEFAULT_QUERY_INTERVAL: Nanos = Nanos::secs(5);
 
 /// The default for an admin table's `timeout` key, the time after which each of its commands is killed.
 const DEFAULT_ADMIN_TIMEOUT: Nanos = Nanos::secs(30);
@@ -31,14 +30,12 @@ pub const SAME: &str = "same";
 /// The keywords that a procedure step's `node` accepts in addition to the names of machines, node tables and roles.
 const RELATIVE_TARGETS: [&str; 3] = [SAME, "others", "all"];
 
-// RENAME BY_TRAFFIC -> BUSIEST_TARGETS
 /// Values for a step's `node` that select the node that recently sent the most bytes to other nodes, and the runner-up.
 /// A node or role with the same name takes precedence.
-pub const BY_TRAFFIC: [&str; 2] = ["busiest", "second-busiest"];
+pub const BUSIEST_TARGETS: [&str; 2] = ["busiest", "second-busiest"];
 
-// RENAME UPGRADE -> UPGRADE_SCENARIO
 /// The name of the scenario that generates upgrades and rollbacks.
-pub const UPGRADE: &str = "upgrade-rollback";
+pub const UPGRADE_SCENARIO: &str = "upgrade-rollback";
 
 /// The parts of a system file that the operator's machine runs: roles, admin tables, invariants and
 /// `[workload.operations]`.
@@ -52,9 +49,9 @@ pub struct Operator {
     /// here too only if they have further properties.
     pub invariants: Vec<Invariant>,
     /// The invariants with the `survives` property, whose output is compared across faults.
-    pub states: Vec<State>,
+    pub states: Vec<StateInvariant>,
     /// The `[workload.operations]` table. Its commands also run on the operator's machine.
-    pub operations: Option<operations::Table>,
+    pub operations: Option<operations::OperationsTable>,
 }
 
 /// An `[admin.NAME]` table: an operator task, given as a single command or as a procedure of several steps.
@@ -64,36 +61,31 @@ pub struct Admin {
     pub name: String,
     /// The machine, node table or role that the task acts on. By default, it is any machine that stores data.
     pub node: Option<String>,
-    // RENAME moves -> steps
     /// The steps of the procedure. A single command is represented as one `run` step.
-    pub moves: Vec<Move>,
+    pub steps: Vec<ProcedureStep>,
     /// Whether the table is a single command. Commands can run concurrently, whereas a procedure runs alone.
     pub is_command: bool,
-    // RENAME machines -> machines_min
     /// The minimum number of machines that a system needs for random plans to use this table.
-    pub machines: u64,
-    // RENAME is_drawn -> is_in_random_plans
+    pub machines_min: u64,
     /// Whether random plans run this table. Otherwise, only procedures and hand-written plans use it.
-    pub is_drawn: bool,
+    pub is_in_random_plans: bool,
     /// The time after which each of its commands is killed.
     pub timeout: Nanos,
     /// Whether the task is allowed to change the output of invariants with `survives`.
     pub changes_state: bool,
 }
 
-// RENAME Move -> ProcedureStep
 /// One step of an admin procedure, such as `{ do = "stop", node = "others" }`.
 #[derive(Clone, Debug)]
-pub struct Move {
+pub struct ProcedureStep {
     /// The machines to act on: a machine, a node table, a role, `same`, `others` or `all`.
     pub node: String,
-    pub action: Do,
+    pub action: ProcedureAction,
 }
 
-// RENAME Do -> ProcedureAction
 /// The action that a step of an admin procedure takes on its machines, as given by its `do` key.
 #[derive(Clone, Debug)]
-pub enum Do {
+pub enum ProcedureAction {
     /// Repeats a command for each machine until it succeeds.
     Run(Command),
     /// Repeats a command for each machine until it succeeds. Unlike with `Run`, a command that never succeeds always
@@ -141,31 +133,28 @@ pub struct Invariant {
     pub name: String,
     /// The command that queries one machine.
     pub command: Command,
-    // RENAME holds -> properties
     /// The properties that the command's output must satisfy.
-    pub holds: Vec<Property>,
+    pub properties: Vec<Property>,
     /// The machine or node table to query. By default, all machines that store data are queried.
     pub node: Option<String>,
     /// The time between two periodic queries.
     pub every: Nanos,
 }
 
-// RENAME State -> StateInvariant
 /// An invariant with the `survives` property. Its command prints the system's state, which Reenact compares line by
 /// line before and after faults.
 #[derive(Clone, Debug)]
-pub struct State {
+pub struct StateInvariant {
     /// The invariant, with only the properties that compare lines: `survives`, and possibly `equal-at-rest`.
     pub invariant: Invariant,
     /// Patterns for the lines to leave out of the comparison.
     pub ignore: Vec<String>,
 }
 
-impl State {
-    // RENAME has_equal_copies -> requires_equal_replicas
+impl StateInvariant {
     /// Whether the invariant also has `equal-at-rest`, so that all machines must print the same lines.
-    pub fn has_equal_copies(&self) -> bool {
-        self.invariant.holds.contains(&Property::EqualAtRest)
+    pub fn requires_equal_replicas(&self) -> bool {
+        self.invariant.properties.contains(&Property::EqualAtRest)
     }
 }
 
@@ -223,9 +212,11 @@ impl Operator {
         // Unlike invariants, the remaining tables can also name a role.
         targets.extend(operator.roles.iter().map(|(name, _)| name.clone()));
 
-        operator.operations = operations::Table::read(file, &targets, !operator.states.is_empty())?;
+        operator.operations = operations::OperationsTable::read(file, &targets, !operator.states.is_empty())?;
         // An admin table gives its name to a scenario, so it cannot take that of a built-in one.
-        for spot in named_entries(file, "admin", &["faults", UPGRADE, harness::plan::vocabulary::HAND_WRITTEN])? {
+        for spot in
+            named_entries(file, "admin", &["faults", UPGRADE_SCENARIO, harness::plan::vocabulary::HAND_WRITTEN])?
+        {
             operator.admins.push(read_admin(&spot, &targets, &operator.admins)?);
         }
 
@@ -248,7 +239,7 @@ impl Operator {
     fn add_invariant(&mut self, spot: &Spot<'_, '_>, targets: &[String]) -> Result<(), PlanError> {
         let invariant = read_invariant(spot, targets)?;
         let ignore = spot.fields("")?.spot("ignore");
-        if !invariant.holds.contains(&Property::Survives) {
+        if !invariant.properties.contains(&Property::Survives) {
             if let Some(spot) = ignore {
                 return Err(spot.wrong_value("only `survives` compares lines; add it"));
             }
@@ -256,13 +247,15 @@ impl Operator {
             return Ok(());
         }
 
-        let (line_properties, other_properties): (Vec<_>, Vec<_>) =
-            invariant.holds.iter().partition(|property| matches!(property, Property::Survives | Property::EqualAtRest));
+        let (line_properties, other_properties): (Vec<_>, Vec<_>) = invariant
+            .properties
+            .iter()
+            .partition(|property| matches!(property, Property::Survives | Property::EqualAtRest));
         if !other_properties.is_empty() {
-            self.invariants.push(Invariant { holds: other_properties, ..invariant.clone() });
+            self.invariants.push(Invariant { properties: other_properties, ..invariant.clone() });
         }
-        let invariant = Invariant { holds: line_properties, ..invariant };
-        self.states.push(State { invariant, ignore: read_patterns(ignore)? });
+        let invariant = Invariant { properties: line_properties, ..invariant };
+        self.states.push(StateInvariant { invariant, ignore: read_patterns(ignore)? });
         Ok(())
     }
 
@@ -339,9 +332,9 @@ fn read_invariant(spot: &Spot<'_, '_>, targets: &[String]) -> Result<Invariant, 
     Ok(Invariant {
         name: spot.key.to_owned(),
         command,
-        holds: properties,
+        properties,
         node: read_target(&fields, targets)?,
-        every: read_duration(&fields, "every", USUAL_PERIOD)?,
+        every: read_duration(&fields, "every", DEFAULT_QUERY_INTERVAL)?,
     })
 }
 
@@ -357,17 +350,19 @@ fn read_property(spot: &Spot<'_, '_>) -> Result<Property, PlanError> {
 fn read_admin(spot: &Spot<'_, '_>, targets: &[String], earlier: &[Admin]) -> Result<Admin, PlanError> {
     let fields = entry_fields(spot, "admin", "compact")?;
     let steps = match (fields.spot("steps"), fields.spot("command").or(fields.spot("local"))) {
-        (None, _) => vec![Move { node: SAME.to_owned(), action: Do::Run(read_command(&fields)?) }],
+        (None, _) => {
+            vec![ProcedureStep { node: SAME.to_owned(), action: ProcedureAction::Run(read_command(&fields)?) }]
+        }
         (Some(_), Some(command_key)) => return Err(command_key.wrong_value("a procedure has its commands in `steps`")),
         (Some(steps), None) => read_procedure(&steps, targets, earlier)?,
     };
     Ok(Admin {
         name: spot.key.to_owned(),
         node: read_target(&fields, targets)?,
-        moves: steps,
+        steps,
         is_command: fields.spot("steps").is_none(),
-        machines: fields.optional("machines")?.unwrap_or(1),
-        is_drawn: fields.optional("drawn")?.unwrap_or(true),
+        machines_min: fields.optional("machines")?.unwrap_or(1),
+        is_in_random_plans: fields.optional("drawn")?.unwrap_or(true),
         timeout: read_duration(&fields, "timeout", DEFAULT_ADMIN_TIMEOUT)?,
         changes_state: fields.optional("changes-state")?.unwrap_or(false),
     })
@@ -375,9 +370,9 @@ fn read_admin(spot: &Spot<'_, '_>, targets: &[String], earlier: &[Admin]) -> Res
 
 /// Parses the `steps` key of an admin table, which must not be empty. Besides `targets`, the `node` of a step may be
 /// `same`, `others` or `all`.
-fn read_procedure(list: &Spot<'_, '_>, targets: &[String], earlier: &[Admin]) -> Result<Vec<Move>, PlanError> {
+fn read_procedure(list: &Spot<'_, '_>, targets: &[String], earlier: &[Admin]) -> Result<Vec<ProcedureStep>, PlanError> {
     let targets = [targets, &RELATIVE_TARGETS.map(str::to_owned)].concat();
-    let steps: Vec<Move> = list
+    let steps: Vec<ProcedureStep> = list
         .items("a list of steps")?
         .map(|step| read_procedure_step(&step, &targets, earlier))
         .collect::<Result<_, _>>()?;
@@ -386,8 +381,8 @@ fn read_procedure(list: &Spot<'_, '_>, targets: &[String], earlier: &[Admin]) ->
 
 /// Parses one step of an admin procedure. Its `node` must be one of `targets`, and an `admin` step can run only one of
 /// the `earlier` tables, which rules out recursion.
-fn read_procedure_step(spot: &Spot<'_, '_>, targets: &[String], earlier: &[Admin]) -> Result<Move, PlanError> {
-    type ReadAction = fn(&Fields<'_, '_>, &[Admin]) -> Result<Do, PlanError>;
+fn read_procedure_step(spot: &Spot<'_, '_>, targets: &[String], earlier: &[Admin]) -> Result<ProcedureStep, PlanError> {
+    type ReadAction = fn(&Fields<'_, '_>, &[Admin]) -> Result<ProcedureAction, PlanError>;
 
     let mut fields = spot.fields("a step of a procedure")?;
     fields.required::<String>("do", Some(r#"{ do = "run", command = "sh repair.sh" }"#))?;
@@ -395,37 +390,40 @@ fn read_procedure_step(spot: &Spot<'_, '_>, targets: &[String], earlier: &[Admin
     fields.inside = format!("a `{kind}` step");
 
     let (allowed_keys, read_action): (&[&str], ReadAction) = match kind {
-        "run" => (&["node", "command", "local"], |fields, _| read_command(fields).map(Do::Run)),
-        "check" => (&["node", "command", "local"], |fields, _| read_command(fields).map(Do::Check)),
-        "stop" => (&["node"], |_, _| Ok(Do::Stop)),
-        "kill" => (&["node"], |_, _| Ok(Do::Kill)),
-        "start" => (&["node", "env"], |fields, _| read_env(fields).map(Do::Start)),
-        "restart" => (&["node", "env"], |fields, _| read_env(fields).map(Do::Restart)),
-        "lose" => (&["node", "may-lose"], |fields, _| Ok(Do::Lose { may_lose: fields.optional("may-lose")? })),
-        "wipe" => (&["node", "may-lose"], |fields, _| Ok(Do::Wipe { may_lose: fields.optional("may-lose")? })),
-        "remember" => (&["node"], |_, _| Ok(Do::Remember)),
-        "wait" => (&["for"], |fields, _| fields.required("for", Some("for = \"2s\"")).map(Do::Wait)),
+        "run" => (&["node", "command", "local"], |fields, _| read_command(fields).map(ProcedureAction::Run)),
+        "check" => (&["node", "command", "local"], |fields, _| read_command(fields).map(ProcedureAction::Check)),
+        "stop" => (&["node"], |_, _| Ok(ProcedureAction::Stop)),
+        "kill" => (&["node"], |_, _| Ok(ProcedureAction::Kill)),
+        "start" => (&["node", "env"], |fields, _| read_env(fields).map(ProcedureAction::Start)),
+        "restart" => (&["node", "env"], |fields, _| read_env(fields).map(ProcedureAction::Restart)),
+        "lose" => {
+            (&["node", "may-lose"], |fields, _| Ok(ProcedureAction::Lose { may_lose: fields.optional("may-lose")? }))
+        }
+        "wipe" => {
+            (&["node", "may-lose"], |fields, _| Ok(ProcedureAction::Wipe { may_lose: fields.optional("may-lose")? }))
+        }
+        "remember" => (&["node"], |_, _| Ok(ProcedureAction::Remember)),
+        "wait" => (&["for"], |fields, _| fields.required("for", Some("for = \"2s\"")).map(ProcedureAction::Wait)),
         "admin" => (&["node", "name"], read_admin_action),
         other => unreachable!("the table has no step {other}"),
     };
     fields.only(&[&["do"], allowed_keys].concat())?;
 
     let node = read_target(&fields, targets)?.unwrap_or_else(|| SAME.to_owned());
-    Ok(Move { node, action: read_action(&fields, earlier)? })
+    Ok(ProcedureStep { node, action: read_action(&fields, earlier)? })
 }
 
 /// Parses the `name` of a `do = "admin"` step, which must be that of one of the `earlier` admin tables.
-fn read_admin_action(fields: &Fields<'_, '_>, earlier: &[Admin]) -> Result<Do, PlanError> {
+fn read_admin_action(fields: &Fields<'_, '_>, earlier: &[Admin]) -> Result<ProcedureAction, PlanError> {
     fields.required::<String>("name", Some("name = \"join\""))?;
     let names: Vec<&str> = earlier.iter().map(|admin| admin.name.as_str()).collect();
     let name = fields.spot("name").expect("it was just read").word("earlier admin table", &names)?;
-    Ok(Do::Admin(names.iter().position(|known| *known == name).expect("it was just found")))
+    Ok(ProcedureAction::Admin(names.iter().position(|known| *known == name).expect("it was just found")))
 }
 
-impl Do {
-    // RENAME word -> name
+impl ProcedureAction {
     /// Returns the action's name, as written in the `do` key.
-    pub const fn word(&self) -> &'static str {
+    pub const fn name(&self) -> &'static str {
         match self {
             Self::Run(_) => "run",
             Self::Check(_) => "check",

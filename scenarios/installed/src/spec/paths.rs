@@ -35,9 +35,8 @@ impl Paths {
         Ok(Self { first: read_directory(&table, "first")?, upgrade: read_directory(&table, "upgrade")? })
     }
 
-    // RENAME all -> directories
     /// Returns the directories that are set, starting with `first`.
-    pub fn all(&self) -> impl Iterator<Item = &String> {
+    pub fn directories(&self) -> impl Iterator<Item = &String> {
         self.first.iter().chain(&self.upgrade)
     }
 }
@@ -70,7 +69,7 @@ pub fn append_table(
         quote(&resolved.to_string_lossy(), &mut text);
         text.push('\n');
     }
-    SystemFile::parse(&text, &system.folder).map_err(SystemError::after_edit)
+    SystemFile::parse(&text, &system.directory).map_err(SystemError::after_edit)
 }
 
 /// Resolves the directory given to `flag` (`--path` or `--upgrade-path`) to the one that goes into `PATH`: either the
@@ -116,6 +115,7 @@ fn find_program_directory(system: &SystemFile, directory: &Path) -> Result<PathB
 fn system_and_script_texts(system: &SystemFile) -> Vec<String> {
     let is_small_file =
         |path: &PathBuf| path.metadata().is_ok_and(|file| file.is_file() && file.len() <= SCRIPT_BYTES_MAX);
-    let scripts = system.here().into_iter().filter(is_small_file).filter_map(|path| fs::read_to_string(path).ok());
+    let scripts =
+        system.project_entries().into_iter().filter(is_small_file).filter_map(|path| fs::read_to_string(path).ok());
     scripts.chain([system.text.clone()]).collect()
 }

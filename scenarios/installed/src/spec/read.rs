@@ -9,7 +9,7 @@ use harness::plan::{Field, Fields, Nanos, PlanError, Problem, Size, Spot, Vocabu
 use machine::disk::DiskModel;
 
 use super::{
-    Client, Installed, Limits, MACHINES_MAX, Parsed, SystemFile, aliases, choices, client, container, date,
+    Client, Installed, Limits, MACHINES_MAX, ParsedSystem, SystemFile, aliases, choices, client, container, date,
     declared::Registry,
     faults, keys, node, operations,
     operator::Operator,
@@ -45,7 +45,7 @@ impl SystemFile {
 
         // With the fewest machines, a procedure may name one that doesn't exist. With the most, there may be too many.
         for largest in [false, true] {
-            let variant = choices::pick_values(&system.text, |choice| choice.extreme(largest));
+            let variant = choices::pick_values(&system.text, |choice| choice.extreme_count_index(largest));
             if variant != system.text
                 && let Err(error) = Self::read_text(&variant, directory, false)
             {
@@ -82,10 +82,9 @@ impl SystemFile {
         }
     }
 
-    // RENAME is_one -> looks_like_system_file
     /// Guesses whether a text is meant as a system file, and not as a plan, without parsing it. It is if some line
     /// starts with `[node` or `[test]`, and none starts with `reenact`.
-    pub fn is_one(text: &str) -> bool {
+    pub fn looks_like_system_file(text: &str) -> bool {
         let has_line_starting_with = |prefix: &str| {
             text.lines().any(|line| line.trim_start_matches('\u{feff}').trim_start().starts_with(prefix))
         };
@@ -102,12 +101,12 @@ impl SystemFile {
         }
 
         let Some(spot) = run.spot("faults") else { return Ok(()) };
-        if self.limits.faults.is_empty() || !faults::suitable(self).is_empty() {
+        if self.limits.faults.is_empty() || !faults::applicable_faults(self).is_empty() {
             return Ok(());
         }
-        let reason = if faults::is_asked(self, steps::Kind::Upgrade) {
+        let reason = if faults::is_listed_in_faults(self, steps::StepKind::Upgrade) {
             "no node has `upgrade`; add the command of the other release to one"
-        } else if faults::is_asked(self, steps::Kind::Damage) {
+        } else if faults::is_listed_in_faults(self, steps::StepKind::Damage) {
             "`damage` needs three machines with data, and a node whose key `damage` names its files"
         } else {
             "these faults need a second machine; add a client, or other faults"
@@ -135,11 +134,11 @@ pub(super) fn table_entries<'a, 'i>(
 }
 
 /// Parses every table of a system file, and checks that they are consistent. `file` is the top-level table of `text`.
-fn read_tables(text: &str, directory: &str, file: &Fields<'_, '_>) -> Result<Parsed, PlanError> {
+fn read_tables(text: &str, directory: &str, file: &Fields<'_, '_>) -> Result<ParsedSystem, PlanError> {
     file.only(&TOP_LEVEL_TABLES)?;
 
     let test = Test::read(file)?;
-    let is_standalone_test = test.as_ref().is_some_and(|test| test.is_alone);
+    let is_standalone_test = test.as_ref().is_some_and(|test| test.is_standalone);
     let machines_spot = file.spot("node").or(file.spot("test")).ok_or_else(|| node::no_nodes_error(file))?;
     let (nodes, requested_nodes) = match &test {
         Some(test) if is_standalone_test => (vec![node::for_standalone_test(test, &machines_spot)?], 1),
@@ -161,9 +160,9 @@ fn read_tables(text: &str, directory: &str, file: &Fields<'_, '_>) -> Result<Par
     };
 
     let node_kinds: Vec<&str> = nodes.iter().map(|node| node.kind.as_str()).collect();
-    let mut system = Parsed {
+    let mut system = ParsedSystem {
         text: text.to_owned(),
-        folder: directory.to_owned(),
+        directory: directory.to_owned(),
         limits: read_limits(run_table.as_ref())?,
         alarms: read_patterns(run_key("alarms"))?,
         has_rollback: read_or(run_key("rollback"), true)?,
@@ -171,12 +170,12 @@ fn read_tables(text: &str, directory: &str, file: &Fields<'_, '_>) -> Result<Par
         choices: choices::read_variables(file)?,
         paths: Paths::read(file)?,
         digests: container::read_digests(file)?,
-        after: container::read_start_dependencies(file, &node_kinds)?,
+        start_dependencies: container::read_start_dependencies(file, &node_kinds)?,
         template: run_key("template").map(|spot| String::read(&spot)).transpose()?,
         operator: Operator::read(file, &nodes)?,
         has_faults: !is_standalone_test
             && (run_key("faults").is_none() || !read_patterns(run_key("faults"))?.is_empty()),
-        without: read_list(run_key("without"), aliases::read_search_part)?,
+        disabled_search_parts: read_list(run_key("without"), aliases::read_search_part)?,
         known: test::parse_known_entries(test.as_ref(), &read_patterns(run_key("known"))?),
         date_ns: date::read(run_key("date"))?,
         nodes,
@@ -199,7 +198,7 @@ fn read_tables(text: &str, directory: &str, file: &Fields<'_, '_>) -> Result<Par
         return Err(spot.wrong_value("a test uses the programs of this host, so the client can have no `image`"));
     }
     validate_machines(&system, &machines_spot, requested_nodes)?;
-    if system.client.count > 0 && system.holders().is_empty() {
+    if system.client.count > 0 && system.data_nodes().is_empty() {
         let problem = "the client has no machine to ask: all have `stores = \"nothing\"`";
         return Err(client_table.as_ref().unwrap_or(file).error(Problem::Conflict(problem.to_owned())));
     }
@@ -212,7 +211,7 @@ fn read_tables(text: &str, directory: &str, file: &Fields<'_, '_>) -> Result<Par
 /// name, or there are too many.
 ///
 /// `table` is the `node` or `test` table that defines them, and `requested_nodes` is the number that it asks for.
-fn validate_machines(system: &Parsed, table: &Spot<'_, '_>, requested_nodes: u64) -> Result<(), PlanError> {
+fn validate_machines(system: &ParsedSystem, table: &Spot<'_, '_>, requested_nodes: u64) -> Result<(), PlanError> {
     let clients = system.client.count;
     if system.members().next().is_none() {
         return Err(table.wrong_value("every machine sets `spare`, so none would start"));

@@ -18,7 +18,7 @@ use super::{
 pub fn outdated_image_messages(system: &SystemFile) -> Vec<String> {
     let mut messages = Vec::new();
     for (name, pinned) in &system.digests {
-        let Ok(current) = Store::of_user().find(name, Path::new(&system.folder)) else { continue };
+        let Ok(current) = Store::of_user().find(name, Path::new(&system.directory)) else { continue };
         if current.digest == *pinned {
             continue;
         }
@@ -44,11 +44,11 @@ fn short_digest(digest: &str) -> String {
 pub fn to_current(system: &SystemFile, path: Option<&Path>, upgrade: Option<&Path>) -> Result<SystemFile, SystemError> {
     let mut text = system.text.clone();
     for name in system.digests.keys() {
-        let image = Store::of_user().find(name, Path::new(&system.folder))?;
+        let image = Store::of_user().find(name, Path::new(&system.directory))?;
         replace_value(&mut text, "images", name, &image.digest);
     }
 
-    let has_paths = system.paths.all().next().is_some();
+    let has_paths = system.paths.directories().next().is_some();
     if has_paths {
         for (flag, key, directory) in [("--path", "first", path), ("--upgrade-path", "upgrade", upgrade)] {
             let Some(directory) = directory else { continue };
@@ -59,7 +59,7 @@ pub fn to_current(system: &SystemFile, path: Option<&Path>, upgrade: Option<&Pat
         }
     }
 
-    let system = SystemFile::read_text(&text, &system.folder, false).map_err(SystemError::after_edit)?;
+    let system = SystemFile::read_text(&text, &system.directory, false).map_err(SystemError::after_edit)?;
     if !has_paths && (path.is_some() || upgrade.is_some()) {
         return paths::append_table(&system, path, upgrade);
     }

@@ -18,9 +18,8 @@ use super::{Installed, SystemError, SystemFile, operations::Lines, steps::Action
 
 pub use self::{mask::Mask, parts::Secret};
 
-// RENAME environment -> process_environment
 /// Returns the environment variables of this process, skipping any whose name or value is not UTF-8.
-pub fn environment() -> Variables {
+pub fn process_environment() -> Variables {
     env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?))).collect()
 }
 
@@ -28,7 +27,7 @@ pub fn environment() -> Variables {
 /// files. The paths of those files are relative to `directory`.
 fn find_references(text: &str, directory: &Path) -> Vec<Reference> {
     // Most texts have none, so avoid reading the environment and `.env` for them.
-    if text.contains("${env") { compose::references(text, directory, &environment()) } else { Vec::new() }
+    if text.contains("${env") { compose::references(text, directory, &process_environment()) } else { Vec::new() }
 }
 
 /// Replaces each reference to a compose variable in TOML text with the variable's current value, escaped for a quoted
@@ -53,19 +52,18 @@ pub fn expand_in_toml(text: &str, directory: &Path) -> Result<String, SystemErro
 /// Returns a copy of the system file with the current values of compose variables in place of their references, as a
 /// run needs it. The result may contain secrets, so it must not be saved.
 pub fn revealed(system: &SystemFile) -> Result<SystemFile, SystemError> {
-    let text = expand_in_toml(&system.text, Path::new(&system.folder))?;
+    let text = expand_in_toml(&system.text, Path::new(&system.directory))?;
     if text == system.text {
         return Ok(system.clone());
     }
-    SystemFile::read_text(&text, &system.folder, false)
+    SystemFile::read_text(&text, &system.directory, false)
         .map_err(|error| SystemError::InvalidWithVariables(Box::new(error.problem)))
 }
 
-// RENAME in_plain_text -> expand_in_plain_text
 /// Replaces each reference to a compose variable in `text` with the variable's current value, without any escaping. A
 /// reference to a variable that is not set stays as it is.
-pub fn in_plain_text(text: &str, system: &SystemFile) -> String {
-    substitute(text, &find_references(text, Path::new(&system.folder)))
+pub fn expand_in_plain_text(text: &str, system: &SystemFile) -> String {
+    substitute(text, &find_references(text, Path::new(&system.directory)))
 }
 
 /// Replaces these references to compose variables in `text` with their values. Those without a value are skipped.
@@ -84,7 +82,7 @@ fn substitute(text: &str, references: &[Reference]) -> String {
 pub fn reveal_operations(plan: &mut Plan<Installed>) {
     let operations = plan.steps.iter().flat_map(|step| step.action.operations());
     let text: String = operations.flat_map(|line| [&line.0, "\n"]).collect();
-    let references = find_references(&text, Path::new(&plan.setup.folder));
+    let references = find_references(&text, Path::new(&plan.setup.directory));
     if references.is_empty() {
         return;
     }
@@ -101,10 +99,9 @@ pub fn reveal_operations(plan: &mut Plan<Installed>) {
     }
 }
 
-// RENAME as_pattern -> references_to_wildcards
 /// Replaces each reference to a compose variable in `text` with `*`, which is also what a fingerprint shows in place of
 /// a secret.
-pub fn as_pattern(text: &str, directory: &Path) -> String {
+pub fn references_to_wildcards(text: &str, directory: &Path) -> String {
     let mut pattern = text.to_owned();
     for reference in find_references(text, directory) {
         pattern = pattern.replace(&reference.text, "*");
@@ -112,12 +109,11 @@ pub fn as_pattern(text: &str, directory: &Path) -> String {
     pattern
 }
 
-// RENAME hashes -> unchanged_setting_hashes
 /// Returns the name and the recorded hash of each compose variable that `text` refers to, provided that the variable is
 /// set and its value still matches that hash.
 ///
 /// Secrets are skipped, because they are not settings: each member of a team may have a different one.
-pub fn hashes(text: &str, directory: &Path) -> Vec<(String, String)> {
+pub fn unchanged_setting_hashes(text: &str, directory: &Path) -> Vec<(String, String)> {
     let mut hashes = Vec::new();
     for reference in find_references(text, directory) {
         let Some(value) = &reference.value else { continue };
@@ -134,7 +130,7 @@ pub fn hashes(text: &str, directory: &Path) -> Vec<(String, String)> {
 
 /// Returns a message for each compose variable whose value differs from the one that it had when the plan was created.
 pub fn changed_variable_messages(system: &SystemFile) -> Vec<String> {
-    let changed: BTreeSet<String> = find_references(&system.text, Path::new(&system.folder))
+    let changed: BTreeSet<String> = find_references(&system.text, Path::new(&system.directory))
         .into_iter()
         .filter(|reference| reference.has_changed)
         .map(|reference| reference.name)

@@ -11,9 +11,8 @@ use super::container::Container;
 pub type Variables = Vec<(String, String)>;
 
 harness::closed_list! {
-    // RENAME Holds -> StoredData
     /// How much of the clients' data a node stores. This is the value of its `stores` key.
-    Holds, "share of the data", "all|part|nothing" {
+    StoredData, "share of the data", "all|part|nothing" {
         /// The node is a full replica.
         All = "all",
         /// The node is a shard. All shards together store every key.

@@ -6,15 +6,17 @@
 use std::{fmt::Write as _, path::Path};
 
 use harness::{
-    plan::{Fields, Kernels, PlanError, Problem, Spot, field::quote},
+    plan::{Fields, KernelVersions, PlanError, Problem, Spot, field::quote},
     system::{KnownEntry, Setup},
 };
 
-use super::{SystemFile, aliases, calls, choices, entries, files, kernel, operator, paths, repin, secrets, test};
+use super::{
+    SystemFile, aliases, calls, choices, function_steps, kernel, operator, paths, project_files, repin, secrets, test,
+};
 
 impl Setup for SystemFile {
     const KEYS: &'static [&'static str] = &["folder", "system"];
-    const KERNELS: Option<Kernels> = Some(kernel::KERNELS);
+    const KERNELS: Option<KernelVersions> = Some(kernel::KERNELS);
     const STEP_ALIASES: &'static [(&'static str, &'static str)] = aliases::STEP_KINDS;
 
     fn read(plan: &Fields<'_, '_>) -> Result<Self, PlanError> {
@@ -30,17 +32,17 @@ impl Setup for SystemFile {
 
     /// Returns one scenario for each admin table that random plans run, and `upgrade-rollback` if a node can upgrade.
     fn scenarios(&self) -> Vec<String> {
-        let admins = self.operator.admins.iter().filter(|admin| admin.is_drawn);
+        let admins = self.operator.admins.iter().filter(|admin| admin.is_in_random_plans);
         let mut scenarios: Vec<String> = admins.map(|admin| admin.name.clone()).collect();
         if self.nodes.iter().any(|node| node.upgrade.is_some()) {
-            scenarios.push(operator::UPGRADE.to_owned());
+            scenarios.push(operator::UPGRADE_SCENARIO.to_owned());
         }
         scenarios
     }
 
     fn check_steps(&self, steps: &[Fields<'_, '_>]) -> Result<(), PlanError> {
         if let Some(step) = steps.first()
-            && self.lone_test().is_some()
+            && self.standalone_test().is_some()
         {
             return Err(step.error(Problem::Conflict("steps need a system; a test alone has only knobs".to_owned())));
         }
@@ -49,7 +51,7 @@ impl Setup for SystemFile {
         let mut targets = self.nodes();
         targets.extend(operator.roles.iter().map(|(name, _)| name.clone()));
         targets.push(operator::SAME.to_owned());
-        targets.extend(operator::BY_TRAFFIC.map(str::to_owned));
+        targets.extend(operator::BUSIEST_TARGETS.map(str::to_owned));
         let admin_names: Vec<&str> = operator.admins.iter().map(|admin| admin.name.as_str()).collect();
 
         for step in steps {
@@ -65,7 +67,7 @@ impl Setup for SystemFile {
             }
         }
         calls::validate_steps(steps)?;
-        entries::validate_steps(steps)
+        function_steps::validate_steps(steps)
     }
 
     fn with_paths(&self, path: Option<&Path>, upgrade: Option<&Path>) -> Result<Self, String> {
@@ -83,12 +85,12 @@ impl Setup for SystemFile {
 
     fn in_folder(&self, directory: &Path) -> Option<Self> {
         let mut moved = self.clone();
-        moved.folder = directory.to_string_lossy().into_owned();
+        moved.directory = directory.to_string_lossy().into_owned();
         Some(moved)
     }
 
     fn surroundings(&self) -> Option<(&'static str, String)> {
-        files::listing_for_workers(&self.text, Path::new(&self.folder))
+        project_files::listing_for_workers(&self.text, Path::new(&self.directory))
     }
 
     fn other_choices(&self, picked: &Self) -> Vec<(String, Vec<Self>)> {
@@ -96,12 +98,12 @@ impl Setup for SystemFile {
     }
 
     fn with_choices_of(&self, other: &Self) -> Self {
-        choices::of_plan(self, other).0
+        choices::carry_over(self, other).0
     }
 
     fn write(&self, key: &str, out: &mut String) {
         match key {
-            "folder" if self.folder != "." => quote(&self.folder, out),
+            "folder" if self.directory != "." => quote(&self.directory, out),
             "system" if fits_literal_string(&self.text) => {
                 write!(out, "'''\n{}'''", self.text).expect("a String takes every write");
             }
@@ -115,13 +117,13 @@ impl Setup for SystemFile {
     }
 
     fn endpoints(&self) -> Vec<String> {
-        self.nodes().into_iter().chain(self.clients()).collect()
+        self.nodes().into_iter().chain(self.client_names()).collect()
     }
 
     /// Returns the system file's text, which already covers the digests of the images and the hashes of compose
     /// variables. The `[shell]` table is left out, because the shards of a campaign run in different shells.
     fn identity(&self) -> String {
-        test::without_table(&self.text)
+        test::without_shell_table(&self.text)
     }
 
     fn known_failures(&self) -> Vec<String> {

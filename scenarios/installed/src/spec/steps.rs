@@ -31,10 +31,9 @@ harness::closed_list! {
         /// Cuts only the links between the target and the busiest other node.
         OneLink = "one-link",
     }
-    // RENAME Kind -> StepKind
     /// The kind of a plan step, which is the value of its `do` key. It mirrors the variants of [`Action`], without
     /// their fields and in the same order.
-    Kind, "kind of step", "the value of `do`" {
+    StepKind, "kind of step", "the value of `do`" {
         Kill = "kill",
         Restart = "restart",
         Upgrade = "upgrade",
@@ -72,24 +71,22 @@ harness::closed_list! {
     }
 }
 
-impl Kind {
+impl StepKind {
     /// Whether this kind of step is neither a fault nor an admin command. Such steps wait, pace the clients, end
     /// faults, run checks, or apply operations.
     pub const fn is_passive(self) -> bool {
-        use Kind::*;
-        matches!(self, Mark | Check | Ask | Work | Idle | Heal | Count | Await | Finish) || self.is_of_state()
+        use StepKind::*;
+        matches!(self, Mark | Check | Ask | Work | Idle | Heal | Count | Await | Finish) || self.is_state_step()
     }
 
-    // RENAME is_of_state -> is_state_step
     /// Whether this kind of step belongs to the check that state survives faults: it applies operations from
     /// `[workload.operations]`, or reads or compares the output of the invariants with `survives`.
-    pub const fn is_of_state(self) -> bool {
+    pub const fn is_state_step(self) -> bool {
         matches!(self, Self::Apply | Self::Begin | Self::ReadState | Self::CompareState)
     }
 
-    // RENAME lasts -> has_duration
     /// Whether this kind of step has a duration, which is its `for` or `down` field.
-    pub fn lasts(self) -> bool {
+    pub fn has_duration(self) -> bool {
         let mut fields = Action::KINDS.iter().filter(|kind| kind.name == self.as_str()).flat_map(|kind| kind.fields);
         fields.any(|field| ["for", "down"].contains(&field.name))
     }
@@ -346,10 +343,9 @@ impl Action {
         }
     }
 
-    // RENAME sort -> step_kind
     /// Returns the kind of this step as an enum. `kind` returns the same as a string.
-    pub fn sort(&self) -> Kind {
-        *Kind::ALL.iter().find(|kind| kind.as_str() == self.kind()).expect("each action has its kind")
+    pub fn step_kind(&self) -> StepKind {
+        *StepKind::ALL.iter().find(|kind| kind.as_str() == self.kind()).expect("each action has its kind")
     }
 
     /// Returns a copy of this fault or admin step that targets `machine` by name, instead of through a role or a
@@ -376,10 +372,9 @@ impl Action {
         action
     }
 
-    // RENAME lasting_mut -> fault_duration_mut
     /// Returns a fault's duration, which is its `for` or `down` field. Returns `None` for a fault without one, and for
     /// steps that are not faults.
-    pub fn lasting_mut(&mut self) -> Option<&mut Nanos> {
+    pub fn fault_duration_mut(&mut self) -> Option<&mut Nanos> {
         use Action::*;
         match self {
             Kill { down, .. } | Restart { down, .. } | PowerLoss { down, .. } => Some(down),
@@ -443,6 +438,6 @@ mod tests {
 
     #[test]
     fn step_kinds_match_the_actions() {
-        assert_eq!(Kind::ALL.iter().map(|kind| kind.as_str()).collect::<Vec<_>>(), kind_names());
+        assert_eq!(StepKind::ALL.iter().map(|kind| kind.as_str()).collect::<Vec<_>>(), kind_names());
     }
 }

@@ -28,7 +28,7 @@ macro_rules! terms {
 
                 /// Returns the variant for the kind of `term`, or `None` if that kind belongs to another table.
                 #[allow(dead_code, reason = "some tables are only written")]
-                pub fn of_term(term: &Term) -> Option<Self> {
+                pub fn from_term(term: &Term) -> Option<Self> {
                     match term.kind() { $($kind => Some(Self::$variant),)* _ => None }
                 }
             }
@@ -46,10 +46,9 @@ macro_rules! terms {
 }
 
 terms! {
-    // RENAME Sort -> ObligationKind
     /// The kinds of obligations, which are the things that at least one run must exercise before a pass counts. Each
     /// variant says what meets it.
-    Sort {
+    ObligationKind {
         /// The workload's checker checked at least one result.
         Workload "workload" "the workload `{0}`",
         /// A workload's function, or a key operation, kept working after the trial (the fault-free first phase of a
@@ -65,15 +64,13 @@ terms! {
         Comparison "comparison" "the comparison of `cas`",
         /// The output of the client's `dump` command was compared with the key operations.
         Dump "dump" "`dump`",
-        // RENAME Copies -> ReplicaCount
         /// The replicas of each key were counted. The term's name is the value of the `copies` key.
-        Copies "copy-count" "`copies = {0}`",
+        ReplicaCount "copy-count" "`copies = {0}`",
         /// The client's `verify` command ran and gave a verdict.
         Verify "verify" "`verify`",
-        // RENAME Test -> CheckUnderFaults
         /// A client with its own checks, `verify`, or a test template's singleton driver was active after the first
         /// fault.
-        Test "test" "the test under faults",
+        CheckUnderFaults "test" "the test under faults",
         /// The user's test command in `[test]` exited.
         OwnTest "own-test" "the test",
         /// The last step of this admin table succeeded.
@@ -84,9 +81,8 @@ terms! {
         Role "role" "the role `{0}`",
         /// This pattern in a node's `logs` key matched a file.
         Logs "logs" "the log files `{0}` of `{1}`",
-        // RENAME Pattern -> DamagePattern
         /// This pattern in a node's `damage` key matched a file that contains data.
-        Pattern "pattern" "the pattern `{0}` in `damage` of `{1}`",
+        DamagePattern "pattern" "the pattern `{0}` in `damage` of `{1}`",
         /// A file that matches this pattern in a node's `damage` key was corrupted.
         Damage "damage" "damage to `{0}` of `{1}`",
         /// A spare machine from this node table started.
@@ -95,10 +91,9 @@ terms! {
         Upgrade "upgrade" "the other release of `{0}`",
         /// A machine from this node table became ready after a rollback to the first release.
         Rollback "rollback" "the rollback of `{0}`",
-        // RENAME Folder -> ReleaseDirectory
         /// A node's server was loaded from this `--path` or `--upgrade-path` directory, and differs from the other
         /// release's.
-        Folder "release-in" "the release in {0}",
+        ReleaseDirectory "release-in" "the release in {0}",
         /// Some command of an Antithesis test template exited on its own, after the first one.
         Template "templates" "the test templates",
         /// This command of an Antithesis test template exited on its own.
@@ -115,10 +110,9 @@ terms! {
         Fault "fault" "the fault `{0}`",
     }
 
-    // RENAME Why -> UnmetReason
     /// The reasons why an obligation (something that a run must exercise) was not met. The summary prints the reason
     /// after the obligation.
-    Why {
+    UnmetReason {
         NotDrawn "not-drawn" "no plan included it",
         NoResult "no-result" "none of its results was checked",
         FailsEarly "fails-early" "it fails before the first step",
@@ -182,9 +176,8 @@ terms! {
         NoKey "no-key" "no node sets `{0}`; add it, or remove this fault",
     }
 
-    // RENAME Gap -> CoverageGap
     /// The things that a run may be unable to check, such as stale reads. The summary lists them as not checked.
-    Gap {
+    CoverageGap {
         Root "as-root"
             "the programs as root (they fail to start, so they ran as `user`; set `user` to skip that attempt)",
         SharedVolume "shared-volume" "lost writes in {0} while another machine that shares it is running",
@@ -263,13 +256,12 @@ terms! {
         KeptNoWrite "kept-no-write" "the workload's writes before `{0}`, in runs where no read of the {1} returned one",
     }
 
-    // RENAME Relaxed -> ExcuseTerm
     /// The excuses, which are events that relax one rule of a checker. For example, a server may exit after a disk
     /// error.
     ///
     /// The term's first name is usually that of an admin table or a node table. The term for `RestartPolicy` also holds
     /// the value of the node's `restart` key.
-    Relaxed {
+    ExcuseTerm {
         Loss "loss" "lost writes: `{0}` may lose them",
         EmptyDisk "empty-disk" "earlier answers of `{0}` to invariants: it lost its disk",
         Damage "damaged-file" "exits, alarms and refusals of `{0}`: a file was damaged",
@@ -314,17 +306,15 @@ terms! {
     }
 }
 
-// RENAME words -> describe
 /// Formats a term from the evidence as English text for the user. Returns `None` if its kind is unknown.
-pub fn words(term: &Term) -> Option<String> {
+pub fn describe(term: &Term) -> Option<String> {
     fill_template(TEMPLATES, term)
 }
 
-// RENAME released_words -> describe_as_released
 /// Formats a term from the evidence in its released wording, which must stay stable because `--json` uses it as a key.
 /// Returns `None` if its kind is unknown.
-pub fn released_words(term: &Term) -> Option<String> {
-    fill_template(released::TEMPLATES, term).or_else(|| words(term))
+pub fn describe_as_released(term: &Term) -> Option<String> {
+    fill_template(released::TEMPLATES, term).or_else(|| describe(term))
 }
 
 /// Looks up the template for the kind of `term` in `templates`, and replaces `{0}`, `{1}` and so on with the term's
@@ -350,11 +340,11 @@ mod tests {
     fn each_kind_has_exactly_one_valid_template() {
         for (position, (kind, _)) in TEMPLATES.iter().enumerate() {
             assert!(TEMPLATES[..position].iter().all(|(other, _)| other != kind), "two rows have the kind `{kind}`");
-            assert!(words(&Term::new(kind, &[])).is_some(), "the words of `{kind}` have a wrong place");
+            assert!(describe(&Term::new(kind, &[])).is_some(), "the words of `{kind}` have a wrong place");
         }
         assert!(released::TEMPLATES.iter().all(|(kind, _)| TEMPLATES.iter().any(|(current, _)| current == kind)));
-        let no_client = released_words(&Gap::NoClient.into());
+        let no_client = describe_as_released(&CoverageGap::NoClient.into());
         assert_eq!(no_client.as_deref(), Some("the data: the system file has no client"));
-        assert_eq!(words(&Sort::Pair.with(&["{1}", "a"])).as_deref(), Some("`a` with the workload `{1}`"));
+        assert_eq!(describe(&ObligationKind::Pair.with(&["{1}", "a"])).as_deref(), Some("`a` with the workload `{1}`"));
     }
 }

@@ -18,7 +18,7 @@ use machine::kernel::delays::GROUPINGS;
 
 pub use self::{
     harmless::describes_cargo_package,
-    shell::{Shell, has_login, is_secret, without_table},
+    shell::{Shell, has_secret_word, has_url_credentials, without_shell_table},
 };
 use super::{
     Installed, keys, knobs,
@@ -49,20 +49,17 @@ const TABLES_REQUIRING_NODES: [&str; 7] = ["images", "client", "workload", "role
 /// The only keys that `[run]` may contain in a file with a standalone test, which is one without any `[node]`.
 const STANDALONE_RUN_KEYS: [&str; 5] = ["date", "alarms", "known", "disk-space", "log-space"];
 
-// RENAME LEFT_OUT -> LEFT_OUT_KNOBS
 /// The knobs in which `shrink` records which groups of thread delays it removed. Delays are grouped in several
 /// independent ways, and each knob is the bit mask for one of them.
-pub const LEFT_OUT: [Knob<u64>; GROUPINGS] = [knobs::LEFT_OUT_1, knobs::LEFT_OUT_2, knobs::LEFT_OUT_3];
+pub const LEFT_OUT_KNOBS: [Knob<u64>; GROUPINGS] = [knobs::LEFT_OUT_1, knobs::LEFT_OUT_2, knobs::LEFT_OUT_3];
 
 /// The `[test]` table: the user's own test command, and the settings for running it.
 #[derive(Clone, Debug)]
 pub struct Test {
-    // RENAME line -> command_line
     /// The test's command as a shell command line. If the file gives a list, this is its words, quoted and joined.
-    pub line: String,
-    // RENAME words -> command_words
+    pub command_line: String,
     /// The program and its arguments, if the file gives `command` as a list. Otherwise, this is empty.
-    pub words: Vec<String>,
+    pub command_words: Vec<String>,
     /// The path at which the test sees its copy of the project. It defaults to the directory that `[shell]` recorded,
     /// and otherwise to the project's real path.
     pub directory: Option<String>,
@@ -72,29 +69,25 @@ pub struct Test {
     pub timeout: Nanos,
     /// The longest time for which random plans delay a thread or a sync.
     pub delay: Nanos,
-    // RENAME is_alone -> is_standalone
     /// Whether the file has no `[node]`, so that the test is the only program.
-    pub is_alone: bool,
-    // RENAME surroundings -> environment_mode
+    pub is_standalone: bool,
     /// The `surroundings` key, which says whether the test runs in the user's environment or isolated from it.
-    pub surroundings: Surroundings,
+    pub environment_mode: EnvironmentMode,
     /// The user's environment, from the `[shell]` table. It is present only with `surroundings = "shell"`.
     pub shell: Option<Shell>,
     /// A pattern for the test's JUnit XML or TAP reports, or `-` if it prints TAP to its output.
     pub results: Option<String>,
-    // RENAME differences -> baseline_differences
     /// Fingerprints of failures to ignore. The baseline, a comparison with an unsimulated run, showed that they are not
     /// the test's fault.
-    pub differences: Vec<String>,
+    pub baseline_differences: Vec<String>,
     /// Whether `known` entries follow the rules of release 0.5.0, and so also match the short name of a test case, or a
     /// prefix of its name.
     pub has_old_known_rules: bool,
 }
 
-// RENAME Surroundings -> EnvironmentMode
 /// The environment in which a user's test runs, as selected by the `surroundings` key in `[test]`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Surroundings {
+pub enum EnvironmentMode {
     /// The test runs with the user ID, environment variables and files of the user's shell.
     Shell,
     /// The test runs as root, with an empty home directory and the variables in `env`.
@@ -116,7 +109,7 @@ impl Test {
         let command_line = if command_words.is_empty() {
             table.required("command", Some("command = \"pytest\""))?
         } else {
-            line(&command_words)
+            shell_join(&command_words)
         };
         if command_line.trim().is_empty() || command_line.contains('\0') {
             return Err(spot.wrong_value("`command` must be a command, or the test would check nothing"));
@@ -145,24 +138,24 @@ impl Test {
         }
 
         let shell = file.spot(shell::TABLE_NAME).map(|spot| Shell::read(&spot)).transpose()?;
-        let shell = shell.filter(|_| mode == Surroundings::Shell);
+        let shell = shell.filter(|_| mode == EnvironmentMode::Shell);
         let directory = directory.or_else(|| shell.as_ref().map(|shell| shell.directory.clone()));
         let baseline_differences = read_baseline_differences(file)?;
         let env = read_env(&table)?;
-        let has_old_known_rules = table.optional(OLD_KNOWN_RULES)?.unwrap_or(mode == Surroundings::Released);
+        let has_old_known_rules = table.optional(OLD_KNOWN_RULES)?.unwrap_or(mode == EnvironmentMode::Released);
 
         Ok(Some(Self {
-            line: command_line,
-            words: command_words,
+            command_line,
+            command_words,
             directory,
             env,
             timeout,
             delay,
-            is_alone: is_standalone,
-            surroundings: mode,
+            is_standalone,
+            environment_mode: mode,
             shell,
             results,
-            differences: baseline_differences,
+            baseline_differences,
             has_old_known_rules,
         }))
     }
@@ -170,10 +163,10 @@ impl Test {
     /// Returns the system file's `text` with a `[shell]` table appended, which records the environment of this process.
     /// Returns `None` if the test does not use `surroundings = "shell"`, or if the file already has that table.
     pub fn append_shell_table(&self, text: &str, directory: &str) -> Option<String> {
-        if self.surroundings != Surroundings::Shell || self.shell.is_some() {
+        if self.environment_mode != EnvironmentMode::Shell || self.shell.is_some() {
             return None;
         }
-        Some(format!("{}\n\n{}", text.trim_end(), shell::record_environment(directory, self.is_alone)))
+        Some(format!("{}\n\n{}", text.trim_end(), shell::record_environment(directory, self.is_standalone)))
     }
 }
 
@@ -187,13 +180,13 @@ fn read_command_words(table: &Fields<'_, '_>) -> Result<Vec<String>, PlanError> 
 
 /// Parses the optional `surroundings` key in `[test]`. Without it, the test is isolated. It also keeps the behaviour of
 /// release 0.5.0, unless the table has a `results` key.
-fn read_environment_mode(spot: Option<Spot<'_, '_>>, has_results: bool) -> Result<Surroundings, PlanError> {
+fn read_environment_mode(spot: Option<Spot<'_, '_>>, has_results: bool) -> Result<EnvironmentMode, PlanError> {
     let Some(spot) = spot else {
-        return Ok(if has_results { Surroundings::Isolated } else { Surroundings::Released });
+        return Ok(if has_results { EnvironmentMode::Isolated } else { EnvironmentMode::Released });
     };
     match spot.word("value of `surroundings`", &["shell", "isolated"])? {
-        "shell" => Ok(Surroundings::Shell),
-        _ => Ok(Surroundings::Isolated),
+        "shell" => Ok(EnvironmentMode::Shell),
+        _ => Ok(EnvironmentMode::Isolated),
     }
 }
 
@@ -224,33 +217,30 @@ fn reject_keys_requiring_nodes(file: &Fields<'_, '_>) -> Result<(), PlanError> {
 pub fn parse_known_entries(test: Option<&Test>, entries: &[String]) -> Vec<KnownEntry> {
     let entries = entries.iter().map(|text| KnownEntry::parse(text));
     let Some(test) = test.filter(|test| test.has_old_known_rules) else { return entries.collect() };
-    if test.surroundings == Surroundings::Released {
+    if test.environment_mode == EnvironmentMode::Released {
         entries.map(KnownEntry::with_old_rules).collect()
     } else {
         entries.map(KnownEntry::with_old_rules_for_short_names).collect()
     }
 }
 
-// RENAME line -> shell_join
 /// Joins a program and its arguments into a shell command line, quoting each word as needed.
-pub fn line(words: &[String]) -> String {
+pub fn shell_join(words: &[String]) -> String {
     words.iter().map(|argument| word(Path::new(argument))).collect::<Vec<_>>().join(" ")
 }
 
-// RENAME left_out -> removed_delay_groups
 /// Returns the bit masks of the groups of thread delays that `shrink` removed from a plan, one for each grouping.
 ///
 /// They apply only to the seed that was shrunk. Any other seed generates different delays, so nothing is removed.
-pub fn left_out(plan: &Plan<Installed>) -> [u64; GROUPINGS] {
-    if has_shrunk_delay_seed(plan) { LEFT_OUT.map(|knob| plan.knobs.get(knob)) } else { [0; GROUPINGS] }
+pub fn removed_delay_groups(plan: &Plan<Installed>) -> [u64; GROUPINGS] {
+    if has_shrunk_delay_seed(plan) { LEFT_OUT_KNOBS.map(|knob| plan.knobs.get(knob)) } else { [0; GROUPINGS] }
 }
 
-// RENAME part_of_delays -> kept_delay_part
 /// Returns which part of its thread delays a plan keeps, according to the superseded `delay-part` knob. Part 1 is all
 /// of them, and parts 2n and 2n + 1 are the halves of part n.
 ///
 /// The knob applies only to the seed that was shrunk. Any other seed generates different delays, and keeps them all.
-pub fn part_of_delays(plan: &Plan<Installed>) -> u64 {
+pub fn kept_delay_part(plan: &Plan<Installed>) -> u64 {
     if has_shrunk_delay_seed(plan) { plan.knobs.get(knobs::DELAY_PART) } else { 1 }
 }
 

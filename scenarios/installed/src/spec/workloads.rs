@@ -22,10 +22,9 @@ const NO_REDELIVERY: &str = "no-redelivery";
 /// An alias of the queue's `no-redelivery` key.
 const ONCE: &str = "once";
 
-// RENAME Table -> WorkloadTable
 /// One `[workload.KIND]` table: how to call the workload's functions, how often, and what the system guarantees.
 #[derive(Clone, Debug)]
-pub struct Table {
+pub struct WorkloadTable {
     pub kind: Kind,
     /// The command for a Python program that implements all functions. If it is `None`, `commands` applies.
     pub command: Option<String>,
@@ -35,9 +34,8 @@ pub struct Table {
     pub clients: u64,
     /// The mean time between two operations of each client process.
     pub every: Nanos,
-    // RENAME promise -> guarantees
     /// The guarantees that the checker verifies.
-    pub promise: Promise,
+    pub guarantees: Guarantees,
 }
 
 /// An operation of a workload that the user implements, as a command or as a Python function. For example, a queue has
@@ -62,9 +60,8 @@ pub enum Function {
 }
 
 impl Function {
-    // RENAME of -> for_workload
     /// Returns the functions that make up a kind of workload. The first one is the one that writes.
-    pub fn of(kind: Kind) -> &'static [Self] {
+    pub fn for_workload(kind: Kind) -> &'static [Self] {
         match kind {
             Kind::Transactions => &[Self::Transact],
             Kind::Log => &[Self::Append, Self::Follow],
@@ -97,13 +94,12 @@ impl Function {
     }
 }
 
-// RENAME Promise -> Guarantees
 /// The guarantees that a `[workload.KIND]` table states for the system. Each field applies only to some kinds of
 /// workloads.
 ///
 /// The `workload-began` event carries them to the checker, so the field names appear in event files.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Promise {
+pub struct Guarantees {
     /// The isolation level of transactions.
     #[serde(with = "level")]
     pub isolation: Level,
@@ -144,7 +140,7 @@ mod level {
 
 /// Parses the `[workload.KIND]` tables, in the fixed order of their kinds. It accepts but skips the tables that a
 /// workload parses itself, such as `[workload.operations]`.
-pub fn read(file: &Fields<'_, '_>) -> Result<Vec<Table>, PlanError> {
+pub fn read(file: &Fields<'_, '_>) -> Result<Vec<WorkloadTable>, PlanError> {
     let Some(spot) = file.spot("workload") else { return Ok(Vec::new()) };
     let tables = spot.fields("the table of workloads")?;
     let allowed: Vec<&str> = Kind::ALL.iter().map(|kind| kind.as_str()).chain(Installed::tables()).collect();
@@ -177,9 +173,8 @@ fn parent_table<'a, 'i>(file: &Fields<'a, 'i>) -> Result<Option<Fields<'a, 'i>>,
     file.spot("workload").map(|spot| spot.fields("the table of workloads")).transpose()
 }
 
-// RENAME guarantees -> guarantee_keys
 /// Returns the keys with which a `[workload.KIND]` table states what the system guarantees, such as `isolation`.
-pub fn guarantees(kind: Kind) -> &'static [&'static str] {
+pub fn guarantee_keys(kind: Kind) -> &'static [&'static str] {
     match kind {
         Kind::Transactions => &["isolation"],
         Kind::Queue => &[NO_REDELIVERY],
@@ -190,10 +185,9 @@ pub fn guarantees(kind: Kind) -> &'static [&'static str] {
     }
 }
 
-// RENAME drawn -> selected_table
 /// Returns the `[workload.KIND]` table that a plan's run uses, or `None` if it uses none.
-pub fn drawn(plan: &Plan<Installed>) -> Option<&Table> {
-    draw(plan, &mut stream(plan))
+pub fn selected_table(plan: &Plan<Installed>) -> Option<&WorkloadTable> {
+    select_table(plan, &mut stream(plan))
 }
 
 /// Returns the random stream for a plan's `[workload.KIND]` workload. Its first value selects which table the run uses.
@@ -201,12 +195,11 @@ pub fn stream(plan: &Plan<Installed>) -> Stream {
     Seed::new(plan.seed).split("workload").stream()
 }
 
-// RENAME draw -> select_table
 /// Selects the `[workload.KIND]` table for a plan's run: the one that the `workload` knob names, or else a random one
 /// from `stream`. Returns `None` if the file has none, or if the `only-keys` knob restricts the run to `[client]`.
 ///
 /// The random pick happens in every case, so the knobs don't affect the later values of `stream`.
-pub fn draw<'a>(plan: &'a Plan<Installed>, stream: &mut Stream) -> Option<&'a Table> {
+pub fn select_table<'a>(plan: &'a Plan<Installed>, stream: &mut Stream) -> Option<&'a WorkloadTable> {
     let tables = &plan.setup.workload_tables;
     let by_seed = stream.pick(tables);
     if plan.knobs.get(knobs::ONLY_KEYS) && plan.setup.client.has_program() {
@@ -218,7 +211,7 @@ pub fn draw<'a>(plan: &'a Plan<Installed>, stream: &mut Stream) -> Option<&'a Ta
 }
 
 /// Parses one `[workload.KIND]` table, and fills in the defaults for its kind.
-fn read_table(kind: Kind, spot: &Spot<'_, '_>) -> Result<Table, PlanError> {
+fn read_table(kind: Kind, spot: &Spot<'_, '_>) -> Result<WorkloadTable, PlanError> {
     let fields = spot.fields(format!("the workload `{}`", kind.as_str()))?;
     validate_keys(kind, &fields)?;
 
@@ -242,15 +235,15 @@ fn read_table(kind: Kind, spot: &Spot<'_, '_>) -> Result<Table, PlanError> {
     {
         return Err(spot.wrong_value(format!("a workload has 1 to {CLIENTS_MAX} clients")));
     }
-    Ok(Table { kind, command, commands, clients, every, promise: guarantees })
+    Ok(WorkloadTable { kind, command, commands, clients, every, guarantees })
 }
 
 /// Rejects the keys in a `[workload.KIND]` table that don't apply to its kind, and a queue that sets both
 /// `no-redelivery` and its alias.
 fn validate_keys(kind: Kind, fields: &Fields<'_, '_>) -> Result<(), PlanError> {
     let mut allowed = vec!["command", "clients", "every"];
-    allowed.extend(guarantees(kind));
-    allowed.extend(Function::of(kind).iter().map(|function| function.as_str()));
+    allowed.extend(guarantee_keys(kind));
+    allowed.extend(Function::for_workload(kind).iter().map(|function| function.as_str()));
 
     // Error messages list the allowed keys, so include the alias only if the table uses it.
     if kind == Kind::Queue && fields.spot(ONCE).is_some() {
@@ -272,7 +265,7 @@ fn read_function_commands(
 ) -> Result<Vec<(Function, String)>, PlanError> {
     let conflict = |problem| Err(fields.error(Problem::Conflict(problem)));
     let mut commands = Vec::new();
-    for function in Function::of(kind) {
+    for function in Function::for_workload(kind) {
         let name = function.as_str();
         match fields.optional::<String>(name)? {
             Some(_) if has_program => return conflict(format!("`command` has all functions, so remove `{name}`")),
@@ -286,14 +279,14 @@ fn read_function_commands(
 
 /// Parses the keys with which a `[workload.KIND]` table states what the system guarantees. Transactions require
 /// `isolation`, and a lease requires `ttl`.
-fn read_guarantees(kind: Kind, fields: &Fields<'_, '_>) -> Result<Promise, PlanError> {
+fn read_guarantees(kind: Kind, fields: &Fields<'_, '_>) -> Result<Guarantees, PlanError> {
     let flag = |key| fields.optional::<bool>(key).map(Option::unwrap_or_default);
-    let mut guarantees = Promise {
+    let mut guarantees = Guarantees {
         is_linearizable: flag("linearizable")?,
         is_once: flag(NO_REDELIVERY)? || flag(ONCE)?,
         allows_negative: flag("negative-balances")?,
         has_tokens: flag("tokens")?,
-        ..Promise::default()
+        ..Guarantees::default()
     };
     if kind == Kind::Transactions {
         let level: String = fields.required("isolation", Some("isolation = \"serializable\""))?;
@@ -314,7 +307,7 @@ mod tests {
     fn a_queue_takes_no_redelivery_or_its_alias() {
         let is_set = |lines: &str| {
             let text = format!("[node.db]\ncommand = 'x'\n[workload.queue]\ncommand = 'y'\n{lines}\n");
-            SystemFile::parse(&text, ".").ok().map(|system| system.workload_tables[0].promise.is_once)
+            SystemFile::parse(&text, ".").ok().map(|system| system.workload_tables[0].guarantees.is_once)
         };
         assert_eq!(is_set(""), Some(false));
         assert_eq!(is_set("no-redelivery = false"), Some(false));

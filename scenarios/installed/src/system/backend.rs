@@ -29,7 +29,7 @@ use super::{
 use crate::{
     run::{self, summary, used},
     search::Planner,
-    spec::{Installed, SystemFile, files, settings::SearchPart, terms},
+    spec::{Installed, SystemFile, project_files, settings::SearchPart, terms},
 };
 
 /// Returns the parsed system file that a type-erased plan contains as its setup.
@@ -39,15 +39,15 @@ fn system_file(setup: &AnyPlan) -> &SystemFile {
 
 impl Backend for Installed {
     fn run(&self, plan: &AnyPlan, options: &RunOptions, limit: Option<Duration>) -> RunResult {
-        run::outside(&plan.typed(), options, limit)
+        run::run_plan(&plan.typed(), options, limit)
     }
 
-    fn read(&self, system: &'static AnySystem, name: &Path) -> Option<Result<AnyPlan, Refused>> {
-        Some(super::read_system_file(name)?.map(|file| AnyPlan::of_setup::<Self>(system, file)))
+    fn read_system_file(&self, system: &'static AnySystem, name: &Path) -> Option<Result<AnyPlan, Refused>> {
+        Some(super::read_system_file(name)?.map(|file| AnyPlan::from_setup::<Self>(system, file)))
     }
 
     fn planner(&self, setup: &AnyPlan, plans: PlansFor) -> Option<AnyPlanner> {
-        Some(setup.planner(super::planner(system_file(setup), plans)))
+        Some(setup.erase_planner(super::planner(system_file(setup), plans)))
     }
 
     fn focused_planner(&self, setup: &AnyPlan, words: &[String]) -> Option<AnyPlanner> {
@@ -58,41 +58,46 @@ impl Backend for Installed {
         }
 
         let planner = Planner::new(system).with_focus(words);
-        Some(
-            setup.planner::<Self>(Box::new(move |name, seed, options| planner.plan_with_evidence(name, seed, options))),
-        )
+        Some(setup.erase_planner::<Self>(Box::new(move |name, seed, options| {
+            planner.plan_with_evidence(name, seed, options)
+        })))
     }
 
     fn failing_round(&self, plan: &AnyPlan, result: &RunResult) -> Option<AnyPlan> {
-        Some(plan.of_same_system(rounds::failing_round(&plan.typed(), result)?))
+        Some(plan.erase_plan(rounds::failing_round(&plan.typed(), result)?))
     }
 
-    fn first_at_hand(&self, setup: &AnyPlan, wanted: &[(&str, u64)], options: &GenerateOptions) -> Option<usize> {
-        Planner::new(system_file(setup)).first_at_hand(wanted, options)
+    fn first_without_recording(
+        &self,
+        setup: &AnyPlan,
+        wanted: &[(&str, u64)],
+        options: &GenerateOptions,
+    ) -> Option<usize> {
+        Planner::new(system_file(setup)).first_without_recording(wanted, options)
     }
 
     fn failed_recording(&self, setup: &AnyPlan) -> Option<AnyPlan> {
-        Some(setup.of_same_system(Planner::new(system_file(setup)).failed_recording()?))
+        Some(setup.erase_plan(Planner::new(system_file(setup)).failed_recording()?))
     }
 
     fn left_out(&self, setup: &AnyPlan) -> Vec<LeftOut> {
         super::omitted_steps_and_knobs(system_file(setup))
     }
 
-    fn draws(&self, setup: &AnyPlan) -> String {
+    fn plan_generation_inputs(&self, setup: &AnyPlan) -> String {
         rebase::plan_generation_inputs(system_file(setup))
     }
 
-    fn list(&self, setup: &AnyPlan, list: &str, pattern: Option<&str>) -> Option<Result<Vec<Entry>, String>> {
+    fn list_entries(&self, setup: &AnyPlan, list: &str, pattern: Option<&str>) -> Option<Result<Vec<Entry>, String>> {
         super::list_entries(system_file(setup), list, pattern)
     }
 
-    fn words(&self, term: &Term) -> Option<String> {
-        terms::words(term)
+    fn describe_term(&self, term: &Term) -> Option<String> {
+        terms::describe(term)
     }
 
-    fn released_words(&self, term: &Term) -> Option<String> {
-        terms::released_words(term)
+    fn describe_term_as_released(&self, term: &Term) -> Option<String> {
+        terms::describe_as_released(term)
     }
 
     fn summary(&self, setup: &AnyPlan, coverage: &Coverage, evidence: &Evidence) -> Vec<String> {
@@ -100,31 +105,31 @@ impl Backend for Installed {
     }
 
     fn used_files(&self, result: &RunResult) -> Vec<String> {
-        used::Notes::of(result).used
+        used::RunNotes::from_result(result).used
     }
 
-    fn programs(&self, setup: &AnyPlan) -> Vec<String> {
-        used::of_system(system_file(setup))
+    fn expected_files(&self, setup: &AnyPlan) -> Vec<String> {
+        used::files_used_by_system(system_file(setup))
     }
 
-    fn place_of_file(&self, setup: &AnyPlan, name: &str) -> PathBuf {
-        used::place(system_file(setup), name)
+    fn host_path(&self, setup: &AnyPlan, name: &str) -> PathBuf {
+        used::host_path(system_file(setup), name)
     }
 
-    fn listing(&self, setup: &AnyPlan, result: Option<&RunResult>) -> Vec<String> {
+    fn directory_listing(&self, setup: &AnyPlan, result: Option<&RunResult>) -> Vec<String> {
         match result {
-            Some(result) => used::Notes::of(result).listing,
-            None => used::listing(system_file(setup)),
+            Some(result) => used::RunNotes::from_result(result).listing,
+            None => used::project_listing(system_file(setup)),
         }
     }
 
-    fn releases(&self, setup: &AnyPlan) -> [Option<PathBuf>; 2] {
+    fn release_directories(&self, setup: &AnyPlan) -> [Option<PathBuf>; 2] {
         super::release_directories(system_file(setup))
     }
 
-    fn moved(&self, plan: &AnyPlan, setup: &AnyPlan) -> (AnyPlan, Vec<String>) {
+    fn rebase(&self, plan: &AnyPlan, setup: &AnyPlan) -> (AnyPlan, Vec<String>) {
         let (rebased, differences) = rebase::rebase_plan(&plan.typed(), system_file(setup));
-        (plan.of_same_system(rebased), differences)
+        (plan.erase_plan(rebased), differences)
     }
 
     fn changed_settings(&self, plan: &AnyPlan, rebased: &AnyPlan, failure: &RecordedFailure) -> Vec<Term> {
@@ -135,7 +140,7 @@ impl Backend for Installed {
         needs::add_failure_needs(&plan.typed(), failure, evidence, needs);
     }
 
-    fn add_needs_of_cases(&self, result: &RunResult, needs: &mut Needs) {
+    fn add_test_case_needs(&self, result: &RunResult, needs: &mut Needs) {
         needs::add_test_case_needs(result, needs);
     }
 
@@ -145,7 +150,7 @@ impl Backend for Installed {
     }
 
     fn with_other_seed(&self, plan: &AnyPlan, seed: u64) -> AnyPlan {
-        plan.of_same_system(delays::with_other_seed(plan.typed(), seed))
+        plan.erase_plan(delays::with_other_seed(plan.typed(), seed))
     }
 
     fn caveats(&self, plan: &AnyPlan, result: &RunResult) -> Vec<String> {
@@ -153,39 +158,39 @@ impl Backend for Installed {
     }
 
     fn hangs_at_ns(&self, result: &RunResult) -> Option<u64> {
-        let (hang_ns, _stacks) = used::Notes::of(result).test?.hang?;
+        let (hang_ns, _stacks) = used::RunNotes::from_result(result).test?.hang?;
         // Halt just before the test times out.
         Some(hang_ns.saturating_sub(1))
     }
 
-    fn prepare_out(&self, setup: &AnyPlan, out: &Path) -> std::io::Result<()> {
-        if system_file(setup).test.is_some() { files::mark(out) } else { Ok(()) }
+    fn prepare_output_directory(&self, setup: &AnyPlan, out: &Path) -> std::io::Result<()> {
+        if system_file(setup).test.is_some() { project_files::mark_results_directory(out) } else { Ok(()) }
     }
 
     fn can_hide(&self, excuse: &Term, failure: &RecordedFailure) -> bool {
         needs::can_hide(excuse, failure)
     }
 
-    fn ingredients(&self, plan: &AnyPlan, result: &RunResult) -> Option<Vec<String>> {
+    fn possible_causes(&self, plan: &AnyPlan, result: &RunResult) -> Option<Vec<String>> {
         Some(cause::possible_causes(&plan.typed(), result))
     }
 
-    fn shortcuts(&self, plan: &AnyPlan, result: &RunResult) -> Vec<(String, AnyPlan)> {
+    fn shrink_shortcuts(&self, plan: &AnyPlan, result: &RunResult) -> Vec<(String, AnyPlan)> {
         let candidates = shrink::candidates(&plan.typed(), result);
-        candidates.into_iter().map(|(description, smaller)| (description, plan.of_same_system(smaller))).collect()
+        candidates.into_iter().map(|(description, smaller)| (description, plan.erase_plan(smaller))).collect()
     }
 
-    fn anchored(&self, plan: &AnyPlan, result: &RunResult) -> Vec<(String, AnyPlan)> {
+    fn event_anchored_plans(&self, plan: &AnyPlan, result: &RunResult) -> Vec<(String, AnyPlan)> {
         let candidates = anchors::anchored_plans(&plan.typed(), result);
-        candidates.into_iter().map(|(description, anchored)| (description, plan.of_same_system(anchored))).collect()
+        candidates.into_iter().map(|(description, anchored)| (description, plan.erase_plan(anchored))).collect()
     }
 
     fn without_faults(&self, plan: &AnyPlan) -> Option<AnyPlan> {
-        Some(plan.of_same_system(run::without_faults(&plan.typed())))
+        Some(plan.erase_plan(run::without_faults(&plan.typed())))
     }
 
     fn without_kernel_key(&self, plan: &AnyPlan) -> Option<AnyPlan> {
-        Some(plan.of_same_system(crate::spec::kernel::without_key(plan.typed())))
+        Some(plan.erase_plan(crate::spec::kernel::downgrade_to_release_0_5_0(plan.typed())))
     }
 
     fn advice_without_faults(&self, setup: &AnyPlan, verdict: &Verdict) -> Option<String> {
@@ -194,20 +199,20 @@ impl Backend for Installed {
 
     fn explain(&self, plan: &AnyPlan, result: &RunResult, depth: Depth) -> Vec<String> {
         let plan = plan.typed();
-        let stall_lines = used::Notes::of(result).stalls.lines(!plan.steps.is_empty());
+        let stall_lines = used::RunNotes::from_result(result).stalls.lines(!plan.steps.is_empty());
         [stall_lines, explain::report_lines(&plan, result, depth)].concat()
     }
 
-    fn script(&self, plan: &AnyPlan) -> Vec<String> {
+    fn reproduction_script(&self, plan: &AnyPlan) -> Vec<String> {
         script::reproduction_script(&plan.typed())
     }
 
-    fn output(&self, result: &RunResult) -> Vec<String> {
+    fn test_output(&self, result: &RunResult) -> Vec<String> {
         explain::test_output(result)
     }
 
     fn can_open(&self, setup: &AnyPlan) -> bool {
-        system_file(setup).lone_test().is_none()
+        system_file(setup).standalone_test().is_none()
     }
 
     fn can_enter(&self) -> bool {

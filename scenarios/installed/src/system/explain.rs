@@ -28,9 +28,9 @@ use crate::{
     run::used,
     spec::{
         Installed, SystemFile,
-        faults::disk_of,
+        faults::effective_disk_model,
         knobs,
-        steps::{Action, Kind},
+        steps::{Action, StepKind},
     },
 };
 
@@ -56,8 +56,9 @@ pub fn report_lines(plan: &Plan<Installed>, result: &RunResult, depth: Depth) ->
             lines.extend(culprit::check_if_only_late(plan, result, 1));
 
             if !culprit.fails_without_power_loss {
-                let had_power_loss = result.stats.faults_fired.iter().any(|(kind, _)| kind == Kind::PowerLoss.as_str());
-                if used::Notes::of(result).has_lost_writes {
+                let had_power_loss =
+                    result.stats.faults_fired.iter().any(|(kind, _)| kind == StepKind::PowerLoss.as_str());
+                if used::RunNotes::from_result(result).has_lost_writes {
                     lines.extend(lost_write_lines_if_cheap(plan, result.verdict.step));
                 } else if had_power_loss {
                     lines.push(losses::NOTHING_LOST.to_owned());
@@ -95,7 +96,7 @@ pub fn test_output(result: &RunResult) -> Vec<String> {
         return Vec::new();
     }
 
-    let notes = used::Notes::of(result).test.unwrap_or_default();
+    let notes = used::RunNotes::from_result(result).test.unwrap_or_default();
     let mut lines = notes.lines;
     if let Some((_, stacks)) = notes.hang
         && !stacks.is_empty()
@@ -115,7 +116,7 @@ pub fn caveats(plan: &Plan<Installed>, result: &RunResult) -> Vec<String> {
                 "Reenact saw only the exit status of the test, and not whether the case that failed has run".to_owned(),
             );
         }
-        if test.is_alone && test.delay.0 > 0 {
+        if test.is_standalone && test.delay.0 > 0 {
             caveats
                 .push(format!("threads stall for at most {}, so a sleep that is longer would pass, too", test.delay));
         }
@@ -174,7 +175,7 @@ fn network_knob_lines(plan: &Plan<Installed>) -> Vec<String> {
 /// Returns the disk model with the weakest guarantees among the plan's `power-loss` steps, or `None` if it has none.
 fn least_safe_disk_model(plan: &Plan<Installed>) -> Option<DiskModel> {
     let models = plan.steps.iter().filter_map(|step| match step.action {
-        Action::PowerLoss { disk, .. } => Some(disk_of(&plan.setup, disk)),
+        Action::PowerLoss { disk, .. } => Some(effective_disk_model(&plan.setup, disk)),
         _ => None,
     });
     models.max()

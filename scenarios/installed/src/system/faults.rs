@@ -11,10 +11,10 @@ use harness::{
 };
 
 use crate::{
-    run::used::{Notes, Timing},
+    run::used::{RunNotes, StepTiming},
     spec::{
         Installed, knobs,
-        steps::{Action, Kind},
+        steps::{Action, StepKind},
     },
 };
 
@@ -28,7 +28,7 @@ const TIME_AFTER_FAULTS: Nanos = Nanos::secs(1);
 pub struct InjectedFaults<'p> {
     plan: &'p Plan<Installed>,
     /// The failing run's record of which steps took effect, when, and on which machine.
-    notes: Notes,
+    notes: RunNotes,
     /// For each fault, the indices of its steps in `notes.timings`.
     groups: Vec<Vec<usize>>,
     /// The indices of all faults, ordered by how likely each is to have caused the failure, most likely first.
@@ -38,11 +38,11 @@ pub struct InjectedFaults<'p> {
 impl<'p> InjectedFaults<'p> {
     /// Collects and ranks the faults of the failing run of `plan` that produced `result`.
     pub fn new(plan: &'p Plan<Installed>, result: &RunResult) -> Self {
-        let notes = Notes::of(result);
+        let notes = RunNotes::from_result(result);
         let timings = &notes.timings;
         let failed_ns = result.verdict.time_ns.saturating_sub(result.stats.began_ns);
-        let is_earlier_fault = |timing: &Timing| {
-            let is_fault = plan.steps.get(timing.position).is_some_and(|step| !step.action.sort().is_passive());
+        let is_earlier_fault = |timing: &StepTiming| {
+            let is_fault = plan.steps.get(timing.position).is_some_and(|step| !step.action.step_kind().is_passive());
             is_fault && timing.at_ns <= failed_ns
         };
         let fault_timings: Vec<usize> = (0..timings.len()).filter(|index| is_earlier_fault(&timings[*index])).collect();
@@ -54,7 +54,7 @@ impl<'p> InjectedFaults<'p> {
         // Rank first the steps that the failure's story suspects, then the step that the failure itself names, and then
         // all other faults, latest first.
         let story_suspects = result.story.iter().flat_map(|story| story.suspects.iter().copied());
-        let failing_step = result.about().and_then(|about| about.step).map(|number| number - 1);
+        let failing_step = result.failure_details().and_then(|about| about.step).map(|number| number - 1);
         let fault_of_step = |position: usize| {
             groups.iter().position(|group| group.iter().any(|index| timings[*index].position == position))
         };
@@ -73,7 +73,7 @@ impl<'p> InjectedFaults<'p> {
     }
 
     /// Returns the plan position and the time of each step that belongs to the fault with this index.
-    pub fn steps(&self, index: usize) -> impl Iterator<Item = &Timing> {
+    pub fn steps(&self, index: usize) -> impl Iterator<Item = &StepTiming> {
         self.groups[index].iter().map(|timing_index| &self.notes.timings[*timing_index])
     }
 
@@ -107,7 +107,7 @@ impl<'p> InjectedFaults<'p> {
         let mut plan = Plan { trigger: Vec::new(), recorded: None, ..self.plan.clone() };
         for position in self.positions_from(count) {
             let action = &mut plan.steps[position].action;
-            if !action.sort().is_passive() {
+            if !action.step_kind().is_passive() {
                 *action = Action::Mark {};
             }
         }
@@ -128,7 +128,7 @@ impl<'p> InjectedFaults<'p> {
     /// the same machine, at the same time or event, and for the same duration as in the failing run.
     pub fn plan_with_only(&self, indices: impl Iterator<Item = usize>) -> Plan<Installed> {
         let mut plan = Plan { trigger: Vec::new(), steps: Vec::new(), ..self.plan.clone() };
-        let mut previous: Option<&Timing> = None;
+        let mut previous: Option<&StepTiming> = None;
         for timing in indices.flat_map(|index| self.steps(index)) {
             let when = match self.triggering_event(timing.position) {
                 Some(on) => self.schedule_on_event(on, previous, &mut plan.steps),
@@ -148,7 +148,7 @@ impl<'p> InjectedFaults<'p> {
             When::On(on) => Some(on),
             When::After { step, wait: Nanos::ZERO } => {
                 let earlier = *step as usize - 1;
-                let is_await = self.plan.steps[earlier].action.sort() == Kind::Await;
+                let is_await = self.plan.steps[earlier].action.step_kind() == StepKind::Await;
                 if is_await && self.notes.effective.contains(&earlier) { self.triggering_event(earlier) } else { None }
             }
             When::At(_) | When::After { .. } => None,
@@ -159,7 +159,7 @@ impl<'p> InjectedFaults<'p> {
     ///
     /// The step must start to wait at the same time as in the failing run, although the step that it followed there may
     /// be gone. So this appends a `mark` step at that time, unless `previous`, the last of `steps`, took effect then.
-    fn schedule_on_event(&self, on: &On, previous: Option<&Timing>, steps: &mut Vec<Step<Action>>) -> When {
+    fn schedule_on_event(&self, on: &On, previous: Option<&StepTiming>, steps: &mut Vec<Step<Action>>) -> When {
         let predecessor =
             on.after.and_then(|number| self.notes.timings.iter().find(|timing| timing.position == number as usize - 1));
         let since_ns = predecessor.map_or(0, |timing| timing.at_ns);
@@ -175,8 +175,8 @@ impl<'p> InjectedFaults<'p> {
 
     /// Returns a step's [resolved action](Self::resolved_action). If a later `heal` step ended the fault early, its
     /// duration is shortened to match, so that a reduced plan does not need the `heal`.
-    fn action_with_actual_duration(&self, timing: &Timing) -> Action {
-        let heals_this_fault = |later: &&Timing| match &self.plan.steps[later.position].action {
+    fn action_with_actual_duration(&self, timing: &StepTiming) -> Action {
+        let heals_this_fault = |later: &&StepTiming| match &self.plan.steps[later.position].action {
             Action::Heal { node: None } => true,
             Action::Heal { .. } => self.notes.targets.get(&later.position) == self.notes.targets.get(&timing.position),
             _ => false,
@@ -185,7 +185,7 @@ impl<'p> InjectedFaults<'p> {
         let heal = later_timings.find(heals_this_fault);
 
         let mut action = self.resolved_action(timing.position);
-        if let Some(duration) = action.lasting_mut()
+        if let Some(duration) = action.fault_duration_mut()
             && let Some(heal) = heal
         {
             *duration = Nanos(heal.at_ns - timing.at_ns).max(Nanos::millis(1)).min(*duration);
@@ -196,7 +196,7 @@ impl<'p> InjectedFaults<'p> {
 
 /// Returns the schedule for a step that must take effect at `at_ns`. It is relative to the `previous` step, whose
 /// one-based number is `previous_number`, or absolute if there is no such step or it took effect later.
-fn schedule_at(at_ns: u64, previous: Option<&Timing>, previous_number: usize) -> When {
+fn schedule_at(at_ns: u64, previous: Option<&StepTiming>, previous_number: usize) -> When {
     match previous.and_then(|previous| at_ns.checked_sub(previous.at_ns)) {
         Some(wait_ns) => When::After { step: previous_number as u64, wait: Nanos(wait_ns) },
         None => When::At(Nanos(at_ns)),

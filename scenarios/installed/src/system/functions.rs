@@ -11,7 +11,7 @@ use harness::{
 };
 
 use crate::{
-    run::counts::{self, Wish},
+    run::counts::{self, CoverageRequest},
     spec::{Installed, SystemFile, knobs},
 };
 
@@ -42,7 +42,10 @@ pub fn list_functions(system: &SystemFile, pattern: Option<&str>) -> Result<Vec<
     let mut plan = Plan::<Installed>::new(HAND_WRITTEN, 0, system.clone());
     plan.knobs.set(knobs::TIME, Nanos::millis(1));
     let library_patterns = if pattern.is_some() { vec!["*".to_owned()] } else { Vec::new() };
-    let covered = counts::cover(&plan, &Wish { further: library_patterns, is_list: true, ..Wish::default() });
+    let covered = counts::run_coverage(
+        &plan,
+        &CoverageRequest { extra_file_patterns: library_patterns, is_list_only: true, ..CoverageRequest::default() },
+    );
     if let Some(problem) = covered.problem {
         return Err(ListError::StartFailed(problem));
     }
@@ -53,7 +56,7 @@ pub fn list_functions(system: &SystemFile, pattern: Option<&str>) -> Result<Vec<
             for name in [&function.name].into_iter().chain(&function.aliases) {
                 let is_listed = match pattern {
                     Some(pattern) => functions::matches(pattern, name),
-                    None => !function.is_of_runtime,
+                    None => !function.is_in_runtime,
                 };
                 if is_listed {
                     rows.insert((path, name));

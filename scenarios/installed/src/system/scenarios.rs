@@ -6,7 +6,7 @@ use harness::{System as _, event::path_matches, registry::Entry, system::Setup a
 
 use crate::{
     search::FAULTS,
-    spec::{Installed, SystemFile, operator::UPGRADE},
+    spec::{Installed, SystemFile, operator::UPGRADE_SCENARIO},
 };
 
 /// Returns a row for each of the system's scenarios whose name matches `pattern`, with a description and the command
@@ -15,7 +15,7 @@ pub fn list_scenarios(system: &SystemFile, pattern: Option<&str>) -> Vec<Entry> 
     let to_entry = |name: String| {
         let description = match name.as_str() {
             _ if name == FAULTS.name => FAULTS.doc,
-            UPGRADE => "Faults during an upgrade, and during its rollback if the file allows one.",
+            UPGRADE_SCENARIO => "Faults during an upgrade, and during its rollback if the file allows one.",
             _ => "Faults during the admin table of this name.",
         };
         let command = format!("{} run SYSTEM.toml {name}", Installed::command());

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use super::{AnyPlan, AnySystem, Planned};
+use super::{AnyPlan, AnySystem, PlanningResult};
 use crate::{
     cli::input::Refused,
     evidence::{Evidence, Term},
@@ -31,10 +31,9 @@ pub trait Backend: Sync {
     /// Runs one plan. If `limit` is set, the run should stop after that much real time, and report what was busy.
     fn run(&self, plan: &AnyPlan, options: &RunOptions, limit: Option<Duration>) -> RunResult;
 
-    // RENAME read -> read_system_file
     /// Parses the system file at `name`, and returns it as the setup of a plan without steps. Returns `None` if this
     /// command-line argument does not name a system file.
-    fn read(&self, system: &'static AnySystem, name: &Path) -> Option<Result<AnyPlan, Refused>>;
+    fn read_system_file(&self, system: &'static AnySystem, name: &Path) -> Option<Result<AnyPlan, Refused>>;
 
     /// Returns the function that generates plans for a system file, or `None` if the scenarios' own generators do that.
     ///
@@ -53,11 +52,15 @@ pub trait Backend: Sync {
         None
     }
 
-    // RENAME first_at_hand -> first_without_recording
     /// Returns the index of the first scenario and seed in `candidates` whose plan can be generated without a recording
     /// run (an extra run that finds places to inject faults). The `run` command starts with that plan, so that the user
     /// gets a first verdict quickly.
-    fn first_at_hand(&self, setup: &AnyPlan, candidates: &[(&str, u64)], options: &GenerateOptions) -> Option<usize>;
+    fn first_without_recording(
+        &self,
+        setup: &AnyPlan,
+        candidates: &[(&str, u64)],
+        options: &GenerateOptions,
+    ) -> Option<usize>;
 
     /// Performs the recording runs, which find places to inject faults. Returns the plan of the first one that ends in
     /// a violation that is not a known failure.
@@ -66,25 +69,21 @@ pub trait Backend: Sync {
     /// Returns the steps, knobs and faults that random plans deliberately omit for this system file.
     fn left_out(&self, setup: &AnyPlan) -> Vec<LeftOut>;
 
-    // RENAME draws -> plan_generation_inputs
     /// Returns, as text, the parts of a system file that determine which plan each seed generates. A failure rate
     /// measured with one file does not apply to a file for which this text differs.
-    fn draws(&self, setup: &AnyPlan) -> String;
+    fn plan_generation_inputs(&self, setup: &AnyPlan) -> String;
 
-    // RENAME list -> list_entries
     /// Returns the rows that the `list` command prints for the list named `list`, filtered by the name `pattern`.
     /// Returns `None` if that list does not depend on the system file.
-    fn list(&self, setup: &AnyPlan, list: &str, pattern: Option<&str>) -> Option<Result<Vec<Entry>, String>>;
+    fn list_entries(&self, setup: &AnyPlan, list: &str, pattern: Option<&str>) -> Option<Result<Vec<Entry>, String>>;
 
-    // RENAME words -> describe_term
     /// Returns the text to print for a term, such as the name of an obligation, or `None` if the system has no wording
     /// for it.
-    fn words(&self, term: &Term) -> Option<String>;
+    fn describe_term(&self, term: &Term) -> Option<String>;
 
-    // RENAME released_words -> describe_term_as_released
     /// Returns a term's text for the released keys of `--json`, which stay the same when the printed text is reworded.
-    fn released_words(&self, term: &Term) -> Option<String> {
-        self.words(term)
+    fn describe_term_as_released(&self, term: &Term) -> Option<String> {
+        self.describe_term(term)
     }
 
     /// Returns summary lines that say what a set of runs checked and did not check. `coverage` and `evidence` are
@@ -95,28 +94,23 @@ pub trait Backend: Sync {
     /// `replay` can report which ones changed.
     fn used_files(&self, result: &RunResult) -> Vec<String>;
 
-    // RENAME programs -> expected_files
     /// Returns the names of the host files, such as binaries and scripts, that runs of this system file will use, as
     /// far as they are known before the first run.
-    fn programs(&self, setup: &AnyPlan) -> Vec<String>;
+    fn expected_files(&self, setup: &AnyPlan) -> Vec<String>;
 
-    // RENAME place_of_file -> host_path
     /// Converts a file name returned by `used_files` or `expected_files` to its path on this host.
-    fn place_of_file(&self, setup: &AnyPlan, name: &str) -> PathBuf;
+    fn host_path(&self, setup: &AnyPlan, name: &str) -> PathBuf;
 
-    // RENAME listing -> directory_listing
     /// Returns the file names that programs can see in the system file's directory: those that the run with `result`
     /// saw, or the current ones if `result` is `None`.
-    fn listing(&self, setup: &AnyPlan, result: Option<&RunResult>) -> Vec<String>;
+    fn directory_listing(&self, setup: &AnyPlan, result: Option<&RunResult>) -> Vec<String>;
 
-    // RENAME releases -> release_directories
     /// Returns the directories of the release under test and of the release to upgrade to. They come from `--path` and
     /// `--upgrade-path`, or else from the system file.
-    fn releases(&self, setup: &AnyPlan) -> [Option<PathBuf>; 2];
+    fn release_directories(&self, setup: &AnyPlan) -> [Option<PathBuf>; 2];
 
-    // RENAME moved -> rebase
     /// Returns a saved plan with its system file replaced by the one in `setup`, and a sentence for each difference.
-    fn moved(&self, plan: &AnyPlan, setup: &AnyPlan) -> (AnyPlan, Vec<String>);
+    fn rebase(&self, plan: &AnyPlan, setup: &AnyPlan) -> (AnyPlan, Vec<String>);
 
     /// Returns a term for each setting that differs between a saved plan and its rebased copy, if the change could hide
     /// the plan's recorded failure.
@@ -128,9 +122,8 @@ pub trait Backend: Sync {
     /// counts only if it meets them. The caller has already filled in the steps and the checker.
     fn add_needs(&self, plan: &AnyPlan, failure: &RecordedFailure, evidence: &Evidence, needs: &mut Needs);
 
-    // RENAME add_needs_of_cases -> add_test_case_needs
     /// After a failure of the user's own test suite, adds to `needs` which test cases a later run must pass to count.
-    fn add_needs_of_cases(&self, _result: &RunResult, _needs: &mut Needs) {}
+    fn add_test_case_needs(&self, _result: &RunResult, _needs: &mut Needs) {}
 
     /// Returns the conditions of the original failure (`needs.had`) that the run with `result` did not meet.
     fn unmet_needs(&self, plan: &AnyPlan, result: &RunResult, needs: &Needs) -> Vec<Term>;
@@ -151,31 +144,27 @@ pub trait Backend: Sync {
         None
     }
 
-    // RENAME prepare_out -> prepare_output_directory
     /// Prepares the directory for a command's results before the first run, for example to hide it from the test.
-    fn prepare_out(&self, _setup: &AnyPlan, _out: &Path) -> std::io::Result<()> {
+    fn prepare_output_directory(&self, _setup: &AnyPlan, _out: &Path) -> std::io::Result<()> {
         Ok(())
     }
 
     /// Whether an excuse (an event that relaxes one rule of a checker) could keep this failure from being reported.
     fn can_hide(&self, excuse: &Term, failure: &RecordedFailure) -> bool;
 
-    // RENAME ingredients -> possible_causes
     /// Returns labels for the parts of a failing plan that may have caused the failure: kinds of steps, crash points
     /// and choices. They distinguish failures with the same fingerprint, and contain no commas.
     ///
     /// Returns `None` if fingerprints alone distinguish this system's failures.
-    fn ingredients(&self, plan: &AnyPlan, result: &RunResult) -> Option<Vec<String>>;
+    fn possible_causes(&self, plan: &AnyPlan, result: &RunResult) -> Option<Vec<String>>;
 
-    // RENAME shortcuts -> shrink_shortcuts
     /// Returns plans with fewer steps that `shrink` tries before its general search, each with a description of the
     /// change.
-    fn shortcuts(&self, plan: &AnyPlan, result: &RunResult) -> Vec<(String, AnyPlan)>;
+    fn shrink_shortcuts(&self, plan: &AnyPlan, result: &RunResult) -> Vec<(String, AnyPlan)>;
 
-    // RENAME anchored -> event_anchored_plans
     /// Returns variants of a shrunk plan whose faults wait for an event instead of a fixed time, so that they survive
     /// changes in timing. The most robust one comes first, and each comes with a description of the change.
-    fn anchored(&self, _plan: &AnyPlan, _result: &RunResult) -> Vec<(String, AnyPlan)> {
+    fn event_anchored_plans(&self, _plan: &AnyPlan, _result: &RunResult) -> Vec<(String, AnyPlan)> {
         Vec::new()
     }
 
@@ -195,14 +184,12 @@ pub trait Backend: Sync {
     /// Returns report lines that explain why a run failed. This may perform more runs, as far as `depth` allows.
     fn explain(&self, plan: &AnyPlan, result: &RunResult, depth: Depth) -> Vec<String>;
 
-    // RENAME script -> reproduction_script
     /// Returns the lines of a shell script that repeats the plan's operations on a real server. The result is empty if
     /// the plan has no such operations.
-    fn script(&self, plan: &AnyPlan) -> Vec<String>;
+    fn reproduction_script(&self, plan: &AnyPlan) -> Vec<String>;
 
-    // RENAME output -> test_output
     /// Returns the lines that the user's own test printed, if that test is why the run failed.
-    fn output(&self, result: &RunResult) -> Vec<String>;
+    fn test_output(&self, result: &RunResult) -> Vec<String>;
 
     /// Whether the `open` command can start a program on the state that a failing run of this system file leaves
     /// behind.
@@ -218,7 +205,7 @@ pub trait Backend: Sync {
 
 /// A type-erased function that generates the plan for a scenario name and a seed. [`AnyPlan::erase_planner`] creates
 /// one.
-pub type AnyPlanner = Arc<dyn Fn(&str, u64, &GenerateOptions) -> Planned + Send + Sync>;
+pub type AnyPlanner = Arc<dyn Fn(&str, u64, &GenerateOptions) -> PlanningResult + Send + Sync>;
 
 /// How much effort [`Backend::explain`] may spend on extra runs to explain a failure.
 #[derive(Clone, Copy, Debug)]

@@ -8,7 +8,7 @@ use std::{any::Any, collections::BTreeSet, fmt, sync::Arc};
 use super::{AnyPlanner, AnySystem};
 use crate::{
     evidence::{Evidence, Row},
-    failure::About,
+    failure::FailureDetails,
     plan::{Action as _, Needs, Plan, PlanError, Recorded, RecordedFailure, files::UsedFiles},
     result::RunResult,
     system::{KnownEntry, PlannerWithEvidence, Setup as _, System},
@@ -35,7 +35,7 @@ pub struct AnyPlan {
     pub(crate) used_files: Arc<UsedFiles>,
     /// The `[recorded.failure]` table: the rule, subject, machine and step of the recorded failure. Hand-written plans
     /// and those from releases up to 0.5.0 have none.
-    pub(crate) failure_details: Option<Arc<About>>,
+    pub(crate) failure_details: Option<Arc<FailureDetails>>,
     /// The `[recorded.needs]` table: the conditions of the recorded failure, which a later pass must meet to count.
     /// Hand-written plans and those from releases up to 0.4.0 have no such table, so parsing may infer the conditions.
     pub(crate) needs: Option<Arc<Needs>>,
@@ -43,10 +43,9 @@ pub struct AnyPlan {
     /// Whether this is the plan of a recording run (a run that finds places to inject faults) that failed, and is
     /// reported in place of the requested plan. Reports omit its scenario and seed, because the user asked for neither.
     pub(crate) is_recording: bool,
-    // RENAME of_planner -> planner_evidence
     /// Evidence from generating this plan, such as the crash points that it aims at and what the recording runs missed.
     /// It is added to the result of the run, and is not part of the plan's text.
-    pub(crate) of_planner: Vec<Row>,
+    pub(crate) planner_evidence: Vec<Row>,
 }
 
 /// The label that reports show for a failed recording run, instead of a scenario and a seed.
@@ -69,9 +68,8 @@ pub(crate) struct PlanBody {
     typed: Arc<dyn Any + Send + Sync>,
 }
 
-// RENAME Planned -> PlanningResult
 /// The result of generating the plan for a seed. This fails if a recording run that the planner needs fails.
-pub type Planned = Result<AnyPlan, Box<AnyUnplanned>>;
+pub type PlanningResult = Result<AnyPlan, Box<AnyUnplanned>>;
 
 /// A type-erased [`Unplanned`](crate::system::Unplanned): no plan could be generated for a seed, because a recording
 /// run (a run that finds places to inject faults) failed.
@@ -103,30 +101,27 @@ impl AnyPlan {
                 typed: Arc::new(plan),
             }),
             is_recording: false,
-            of_planner: Vec::new(),
+            planner_evidence: Vec::new(),
         }
     }
 
-    // RENAME of_setup -> from_setup
     /// Wraps a setup in a plan without steps, which is how commands pass a system file around. `system` must have been
     /// created from `S`.
-    pub fn of_setup<S: System>(system: &'static AnySystem, setup: S::Setup) -> Self {
+    pub fn from_setup<S: System>(system: &'static AnySystem, setup: S::Setup) -> Self {
         Self::new(system, Plan::<S>::new(system.swarm(), 0, setup))
     }
 
-    // RENAME of_same_system -> erase_plan
     /// Erases the type of another `plan` for the same system. `self` only supplies the [`AnySystem`].
     #[must_use]
-    pub fn of_same_system<S: System>(&self, plan: Plan<S>) -> Self {
+    pub fn erase_plan<S: System>(&self, plan: Plan<S>) -> Self {
         Self::new(self.system, plan)
     }
 
-    // RENAME planner -> erase_planner
     /// Wraps a typed planner so that it returns type-erased plans. `self` only supplies the [`AnySystem`].
-    pub fn planner<S: System>(&self, planner: PlannerWithEvidence<S>) -> AnyPlanner {
+    pub fn erase_planner<S: System>(&self, planner: PlannerWithEvidence<S>) -> AnyPlanner {
         let system = self.system;
         Arc::new(move |scenario, seed, options| match planner(scenario, seed, options) {
-            Ok((plan, planner_evidence)) => Ok(Self { of_planner: planner_evidence, ..Self::new(system, plan) }),
+            Ok((plan, planner_evidence)) => Ok(Self { planner_evidence, ..Self::new(system, plan) }),
             Err(unplanned) => {
                 let recording = Self { is_recording: true, ..Self::new(system, unplanned.plan) };
                 Err(Box::new(AnyUnplanned { recording, why: unplanned.why }))
@@ -139,16 +134,14 @@ impl AnyPlan {
         if self.is_recording { RECORDING_RUN_LABEL.to_owned() } else { format!("{} seed {}", self.scenario, self.seed) }
     }
 
-    // RENAME row -> summary_row_name
     /// Returns the summary table row under which the plan's run is counted: its scenario, or `recording run`.
-    pub(crate) fn row(&self) -> &str {
+    pub(crate) fn summary_row_name(&self) -> &str {
         if self.is_recording { RECORDING_RUN_LABEL } else { &self.scenario }
     }
 
-    // RENAME of -> from_typed
     /// Erases the type of `plan`, for callers outside the command line that have no [`AnySystem`]. Each call leaks a
     /// new one.
-    pub fn of<S: System>(plan: &Plan<S>) -> Self {
+    pub fn from_typed<S: System>(plan: &Plan<S>) -> Self {
         Self::new(AnySystem::of::<S>(), plan.clone())
     }
 
@@ -157,15 +150,15 @@ impl AnyPlan {
     pub(super) fn with_recorded_tables(mut self, text: &str) -> Result<Self, PlanError> {
         let mut needs = None;
         if self.recorded.is_some() {
-            self.used_files = Arc::new(UsedFiles::of_plan(text)?);
-            self.failure_details = About::of_plan(text)?.map(Arc::new);
-            needs = Needs::of_plan(text)?;
+            self.used_files = Arc::new(UsedFiles::from_plan_text(text)?);
+            self.failure_details = FailureDetails::from_plan_text(text)?.map(Arc::new);
+            needs = Needs::from_plan_text(text)?;
         }
 
         // Without a `[recorded.needs]` table, assume that a shrunk or hand-written plan needs all of its steps.
         if needs.is_none() && self.is_shrunk_or_hand_written(text) {
             let all_steps = (1..=self.body.steps.len()).collect();
-            needs = Some(self.build_needs(all_steps, &self.failure(), &Evidence::default()));
+            needs = Some(self.build_needs(all_steps, &self.recorded_failure(), &Evidence::default()));
         }
         Ok(Self { needs: needs.map(Arc::new), ..self })
     }
@@ -181,29 +174,28 @@ impl AnyPlan {
         }
     }
 
-    // RENAME failure -> recorded_failure
     /// Returns the outcome that was saved with the plan. If there is none, returns a pass with an empty checker name
     /// and fingerprint.
-    pub(crate) fn failure(&self) -> RecordedFailure {
+    pub(crate) fn recorded_failure(&self) -> RecordedFailure {
         let verdict = self.recorded.clone().unwrap_or_else(|| Recorded::of(&Verdict::pass(0, 0, 0), ""));
         // Commands clear `recorded` to forget an outcome, and leave the details behind.
         let details = if self.recorded.is_some() { self.failure_details.as_deref().cloned() } else { None };
         RecordedFailure { verdict, about: details }
     }
 
-    // RENAME needs_of_run -> needs_from_run
     /// Returns the conditions under which a run of this plan failed, such as the steps that took effect. A later pass
     /// counts only if it meets the same conditions.
-    pub(crate) fn needs_of_run(&self, result: &RunResult) -> Needs {
+    pub(crate) fn needs_from_run(&self, result: &RunResult) -> Needs {
         let evidence = &result.evidence;
         let is_unneeded = |step: usize| {
             evidence.count(&Row::Needless(step)) > 0 || result.stats.idle_steps.iter().any(|idle| idle.step == step)
         };
         let steps = (1..=self.body.steps.len()).filter(|step| !is_unneeded(*step)).collect();
 
-        let failure = RecordedFailure { verdict: Recorded::of(&result.verdict, ""), about: result.about().cloned() };
+        let failure =
+            RecordedFailure { verdict: Recorded::of(&result.verdict, ""), about: result.failure_details().cloned() };
         let mut needs = self.build_needs(steps, &failure, evidence);
-        self.system.backend.add_needs_of_cases(result, &mut needs);
+        self.system.backend.add_test_case_needs(result, &mut needs);
         needs
     }
 
@@ -212,7 +204,7 @@ impl AnyPlan {
     pub(crate) fn recorded_needs(&self) -> Needs {
         match self.needs.as_deref() {
             Some(needs) => needs.clone(),
-            None => self.build_needs(BTreeSet::new(), &self.failure(), &Evidence::default()),
+            None => self.build_needs(BTreeSet::new(), &self.recorded_failure(), &Evidence::default()),
         }
     }
 
@@ -225,68 +217,63 @@ impl AnyPlan {
         needs
     }
 
-    // RENAME kept -> to_saved_text
     /// Returns the text to save after a run: the plan, followed by the `[recorded]` tables. They hold the verdict, the
     /// hashes of the files that the run used and, for a violation, its details and conditions.
-    pub(crate) fn kept(&self, result: &RunResult, build: &str) -> String {
+    pub(crate) fn to_saved_text(&self, result: &RunResult, build: &str) -> String {
         let recorded = Recorded::of(&result.verdict, build);
         let mut text = Self { recorded: Some(recorded), ..self.clone() }.to_string();
 
         if result.verdict.class.is_violation() {
-            if let Some(details) = result.about() {
+            if let Some(details) = result.failure_details() {
                 details.write(&mut text);
             }
-            self.needs_of_run(result).write(&mut text);
+            self.needs_from_run(result).write(&mut text);
         }
 
         let backend = self.system.backend;
-        let used = UsedFiles::of(backend.used_files(result), &|name| backend.place_of_file(self, name));
-        let listing = backend.listing(self, Some(result));
+        let used = UsedFiles::hash_files(backend.used_files(result), &|name| backend.host_path(self, name));
+        let listing = backend.directory_listing(self, Some(result));
         used.with_listing(&listing).write(&mut text);
         text
     }
 
     /// Returns a sentence for each file that the recorded run used and that has changed since.
     pub(crate) fn changed_files(&self) -> Vec<String> {
-        self.used_files.changes(&|name| self.system.backend.place_of_file(self, name))
+        self.used_files.changes(&|name| self.system.backend.host_path(self, name))
     }
 
     /// Compares the system file's directory with what the recorded run saw. Returns a sentence for each new file, and
     /// one more if any files were removed.
     pub(crate) fn changed_listing(&self) -> Vec<String> {
-        self.used_files.changes_of_listing(&self.system.backend.listing(self, None))
+        self.used_files.listing_changes(&self.system.backend.directory_listing(self, None))
     }
 
-    // RENAME programs -> expected_file_hashes
     /// Hashes the binaries and other host files that runs of this setup are expected to use, and returns the hashes as
     /// a TOML table.
-    pub(crate) fn programs(&self) -> String {
+    pub(crate) fn expected_file_hashes(&self) -> String {
         let backend = self.system.backend;
         let mut text = String::new();
-        UsedFiles::of(backend.programs(self), &|name| backend.place_of_file(self, name)).write(&mut text);
+        UsedFiles::hash_files(backend.expected_files(self), &|name| backend.host_path(self, name)).write(&mut text);
         text
     }
 
-    // RENAME ingredients -> possible_causes
     /// Returns labels for the parts of this plan that may have caused the failure in `result`. Returns `None` if the
     /// run found no violation, or if the system does not [distinguish causes](super::Backend::possible_causes).
-    pub(crate) fn ingredients(&self, result: &RunResult) -> Option<Vec<String>> {
+    pub(crate) fn possible_causes(&self, result: &RunResult) -> Option<Vec<String>> {
         if !result.verdict.class.is_violation() {
             return None;
         }
-        self.system.backend.ingredients(self, result)
+        self.system.backend.possible_causes(self, result)
     }
 
-    // RENAME kinds_of_steps -> step_kinds
     /// Returns the distinct kinds of the plan's steps, sorted by name.
-    pub(crate) fn kinds_of_steps(&self) -> Vec<String> {
+    pub(crate) fn step_kinds(&self) -> Vec<String> {
         let kinds: BTreeSet<&str> = self.body.steps.iter().copied().collect();
         kinds.into_iter().map(str::to_owned).collect()
     }
 
-    // RENAME with_known -> with_known_failures
     /// Adds known failures to those that the plan's setup lists. They do not become part of the plan's text.
-    pub(crate) fn with_known(mut self, entries: &[KnownEntry]) -> Self {
+    pub(crate) fn with_known_failures(mut self, entries: &[KnownEntry]) -> Self {
         if !entries.is_empty() {
             Arc::make_mut(&mut self.body).known_failures.extend_from_slice(entries);
         }

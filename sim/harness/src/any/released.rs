@@ -39,38 +39,43 @@ impl<S: System> Backend for ReleasedBackend<S> {
         }
     }
 
-    fn read(&self, system: &'static AnySystem, name: &Path) -> Option<Result<AnyPlan, Refused>> {
+    fn read_system_file(&self, system: &'static AnySystem, name: &Path) -> Option<Result<AnyPlan, Refused>> {
         let parsed = external::for_system::<S>().read(name)?;
-        Some(parsed.map(|setup| AnyPlan::of_setup::<S>(system, setup)))
+        Some(parsed.map(|setup| AnyPlan::from_setup::<S>(system, setup)))
     }
 
     fn planner(&self, setup: &AnyPlan, plans: PlansFor) -> Option<AnyPlanner> {
         let planner = external::for_system::<S>().planner_with_evidence(setup.setup::<S>(), plans)?;
-        Some(setup.planner(planner))
+        Some(setup.erase_planner(planner))
     }
 
-    fn first_at_hand(&self, setup: &AnyPlan, candidates: &[(&str, u64)], options: &GenerateOptions) -> Option<usize> {
+    fn first_without_recording(
+        &self,
+        setup: &AnyPlan,
+        candidates: &[(&str, u64)],
+        options: &GenerateOptions,
+    ) -> Option<usize> {
         external::for_system::<S>().first_at_hand(setup.setup::<S>(), candidates, options)
     }
 
     fn failed_recording(&self, setup: &AnyPlan) -> Option<AnyPlan> {
         let recording = external::for_system::<S>().failed_recording(setup.setup::<S>())?;
-        Some(setup.of_same_system(recording))
+        Some(setup.erase_plan(recording))
     }
 
     fn left_out(&self, setup: &AnyPlan) -> Vec<LeftOut> {
         external::for_system::<S>().left_out(setup.setup::<S>())
     }
 
-    fn draws(&self, setup: &AnyPlan) -> String {
+    fn plan_generation_inputs(&self, setup: &AnyPlan) -> String {
         external::for_system::<S>().draws(setup.setup::<S>())
     }
 
-    fn list(&self, setup: &AnyPlan, list: &str, pattern: Option<&str>) -> Option<Result<Vec<Entry>, String>> {
+    fn list_entries(&self, setup: &AnyPlan, list: &str, pattern: Option<&str>) -> Option<Result<Vec<Entry>, String>> {
         external::for_system::<S>().list(setup.setup::<S>(), list, pattern)
     }
 
-    fn words(&self, term: &Term) -> Option<String> {
+    fn describe_term(&self, term: &Term) -> Option<String> {
         external::for_system::<S>().words(term)
     }
 
@@ -85,25 +90,25 @@ impl<S: System> Backend for ReleasedBackend<S> {
         external::for_system::<S>().used_files(&to_outcome(result))
     }
 
-    fn programs(&self, setup: &AnyPlan) -> Vec<String> {
+    fn expected_files(&self, setup: &AnyPlan) -> Vec<String> {
         external::for_system::<S>().programs(setup.setup::<S>())
     }
 
-    fn place_of_file(&self, setup: &AnyPlan, name: &str) -> PathBuf {
+    fn host_path(&self, setup: &AnyPlan, name: &str) -> PathBuf {
         external::for_system::<S>().place_of_file(setup.setup::<S>(), name)
     }
 
-    fn listing(&self, setup: &AnyPlan, result: Option<&RunResult>) -> Vec<String> {
+    fn directory_listing(&self, setup: &AnyPlan, result: Option<&RunResult>) -> Vec<String> {
         external::for_system::<S>().listing(setup.setup::<S>(), result.map(to_outcome).as_ref())
     }
 
-    fn releases(&self, setup: &AnyPlan) -> [Option<PathBuf>; 2] {
+    fn release_directories(&self, setup: &AnyPlan) -> [Option<PathBuf>; 2] {
         external::for_system::<S>().releases(setup.setup::<S>())
     }
 
-    fn moved(&self, plan: &AnyPlan, setup: &AnyPlan) -> (AnyPlan, Vec<String>) {
+    fn rebase(&self, plan: &AnyPlan, setup: &AnyPlan) -> (AnyPlan, Vec<String>) {
         let (rebased, differences) = external::for_system::<S>().moved(&plan.typed(), setup.setup::<S>());
-        (plan.of_same_system(rebased), differences)
+        (plan.erase_plan(rebased), differences)
     }
 
     fn add_needs(&self, plan: &AnyPlan, failure: &RecordedFailure, evidence: &Evidence, needs: &mut Needs) {
@@ -120,18 +125,18 @@ impl<S: System> Backend for ReleasedBackend<S> {
         external::for_system::<S>().can_hide(excuse, &failure.verdict)
     }
 
-    fn ingredients(&self, plan: &AnyPlan, result: &RunResult) -> Option<Vec<String>> {
+    fn possible_causes(&self, plan: &AnyPlan, result: &RunResult) -> Option<Vec<String>> {
         external::for_system::<S>().ingredients(&plan.typed(), &to_outcome(result))
     }
 
-    fn shortcuts(&self, plan: &AnyPlan, result: &RunResult) -> Vec<(String, AnyPlan)> {
+    fn shrink_shortcuts(&self, plan: &AnyPlan, result: &RunResult) -> Vec<(String, AnyPlan)> {
         let shortcuts = external::for_system::<S>().shortcuts(&plan.typed(), &to_outcome(result)).into_iter();
-        shortcuts.map(|(description, smaller)| (description, plan.of_same_system(smaller))).collect()
+        shortcuts.map(|(description, smaller)| (description, plan.erase_plan(smaller))).collect()
     }
 
     fn without_faults(&self, plan: &AnyPlan) -> Option<AnyPlan> {
         let fault_free = external::for_system::<S>().without_faults(&plan.typed())?;
-        Some(plan.of_same_system(fault_free))
+        Some(plan.erase_plan(fault_free))
     }
 
     fn advice_without_faults(&self, setup: &AnyPlan, verdict: &Verdict) -> Option<String> {
@@ -148,11 +153,11 @@ impl<S: System> Backend for ReleasedBackend<S> {
         external::for_system::<S>().explain(&plan.typed(), asked)
     }
 
-    fn script(&self, plan: &AnyPlan) -> Vec<String> {
+    fn reproduction_script(&self, plan: &AnyPlan) -> Vec<String> {
         external::for_system::<S>().script(&plan.typed())
     }
 
-    fn output(&self, result: &RunResult) -> Vec<String> {
+    fn test_output(&self, result: &RunResult) -> Vec<String> {
         external::for_system::<S>().output(&to_outcome(result))
     }
 

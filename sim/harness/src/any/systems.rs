@@ -1,7 +1,7 @@
 //! The systems that this binary can test, and the lookup of the system that a plan file belongs to.
 
 use super::{AnyPlan, AnySystem};
-use crate::plan::{Fields, PlanError, TESTS, Vocabulary, read_file};
+use crate::plan::{Fields, PlanError, SYSTEM_NAME_KEY, Vocabulary, read_file};
 
 /// The systems that this binary can test. The first one is the default, for commands that name no file.
 #[derive(Clone, Copy)]
@@ -29,22 +29,21 @@ impl Systems {
 
     /// Parses a plan for the system that it belongs to, or for the default system if its text does not identify one.
     pub fn parse(self, text: &str) -> Result<AnyPlan, PlanError> {
-        let system = self.of_plan(text)?.unwrap_or(self.first());
+        let system = self.find_for_plan(text)?.unwrap_or(self.first());
         system.typed.parse(system, text)
     }
 
-    // RENAME of_plan -> find_for_plan
     /// Returns the system that a plan's text belongs to: the one that its `tests` key names, or else the first one
     /// whose setup keys appear in the plan.
-    pub fn of_plan(self, text: &str) -> Result<Option<&'static AnySystem>, PlanError> {
+    pub fn find_for_plan(self, text: &str) -> Result<Option<&'static AnySystem>, PlanError> {
         let names: Vec<&str> = self.iter().map(|system| system.name).filter(|name| !name.is_empty()).collect();
         read_file(text, "the plan", &Vocabulary::default(), |plan: &Fields<'_, '_>| {
-            if let Some(name) = plan.spot(TESTS)
+            if let Some(name) = plan.spot(SYSTEM_NAME_KEY)
                 && !names.is_empty()
             {
                 return Ok(self.named(name.word("system", &names)?));
             }
-            Ok(self.iter().find(|system| system.keys.iter().any(|key| plan.spot(key).is_some())))
+            Ok(self.iter().find(|system| system.setup_keys.iter().any(|key| plan.spot(key).is_some())))
         })
     }
 }

@@ -33,14 +33,12 @@ pub(crate) trait TypedOperations: Sync {
     fn old_names(&self, text: &str) -> Vec<(Place, &'static Renamed)>;
     /// Checks a parsed plan for likely mistakes that the lenient parser accepts. `text` is the plan's source.
     fn review(&self, plan: &AnyPlan, text: &str) -> Result<Vec<Remark>, PlanError>;
-    // RENAME step_name -> current_step_name
     /// Maps an old name or an alias of a kind of step to its current name. Returns any other name unchanged.
-    fn step_name<'a>(&self, name: &'a str) -> &'a str;
+    fn current_step_name<'a>(&self, name: &'a str) -> &'a str;
     /// Prints a plan as TOML.
     fn plan_text(&self, plan: &AnyPlan) -> String;
-    // RENAME steps -> step_texts
     /// Prints each step of a plan as it appears in the plan file.
-    fn steps(&self, plan: &AnyPlan) -> Vec<String>;
+    fn step_texts(&self, plan: &AnyPlan) -> Vec<String>;
     /// Returns the text that identifies the system under test, regardless of where its file is. A campaign resumes only
     /// if this text is unchanged.
     fn identity(&self, setup: &AnyPlan) -> String;
@@ -54,28 +52,27 @@ pub(crate) trait TypedOperations: Sync {
     /// For each choice (a list of values in the system file `setup`, of which a plan picks one), returns a label for
     /// the value that `plan` picked, and a copy of `plan` for each other value.
     fn other_choices(&self, plan: &AnyPlan, setup: &AnyPlan) -> Vec<(String, Vec<AnyPlan>)>;
-    // RENAME renewed -> with_current_releases
     /// Returns a copy of a saved plan that runs the current container images instead of its pinned ones, and the
     /// programs in the `--path` and `--upgrade-path` directories.
-    fn renewed(&self, plan: &AnyPlan, path: Option<&Path>, upgrade: Option<&Path>) -> Result<AnyPlan, String>;
-    // RENAME outdated -> outdated_pins
+    fn with_current_releases(
+        &self,
+        plan: &AnyPlan,
+        path: Option<&Path>,
+        upgrade: Option<&Path>,
+    ) -> Result<AnyPlan, String>;
     /// Returns a sentence for each value that the plan pins and that has changed since, such as the digest of an image
     /// tag.
-    fn outdated(&self, plan: &AnyPlan) -> Vec<String>;
-    // RENAME in_folder -> in_directory
+    fn outdated_pins(&self, plan: &AnyPlan) -> Vec<String>;
     /// Returns a copy of the plan that reads its files from `directory` instead of the system file's directory, or
     /// `None` if the system uses no files.
-    fn in_folder(&self, plan: &AnyPlan, directory: &Path) -> Option<AnyPlan>;
-    // RENAME surroundings -> worker_environment_variable
+    fn in_directory(&self, plan: &AnyPlan, directory: &Path) -> Option<AnyPlan>;
     /// Returns the name and value of an environment variable to set for all workers. It gives them a snapshot of what
     /// the command saw when it started, such as the files next to the system file.
-    fn surroundings(&self, setup: &AnyPlan) -> Option<(&'static str, String)>;
-    // RENAME search -> start_shrinking
+    fn worker_environment_variable(&self, setup: &AnyPlan) -> Option<(&'static str, String)>;
     /// Starts a search for a smaller version of a failing plan.
-    fn search(&self, plan: &AnyPlan) -> Box<dyn AnySearch>;
-    // RENAME narrator -> event_narrator
+    fn start_shrinking(&self, plan: &AnyPlan) -> Box<dyn AnySearch>;
     /// Returns a function that describes the lines of the event file with this header in readable text.
-    fn narrator<'a>(&self, header: &'a Header) -> EventNarrator<'a>;
+    fn event_narrator<'a>(&self, header: &'a Header) -> EventNarrator<'a>;
     /// Runs a plan once with each of `defects` enabled. Returns `None` if the system has no faster way than separate
     /// runs.
     fn try_defects(&self, plan: &AnyPlan, defects: &[String]) -> Option<Vec<Tried>>;
@@ -108,10 +105,9 @@ pub(crate) trait AnySearch {
     /// Returns the next candidate plans, each with a description of its simplification. The list is empty once the
     /// search is finished.
     fn attempts(&mut self) -> Vec<(String, AnyPlan)>;
-    // RENAME answer -> report_result
     /// Reports which of the latest `attempts` reproduced the failure, by index, so that the search continues from that
     /// plan. `None` means that none did.
-    fn answer(&mut self, position: Option<usize>);
+    fn report_result(&mut self, position: Option<usize>);
 }
 
 impl<S: System> TypedOperations for PhantomData<S> {
@@ -127,7 +123,7 @@ impl<S: System> TypedOperations for PhantomData<S> {
         plan.typed::<S>().review(text)
     }
 
-    fn step_name<'a>(&self, name: &'a str) -> &'a str {
+    fn current_step_name<'a>(&self, name: &'a str) -> &'a str {
         Plan::<S>::step_name(name)
     }
 
@@ -135,7 +131,7 @@ impl<S: System> TypedOperations for PhantomData<S> {
         plan.typed::<S>().to_string()
     }
 
-    fn steps(&self, plan: &AnyPlan) -> Vec<String> {
+    fn step_texts(&self, plan: &AnyPlan) -> Vec<String> {
         let mut texts = vec![String::new(); plan.body.steps.len()];
         for (step, text) in plan.typed::<S>().steps.iter().zip(&mut texts) {
             step.write(text);
@@ -176,28 +172,33 @@ impl<S: System> TypedOperations for PhantomData<S> {
         choices.into_iter().map(|(choice, setups)| (choice, to_plans(setups))).collect()
     }
 
-    fn renewed(&self, plan: &AnyPlan, path: Option<&Path>, upgrade: Option<&Path>) -> Result<AnyPlan, String> {
+    fn with_current_releases(
+        &self,
+        plan: &AnyPlan,
+        path: Option<&Path>,
+        upgrade: Option<&Path>,
+    ) -> Result<AnyPlan, String> {
         Ok(plan.with_setup::<S>(plan.setup::<S>().renewed(path, upgrade)?))
     }
 
-    fn outdated(&self, plan: &AnyPlan) -> Vec<String> {
+    fn outdated_pins(&self, plan: &AnyPlan) -> Vec<String> {
         plan.setup::<S>().outdated()
     }
 
-    fn in_folder(&self, plan: &AnyPlan, directory: &Path) -> Option<AnyPlan> {
+    fn in_directory(&self, plan: &AnyPlan, directory: &Path) -> Option<AnyPlan> {
         Some(plan.with_setup::<S>(plan.setup::<S>().in_folder(directory)?))
     }
 
-    fn surroundings(&self, setup: &AnyPlan) -> Option<(&'static str, String)> {
+    fn worker_environment_variable(&self, setup: &AnyPlan) -> Option<(&'static str, String)> {
         setup.setup::<S>().surroundings()
     }
 
-    fn search(&self, plan: &AnyPlan) -> Box<dyn AnySearch> {
+    fn start_shrinking(&self, plan: &AnyPlan) -> Box<dyn AnySearch> {
         let search = Search::new(&plan.typed::<S>(), &plan.system.vocabulary);
         Box::new(ErasedSearch { system: plan.system, search, attempts: Vec::new() })
     }
 
-    fn narrator<'a>(&self, header: &'a Header) -> EventNarrator<'a> {
+    fn event_narrator<'a>(&self, header: &'a Header) -> EventNarrator<'a> {
         let mut state: S::State = State::new(header);
         let facts = S::facts();
         Box::new(move |line, should_apply| {
@@ -257,7 +258,7 @@ impl<S: System> AnySearch for ErasedSearch<S> {
         self.attempts.iter().map(erase_type).collect()
     }
 
-    fn answer(&mut self, position: Option<usize>) {
+    fn report_result(&mut self, position: Option<usize>) {
         match position {
             Some(position) => self.search.adopt(self.attempts.swap_remove(position)),
             None => self.search.reject(),

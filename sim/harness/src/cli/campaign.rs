@@ -16,14 +16,14 @@
 
 pub mod blame;
 pub mod coverage;
+pub mod exit_status;
 pub mod interrupt;
 pub mod intervals;
-pub mod keep;
 pub mod known;
 pub mod planned;
 pub mod pool;
-pub mod proof;
 pub mod round;
+pub mod save;
 pub mod tally;
 
 use std::{
@@ -36,12 +36,11 @@ use xxhash_rust::xxh3::Xxh3;
 /// The buffer size for hashing the executable. Reading it into memory all at once would cost more than a small run.
 const HASH_BUFFER_BYTES: usize = 1 << 16;
 
-// RENAME build -> build_id
 /// Identifies this build of Reenact by its release number and a hash of its executable. Saved plans and corpora record
 /// this text, because trace steps and trace hashes are comparable only within one build.
 ///
 /// This reads the whole executable, so call it lazily if a command may not need the result.
-pub fn build() -> String {
+pub fn build_id() -> String {
     let mut hash = Xxh3::new();
     if let Ok(file) = File::open("/proc/self/exe") {
         let mut executable = BufReader::with_capacity(HASH_BUFFER_BYTES, file);

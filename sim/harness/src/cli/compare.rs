@@ -20,7 +20,7 @@ use crate::{
         output::{self, progress},
         run::PoolArgs,
         seeds::Seeds,
-        tested::{Paths, Tested},
+        tested::{Paths, TestedSystem},
         worker::Job,
     },
     costs::{Change, Comparison, RUNS_MIN, TIME, WAITING},
@@ -71,7 +71,7 @@ pub fn compare(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let before = args.before.ok_or_else(|| input::Refused(missing.to_owned()))?;
     let ComparedSides { old, new, tested, scenarios } =
         ComparedSides::from_arguments(systems, &before, &args.scenarios)?;
-    input::names("fact", args.per.as_slice(), tested.system.vocabulary.facts.iter().map(|fact| fact.name))?;
+    input::validate_names("fact", args.per.as_slice(), tested.system.vocabulary.facts.iter().map(|fact| fact.name))?;
     let tested = tested.for_costs();
     let mut plans = tested.plans(scenarios, args.seeds, &GenerateOptions::default())?;
 
@@ -187,10 +187,10 @@ impl Side {
     fn run(&self, plans: &[AnyPlan], pool: Pool, bar: &ProgressBar) -> anyhow::Result<Vec<RunResult>> {
         let mut results = BTreeMap::new();
         let jobs = (0..).zip(plans).map(|(number, plan)| match &self.setup {
-            Some(setup) => Job::new(number, &plan.system.backend.moved(plan, setup).0),
+            Some(setup) => Job::new(number, &plan.system.backend.rebase(plan, setup).0),
             None => Job::new(number, plan),
         });
-        let pool_result = Pool { program: self.program, ..pool }.run(jobs, |done| {
+        let pool_result = Pool { other_executable: self.program, ..pool }.run(jobs, |done| {
             results.insert(done.number, done.result);
             bar.inc(1);
             ControlFlow::Continue(())
@@ -221,7 +221,7 @@ struct ComparedSides {
     old: Side,
     new: Side,
     /// The system of the new side, for which the plans are generated.
-    tested: Tested,
+    tested: TestedSystem,
     /// The scenarios named on the command line. If there are none, the default scenarios run.
     scenarios: Vec<&'static str>,
 }
@@ -230,8 +230,8 @@ impl ComparedSides {
     /// Interprets the positional arguments of `compare`. If `before` is a system file, the first of `names` must be a
     /// second one with the same machines. Otherwise `before` is an earlier build of this program.
     fn from_arguments(systems: Systems, before: &Path, names: &[String]) -> Result<Self, input::Refused> {
-        match Tested::read(systems, before)? {
-            Some(Tested { setup: Some(old_setup), .. }) => {
+        match TestedSystem::read(systems, before)? {
+            Some(TestedSystem { setup: Some(old_setup), .. }) => {
                 Self::between_system_files(systems, before, old_setup, names)
             }
             _ => Self::between_builds(systems, before, names),
@@ -244,7 +244,7 @@ impl ComparedSides {
             |error| input::Refused(format!("cannot find the earlier build {}: {error}", old_program.display()));
         std::fs::metadata(old_program).map_err(not_found)?;
         let program = std::path::absolute(old_program).map_err(not_found)?;
-        let (tested, scenarios) = Tested::of_names(systems, names, &Paths::default())?;
+        let (tested, scenarios) = TestedSystem::from_arguments(systems, names, &Paths::default())?;
 
         let program: &'static Path = Box::leak(program.into_boxed_path());
         let old = Side { name: "the earlier build".to_owned(), program: Some(program), setup: None };
@@ -262,7 +262,7 @@ impl ComparedSides {
     ) -> Result<Self, input::Refused> {
         let old_name = old_file.display().to_string();
         let second = match names.first() {
-            Some(name) => Tested::read(systems, Path::new(name))?,
+            Some(name) => TestedSystem::read(systems, Path::new(name))?,
             None => None,
         };
         let Some(tested) = second.filter(|second| second.system.is(old_setup.system)) else {

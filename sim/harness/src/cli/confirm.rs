@@ -19,17 +19,18 @@ use crate::{
     cli::{
         campaign::{
             self,
-            coverage::{Ran, Totals},
-            interrupt, keep,
-            pool::{Done, Pool},
-            proof::{Proof, Runs},
+            coverage::{RunRecord, Totals},
+            exit_status::{Assessment, Assessor},
+            interrupt,
+            pool::{FinishedJob, Pool},
+            save,
         },
         current_build::CurrentBuildArgs,
         exit,
-        fixed::{self, Sightings},
+        fix_confidence::{self, Sightings},
         input::{self, Refused},
-        kept::{Kept, may_hide_failure},
         output::{self, any_failure, counted, progress, text::inline},
+        regression_plan::{RegressionPlan, may_hide_failure},
         run::PoolArgs,
         worker::Job,
     },
@@ -115,9 +116,13 @@ pub fn confirm(systems: Systems, args: Args) -> anyhow::Result<u8> {
     })?;
     input::out_folder("--out", &args.out)?;
 
-    let pool = Pool { ends: Some(began + args.budget.duration()), report: true, ..args.pool.pool(plan.system, true) };
+    let pool = Pool {
+        deadline: Some(began + args.budget.duration()),
+        collect_report: true,
+        ..args.pool.pool(plan.system, true)
+    };
     let regression = args.build.apply_to(systems, &plan)?;
-    let new = Build { name: "new", pool: pool.around(&regression.plan), plan: regression.plan.clone() };
+    let new = Build { name: "new", pool: pool.with_directory_listing(&regression.plan), plan: regression.plan.clone() };
     let old = old_build(&plan, &new, pool, args.old.as_deref())?;
     args.build.hint_at_saved_settings(std::slice::from_ref(&regression));
     if !args.json {
@@ -146,7 +151,7 @@ pub fn confirm(systems: Systems, args: Args) -> anyhow::Result<u8> {
 /// Runs the originally failing seed on the new build, then up to `seeds_max` other seeds on the old build and on the
 /// new one. Stops as soon as a run rules out confirming the fix.
 fn run_builds(
-    regression: Kept,
+    regression: RegressionPlan,
     failing_seed: u64,
     old: Option<&Build>,
     new: &Build,
@@ -164,8 +169,12 @@ fn run_builds(
     results = ConfirmResults::new(regression);
     if let Some(old) = old {
         // The new build needs at least as much time as the old one, so reserve 55% of the remaining time for it.
-        let ends = old.pool.ends.map(|ends| ends - ends.saturating_duration_since(Instant::now()) * 11 / 20);
-        let old = Build { pool: Pool { ends, confirm: false, ..old.pool }, plan: old.plan.clone(), ..*old };
+        let ends = old.pool.deadline.map(|ends| ends - ends.saturating_duration_since(Instant::now()) * 11 / 20);
+        let old = Build {
+            pool: Pool { deadline: ends, confirm_failures: false, ..old.pool },
+            plan: old.plan.clone(),
+            ..*old
+        };
         old.run_seeds(&seeds, &mut |done| results.add_old_run(&old.plan, done))?;
     }
 
@@ -216,7 +225,7 @@ impl Conclusion {
 /// saved plan pins. Returns `None` if there is no `--old`, and the pinned build is the same as the new one.
 fn old_build(plan: &AnyPlan, new: &Build, pool: Pool, old_path: Option<&Path>) -> Result<Option<Build>, Refused> {
     let plan = AnyPlan { recorded: None, ..plan.clone() };
-    let build = |plan: AnyPlan, pool: Pool| Some(Build { name: "old", pool: pool.around(&plan), plan });
+    let build = |plan: AnyPlan, pool: Pool| Some(Build { name: "old", pool: pool.with_directory_listing(&plan), plan });
     let Some(path) = old_path else {
         return Ok(if plan.to_string() == new.plan.to_string() { None } else { build(plan, pool) });
     };
@@ -224,18 +233,18 @@ fn old_build(plan: &AnyPlan, new: &Build, pool: Pool, old_path: Option<&Path>) -
     // A plan with a system file moves to another directory. Any other plan runs in another executable.
     let refused = |why: &str| Refused(format!("--old: {} {why}", path.display()));
     let path = path.canonicalize().map_err(|error| refused(&format!("cannot be read: {error}")))?;
-    match plan.system.typed.in_folder(&plan, &path) {
+    match plan.system.typed.in_directory(&plan, &path) {
         Some(moved) if path.is_dir() => Ok(build(moved, pool)),
         Some(_) => Err(refused("is not a directory; name a copy of the directory of the system file")),
         None if path.is_dir() => Err(refused("is a directory; name an earlier build of this program")),
-        None => Ok(build(plan, Pool { program: Some(Box::leak(path.into_boxed_path())), ..pool })),
+        None => Ok(build(plan, Pool { other_executable: Some(Box::leak(path.into_boxed_path())), ..pool })),
     }
 }
 
 impl Build {
     /// Runs the plan with each seed on this build. `on_done` receives the results in the order of `seeds`, so the
     /// conclusion does not depend on the number of workers.
-    fn run_seeds(&self, seeds: &[u64], on_done: &mut dyn FnMut(Done) -> ControlFlow<()>) -> std::io::Result<()> {
+    fn run_seeds(&self, seeds: &[u64], on_done: &mut dyn FnMut(FinishedJob) -> ControlFlow<()>) -> std::io::Result<()> {
         let bar = progress::spinner();
         let mut out_of_order = BTreeMap::new();
         let mut next = seeds.iter().peekable();
@@ -264,13 +273,13 @@ fn with_seed(plan: &AnyPlan, seed: u64) -> AnyPlan {
 struct ConfirmResults {
     /// The plan for the new build. The conditions that a pass must meet are narrowed to those shared by all failures on
     /// the old build.
-    regression: Kept,
+    regression: RegressionPlan,
     /// The failures and seeds of the old build, and the passes of the new one.
     sightings: Sightings,
     /// The totals of the new build's runs.
     totals: Totals,
     /// The first failing run of the new build.
-    failure: Option<Done>,
+    failure: Option<FinishedJob>,
     /// The runs that prove nothing, by build name.
     uncounted: BTreeMap<&'static str, UncountedRuns>,
     /// Lines about what the new build's latest pass does not show.
@@ -281,11 +290,11 @@ struct ConfirmResults {
 struct UncountedRuns {
     count: u64,
     /// The run to show to the user: the first one, unless a later one may hide the recorded failure.
-    example: Done,
+    example: FinishedJob,
 }
 
 impl ConfirmResults {
-    fn new(regression: Kept) -> Self {
+    fn new(regression: RegressionPlan) -> Self {
         Self {
             regression,
             sightings: Sightings::default(),
@@ -304,11 +313,11 @@ impl ConfirmResults {
 
     /// Records a run of `plan` on the old build. Breaks once enough seeds reproduced the failure, or if the very first
     /// run has no verdict.
-    fn add_old_run(&mut self, plan: &AnyPlan, done: Done) -> ControlFlow<()> {
+    fn add_old_run(&mut self, plan: &AnyPlan, done: FinishedJob) -> ControlFlow<()> {
         self.sightings.seeds += 1;
-        if self.regression.is_repeated_by(&done.result.verdict) {
+        if self.regression.is_reproduced_by(&done.result.verdict) {
             self.sightings.failures += 1;
-            let needs = with_seed(plan, done.number).needs_of_run(&done.result);
+            let needs = with_seed(plan, done.number).needs_from_run(&done.result);
             self.regression.narrow_needs(needs, self.sightings.failures == 1);
         }
         if done.result.verdict.class == Class::Harness {
@@ -323,11 +332,11 @@ impl ConfirmResults {
 
     /// Records a run on the new build. Breaks if the run rules out confirming the fix, or if many seeds ran without any
     /// pass that counts.
-    fn add_new_run(&mut self, mut done: Done) -> ControlFlow<()> {
+    fn add_new_run(&mut self, mut done: FinishedJob) -> ControlFlow<()> {
         // Teams list a failure in `known` until it is fixed, so no entry may accept the recorded failure here.
         // `validate_pass` marks a run with any other known failure as unarmed.
-        self.regression.weigh(&mut done.result);
-        self.totals.add(&Ran::new(&self.regression.plan, &done.result, false, &[]));
+        self.regression.validate_pass(&mut done.result);
+        self.totals.add(&RunRecord::new(&self.regression.plan, &done.result, false, &[]));
         match done.result.verdict.class {
             Class::Pass => {
                 self.sightings.passes += 1;
@@ -348,7 +357,7 @@ impl ConfirmResults {
     }
 
     /// Records a run of the "old" or "new" build that proves nothing. The first one is kept as the example.
-    fn add_uncounted(&mut self, build: &'static str, done: Done) {
+    fn add_uncounted(&mut self, build: &'static str, done: FinishedJob) {
         self.uncounted.entry(build).or_insert(UncountedRuns { count: 0, example: done }).count += 1;
     }
 
@@ -365,21 +374,21 @@ impl ConfirmResults {
 
     /// Returns the exit status that the new build's runs would get on their own, with any reasons why they are
     /// inconclusive.
-    fn assess_new_build(&self) -> Proof {
-        Runs::new(self.regression.plan.system, &self.totals).proof()
+    fn assess_new_build(&self) -> Assessment {
+        Assessor::new(self.regression.plan.system, &self.totals).assess()
     }
 
     /// Decides whether the `recorded` failure is fixed. `has_old` says whether there was an old build to compare with.
     fn conclusion(&self, recorded: &Recorded, has_old: bool) -> Conclusion {
         match &self.failure {
-            Some(done) if recorded.is_failure_of(&done.result.verdict) => Conclusion::NotFixed,
+            Some(done) if recorded.matches_fingerprint(&done.result.verdict) => Conclusion::NotFixed,
             Some(_) => Conclusion::OtherFailure,
             None if self.rules_out_fix() => Conclusion::MayBeHidden,
             None if self.sightings.passes == 0 => Conclusion::NoPass,
             None if self.assess_new_build().status != exit::PASSED => Conclusion::PassesProveNothing,
             None if !has_old => Conclusion::NoOldBuild,
             None if self.sightings.failures == 0 => Conclusion::OldBuildPasses,
-            None if self.sightings.luck() > fixed::FIXED => Conclusion::TooFewSeeds,
+            None if self.sightings.luck() > fix_confidence::FIXED_THRESHOLD => Conclusion::TooFewSeeds,
             None => Conclusion::Fixed,
         }
     }
@@ -414,7 +423,7 @@ impl ConfirmResults {
                 return format!(
                     "fixed: {counts}; {}\n{}\n{FIXED_CAVEAT}\n",
                     sightings.luck_in_words(),
-                    sightings.ruled_out()
+                    sightings.ruled_out_rate_in_words()
                 );
             }
             Conclusion::NotFixed | Conclusion::OtherFailure => unreachable!("`report_failure` prints a failure"),
@@ -428,7 +437,7 @@ impl ConfirmResults {
         let mut failures = Vec::new();
         if let Some(done) = &self.failure {
             let plan = with_seed(&self.regression.plan, done.number);
-            let files = keep::keep(out, &plan, done, &campaign::build()).map_err(input::not_kept)?;
+            let files = save::save_failure(out, &plan, done, &campaign::build_id()).map_err(input::save_error)?;
             let mut run = output::json::run(&plan, &done.result);
             run["plan"] = json!(files.plan);
             run["report"] = json!(files.report);
@@ -445,7 +454,7 @@ impl ConfirmResults {
             "failures": failures,
             "not_counted": not_counted.collect::<Vec<_>>(),
             "caveats": self.caveats.lines().collect::<Vec<_>>(),
-            "doubts": self.assess_new_build().doubt_kinds(),
+            "doubts": self.assess_new_build().inconclusive_kinds(),
             "status": status,
         }))
     }
@@ -453,14 +462,16 @@ impl ConfirmResults {
 
 /// Prints a failing run of the new build, saves its plan and report in `out`, and says whether it is the `recorded`
 /// failure or another one.
-fn report_failure(plan: &AnyPlan, done: &Done, recorded: &Recorded, out: &Path) -> anyhow::Result<()> {
+fn report_failure(plan: &AnyPlan, done: &FinishedJob, recorded: &Recorded, out: &Path) -> anyhow::Result<()> {
     let plan = with_seed(plan, done.number);
     let verdict = &done.result.verdict;
-    output::print(&(any_failure::summary(&plan, &done.result, &done.stderr) + &any_failure::concerned(done)));
-    let files = keep::keep(out, &plan, done, &campaign::build()).map_err(input::not_kept)?;
-    output::print(&any_failure::commands(plan.system, verdict.class, &files));
+    output::print(
+        &(any_failure::short_report(&plan, &done.result, &done.stderr) + &any_failure::involved_operations(done)),
+    );
+    let files = save::save_failure(out, &plan, done, &campaign::build_id()).map_err(input::save_error)?;
+    output::print(&any_failure::follow_up_commands(plan.system, verdict.class, &files));
 
-    if recorded.is_failure_of(verdict) {
+    if recorded.matches_fingerprint(verdict) {
         output::print(&format!("not fixed: the new build has the same failure with seed {}\n", plan.seed));
     } else {
         output::print(&format!(

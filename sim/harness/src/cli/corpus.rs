@@ -16,8 +16,8 @@
 //! | `reader` | reads files that may be damaged |
 //! | `prune`, `merge` | the subcommands that change a corpus |
 
+pub mod directory;
 pub mod failure;
-pub mod folder;
 pub mod header;
 mod merge;
 pub mod placement;
@@ -25,7 +25,7 @@ mod prune;
 pub mod reader;
 pub mod shard_state;
 mod sightings;
-pub mod sorted;
+pub mod status;
 
 use std::path::{Path, PathBuf};
 
@@ -33,10 +33,10 @@ use comfy_table::{CellAlignment, Table, presets};
 use serde_json::json;
 
 use self::{
+    directory::Corpus,
     failure::{ORIGINAL_PLAN_FILE, SHRUNK_PLAN_FILE, TEXT_REPORT_FILE},
-    folder::Folder,
     reader::Reader,
-    sorted::{Overview, Sorted},
+    status::{ClassifiedFailure, Overview},
 };
 use crate::{
     any::{AnySystem, Systems},
@@ -44,7 +44,7 @@ use crate::{
         called, exit,
         input::Refused,
         output::{self, counted},
-        tested::Tested,
+        tested::TestedSystem,
     },
 };
 
@@ -61,11 +61,10 @@ pub fn resolve_dir(corpus_option: Option<&Path>, system_file: Option<&Path>) -> 
     }
 }
 
-// RENAME system_of -> detect_system
 /// Returns the system that the corpus in `dir` tests, according to its current campaign or else its saved plans.
 /// Returns `None` if `dir` is not a readable corpus of one of `systems`.
-pub fn system_of(systems: Systems, dir: &Path) -> Option<&'static AnySystem> {
-    let corpus = Folder::open(systems, dir).ok()?;
+pub fn detect_system(systems: Systems, dir: &Path) -> Option<&'static AnySystem> {
+    let corpus = Corpus::open(systems, dir).ok()?;
     let mut reader = Reader::read_only();
     if let Some(header) = corpus.current_campaign(&mut reader).ok()?
         && let Some(system) = header.identity.system(systems)
@@ -129,7 +128,7 @@ impl NamedCorpus {
             if path.is_dir() {
                 return Err(Refused(format!("{} is a directory; name a corpus with --corpus", path.display())));
             }
-            Tested::of_file(systems, Some(path))?;
+            TestedSystem::from_file(systems, Some(path))?;
         }
         Ok(resolve_dir(self.corpus.as_deref(), self.system.as_deref()))
     }
@@ -165,16 +164,16 @@ pub fn corpus(systems: Systems, args: Args) -> anyhow::Result<u8> {
 
 /// Runs `corpus list`, which prints the current campaign and all saved failures, as a table or as JSON.
 fn list(systems: Systems, dir: &Path, is_json: bool) -> anyhow::Result<u8> {
-    let corpus = Folder::open(systems, dir)?;
+    let corpus = Corpus::open(systems, dir)?;
     let mut reader = Reader::read_only();
-    let overview = Overview::of(&corpus, &mut reader)?;
+    let overview = Overview::read(&corpus, &mut reader)?;
     if is_json {
         let summary = overview.summary.as_ref().map(
             |summary| json!({ "campaign": summary.campaign, "seeds": summary.seeds, "end": summary.end.to_string() }),
         );
         let object = json!({
             "campaign": summary,
-            "failures": overview.failures.iter().map(Sorted::as_json).collect::<Vec<_>>(),
+            "failures": overview.failures.iter().map(ClassifiedFailure::as_json).collect::<Vec<_>>(),
             "notes": reader.notes,
         });
         output::print(&format!("{object}\n"));
@@ -193,7 +192,7 @@ fn list(systems: Systems, dir: &Path, is_json: bool) -> anyhow::Result<u8> {
     } else {
         output::print(&failure_table(&overview.failures));
     }
-    for Sorted { failure, .. } in &overview.failures {
+    for ClassifiedFailure { failure, .. } in &overview.failures {
         if let Some(cause) = failure.record.cause.as_ref().filter(|cause| !cause.is_empty()) {
             output::print(&format!("{} needs {}\n", failure.name(), output::text::inline(&cause.join(", "))));
         }
@@ -202,7 +201,7 @@ fn list(systems: Systems, dir: &Path, is_json: bool) -> anyhow::Result<u8> {
 }
 
 /// Formats the table of `corpus list`, with one row per saved failure.
-fn failure_table(failures: &[Sorted]) -> String {
+fn failure_table(failures: &[ClassifiedFailure]) -> String {
     let mut table = Table::new();
     table.load_preset(presets::NOTHING);
     table.set_header(["status", "class", "seeds", "steps", "shrunk", "failure"]);
@@ -211,7 +210,7 @@ fn failure_table(failures: &[Sorted]) -> String {
         table.column_mut(column).expect("the header has six columns").set_cell_alignment(CellAlignment::Right);
     }
 
-    for Sorted { failure, status, count, .. } in failures {
+    for ClassifiedFailure { failure, status, count, .. } in failures {
         let record = &failure.record;
         let shrunk_steps = match &record.shrunk {
             None => "-".to_owned(),
@@ -236,11 +235,11 @@ fn failure_table(failures: &[Sorted]) -> String {
 
 /// Runs `corpus show`, which prints one failure's status, report and shrunk plan, and the command that reproduces it.
 fn show(systems: Systems, dir: &Path, name: &str) -> anyhow::Result<u8> {
-    let corpus = Folder::open(systems, dir)?;
+    let corpus = Corpus::open(systems, dir)?;
     let mut reader = Reader::read_only();
-    let overview = Overview::of(&corpus, &mut reader)?;
+    let overview = Overview::read(&corpus, &mut reader)?;
     print_notes(&reader);
-    let Sorted { failure, status, count, .. } = find_failure(&overview.failures, name, dir)?;
+    let ClassifiedFailure { failure, status, count, .. } = find_failure(&overview.failures, name, dir)?;
     let record = &failure.record;
 
     output::print(&format!(
@@ -252,7 +251,7 @@ fn show(systems: Systems, dir: &Path, name: &str) -> anyhow::Result<u8> {
     if record.is_unconfirmed {
         output::print("not reproduced: the workers that repeated the run were killed\n");
     }
-    match std::fs::read_to_string(failure.folder.join(TEXT_REPORT_FILE)) {
+    match std::fs::read_to_string(failure.dir.join(TEXT_REPORT_FILE)) {
         Ok(report) => output::print_guarded(&report),
         Err(_) => output::print_guarded(&format!(
             "{}: {} seed {}\n  {}\n",
@@ -260,16 +259,16 @@ fn show(systems: Systems, dir: &Path, name: &str) -> anyhow::Result<u8> {
         )),
     }
 
-    let shrunk_path = failure.folder.join(SHRUNK_PLAN_FILE);
+    let shrunk_path = failure.dir.join(SHRUNK_PLAN_FILE);
     if failure.shrunk.is_some()
         && let Ok(plan) = std::fs::read_to_string(&shrunk_path)
     {
         output::print_guarded(&format!("\n{plan}\n"));
     }
-    output::print(&format!("{}\n", failure.reproduce()));
+    output::print(&format!("{}\n", failure.reproduce_line()));
     if let (None, Some(plan)) = (&failure.shrunk, &failure.original) {
         let command = &plan.system.command;
-        let original = called::word(&failure.folder.join(ORIGINAL_PLAN_FILE));
+        let original = called::word(&failure.dir.join(ORIGINAL_PLAN_FILE));
         let shrunk = called::word(&shrunk_path);
         output::print(&format!("Shrink:    {command} shrink {original} -o {shrunk}\n"));
     }
@@ -278,17 +277,22 @@ fn show(systems: Systems, dir: &Path, name: &str) -> anyhow::Result<u8> {
 
 /// Finds the failure that the user named by its directory, its fingerprint, or an unambiguous prefix of either. The
 /// path of the corpus, `dir`, is only for error messages.
-fn find_failure<'a>(failures: &'a [Sorted], name: &str, dir: &Path) -> Result<&'a Sorted, Refused> {
+fn find_failure<'a>(
+    failures: &'a [ClassifiedFailure],
+    name: &str,
+    dir: &Path,
+) -> Result<&'a ClassifiedFailure, Refused> {
     // The user may paste the whole path of the failure's directory.
     let name = name.trim_end_matches('/');
     let name = name.rsplit_once("failures/").map_or(name, |(_, name)| name);
 
-    let names = |Sorted { failure, .. }: &Sorted| [failure.name(), failure.record.fingerprint.clone()];
+    let names =
+        |ClassifiedFailure { failure, .. }: &ClassifiedFailure| [failure.name(), failure.record.fingerprint.clone()];
     if let Some(exact) = failures.iter().find(|candidate| names(candidate).iter().any(|full| full == name)) {
         return Ok(exact);
     }
 
-    let matches: Vec<&Sorted> =
+    let matches: Vec<&ClassifiedFailure> =
         failures.iter().filter(|candidate| names(candidate).iter().any(|full| full.starts_with(name))).collect();
     let Some(first) = matches.first() else {
         if failures.is_empty() {
@@ -310,7 +314,7 @@ fn find_failure<'a>(failures: &'a [Sorted], name: &str, dir: &Path) -> Result<&'
 }
 
 /// Lists the directory names of failures, separated by commas.
-fn join_names<'a>(failures: impl IntoIterator<Item = &'a Sorted>) -> String {
+fn join_names<'a>(failures: impl IntoIterator<Item = &'a ClassifiedFailure>) -> String {
     let names: Vec<String> = failures.into_iter().map(|classified| classified.failure.name()).collect();
     names.join(", ")
 }

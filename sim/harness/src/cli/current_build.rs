@@ -10,9 +10,9 @@ use crate::{
     any::{AnyPlan, Systems},
     cli::{
         input::Refused,
-        kept::Kept,
         output::hint,
-        tested::{Paths, Tested},
+        regression_plan::RegressionPlan,
+        tested::{Paths, TestedSystem},
     },
 };
 
@@ -29,26 +29,26 @@ pub struct CurrentBuildArgs {
 impl CurrentBuildArgs {
     /// Whether the user gave `--system`, `--path` or `--upgrade-path`.
     pub fn is_any_given(&self) -> bool {
-        self.system.is_some() || !self.paths.identity().is_empty()
+        self.system.is_some() || !self.paths.as_arguments().is_empty()
     }
 
     /// Prints a hint that the plans use their embedded copy of the system file, unless `--system` was given or they
     /// have no system file. A plan does not know the original file's path, so edits to that file would otherwise be
     /// ignored silently.
-    pub fn hint_at_saved_settings(&self, plans: &[Kept]) {
-        if self.system.is_none() && plans.iter().any(|regression| regression.plan.system.needs_file) {
+    pub fn hint_at_saved_settings(&self, plans: &[RegressionPlan]) {
+        if self.system.is_none() && plans.iter().any(|regression| regression.plan.system.needs_system_file) {
             hint("using the settings and image tags saved in the plan; to use your current ones, add --system FILE");
         }
     }
 
     /// Adapts a saved plan to the current build: to the system file from `--system` if there is one, or else to the
     /// current images. In both cases, `--path` and `--upgrade-path` replace the plan's release directories.
-    pub fn apply_to(&self, systems: Systems, plan: &AnyPlan) -> Result<Kept, Refused> {
-        let Some(file) = &self.system else { return Kept::renewed(plan, &self.paths) };
-        let tested = Tested::of_file(systems, Some(file))?;
+    pub fn apply_to(&self, systems: Systems, plan: &AnyPlan) -> Result<RegressionPlan, Refused> {
+        let Some(file) = &self.system else { return RegressionPlan::with_current_images(plan, &self.paths) };
+        let tested = TestedSystem::from_file(systems, Some(file))?;
         let paths = self.paths.with_defaults_from(plan, tested.setup());
         let tested = tested.with_paths(&paths)?;
-        let moved = Kept::moved(plan, tested.setup().expect("a system file has a setup"));
+        let moved = RegressionPlan::with_system_file(plan, tested.setup().expect("a system file has a setup"));
         moved.map_err(|why| Refused(format!("--system: the plan does not suit {}: {why}", file.display())))
     }
 }

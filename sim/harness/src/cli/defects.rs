@@ -24,7 +24,7 @@ use self::{
 };
 use crate::{
     any::{AnySystem, Systems},
-    cli::{campaign::keep, exit, input, output, run::jobs, tested::Tested, worker},
+    cli::{campaign::save, exit, input, output, run::jobs, tested::TestedSystem, worker},
     system::System,
 };
 
@@ -140,34 +140,32 @@ impl Mutations {
 
 /// Runs the `defects` command for the system `S` under its earlier name, `zoo`.
 pub fn zoo<S: System>(args: Args) -> Ended {
-    search_as_zoo(Systems::new(&[AnySystem::of::<S>()]), args)
+    run_zoo_command(Systems::new(&[AnySystem::of::<S>()]), args)
 }
 
-// RENAME search_as_zoo -> run_zoo_command
 /// Runs the `defects` command under its earlier name, `zoo`. It prints a hint about the new name, and its JSON keeps
 /// the old version key.
-pub(super) fn search_as_zoo(systems: Systems, args: Args) -> anyhow::Result<u8> {
+pub(super) fn run_zoo_command(systems: Systems, args: Args) -> anyhow::Result<u8> {
     output::hint("the command `zoo` is now called `defects`");
-    search_for(systems, Args { is_zoo: true, ..args })
+    run_command(systems, Args { is_zoo: true, ..args })
 }
 
 /// Runs the `defects` command for the system `S`: searches for each of its historic bugs, and prints the results.
 pub fn defects<S: System>(args: Args) -> Ended {
-    search_for(Systems::new(&[AnySystem::of::<S>()]), args)
+    run_command(Systems::new(&[AnySystem::of::<S>()]), args)
 }
 
-// RENAME search_for -> run_command
 /// Runs the `defects` command, and returns its exit status. Depending on the arguments, it searches for mutations,
 /// serves as a child process, repeats earlier searches, or performs new ones.
-pub(super) fn search_for(systems: Systems, args: Args) -> anyhow::Result<u8> {
-    let tested = Tested::of_file(systems, args.system.as_deref())?;
+pub(super) fn run_command(systems: Systems, args: Args) -> anyhow::Result<u8> {
+    let tested = TestedSystem::from_file(systems, args.system.as_deref())?;
     let system = tested.system;
     if let Some(count) = args.mutations {
         let Args { seed, seconds, json, part, .. } = args;
         return system.typed.mutations(&Mutations { count, seed, seconds, jobs: jobs(args.jobs), json, part });
     }
 
-    let mut defects = input::defects_of(system, &args.defect)?;
+    let mut defects = input::validate_defects(system, &args.defect)?;
     if let Some(first_seed) = args.from {
         return search_as_child(&tested, &defects, first_seed, &args);
     }
@@ -189,7 +187,7 @@ pub(super) fn search_for(systems: Systems, args: Args) -> anyhow::Result<u8> {
         output::print(&results.to_table(system));
     }
     if let Some(out) = &args.out {
-        keep::write(out, &(results.to_json(serde_json::to_string_pretty, args.is_zoo)? + "\n"))?;
+        save::write_atomically(out, &(results.to_json(serde_json::to_string_pretty, args.is_zoo)? + "\n"))?;
     }
     fail_on_search_errors(errors)?;
     Ok(if results.has_failure_without_defect() { exit::VIOLATION } else { exit::PASSED })
@@ -197,8 +195,8 @@ pub(super) fn search_for(systems: Systems, args: Args) -> anyhow::Result<u8> {
 
 /// The body of a child process of `defects`. It searches for `defects` from `first_seed` on, and prints one line of
 /// JSON per defect for its parent to read.
-fn search_as_child(tested: &Tested, defects: &[String], first_seed: u64, args: &Args) -> anyhow::Result<u8> {
-    worker::end_with_parent(args.parent);
+fn search_as_child(tested: &TestedSystem, defects: &[String], first_seed: u64, args: &Args) -> anyhow::Result<u8> {
+    worker::exit_with_parent(args.parent);
     let limits =
         SearchLimits { first_seed, cpu_seconds_max: args.seconds, runs_max: args.runs, only_check: args.by.clone() };
     for search in search::search_for_defects(tested, defects, &limits)? {
@@ -225,7 +223,7 @@ fn measure(system: &AnySystem, defects: &[String], args: &Args) -> (Results, Vec
     let first_tasks = defects.iter().map(|defect| task(defect, 0)).collect();
     let (searches, mut errors) = run_searches(first_tasks, jobs(args.jobs));
     for (defect, search) in defects.iter().zip(searches) {
-        let expected_check = system.scenario_of(defect).map(|(_, history)| history.check.to_owned());
+        let expected_check = system.scenario_for_defect(defect).map(|(_, history)| history.check.to_owned());
         results.rows.push(Row { defect: defect.clone(), expected_check, searches: search.into_iter().collect() });
     }
 

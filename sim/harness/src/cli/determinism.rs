@@ -24,7 +24,7 @@ use crate::{
         output::{self, progress},
         run::PoolArgs,
         seeds::Seeds,
-        tested::{Paths, Tested},
+        tested::{Paths, TestedSystem},
         worker::Job,
     },
     result::RunResult,
@@ -73,15 +73,15 @@ impl Args {
     /// Returns the worker pool for one of the two passes. Only the first pass may use the cache.
     fn pool(&self, system: &'static AnySystem, uses_cache: bool) -> Pool {
         let variable = if uses_cache { None } else { Some(cache::BYPASS) };
-        Pool { leak_entropy: self.leak_entropy, surroundings: variable, ..self.pool.pool(system, false) }
+        Pool { leak_entropy: self.leak_entropy, extra_env: variable, ..self.pool.pool(system, false) }
     }
 }
 
 /// Runs the `determinism` command: runs every plan twice, shows the first difference for each plan whose results
 /// differ, and returns the exit status.
 pub fn determinism(systems: Systems, args: Args) -> anyhow::Result<u8> {
-    let (tested, scenarios) = Tested::of_names(systems, &args.scenarios, &args.paths)?;
-    let generate = GenerateOptions { defects: input::defects_of(tested.system, &args.defect)? };
+    let (tested, scenarios) = TestedSystem::from_arguments(systems, &args.scenarios, &args.paths)?;
+    let generate = GenerateOptions { defects: input::validate_defects(tested.system, &args.defect)? };
     let plans = tested.plans(scenarios, args.seeds, &generate)?;
 
     let bar = progress::bar(2 * plans.len() as u64);

@@ -88,8 +88,8 @@ pub fn explain(systems: Systems, args: Args) -> anyhow::Result<u8> {
         format_failure_rates(&curve, &history)
     ));
     comparisons.curve = curve;
-    let blame = blame::find(&pool, &plan, &result.verdict, &[])?;
-    report::write(&out, &args.file, &plan, &result, &history, &comparisons, blame.as_ref())?;
+    let blame = blame::run_without_faults(&pool, &plan, &result.verdict, &[])?;
+    report::write_html(&out, &args.file, &plan, &result, &history, &comparisons, blame.as_ref())?;
     output::print(&format!("Page: {}\n", out.display()));
     Ok(exit::PASSED)
 }

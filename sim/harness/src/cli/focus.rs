@@ -6,7 +6,7 @@ use crate::{
     GenerateOptions, Seed,
     any::{AnyPlan, AnyPlanner, AnySystem},
     cli::{
-        campaign::{known, pool::Done},
+        campaign::{known, pool::FinishedJob},
         input::{self, Refused},
         output::{any_failure, text::BAR},
     },
@@ -65,8 +65,8 @@ pub(super) fn step_filtering_planner(
     if let Some(other) = scenarios.iter().find(|name| **name != system.swarm()) {
         return Err(Refused(format!("`--focus` chooses among random plans; leave out the scenario `{other}`")));
     }
-    let kinds: Vec<String> = kinds.iter().map(|kind| system.typed.step_name(kind).to_owned()).collect();
-    let kinds = input::names("kind of step", &kinds, system.steps.iter().map(|kind| kind.name))?;
+    let kinds: Vec<String> = kinds.iter().map(|kind| system.typed.current_step_name(kind).to_owned()).collect();
+    let kinds = input::validate_names("kind of step", &kinds, system.steps.iter().map(|kind| kind.name))?;
 
     if find_plan_with_steps(system, &kinds, 0, &GenerateOptions::default(), VALIDATION_PLANS).is_none() {
         let listed = kinds.join("` and `");
@@ -101,12 +101,15 @@ impl Until {
     /// Whether this run is a violation whose report contains the `--until` text, so that the search should stop. A
     /// failure that matches an entry of `known` never counts, because the command would then pass without doing its
     /// other runs.
-    pub(super) fn is_reached(&self, known: &[known::KnownEntry], plan: &AnyPlan, done: &Done) -> bool {
+    pub(super) fn is_reached(&self, known: &[known::KnownEntry], plan: &AnyPlan, done: &FinishedJob) -> bool {
         let Some(text) = &self.text else { return false };
         if !done.result.verdict.class.is_violation() {
             return false;
         }
-        let reports = [any_failure::summary(plan, &done.result, &done.stderr), any_failure::blamed_report(plan, done)];
+        let reports = [
+            any_failure::short_report(plan, &done.result, &done.stderr),
+            any_failure::full_report_with_control(plan, done),
+        ];
         reports.iter().any(|report| wildcard::find(&unwrapped(text), &unwrapped(report)).is_some())
             && !known::accepts(known, plan, &done.result)
     }

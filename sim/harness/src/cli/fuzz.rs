@@ -46,21 +46,20 @@ use crate::{
     cli::{
         campaign::{
             blame,
-            coverage::{self, Ran, gaps},
-            interrupt,
-            planned::Runs,
-            pool::{Done, Pool},
-            proof,
+            coverage::{self, RunRecord, gaps},
+            exit_status, interrupt,
+            planned::PlanRunner,
+            pool::{FinishedJob, Pool},
         },
         corpus::{
             self,
-            folder::{CampaignRequest, Folder},
+            directory::{CampaignRequest, Corpus},
             header::Header,
             into_usage_error,
             placement::{Novelty, SaveOutcome},
             reader::Reader,
             shard_state::{ShardState, ShardWriter},
-            sorted::Overview,
+            status::Overview,
         },
         exit,
         focus::{Focus, Until},
@@ -187,16 +186,16 @@ pub fn fuzz(systems: Systems, args: Args) -> anyhow::Result<u8> {
     interrupt::listen()?;
     let reporter = Reporter::new(args.json);
 
-    let corpus = Folder::create(systems, &corpus::resolve_dir(args.corpus.as_deref(), args.system.as_deref()))?;
+    let corpus = Corpus::create(systems, &corpus::resolve_dir(args.corpus.as_deref(), args.system.as_deref()))?;
     let mut reader = Reader::repairing();
     let opened = open_campaign(&corpus, &source, shard, args.new_build, &mut reader);
     // Report the damaged files even if opening failed, because they may have been renamed.
     reporter.notes(&reader.notes);
     let (header, writer) = opened.map_err(into_usage_error)?;
 
-    let mut pool = Pool { repeat_one_of: SPOT_CHECK_ONE_IN, report: true, ..args.pool.pool(system, true) };
+    let mut pool = Pool { spot_check_one_in: SPOT_CHECK_ONE_IN, collect_report: true, ..args.pool.pool(system, true) };
     if let Some(setup) = source.setup() {
-        pool = pool.around(setup);
+        pool = pool.with_directory_listing(setup);
     }
     reporter.started(&corpus, &header, shard, writer.state.finished.len());
     let mut campaign = Campaign { corpus, header, shard, source, pool, writer, reporter };
@@ -237,7 +236,7 @@ fn resolve_shard(option: Option<&str>) -> Result<Shard, Refused> {
 /// Starts or resumes the campaign for `source` under the corpus lock, and opens this process's shard for writing.
 /// `new_build` allows replacing a campaign that has a different build or plans.
 fn open_campaign(
-    corpus: &Folder,
+    corpus: &Corpus,
     source: &PlanSource,
     shard: Shard,
     new_build: bool,
@@ -259,7 +258,7 @@ fn open_campaign(
 /// The state of a running `fuzz` command, which performs one shard of a campaign.
 struct Campaign {
     /// The directory in which failures and progress are saved.
-    corpus: Folder,
+    corpus: Corpus,
     /// The campaign's number and identity, as stored in the corpus.
     header: Header,
     /// The subset of the seeds that this process runs.
@@ -317,7 +316,7 @@ impl Campaign {
     fn canary_fails(&self, canary: &AnyPlan) -> anyhow::Result<bool> {
         let mut failed = false;
         let jobs = (1..=CANARY_SEEDS).map(|seed| Job::new(seed, &AnyPlan { seed, ..canary.clone() }));
-        Pool { jobs: 1, repeat_one_of: 0, ..self.pool }.run(jobs, |done| {
+        Pool { workers: 1, spot_check_one_in: 0, ..self.pool }.run(jobs, |done| {
             failed |= done.result.verdict.class.is_violation();
             if failed { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         })?;
@@ -343,7 +342,7 @@ impl Campaign {
         // Once any run of the campaign has reached a verdict, the setup is known to work.
         let has_verdict = |state: &ShardState| state.totals.runs > state.totals.count(Class::Harness);
         let is_setup_untested =
-            self.pool.system.needs_file && !other_shards.iter().chain([&self.writer.state]).any(has_verdict);
+            self.pool.system.needs_system_file && !other_shards.iter().chain([&self.writer.state]).any(has_verdict);
         let runs_before = self.writer.state.totals.runs;
 
         loop {
@@ -379,11 +378,11 @@ impl Campaign {
         let is_countable = limits.seeds.is_some() && last - first < PROGRESS_BAR_SEEDS_MAX;
         self.reporter.start_progress(is_countable.then(|| remaining_seeds().count() as u64));
 
-        let runner = Runs {
+        let runner = PlanRunner {
             pool: self.pool,
             options: RunOptions { without_hash: !self.reporter.prints_hashes(), ..RunOptions::default() },
-            plan_of: &|seed| self.source.plan(seed),
-            tries_setup: stop_if_setup_fails,
+            generate_plan: &|seed| self.source.plan(seed),
+            stop_if_setup_fails,
         };
         let mut handler = ResultHandler {
             corpus: &self.corpus,
@@ -426,7 +425,7 @@ impl Campaign {
         let tested = &self.source.tested;
         let system = tested.system;
         let mut reader = Reader::read_only();
-        let overview = Overview::of(&self.corpus, &mut reader).map_err(into_usage_error)?;
+        let overview = Overview::read(&self.corpus, &mut reader).map_err(into_usage_error)?;
         self.reporter.notes(&reader.notes);
 
         // A shard reports only its own runs, whereas an unsharded process reports all runs in the corpus.
@@ -442,19 +441,19 @@ impl Campaign {
         let is_whole_search = !self.source.is_random() || self.corpus.covers_whole_search(&self.header, system)?;
         let rarer_facts = baseline.rarer_facts(totals);
 
-        let assessment = proof::Runs::new(system, totals)
+        let assessment = exit_status::Assessor::new(system, totals)
             .with_campaign_totals(campaign_totals)
             .with_gaps(is_whole_search.then_some(&gaps))
             .with_other_failures(overview.open_violations() + rarer_facts.len() as u64)
             .with_changed_files(self.corpus.changed_files(&self.header, &|name| self.source.locate_file(name))?)
-            .proof();
+            .assess();
         let status = if interrupt::happened() { exit::INTERRUPTED } else { assessment.status };
 
         // The backend needs only the setup, so any plan will do.
         let setup = self.source.plan(0).unwrap_or_else(|unplanned| unplanned.recording);
         let mut summary_lines = system.backend.summary(&setup, &totals.coverage(), &totals.evidence);
-        summary_lines.extend(crate::explored::lines(&totals.explored()));
-        summary_lines.extend(obligations::lines(&obligations));
+        summary_lines.extend(crate::explored::summary_lines(&totals.explored()));
+        summary_lines.extend(obligations::summary_lines(&obligations));
         let report = FinalReport {
             overview: &overview,
             totals,
@@ -487,7 +486,7 @@ impl Campaign {
 /// Saves and reports a campaign's runs as they finish. It borrows individual fields of [`Campaign`], so that it can
 /// update the shard while the pool's threads generate plans.
 struct ResultHandler<'a> {
-    corpus: &'a Folder,
+    corpus: &'a Corpus,
     header: &'a Header,
     source: &'a PlanSource,
     pool: Pool,
@@ -498,7 +497,7 @@ struct ResultHandler<'a> {
 impl ResultHandler<'_> {
     /// Processes a finished run: saves its failure if it has one, then marks its seed as finished, and then reports it.
     /// Returns what the corpus did with the failure.
-    fn handle(&mut self, plan: &AnyPlan, mut done: Done) -> anyhow::Result<Option<SaveOutcome>> {
+    fn handle(&mut self, plan: &AnyPlan, mut done: FinishedJob) -> anyhow::Result<Option<SaveOutcome>> {
         // A recording run that replaces a seed's plan has a seed of its own, so go by the job number.
         let seed = done.number;
         self.source.validate_pass(seed, &mut done.result);
@@ -510,9 +509,10 @@ impl ResultHandler<'_> {
             self.writer.checkpoint()?;
         }
 
-        let is_failure = coverage::is_kept(done.result.verdict.class);
+        let is_failure = coverage::should_save(done.result.verdict.class);
         let is_spot_checked = !is_failure && !done.is_unconfirmed && self.pool.is_spot_checked(seed);
-        let run = Ran { seed, ..Ran::new(plan, &done.result, is_spot_checked, &self.header.identity.known) };
+        let run =
+            RunRecord { seed, ..RunRecord::new(plan, &done.result, is_spot_checked, &self.header.identity.known) };
 
         // Every plan that gets saved needs its own run without faults, even if it replaces another. An unreadable
         // corpus is ignored here, because saving reports it.
@@ -520,7 +520,7 @@ impl ResultHandler<'_> {
             && !run.is_known
             && self.corpus.would_save(plan, &done, self.header).unwrap_or(false)
         {
-            done.blame = blame::find(&self.pool, plan, &done.result.verdict, &[])?;
+            done.blame = blame::run_without_faults(&self.pool, plan, &done.result.verdict, &[])?;
         }
 
         let saved = if is_failure { Some(self.save_failure(plan, &done)?) } else { None };
@@ -530,7 +530,7 @@ impl ResultHandler<'_> {
     }
 
     /// Offers a failing run to the corpus. If saving fails, this prints its report and plan, so that they are not lost.
-    fn save_failure(&self, plan: &AnyPlan, done: &Done) -> anyhow::Result<SaveOutcome> {
+    fn save_failure(&self, plan: &AnyPlan, done: &FinishedJob) -> anyhow::Result<SaveOutcome> {
         let saved = self.corpus.save_run(plan, done, self.header);
         if saved.is_err() {
             self.reporter.print_unsaved(plan, done);

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 
 use crate::{
     any::{AnyPlan, AnySystem, Systems},
-    cli::{called, output, seeds::Seeds, tested::Tested},
-    plan::{Place, Plan, PlanError, Remark, Vocabulary, error::nearest, text_of, vocabulary},
+    cli::{called, output, seeds::Seeds, tested::TestedSystem},
+    plan::{Place, Plan, PlanError, Remark, Vocabulary, decode_utf8, error::nearest, vocabulary},
     renamed::Renamed,
     scenario::{self, GenerateOptions, Scenario},
     system::System,
@@ -77,7 +77,7 @@ pub(crate) fn any_plan_file(systems: Systems, path: &Path) -> Result<AnyPlan, Re
 /// Replaces the `error` from reading a plan with a more helpful one if the file is really a system file, or is a plan
 /// for installed programs that this build cannot run.
 fn clarify_plan_error(systems: Systems, path: &Path, error: Refused) -> Refused {
-    match Tested::read(systems, path) {
+    match TestedSystem::read(systems, path) {
         Ok(Some(tested)) if path.is_file() => {
             let file = path.display();
             let word = called::word(path);
@@ -142,7 +142,7 @@ fn embeds_unsupported_system_file(systems: Systems, path: &Path) -> bool {
     let has_key = |text: &str| {
         crate::plan::read_file(text, "the plan", &Vocabulary::default(), |plan| Ok(plan.spot(KEY).is_some()))
     };
-    let is_supported = systems.iter().any(|system| system.keys.contains(&KEY));
+    let is_supported = systems.iter().any(|system| system.setup_keys.contains(&KEY));
     !is_supported && std::fs::read_to_string(path).is_ok_and(|text| matches!(has_key(&text), Ok(true)))
 }
 
@@ -161,7 +161,7 @@ fn read_plan<P>(path: &Path, parse: impl FnOnce(&str) -> Result<ParsedPlan<P>, P
     let file = path.display().to_string();
     let bytes = std::fs::read(path).map_err(|error| Refused(format!("cannot read the plan {file}: {error}")))?;
     let refused = |error: PlanError| Refused(error.render(&file, &String::from_utf8_lossy(&bytes)));
-    let ParsedPlan { plan, old_names, remarks } = text_of(&bytes).and_then(parse).map_err(refused)?;
+    let ParsedPlan { plan, old_names, remarks } = decode_utf8(&bytes).and_then(parse).map_err(refused)?;
 
     let mut hinted = Vec::new();
     for (place, renamed) in old_names {
@@ -186,16 +186,16 @@ pub(crate) fn is_plan_or_system_file(systems: Systems, path: &Path) -> bool {
     }
     let Ok(text) = std::fs::read_to_string(path) else { return false };
     if crate::plan::is_plan(&text) {
-        matches!(systems.of_plan(&text), Ok(Some(_)))
+        matches!(systems.find_for_plan(&text), Ok(Some(_)))
     } else {
-        !matches!(Tested::read(systems, path), Ok(None))
+        !matches!(TestedSystem::read(systems, path), Ok(None))
     }
 }
 
 /// Finds a scenario by name.
 pub fn scenario<S: System>(name: &str) -> Result<&'static Scenario<S>, Refused> {
     scenario::find::<S>(name)
-        .ok_or_else(|| unknown("scenario", name, scenario::all::<S>().map(|scenario| scenario.name)))
+        .ok_or_else(|| unknown_name("scenario", name, scenario::all::<S>().map(|scenario| scenario.name)))
 }
 
 /// Generates a plan for each combination of scenario and seed. If `scenarios` is empty, uses the system's default
@@ -216,29 +216,27 @@ pub fn plans<S: System>(
 
 /// Checks that the processes of system `S` can report a fact (an event) with this name.
 pub fn fact<S: System>(name: &str) -> Result<(), Refused> {
-    names("fact", &[name.to_owned()], S::facts().iter().map(|fact| fact.name)).map(drop)
+    validate_names("fact", &[name.to_owned()], S::facts().iter().map(|fact| fact.name)).map(drop)
 }
 
 /// Checks that each id names a historic defect of system `S`, and returns the ids without duplicates.
 pub fn defects<S: System>(ids: &[String]) -> Result<Vec<String>, Refused> {
-    names("defect", ids, vocabulary::defects::<S>().map(|defect| defect.id()))
+    validate_names("defect", ids, vocabulary::defects::<S>().map(|defect| defect.id()))
 }
 
-// RENAME defects_of -> validate_defects
 /// Checks that each id from `--defect` names a historic defect of `system`, and returns the ids without duplicates.
-pub(crate) fn defects_of(system: &AnySystem, ids: &[String]) -> Result<Vec<String>, Refused> {
-    names("defect", ids, system.defects.iter().map(|defect| defect.id()))
+pub(crate) fn validate_defects(system: &AnySystem, ids: &[String]) -> Result<Vec<String>, Refused> {
+    validate_names("defect", ids, system.defects.iter().map(|defect| defect.id()))
 }
 
 /// Checks that each name is that of a checker of system `S`.
 pub fn checks<S: System>(checkers: &[String]) -> Result<(), Refused> {
-    names("checker", checkers, S::checks().iter().map(|spec| spec.name)).map(drop)
+    validate_names("checker", checkers, S::checks().iter().map(|spec| spec.name)).map(drop)
 }
 
-// RENAME names -> validate_names
 /// Checks that each of `names` is among the `known` ones, and returns them without duplicates. `what` is their kind,
 /// such as "checker", for the error message.
-pub(crate) fn names<'a>(
+pub(crate) fn validate_names<'a>(
     what: &str,
     names: &[String],
     known: impl Iterator<Item = &'a str>,
@@ -247,7 +245,7 @@ pub(crate) fn names<'a>(
     let mut distinct = Vec::new();
     for name in names {
         if !known.contains(&name.as_str()) {
-            return Err(unknown(what, name, known.into_iter()));
+            return Err(unknown_name(what, name, known.into_iter()));
         }
         if !distinct.contains(name) {
             distinct.push(name.clone());
@@ -256,16 +254,14 @@ pub(crate) fn names<'a>(
     Ok(distinct)
 }
 
-// RENAME not_kept -> save_error
 /// Converts an error from writing a failure's plan or report into one that suggests `--out`, and exits with status 2.
-pub(crate) fn not_kept(error: anyhow::Error) -> anyhow::Error {
+pub(crate) fn save_error(error: anyhow::Error) -> anyhow::Error {
     Refused(format!("cannot keep the failure: {error:#}; make room, or name another path with --out")).into()
 }
 
-// RENAME unknown -> unknown_name
 /// Builds the error for an unknown name on the command line. It suggests the closest of the `known` names, and lists
 /// them all. `what` is the kind of name, such as "scenario".
-pub(crate) fn unknown<'a>(what: &str, word: &str, known: impl Iterator<Item = &'a str>) -> Refused {
+pub(crate) fn unknown_name<'a>(what: &str, word: &str, known: impl Iterator<Item = &'a str>) -> Refused {
     let known: Vec<String> = known.map(str::to_owned).collect();
     if known.is_empty() {
         return Refused(format!("unknown {what} `{word}`; this program has none"));

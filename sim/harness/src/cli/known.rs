@@ -30,7 +30,7 @@ impl Known {
     /// Converts the values of `--known` (verdict classes, plan files and plan directories) into matchers for known
     /// failures. Rejects the option for a system with a system file, which lists its known failures itself.
     pub(super) fn entries(&self, systems: Systems, system: &AnySystem) -> Result<Vec<KnownEntry>, Refused> {
-        if system.needs_file && !self.known.is_empty() {
+        if system.needs_system_file && !self.known.is_empty() {
             return Err(Refused("--known: a system file lists its known failures in `known` of `[run]`".to_owned()));
         }
         let mut entries = Vec::new();
@@ -69,7 +69,7 @@ fn read_entry(systems: Systems, system: &AnySystem, file: &Path) -> Result<Known
     if !text.trim_start_matches('\u{feff}').lines().any(is_cause_comment) {
         return Err(refused("does not explain its failure; add a comment that begins with `# Cause:`"));
     }
-    Ok(KnownEntry::exact(&recorded.fingerprint, plan.kinds_of_steps()))
+    Ok(KnownEntry::exact(&recorded.fingerprint, plan.step_kinds()))
 }
 
 /// Whether a line of a plan is a `# Cause: …` comment with some text after the colon, ignoring case.

@@ -10,10 +10,10 @@ use crate::{
         called, exit,
         input::{self, Refused},
         output,
-        tested::Tested,
+        tested::TestedSystem,
     },
     event::path_matches,
-    registry::{Entry, SYSTEM_FILE},
+    registry::{Entry, SYSTEM_FILE_PLACEHOLDER},
 };
 
 /// Arguments of `list`.
@@ -50,11 +50,11 @@ pub fn with_list_names(command: clap::Command, systems: Systems) -> clap::Comman
 /// such a list.
 pub fn list(systems: Systems, args: Args) -> anyhow::Result<u8> {
     // Example commands contain a placeholder for the system file, which is replaced if the user named one.
-    let mut file = SYSTEM_FILE.to_owned();
+    let mut file = SYSTEM_FILE_PLACEHOLDER.to_owned();
     let mut setup = None;
     let chosen: Vec<&AnySystem> = match &args.system {
         None => systems.iter().collect(),
-        Some(path) => match Tested::of_file(systems, Some(path)) {
+        Some(path) => match TestedSystem::from_file(systems, Some(path)) {
             Ok(tested) => {
                 file = called::word(path);
                 setup = tested.setup().cloned();
@@ -82,7 +82,7 @@ pub fn list(systems: Systems, args: Args) -> anyhow::Result<u8> {
 
     // If the list depends on the system file, the backend computes and filters it.
     let pattern = args.matching.as_deref();
-    if let Some(entries) = setup.and_then(|setup| setup.system.backend.list(&setup, &args.what, pattern)) {
+    if let Some(entries) = setup.and_then(|setup| setup.system.backend.list_entries(&setup, &args.what, pattern)) {
         lists[0].entries = entries.map_err(anyhow::Error::msg)?;
     } else if let Some(pattern) = pattern {
         for list in &mut lists {
@@ -90,7 +90,7 @@ pub fn list(systems: Systems, args: Args) -> anyhow::Result<u8> {
         }
     }
     for entry in lists.iter_mut().flat_map(|list| &mut list.entries) {
-        entry.line = entry.line.replace(SYSTEM_FILE, &file);
+        entry.line = entry.line.replace(SYSTEM_FILE_PLACEHOLDER, &file);
     }
 
     if args.json {

@@ -6,7 +6,7 @@ use crate::{
         exit,
         focus::Focus,
         input, output,
-        tested::{Paths, Tested},
+        tested::{Paths, TestedSystem},
     },
     scenario::GenerateOptions,
 };
@@ -39,7 +39,7 @@ pub struct Args {
 /// run that has a new failure.
 pub fn plan(systems: Systems, args: Args) -> anyhow::Result<u8> {
     let names: Vec<String> = [args.scenario].into_iter().chain(args.of_file).collect();
-    let (tested, scenarios) = Tested::of_names(systems, &names, &args.paths)?;
+    let (tested, scenarios) = TestedSystem::from_arguments(systems, &names, &args.paths)?;
     let tested = tested.with_focus(&args.focus, &scenarios)?;
     if scenarios.len() > 1 {
         return Err(input::Refused("a plan has one scenario; name only that".to_owned()).into());
@@ -55,7 +55,7 @@ pub fn plan(systems: Systems, args: Args) -> anyhow::Result<u8> {
         return Ok(exit::PASSED);
     };
 
-    let options = GenerateOptions { defects: input::defects_of(tested.system, &args.defect)? };
+    let options = GenerateOptions { defects: input::validate_defects(tested.system, &args.defect)? };
     let scenario = scenarios.first().copied().unwrap_or(tested.system.swarm());
     output::print(&tested.plan(scenario, seed, &options)?.to_string());
     Ok(exit::PASSED)

@@ -30,14 +30,15 @@ use crate::{
     any::{AnyPlan, AnySystem, Systems},
     cli::{
         campaign::{
-            self, interrupt, known,
-            pool::{Done, Pool},
-            proof::Proof,
+            self,
+            exit_status::Assessment,
+            interrupt, known,
+            pool::{FinishedJob, Pool},
         },
         current_build::CurrentBuildArgs,
         exit, input,
-        kept::Kept,
         output::{self, progress, text::inline},
+        regression_plan::RegressionPlan,
         run::PoolArgs,
         seeds::Seeds,
         worker::Job,
@@ -154,7 +155,8 @@ pub fn replay(systems: Systems, mut args: Args) -> anyhow::Result<u8> {
     args.present |= args.build.is_any_given();
     refuse_several_runs(&args)?;
     let saved = args.files.iter().map(|file| input::any_plan_file(systems, file)).collect::<Result<Vec<_>, _>>()?;
-    let prepare = |plan| if args.present { args.build.apply_to(systems, plan) } else { Ok(Kept::pinned(plan)) };
+    let prepare =
+        |plan| if args.present { args.build.apply_to(systems, plan) } else { Ok(RegressionPlan::pinned(plan)) };
     let mut regressions = saved.iter().map(prepare).collect::<Result<Vec<_>, _>>()?;
     refuse_unknown_machines(&args.filter.only, &regressions)?;
 
@@ -194,13 +196,13 @@ pub fn replay(systems: Systems, mut args: Args) -> anyhow::Result<u8> {
 
 /// Returns the `replay --json` entry for one plan file. `differences` lists how the run differs from the recorded
 /// outcome, and is `None` if they were not compared.
-fn json_entry(file: &Path, differences: Option<&[String]>, runs: Vec<Value>, assessment: &Proof) -> Value {
+fn json_entry(file: &Path, differences: Option<&[String]>, runs: Vec<Value>, assessment: &Assessment) -> Value {
     json!({
         "file": file.to_string_lossy(),
         "as_recorded": differences.map(<[String]>::is_empty),
         "differences": differences.unwrap_or_default(),
         "runs": runs,
-        "doubts": assessment.doubt_kinds(),
+        "doubts": assessment.inconclusive_kinds(),
         "status": assessment.status,
     })
 }
@@ -211,7 +213,7 @@ fn run_seeds(
     args: &Args,
     system: &'static AnySystem,
     saved: &[AnyPlan],
-    regressions: &[Kept],
+    regressions: &[RegressionPlan],
     seeds: Seeds,
 ) -> anyhow::Result<(u8, Vec<Value>)> {
     let mut entries = Vec::new();
@@ -221,13 +223,14 @@ fn run_seeds(
             break;
         }
         let mut text = if saved.len() > 1 { format!("{}:\n", inline(&file.to_string_lossy())) } else { String::new() };
-        let outdated = system.typed.outdated(if args.present { &regression.plan } else { plan });
+        let outdated = system.typed.outdated_pins(if args.present { &regression.plan } else { plan });
         text.extend(outdated.iter().map(|sentence| format!("  {}\n", inline(sentence))));
         if !args.json {
             output::print(&(text + &regression.difference_lines()));
         }
 
-        let mut runs = SeedRuns::new(regression, args.pool.pool(system, true).around(&regression.plan), args.json);
+        let mut runs =
+            SeedRuns::new(regression, args.pool.pool(system, true).with_directory_listing(&regression.plan), args.json);
         let include_own_seed = args.present || regression.failure.is_some();
         runs.run_seeds(seeds, include_own_seed, args.fail_fast)?;
         runs.retry_missed_steps()?;
@@ -240,7 +243,7 @@ fn run_seeds(
         runs.warn_about_prefixes();
         assessments.push(runs.assess());
     }
-    Ok((Proof::together(&assessments), entries))
+    Ok((Assessment::combined_status(&assessments), entries))
 }
 
 /// Runs each plan once, and reports each run. If `saved` is given, it runs those plans instead of the ones in
@@ -249,7 +252,7 @@ fn run_seeds(
 fn run_once(
     args: &Args,
     system: &'static AnySystem,
-    regressions: &[Kept],
+    regressions: &[RegressionPlan],
     saved: Option<&[AnyPlan]>,
 ) -> anyhow::Result<(u8, Vec<Value>)> {
     let plans: Vec<AnyPlan> = match saved {
@@ -258,7 +261,7 @@ fn run_once(
     };
     let (pool, results) = run_plans(args, system, &plans)?;
 
-    let build = LazyCell::new(campaign::build);
+    let build = LazyCell::new(campaign::build_id);
     // Comparisons and `--bisect` contribute to `worst`. The other plans are combined at the end, from `assessments`.
     let mut worst = exit::PASSED;
     let mut assessments = Vec::new();
@@ -267,7 +270,7 @@ fn run_once(
         // An interruption leaves some plans without a result.
         let Some(mut done) = done else { continue };
         if plan.recorded.is_none() {
-            regression.weigh(&mut done.result);
+            regression.validate_pass(&mut done.result);
         }
         let differences = plan.recorded.as_ref().map(|recorded| recorded.differences(&done.result.verdict, &build));
         let replayed = ReplayedRun { file, plan, regression, differences: differences.as_deref() };
@@ -281,12 +284,17 @@ fn run_once(
             worst = exit::worse(&PRECEDENCE, worst, status);
             if args.json {
                 let runs = vec![seeds::as_json(plan, &done)];
-                entries.push(json_entry(file, Some(differences), runs, &Proof { status, doubts: Vec::new() }));
+                entries.push(json_entry(
+                    file,
+                    Some(differences),
+                    runs,
+                    &Assessment { status, inconclusive_reasons: Vec::new() },
+                ));
             }
             continue;
         }
 
-        let mut runs = SeedRuns::new(regression, args.pool.pool(system, true).around(plan), args.json);
+        let mut runs = SeedRuns::new(regression, args.pool.pool(system, true).with_directory_listing(plan), args.json);
         done.number = plan.seed;
         runs.add(done);
         if plan.recorded.is_none() && !args.is_for_one_run() {
@@ -309,12 +317,16 @@ fn run_once(
             assessments.push(assessment);
         }
     }
-    Ok((exit::worse(&PRECEDENCE, worst, Proof::together(&assessments)), entries))
+    Ok((exit::worse(&PRECEDENCE, worst, Assessment::combined_status(&assessments)), entries))
 }
 
 /// Runs each plan once, with the logging, recording and debugging options of `replay`. Returns the pool that it used,
 /// and the results in plan order. A result is `None` if the run was interrupted.
-fn run_plans(args: &Args, system: &'static AnySystem, plans: &[AnyPlan]) -> anyhow::Result<(Pool, Vec<Option<Done>>)> {
+fn run_plans(
+    args: &Args,
+    system: &'static AnySystem,
+    plans: &[AnyPlan],
+) -> anyhow::Result<(Pool, Vec<Option<FinishedJob>>)> {
     let record = args.record.as_ref().map(std::path::absolute).transpose()?;
     let stop_at_ns = args.stop_at.map(|time| time.0);
     let options = RunOptions { log: args.log.clone(), record, stop_at_ns, ..RunOptions::default() };
@@ -323,8 +335,8 @@ fn run_plans(args: &Args, system: &'static AnySystem, plans: &[AnyPlan]) -> anyh
     // If the user watches the run, a failure is not rerun to confirm it, because that would print the same log again.
     let is_watched = args.log.is_some() || args.stop_at.is_some();
     let log_filter = Some(&*Box::leak(Box::new(args.filter.clone())));
-    let pool = args.pool.pool(system, !is_watched).around(&plans[0]);
-    let mut pool = Pool { forward_stderr: is_watched, log_filter, report: system.needs_file, ..pool };
+    let pool = args.pool.pool(system, !is_watched).with_directory_listing(&plans[0]);
+    let mut pool = Pool { forward_stderr: is_watched, log_filter, collect_report: system.needs_system_file, ..pool };
     if args.stop_at.is_some() {
         pool.run_timeout = DEBUGGER_TIMEOUT;
     }
@@ -349,7 +361,7 @@ fn run_plans(args: &Args, system: &'static AnySystem, plans: &[AnyPlan]) -> anyh
 ///
 /// It also does the extra runs that the report needs: for a violation, the control run (the same plan without faults),
 /// whose result it stores in `done`, and the run for `--timeline`.
-fn report_run(args: &Args, pool: Pool, replayed: &ReplayedRun<'_>, done: &mut Done) -> anyhow::Result<()> {
+fn report_run(args: &Args, pool: Pool, replayed: &ReplayedRun<'_>, done: &mut FinishedJob) -> anyhow::Result<()> {
     let ReplayedRun { plan, regression, .. } = *replayed;
     let verdict = &done.result.verdict;
     if !args.json {
@@ -358,13 +370,13 @@ fn report_run(args: &Args, pool: Pool, replayed: &ReplayedRun<'_>, done: &mut Do
 
     let known = &regression.plan.body.known_failures;
     let accepted = known::accepts(known, &regression.plan, &done.result).then_some(&verdict.fingerprint);
-    known::warn_about_prefixes(known, done.result.evidence.known().chain(accepted));
+    known::warn_about_loose_matches(known, done.result.evidence.known_fingerprints().chain(accepted));
 
     if !args.bisect {
         // The control run never waits for a debugger, so it gets the ordinary timeout.
         let run_timeout = args.pool.pool(pool.system, false).run_timeout;
         let control_pool = Pool { log_filter: None, run_timeout, ..pool };
-        let run_control = || campaign::blame::find(&control_pool, plan, verdict, &[]);
+        let run_control = || campaign::blame::run_without_faults(&control_pool, plan, verdict, &[]);
         done.blame = progress::during("running the plan without its faults", run_control)?;
     }
     if args.timeline {
@@ -398,11 +410,11 @@ fn refuse_several_runs(args: &Args) -> Result<(), input::Refused> {
 
 /// Rejects an `--only` name that matches no machine in any of the plans, because it would filter out everything.
 /// `operator` and `plan` are always accepted.
-fn refuse_unknown_machines(names: &[String], plans: &[Kept]) -> Result<(), input::Refused> {
+fn refuse_unknown_machines(names: &[String], plans: &[RegressionPlan]) -> Result<(), input::Refused> {
     let machines = plans.iter().flat_map(|regression| &regression.plan.body.endpoints).map(String::as_str);
     let known: Vec<&str> = machines.chain(["operator", "plan"]).collect();
     match names.iter().find(|name| !known.iter().any(|machine| filter::matches_machine(machine, name))) {
-        Some(name) => Err(input::unknown("machine", name, known.into_iter())),
+        Some(name) => Err(input::unknown_name("machine", name, known.into_iter())),
         None => Ok(()),
     }
 }
@@ -419,7 +431,7 @@ fn status_for_comparison(class: Class, differences: &[String]) -> u8 {
 
 /// Returns the exit status for `git bisect run`: bad for a violation, good for a conclusive pass, and skip otherwise. A
 /// known failure also counts as bad, because people bisect those too.
-fn status_for_bisect(is_violation: bool, assessment: &Proof) -> u8 {
+fn status_for_bisect(is_violation: bool, assessment: &Assessment) -> u8 {
     match assessment.status {
         _ if is_violation => exit::VIOLATION,
         exit::PASSED => exit::PASSED,
@@ -441,7 +453,7 @@ mod tests {
 
     #[test]
     fn bisect_skips_a_run_that_proves_nothing_but_no_known_failure() {
-        let assessment = |status| Proof { status, doubts: Vec::new() };
+        let assessment = |status| Assessment { status, inconclusive_reasons: Vec::new() };
         assert_eq!(status_for_bisect(true, &assessment(exit::VOID)), exit::VIOLATION);
         assert_eq!(status_for_bisect(false, &assessment(exit::PASSED)), exit::PASSED);
         assert_eq!(status_for_bisect(false, &assessment(exit::VOID)), exit::BISECT_SKIP);

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use crate::{
     any::{AnyPlan, Systems},
     cli::{
-        campaign::{self, blame, interrupt, keep},
+        campaign::{self, blame, interrupt, save},
         exit, input,
         output::{self, any_failure, text},
         run::PoolArgs,
@@ -55,7 +55,7 @@ pub fn report(systems: Systems, args: Args) -> anyhow::Result<u8> {
         let out = args.out.unwrap_or_else(|| args.file.join(corpus::INDEX));
         input::out_file("--out", &out)?;
         let (page, headline) = corpus::render(systems, &args.file)?;
-        keep::write(&out, &page)?;
+        save::write_atomically(&out, &page)?;
         output::print(&format!("{headline}\nPage: {}\n", out.display()));
         return Ok(exit::PASSED);
     }
@@ -70,19 +70,18 @@ pub fn report(systems: Systems, args: Args) -> anyhow::Result<u8> {
         return Ok(exit::INTERRUPTED);
     };
     let comparisons = comparison_runs::run_all(&pool, &plan, &result, &history, None)?;
-    let blame = blame::find(&pool, &plan, &result.verdict, &[])?;
+    let blame = blame::run_without_faults(&pool, &plan, &result.verdict, &[])?;
     if interrupt::happened() {
         return Ok(exit::INTERRUPTED);
     }
-    write(&out, &args.file, &plan, &result, &history, &comparisons, blame.as_ref())?;
+    write_html(&out, &args.file, &plan, &result, &history, &comparisons, blame.as_ref())?;
     output::print(&format!("{}\nPage: {}\n", text::continued(&plan.system.sentence(&result), ""), out.display()));
     Ok(exit::PASSED)
 }
 
-// RENAME write -> write_html
 /// Renders the HTML report of one run, and writes it to `out`. `plan_file` is the path of the saved plan, for the
 /// commands that the report suggests.
-pub fn write(
+pub fn write_html(
     out: &Path,
     plan_file: &Path,
     plan: &AnyPlan,
@@ -91,7 +90,7 @@ pub fn write(
     others: &Others,
     blame: Option<&Blame>,
 ) -> anyhow::Result<()> {
-    let commands = any_failure::to_repeat(plan.system, plan_file);
-    let page = AnyPage { plan, result, history, build: &campaign::build(), commands: &commands, others, blame };
-    keep::write(out, &page.html())
+    let commands = any_failure::replay_and_shrink_commands(plan.system, plan_file);
+    let page = AnyPage { plan, result, history, build: &campaign::build_id(), commands: &commands, others, blame };
+    save::write_atomically(out, &page.html())
 }

@@ -25,9 +25,9 @@ use std::{
 pub(super) use self::print::report;
 use self::summary::{FailedRun, Results, Summary};
 use crate::{
-    any::{AnySystem, Planned, Systems},
+    any::{AnySystem, PlanningResult, Systems},
     cli::{
-        campaign::{self, interrupt, keep, planned::Runs, pool::Pool},
+        campaign::{self, interrupt, planned::PlanRunner, pool::Pool, save},
         exit,
         focus::{Focus, Until},
         input,
@@ -41,7 +41,7 @@ use crate::{
         },
         seeds::Seeds,
         test::Experiments,
-        tested::{Paths, Tested},
+        tested::{Paths, TestedSystem},
     },
     plan::Nanos,
     report::RunHistory,
@@ -127,17 +127,17 @@ impl PoolArgs {
     pub fn pool(&self, system: &'static AnySystem, confirm: bool) -> Pool {
         Pool {
             system,
-            jobs: jobs(self.jobs),
+            workers: jobs(self.jobs),
             run_timeout: self.run_timeout.map_or(system.run_timeout, Nanos::duration),
-            confirm,
-            repeat_one_of: 0,
+            confirm_failures: confirm,
+            spot_check_one_in: 0,
             forward_stderr: false,
             leak_entropy: false,
-            report: false,
-            program: None,
+            collect_report: false,
+            other_executable: None,
             log_filter: None,
-            ends: None,
-            surroundings: None,
+            deadline: None,
+            extra_env: None,
         }
     }
 }
@@ -173,7 +173,7 @@ pub(super) enum RunKind<'a> {
 /// All the runs that one `run` or `test` command asks for: each combination of scenario and seed. A job's number
 /// determines its plan, so plans are generated only when they are needed.
 pub(super) struct Jobs<'a> {
-    tested: &'a Tested,
+    tested: &'a TestedSystem,
     args: &'a Args,
     kind: RunKind<'a>,
     scenarios: Vec<&'static str>,
@@ -186,7 +186,7 @@ pub(super) struct Jobs<'a> {
 
 /// Runs the `run` command: runs every scenario with every seed, prints the results, and returns the exit status.
 pub fn run(systems: Systems, args: Args) -> anyhow::Result<u8> {
-    let (tested, named) = Tested::of_names(systems, &args.scenarios, &args.paths)?;
+    let (tested, named) = TestedSystem::from_arguments(systems, &args.scenarios, &args.paths)?;
     let tested = tested.with_focus(&args.focus, &named)?.with_known(systems, &args.known)?;
     let jobs = Jobs::new(&tested, named, &args, RunKind::System)?;
     jobs.announce();
@@ -201,7 +201,8 @@ pub fn run(systems: Systems, args: Args) -> anyhow::Result<u8> {
 /// [`report`].
 pub(super) fn run_scenarios(jobs: &Jobs<'_>) -> anyhow::Result<Summary> {
     let first = jobs.first_job();
-    let skips_seeds = matches!(jobs.kind, RunKind::StandaloneTest(test) if test.baseline().prevents_seeds.is_some());
+    let skips_seeds =
+        matches!(jobs.kind, RunKind::StandaloneTest(test) if test.baseline().reason_to_skip_seeds.is_some());
     let results = if skips_seeds { Results::default() } else { run_all(jobs, first)? };
     // The summary needs only the setup, which every plan shares, including a failed recording run.
     let setup = jobs.plan(first).unwrap_or_else(|unplanned| unplanned.recording);
@@ -212,21 +213,21 @@ impl<'a> Jobs<'a> {
     /// Validates the arguments, and prepares the output directory. `named` are the scenarios from the command line.
     /// Also installs the signal handler, so that Ctrl-C stops the runs gracefully.
     pub(super) fn new(
-        tested: &'a Tested,
+        tested: &'a TestedSystem,
         named: Vec<&'static str>,
         args: &'a Args,
         kind: RunKind<'a>,
     ) -> anyhow::Result<Self> {
         let system = tested.system;
-        let defects = input::defects_of(system, &args.defect)?;
-        input::names("checker", &args.without_check, system.checks.iter().map(|check| check.name))?;
+        let defects = input::validate_defects(system, &args.defect)?;
+        input::validate_names("checker", &args.without_check, system.checkers.iter().map(|check| check.name))?;
         let scenarios = choose_scenarios(tested, named, &defects)?;
         let seeds = args.seed.map_or(args.seeds, |seed| Seeds { first: seed, last: seed });
 
         let server = args.server.server()?;
         input::out_folder("--out", &args.out)?;
         if let Some(setup) = tested.setup() {
-            system.backend.prepare_out(setup, &args.out)?;
+            system.backend.prepare_output_directory(setup, &args.out)?;
         }
         interrupt::listen()?;
         Ok(Self { tested, args, kind, scenarios, seeds, generate: GenerateOptions { defects }, server })
@@ -250,7 +251,7 @@ impl<'a> Jobs<'a> {
     fn scenario_and_seed(&self, number: u64) -> (&'static str, u64) {
         let Self { scenarios, seeds, .. } = self;
         let scenario_count = scenarios.len() as u64;
-        if self.tested.system.needs_file {
+        if self.tested.system.needs_system_file {
             // Installed programs are slow. Their scenarios take turns, so that an interrupted command has tested each.
             (scenarios[(number % scenario_count) as usize], seeds.first + number / scenario_count)
         } else {
@@ -260,9 +261,9 @@ impl<'a> Jobs<'a> {
 
     /// Generates the plan for a job number. The error holds the recording run that failed, if generating the plan
     /// needed one.
-    fn plan(&self, number: u64) -> Planned {
+    fn plan(&self, number: u64) -> PlanningResult {
         let (scenario, seed) = self.scenario_and_seed(number);
-        self.tested.planned(scenario, seed, &self.generate)
+        self.tested.try_plan(scenario, seed, &self.generate)
     }
 
     /// Returns the number of the job to run first. If possible, that is one whose plan needs no recording run, so that
@@ -275,7 +276,7 @@ impl<'a> Jobs<'a> {
         let Some(setup) = self.tested.setup() else { return 0 };
         let candidates: Vec<_> =
             (0..self.total().min(FIRST_JOB_CANDIDATES)).map(|number| self.scenario_and_seed(number)).collect();
-        setup.system.backend.first_at_hand(setup, &candidates, &self.generate).unwrap_or(0) as u64
+        setup.system.backend.first_without_recording(setup, &candidates, &self.generate).unwrap_or(0) as u64
     }
 }
 
@@ -297,10 +298,15 @@ fn run_all(jobs: &Jobs<'_>, first: u64) -> anyhow::Result<Results> {
     let total = jobs.total();
     let options = RunOptions { without_checks: args.without_check.clone(), ..RunOptions::default() };
     let bar = progress::bar(total);
-    let build = LazyCell::new(campaign::build);
-    let pool = Pool { report: true, ..args.pool.pool(system, true) };
-    let pool = tested.setup().map_or(pool, |setup| pool.around(setup));
-    let runs = Runs { pool, options, plan_of: &|number| jobs.plan(number), tries_setup: system.needs_file };
+    let build = LazyCell::new(campaign::build_id);
+    let pool = Pool { collect_report: true, ..args.pool.pool(system, true) };
+    let pool = tested.setup().map_or(pool, |setup| pool.with_directory_listing(setup));
+    let runs = PlanRunner {
+        pool,
+        options,
+        generate_plan: &|number| jobs.plan(number),
+        stop_if_setup_fails: system.needs_system_file,
+    };
 
     let mut results = Results::default();
     let mut first_failures = BTreeMap::<String, FirstFailure>::new();
@@ -313,26 +319,26 @@ fn run_all(jobs: &Jobs<'_>, first: u64) -> anyhow::Result<Results> {
         let class = done.result.verdict.class;
         results.tally.add(&plan, &done.result);
         bar.inc(1);
-        if number == first && system.needs_file && results.failures.is_empty() {
-            bar.set_message(format!("{}: {}", plan.title(), any_failure::label(class)));
+        if number == first && system.needs_system_file && results.failures.is_empty() {
+            bar.set_message(format!("{}: {}", plan.title(), any_failure::class_label(class)));
         }
         results.test_cases.add(&done.result);
         if jobs.server.wants_all() {
-            results.ci_cases.insert(number, Case::any_quiet(&plan, &done.result));
+            results.ci_cases.insert(number, Case::for_run(&plan, &done.result));
         }
         if args.json && class == Class::Unarmed {
             results.unarmed.insert(number, json::run(&plan, &done.result));
         }
-        if !campaign::coverage::is_kept(class) {
+        if !campaign::coverage::should_save(class) {
             return ControlFlow::Continue(());
         }
 
-        let files = keep::keep(&args.out, &plan, &done, &build);
+        let files = save::save_failure(&args.out, &plan, &done, &build);
         let history = done.history.take();
         let failure = FailedRun { plan, done, files };
         let fingerprint = &failure.done.result.verdict.fingerprint;
         // Installed programs are slow, and the report comes only after the last run. So announce a new failure now.
-        if system.needs_file
+        if system.needs_system_file
             && !args.json
             && let Ok(files) = &failure.files
             && class.is_violation()
@@ -361,15 +367,15 @@ fn run_all(jobs: &Jobs<'_>, first: u64) -> anyhow::Result<Results> {
     for FirstFailure { number, history } in first_failures.into_values() {
         let FailedRun { plan, done, files } = results.failures.get_mut(&number).expect("it is one of the failures");
         done.history = history;
-        let single_round = campaign::round::alone(&pool, plan, done, &args.without_check)?;
+        let single_round = campaign::round::run_failing_round(&pool, plan, done, &args.without_check)?;
         let is_replaced = single_round.is_some();
         if let Some((round_plan, round_done)) = single_round {
             *plan = round_plan;
             *done = round_done;
         }
-        done.blame = campaign::blame::find(&pool, plan, &done.result.verdict, &args.without_check)?;
+        done.blame = campaign::blame::run_without_faults(&pool, plan, &done.result.verdict, &args.without_check)?;
         if is_replaced || done.blame.is_some() {
-            *files = keep::keep(&args.out, plan, done, &build);
+            *files = save::save_failure(&args.out, plan, done, &build);
         }
     }
     bar.finish_and_clear();
@@ -386,7 +392,7 @@ fn try_next_hints(systems: Systems, system: &AnySystem) -> String {
         (format!("run --defect {} --fail-fast", history.name), "switch on a historic bug"),
         ("fuzz".to_owned(), "run random plans until you stop it"),
     ];
-    if systems.iter().any(|system| system.needs_file) {
+    if systems.iter().any(|system| system.needs_system_file) {
         steps.push(("init".to_owned(), "list the system files for installed programs"));
     }
 
@@ -399,7 +405,7 @@ fn try_next_hints(systems: Systems, system: &AnySystem) -> String {
 /// Selects the scenarios for `run`, without duplicates. These are `names` if the user gave any. Otherwise they are
 /// random plans with `--focus`, the scenarios that re-enact `defects`, or the default scenarios.
 fn choose_scenarios(
-    tested: &Tested,
+    tested: &TestedSystem,
     mut names: Vec<&'static str>,
     defects: &[String],
 ) -> Result<Vec<&'static str>, input::Refused> {
@@ -415,7 +421,7 @@ fn choose_scenarios(
     if names.is_empty() {
         for defect in defects {
             let refused = || input::Refused(format!("no scenario re-enacts the defect `{defect}`; name a scenario"));
-            names.push(system.scenario_of(defect).ok_or_else(refused)?.0);
+            names.push(system.scenario_for_defect(defect).ok_or_else(refused)?.0);
         }
     }
     let mut seen = BTreeSet::new();

@@ -21,8 +21,9 @@ use crate::{
     cli::{
         called,
         campaign::{
-            self, interrupt, keep, known,
+            self, interrupt, known,
             pool::{self, Pool},
+            save,
         },
         exit, input,
         output::{self, any_failure, counted, progress, text},
@@ -30,7 +31,7 @@ use crate::{
         run::PoolArgs,
         worker::Job,
     },
-    plan::{Nanos, comment},
+    plan::{Nanos, to_toml_comment},
     report::RunHistory,
     result::RunResult,
     verdict::Class,
@@ -87,52 +88,57 @@ pub fn shrink(systems: Systems, args: Args) -> anyhow::Result<u8> {
 
     let began = Instant::now();
     let ends = began + args.budget.duration();
-    let mut shrinker =
-        Runner { pool: Pool { ends: Some(ends), ..args.pool.pool(plan.system, false).around(&plan) }, ends };
+    let mut shrinker = Shrinker {
+        pool: Pool { deadline: Some(ends), ..args.pool.pool(plan.system, false).with_directory_listing(&plan) },
+        deadline: ends,
+    };
     let (first, _) = progress::during("reproducing the failure", || shrinker.reproduce(&plan))?;
     if interrupt::happened() {
         output::print(&format!("interrupted before the search began: {file}\n"));
         return Ok(exit::INTERRUPTED);
     }
     if first.verdict.check == INTERRUPTED_CHECK {
-        keep::write(&out, &plan.to_string()).map_err(input::not_kept)?;
+        save::write_atomically(&out, &plan.to_string()).map_err(input::save_error)?;
         output::print("the time ran out after 0 attempts, and no step was removed; --budget gives more time\n");
         return Ok(exit::PASSED);
     }
 
     // Reserve time to verify the result in a fresh process. That takes at most as long as the runs so far, so reserve
     // that plus a quarter, but no more than half of the remaining time.
-    shrinker.ends -= (began.elapsed() * 5 / 4).min(ends.saturating_duration_since(Instant::now()) / 2);
+    shrinker.deadline -= (began.elapsed() * 5 / 4).min(ends.saturating_duration_since(Instant::now()) / 2);
     if !first.verdict.class.is_violation() {
         output::print(&format!("{}: {file}\n{}", first.verdict.class, why_not_shrinkable(plan.system, &first)));
         return Ok(if first.verdict.class == Class::Pass { exit::PASSED } else { exit::VOID });
     }
 
-    let save = |best: &Shrunk| keep::write(&out, &best.text()).map_err(input::not_kept);
+    let save = |best: &ShrunkPlan| save::write_atomically(&out, &best.file_text()).map_err(input::save_error);
     let shrunk = shrinker.search(&plan, first, save)?;
     save(&shrunk)?;
     let page = progress::during("writing the HTML report", || {
         shrunk.write_page(&shrinker.pool, &out, args.budget.duration())
     })?;
 
-    let Shrunk { plan: smallest, result, .. } = &shrunk;
+    let ShrunkPlan { plan: smallest, result, .. } = &shrunk;
     let progress = progress_line(&shrunk, plan.body.steps.len());
-    let explanation = any_failure::explained(smallest, result, Depth::Until(ends));
+    let explanation = any_failure::explanation_with_depth(smallest, result, Depth::Until(ends));
     output::print_guarded(&format!(
         "{smallest}\n{}. {}\n{explanation}{progress}\nReproduce: {} replay {}\n{page}",
-        any_failure::outcome(result.verdict.class, &result.verdict.check),
+        any_failure::outcome_label(result.verdict.class, &result.verdict.check),
         text::continued(&plan.system.sentence(result), ""),
         plan.system.command,
         called::word(&out)
     ));
-    if plan.system.needs_file {
-        output::print(&known::advice(&result.verdict.fingerprint, &smallest.ingredients(result).unwrap_or_default()));
+    if plan.system.needs_system_file {
+        output::print(&known::accept_advice(
+            &result.verdict.fingerprint,
+            &smallest.possible_causes(result).unwrap_or_default(),
+        ));
     }
     Ok(if interrupt::happened() { exit::INTERRUPTED } else { exit::PASSED })
 }
 
 /// Returns the line that says how many of the plan's `original_steps` are left, and whether the search stopped early.
-fn progress_line(shrunk: &Shrunk, original_steps: usize) -> String {
+fn progress_line(shrunk: &ShrunkPlan, original_steps: usize) -> String {
     let steps = shrunk.plan.body.steps.len();
     let attempts = counted(shrunk.attempts, "attempt");
     let left = format!("{steps} of {} left after {attempts}", counted(original_steps as u64, "step"));
@@ -164,9 +170,8 @@ fn why_not_shrinkable(system: &AnySystem, result: &RunResult) -> String {
     }
 }
 
-// RENAME Shrunk -> ShrunkPlan
 /// The smallest failing plan that shrinking has found so far, with its result.
-pub struct Shrunk {
+pub struct ShrunkPlan {
     /// The plan, without `[recorded]`.
     pub plan: AnyPlan,
     /// The result of the plan's run.
@@ -179,13 +184,13 @@ pub struct Shrunk {
     pub is_done: bool,
 }
 
-impl Shrunk {
+impl ShrunkPlan {
     /// Writes the HTML report beside the shrunk plan's file, and returns the "Report:" line that names it. `budget` is
     /// that of the search. Does nothing if the plan was not verified.
     pub fn write_page(&self, pool: &Pool, plan_file: &Path, budget: Duration) -> anyhow::Result<String> {
         let Some(history) = &self.history else { return Ok(String::new()) };
         let deadline = Instant::now() + REPORT_TIME_MIN.max(budget / 2);
-        let deadline = pool.ends.map_or(deadline, |pool_deadline| deadline.min(pool_deadline));
+        let deadline = pool.deadline.map_or(deadline, |pool_deadline| deadline.min(pool_deadline));
         let comparisons = report::comparison_runs::run_all(pool, &self.plan, &self.result, history, Some(deadline))?;
         let timeout_note = if Instant::now() < deadline {
             ""
@@ -194,17 +199,16 @@ impl Shrunk {
         };
 
         let page = plan_file.with_extension("html");
-        let blame = campaign::blame::find(pool, &self.plan, &self.result.verdict, &[])?;
-        report::write(&page, plan_file, &self.plan, &self.result, history, &comparisons, blame.as_ref())?;
+        let blame = campaign::blame::run_without_faults(pool, &self.plan, &self.result.verdict, &[])?;
+        report::write_html(&page, plan_file, &self.plan, &self.result, history, &comparisons, blame.as_ref())?;
         Ok(format!("Report:    {}{timeout_note}\n", page.display()))
     }
 
-    // RENAME text -> file_text
     /// Returns the contents of the shrunk plan's file: a comment that describes the failure, the plan, and the recorded
     /// outcome.
-    pub fn text(&self) -> String {
-        let plan = self.plan.kept(&self.result, &campaign::build());
-        format!("{}\n{plan}", comment(&self.description()))
+    pub fn file_text(&self) -> String {
+        let plan = self.plan.to_saved_text(&self.result, &campaign::build_id());
+        format!("{}\n{plan}", to_toml_comment(&self.description()))
     }
 
     /// Returns the text of the comment at the top of a shrunk plan: the checker and its property, the violation, the
@@ -230,15 +234,13 @@ impl Shrunk {
     }
 }
 
-// RENAME Runner -> Shrinker
 /// Shrinks a failing plan by running candidate plans on a worker pool, until a wall-clock deadline.
-pub struct Runner {
+pub struct Shrinker {
     /// The pool that runs the candidates. It need not confirm each failure, because the search verifies its final
     /// result in a fresh process.
     pub pool: Pool,
-    // RENAME ends -> deadline
     /// The wall-clock time after which the search starts no more candidates.
-    pub ends: Instant,
+    pub deadline: Instant,
 }
 
 /// A smaller plan to try, after a description of the simplification for the progress bar.
@@ -253,7 +255,7 @@ struct BatchResult {
     attempts: u64,
 }
 
-impl Runner {
+impl Shrinker {
     /// Runs a plan, and repeats a failure in a second process. Returns the result, and the data for its HTML report. If
     /// the two runs differ, or the run is interrupted, the class is `harness`.
     pub fn run_confirmed(&self, plan: &AnyPlan) -> anyhow::Result<(RunResult, Option<Box<RunHistory>>)> {
@@ -273,7 +275,7 @@ impl Runner {
     /// failure is repeated in a second process.
     fn run_for_report(&self, plan: &AnyPlan, confirm: bool) -> anyhow::Result<(RunResult, Option<Box<RunHistory>>)> {
         let mut finished = None;
-        let pool = Pool { confirm, report: true, jobs: 1, ..self.pool };
+        let pool = Pool { confirm_failures: confirm, collect_report: true, workers: 1, ..self.pool };
         // A result may contain its plan. Drop the recorded outcome, as the candidates do, so that results stay
         // comparable.
         let plan = AnyPlan { recorded: None, ..plan.clone() };
@@ -296,9 +298,9 @@ impl Runner {
         &self,
         plan: &AnyPlan,
         first: RunResult,
-        mut on_better: impl FnMut(&Shrunk) -> anyhow::Result<()>,
-    ) -> anyhow::Result<Shrunk> {
-        let mut best = Shrunk {
+        mut on_better: impl FnMut(&ShrunkPlan) -> anyhow::Result<()>,
+    ) -> anyhow::Result<ShrunkPlan> {
+        let mut best = ShrunkPlan {
             plan: AnyPlan { recorded: None, ..plan.clone() },
             result: first,
             history: None,
@@ -310,17 +312,17 @@ impl Runner {
         let backend = plan.system.backend;
 
         let mut rejected = BTreeSet::new();
-        while self.adopt_first(backend.shortcuts(&best.plan, &best.result), &mut best, &mut rejected, &bar)? {
+        while self.adopt_first(backend.shrink_shortcuts(&best.plan, &best.result), &mut best, &mut rejected, &bar)? {
             on_better(&best)?;
         }
 
         // Reserve time for tying the faults to events, because simplifying could use up all of it.
-        let left = self.ends.saturating_duration_since(Instant::now());
-        let reserve = if plan.system.needs_file { left / ANCHORING_TIME_DIVISOR } else { Duration::ZERO };
-        let simplifier = Self { pool: self.pool, ends: self.ends - reserve };
+        let left = self.deadline.saturating_duration_since(Instant::now());
+        let reserve = if plan.system.needs_system_file { left / ANCHORING_TIME_DIVISOR } else { Duration::ZERO };
+        let simplifier = Self { pool: self.pool, deadline: self.deadline - reserve };
         simplifier.simplify(&mut best, &mut on_better, &bar)?;
 
-        self.adopt_first(backend.anchored(&best.plan, &best.result), &mut best, &mut rejected, &bar)?;
+        self.adopt_first(backend.event_anchored_plans(&best.plan, &best.result), &mut best, &mut rejected, &bar)?;
         bar.finish_and_clear();
         if interrupt::happened() {
             best.is_done = false;
@@ -330,8 +332,8 @@ impl Runner {
         // Each candidate ran only once, in a worker that had run others before. The result must also reproduce in a
         // fresh process.
         match progress::during("verifying the smallest plan", || self.run_for_report(&best.plan, false))? {
-            (result, history) if best.result.is_repeated_by(&result) => Ok(Shrunk { result, history, ..best }),
-            _ if self.pool.is_over() => Ok(Shrunk { is_done: false, ..best }),
+            (result, history) if best.result.is_repeated_by(&result) => Ok(ShrunkPlan { result, history, ..best }),
+            _ if self.pool.is_over() => Ok(ShrunkPlan { is_done: false, ..best }),
             _ => anyhow::bail!("the shrunk plan gives another trace in a fresh process:\n{}", best.plan),
         }
     }
@@ -343,12 +345,12 @@ impl Runner {
     /// rarer.
     fn simplify(
         &self,
-        best: &mut Shrunk,
-        on_better: &mut dyn FnMut(&Shrunk) -> anyhow::Result<()>,
+        best: &mut ShrunkPlan,
+        on_better: &mut dyn FnMut(&ShrunkPlan) -> anyhow::Result<()>,
         bar: &ProgressBar,
     ) -> anyhow::Result<()> {
         let system = best.plan.system;
-        let mut search = system.typed.search(&best.plan);
+        let mut search = system.typed.start_shrinking(&best.plan);
         // The first plan that had as few steps as the best one, and its result.
         let mut untidy_plan = best.plan.clone();
         let mut untidy_result = best.result.clone();
@@ -364,7 +366,7 @@ impl Runner {
                 Some((position, result)) => {
                     let (what, plan) = candidates.into_iter().nth(position).expect("the position is below the length");
                     bar.set_message(format!("{} steps: {what}", plan.body.steps.len()));
-                    search.answer(Some(position));
+                    search.report_result(Some(position));
                     if plan.body.steps.len() < best.plan.body.steps.len() {
                         untidy_plan = plan.clone();
                         untidy_result = result.clone();
@@ -373,14 +375,14 @@ impl Runner {
                     best.result = result;
                     on_better(best)?;
                 }
-                None if Instant::now() >= self.ends || interrupt::happened() => break,
-                None => search.answer(None),
+                None if Instant::now() >= self.deadline || interrupt::happened() => break,
+                None => search.report_result(None),
             }
         }
 
         bar.set_message("comparing failure rates");
         // Without a system file, `confirm` can run many seeds cheaply, so the failure rate does not matter.
-        let has_choice = system.needs_file && untidy_plan.to_string() != best.plan.to_string();
+        let has_choice = system.needs_system_file && untidy_plan.to_string() != best.plan.to_string();
         if has_choice && self.fails_more_often(&untidy_plan, &best.plan, &best.result)? {
             best.plan = untidy_plan;
             best.result = untidy_result;
@@ -395,7 +397,7 @@ impl Runner {
     fn adopt_first(
         &self,
         mut candidates: Vec<Candidate>,
-        best: &mut Shrunk,
+        best: &mut ShrunkPlan,
         rejected: &mut BTreeSet<String>,
         bar: &ProgressBar,
     ) -> anyhow::Result<bool> {
@@ -429,7 +431,7 @@ impl Runner {
         let limit = AtomicU64::new(candidates.len() as u64);
         let jobs = (0..)
             .zip(candidates)
-            .take_while(|(number, _)| *number < limit.load(Ordering::Relaxed) && Instant::now() < self.ends)
+            .take_while(|(number, _)| *number < limit.load(Ordering::Relaxed) && Instant::now() < self.deadline)
             .map(|(number, (_, plan))| Job::new(number, plan));
 
         let mut reproduced = None;
@@ -450,7 +452,7 @@ impl Runner {
     /// Returns the pool for running candidates. If the pool aborts runs at a deadline, that becomes the search's
     /// deadline. Otherwise, runs in progress may finish.
     fn candidate_pool(&self) -> Pool {
-        Pool { ends: self.pool.ends.map(|_| self.ends), ..self.pool }
+        Pool { deadline: self.pool.deadline.map(|_| self.deadline), ..self.pool }
     }
 }
 

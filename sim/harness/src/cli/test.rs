@@ -9,7 +9,7 @@ mod experiments;
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
 #[doc(hidden)]
-pub use self::experiments::{Baseline, Cause, Experiments, Finding, RACE_MAX};
+pub use self::experiments::{Baseline, Cause, Experiments, Finding, RACE_DELAY_MAX};
 use crate::{
     any::{AnyPlan, AnySystem},
     cli::{
@@ -18,7 +18,7 @@ use crate::{
         output::{counted, server, text::inline},
         run::{self, Jobs, PoolArgs, RunKind},
         seeds::Seeds,
-        tested::{Paths, Tested},
+        tested::{Paths, TestedSystem},
     },
     plan::{Nanos, Plan},
     result::RunResult,
@@ -104,11 +104,11 @@ impl<S: System> Experiments for CallbackExperiments<S> {
         &self.baseline
     }
 
-    fn always(&self, plan: &AnyPlan, result: &RunResult) -> Option<Always> {
+    fn diagnose_constant_failure(&self, plan: &AnyPlan, result: &RunResult) -> Option<Always> {
         Some((self.diagnose)(&plan.typed(), &result.clone().into()))
     }
 
-    fn delays(&self, _: &[&str], _: &[(&AnyPlan, &RunResult)]) -> BTreeMap<String, Nanos> {
+    fn smallest_delays(&self, _: &[&str], _: &[(&AnyPlan, &RunResult)]) -> BTreeMap<String, Nanos> {
         BTreeMap::new()
     }
 }
@@ -122,7 +122,7 @@ pub fn run<S: System>(
     diagnose: Option<fn(&Plan<S>, &Outcome) -> Always>,
 ) -> anyhow::Result<u8> {
     let experiments = diagnose.map(|diagnose| CallbackExperiments { diagnose, baseline: Baseline::default() });
-    let setup = AnyPlan::of_setup::<S>(AnySystem::of::<S>(), setup);
+    let setup = AnyPlan::from_setup::<S>(AnySystem::of::<S>(), setup);
     run_setup(setup, args, experiments.as_ref().map(|experiments| experiments as &dyn Experiments))
 }
 
@@ -148,7 +148,7 @@ pub fn run_setup(setup: AnyPlan, args: Args, experiments: Option<&dyn Experiment
         json,
         server,
     };
-    let tested = Tested::of_setup(setup);
+    let tested = TestedSystem::from_setup(setup);
     let jobs = Jobs::new(&tested, Vec::new(), &args, experiments.map_or(RunKind::System, RunKind::StandaloneTest))?;
     jobs.announce();
     run::report(&jobs, run::run_scenarios(&jobs)?)

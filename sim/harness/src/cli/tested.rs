@@ -6,7 +6,7 @@
 use std::path::{Path, PathBuf};
 
 use crate::{
-    any::{AnyPlan, AnyPlanner, AnySystem, Planned, Systems},
+    any::{AnyPlan, AnyPlanner, AnySystem, PlanningResult, Systems},
     cli::{
         focus::{self, Focus},
         input::{self, Refused},
@@ -33,13 +33,16 @@ pub struct Paths {
 impl Paths {
     /// Returns a copy of a saved plan that uses the current container images, and these release directories.
     pub(crate) fn renew(&self, plan: &AnyPlan) -> Result<AnyPlan, Refused> {
-        plan.system.typed.renewed(plan, self.path.as_deref(), self.upgrade_path.as_deref()).map_err(Refused)
+        plan.system
+            .typed
+            .with_current_releases(plan, self.path.as_deref(), self.upgrade_path.as_deref())
+            .map_err(Refused)
     }
 
     /// Fills in each directory that the command line omits from the saved `plan`, unless the new system file `setup`
     /// names release directories itself. Otherwise, moving the plan to that file would silently test another release.
     pub(crate) fn with_defaults_from(&self, plan: &AnyPlan, setup: Option<&AnyPlan>) -> Self {
-        let releases = |plan: &AnyPlan| plan.system.backend.releases(plan);
+        let releases = |plan: &AnyPlan| plan.system.backend.release_directories(plan);
         let names_releases = setup.is_some_and(|setup| releases(setup) != [None, None]);
         let [path, upgrade_path] = if names_releases { [None, None] } else { releases(plan) };
         Self { path: self.path.clone().or(path), upgrade_path: self.upgrade_path.clone().or(upgrade_path) }
@@ -53,10 +56,9 @@ impl Paths {
         }
     }
 
-    // RENAME identity -> as_arguments
     /// Formats the directories as command-line options, each with a leading space, such as ` --path DIR`. Returns an
     /// empty string if there are none.
-    pub(crate) fn identity(&self) -> String {
+    pub(crate) fn as_arguments(&self) -> String {
         let mut text = String::new();
         for (flag, path) in [("--path", &self.path), ("--upgrade-path", &self.upgrade_path)] {
             if let Some(path) = path {
@@ -67,10 +69,9 @@ impl Paths {
     }
 }
 
-// RENAME Tested -> TestedSystem
 /// The system that a command tests, with its system file if there is one, and the options that shape its plans.
 #[derive(Clone)]
-pub struct Tested {
+pub struct TestedSystem {
     pub system: &'static AnySystem,
     /// The parsed system file, as a plan without steps.
     pub setup: Option<AnyPlan>,
@@ -85,16 +86,14 @@ pub struct Tested {
     known: Vec<KnownEntry>,
 }
 
-impl Tested {
-    // RENAME of_system -> without_file
+impl TestedSystem {
     /// Selects a system that has no system file, such as the built-in store.
-    pub fn of_system(system: &'static AnySystem) -> Self {
+    pub fn without_file(system: &'static AnySystem) -> Self {
         Self { system, setup: None, file_scenarios: Vec::new(), planner: None, focus: Vec::new(), known: Vec::new() }
     }
 
-    // RENAME of_setup -> from_setup
     /// Selects the system of `setup`, a plan without steps that represents a parsed system file.
-    pub(super) fn of_setup(setup: AnyPlan) -> Self {
+    pub(super) fn from_setup(setup: AnyPlan) -> Self {
         let planner = setup.system.backend.planner(&setup, PlansFor::Failures);
         // Leak the names, so that they are `'static` like those of the built-in scenarios. A command reads few files.
         let file_scenarios = setup.system.typed.scenarios(&setup).into_iter().map(|name| &*name.leak()).collect();
@@ -119,7 +118,7 @@ impl Tested {
         if focus.is_empty() {
             return Ok(self);
         }
-        if !self.system.needs_file && self.setup.is_none() {
+        if !self.system.needs_system_file && self.setup.is_none() {
             let planner = focus::step_filtering_planner(self.system, &focus, scenarios)?;
             return Ok(Self { planner: Some(planner), focus, ..self });
         }
@@ -147,36 +146,38 @@ impl Tested {
         let needs_file = || Refused("`--path` and `--upgrade-path` need a system file; name one".to_owned());
         let setup = self.setup.ok_or_else(needs_file)?;
         let setup = self.system.typed.with_paths(&setup, paths.path.as_deref(), paths.upgrade_path.as_deref());
-        Ok(Self::of_setup(setup.map_err(Refused)?))
+        Ok(Self::from_setup(setup.map_err(Refused)?))
     }
 
     /// Reads a system file. Returns `None` if no system recognises `name` as a system file.
     pub fn read(systems: Systems, name: &Path) -> Result<Option<Self>, Refused> {
-        let setup = systems.iter().find_map(|system| system.backend.read(system, name)).transpose()?;
-        Ok(setup.map(Self::of_setup))
+        let setup = systems.iter().find_map(|system| system.backend.read_system_file(system, name)).transpose()?;
+        Ok(setup.map(Self::from_setup))
     }
 
-    // RENAME of_file -> from_file
     /// Selects the system that a system file describes, or the program's first system if there is no file. The latter
     /// is an error if that system needs a file.
-    pub fn of_file(systems: Systems, file: Option<&Path>) -> Result<Self, Refused> {
+    pub fn from_file(systems: Systems, file: Option<&Path>) -> Result<Self, Refused> {
         match file {
             Some(file) => {
                 Self::read(systems, file)?.ok_or_else(|| Refused(format!("{} is not a system file", file.display())))
             }
-            None if systems.first().needs_file => Err(Refused(format!(
+            None if systems.first().needs_system_file => Err(Refused(format!(
                 "name a system file, such as `{0} run redis.toml`; `{0} list steps` shows the faults",
                 systems.first().command
             ))),
-            None => Ok(Self::of_system(systems.first())),
+            None => Ok(Self::without_file(systems.first())),
         }
     }
 
-    // RENAME of_names -> from_arguments
     /// Splits a command's positional arguments into at most one system file and scenario names. Returns the selected
     /// system with `paths` applied, and the validated scenarios. An argument that names a scenario is never read as a
     /// file.
-    pub fn of_names(systems: Systems, names: &[String], paths: &Paths) -> Result<(Self, Vec<&'static str>), Refused> {
+    pub fn from_arguments(
+        systems: Systems,
+        names: &[String],
+        paths: &Paths,
+    ) -> Result<(Self, Vec<&'static str>), Refused> {
         let is_built_in =
             |name: &str| systems.iter().flat_map(|system| &system.scenarios).any(|(scenario, _)| *scenario == name);
         let mut tested = None::<Self>;
@@ -196,7 +197,7 @@ impl Tested {
 
         let tested = match tested {
             Some(tested) => tested,
-            None => Self::of_file(systems, None)?,
+            None => Self::from_file(systems, None)?,
         };
         let tested = tested.with_paths(paths)?;
         let scenarios = scenario_names.into_iter().map(|name| tested.scenario(name)).collect::<Result<_, _>>()?;
@@ -207,12 +208,12 @@ impl Tested {
     /// names.
     pub fn scenario(&self, name: &str) -> Result<&'static str, Refused> {
         let known = || self.file_scenarios.iter().copied().chain(self.system.scenarios.iter().map(|(name, _)| *name));
-        known().find(|known| *known == name).ok_or_else(|| input::unknown("scenario", name, known()))
+        known().find(|known| *known == name).ok_or_else(|| input::unknown_name("scenario", name, known()))
     }
 
     /// Returns the scenarios that run if the user names none: those of the system file, and the system's defaults.
     pub fn catalog(&self) -> Vec<&'static str> {
-        self.file_scenarios.iter().copied().chain(self.system.catalog()).collect()
+        self.file_scenarios.iter().copied().chain(self.system.default_scenarios()).collect()
     }
 
     /// Returns the parsed system file as a plan without steps, if there is one.
@@ -220,21 +221,20 @@ impl Tested {
         self.setup.as_ref()
     }
 
-    // RENAME planned -> try_plan
     /// Generates the plan for a scenario and seed. That may need a recording run, which observes the system so that
     /// faults can be aimed. If that run fails, the error holds its plan.
-    pub fn planned(&self, scenario: &str, seed: u64, options: &GenerateOptions) -> Planned {
+    pub fn try_plan(&self, scenario: &str, seed: u64, options: &GenerateOptions) -> PlanningResult {
         let plan = match &self.planner {
             Some(plan) => plan(scenario, seed, options)?,
             None => self.system.typed.generate(self.system, (scenario, self.setup(), seed), options),
         };
-        Ok(plan.with_known(&self.known))
+        Ok(plan.with_known_failures(&self.known))
     }
 
     /// Generates the plan for a scenario and seed. If a recording run that it needs fails, the error makes the command
     /// exit with status 3.
     pub fn plan(&self, scenario: &str, seed: u64, options: &GenerateOptions) -> anyhow::Result<AnyPlan> {
-        self.planned(scenario, seed, options).map_err(|unplanned| {
+        self.try_plan(scenario, seed, options).map_err(|unplanned| {
             let why = continued(&unplanned.why, "  ");
             anyhow::anyhow!("cannot make the plan of {scenario} seed {seed}, because a recording run failed: {why}")
         })

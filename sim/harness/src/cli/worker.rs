@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     any::{AnyPlan, Systems},
     cli::exit,
-    isolated::json_with_disks,
+    isolated::large_value_to_json,
     result::RunResult,
     run::RunOptions,
 };
@@ -99,7 +99,7 @@ pub fn serve(systems: Systems, args: Args) -> anyhow::Result<u8> {
             system.typed.leak_entropy();
         }
     }
-    end_with_parent(args.parent);
+    exit_with_parent(args.parent);
     set_soft_limit(Resource::As, ADDRESS_SPACE_MAX);
     // Disable core dumps. A night of aborts would fill the disk, and the plan reproduces the failure anyway.
     set_soft_limit(Resource::Core, 0);
@@ -117,7 +117,8 @@ pub fn serve(systems: Systems, args: Args) -> anyhow::Result<u8> {
 
         let reply = Reply { number: job.number, result, resident_bytes: resident_bytes(), panicked };
         let mut out = std::io::stdout().lock();
-        let line = if reply.result.state.is_some() { json_with_disks(&reply) } else { serde_json::to_string(&reply)? };
+        let line =
+            if reply.result.state.is_some() { large_value_to_json(&reply) } else { serde_json::to_string(&reply)? };
         writeln!(out, "{line}")?;
         out.flush()?;
         if panicked {
@@ -143,12 +144,11 @@ pub fn is_worker() -> bool {
     std::env::args_os().nth(1).is_some_and(|command| command == "worker")
 }
 
-// RENAME end_with_parent -> exit_with_parent
 /// Starts a thread that exits this process when its parent exits, even in the middle of an endless run.
 ///
 /// The parent passes its PID, because it may die before this process can ask the kernel for it. Earlier releases start
 /// workers without it.
-pub fn end_with_parent(parent: Option<u32>) {
+pub fn exit_with_parent(parent: Option<u32>) {
     let parent = parent.unwrap_or_else(parent_id);
     std::thread::spawn(move || {
         while parent_id() == parent {

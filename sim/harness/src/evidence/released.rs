@@ -69,12 +69,11 @@ impl Row {
 impl Evidence {
     /// Extracts the evidence from a `Coverage::points_reached` map, and ignores its other keys.
     pub fn of(counts: &BTreeMap<String, u64>) -> Self {
-        Self::take(&mut counts.clone())
+        Self::take_from_counts(&mut counts.clone())
     }
 
-    // RENAME take -> take_from_counts
     /// Moves the evidence out of a `Coverage::points_reached` map, leaving only the failpoints and coverage marks.
-    pub(crate) fn take(counts: &mut BTreeMap<String, u64>) -> Self {
+    pub(crate) fn take_from_counts(counts: &mut BTreeMap<String, u64>) -> Self {
         let mut evidence = Self::default();
         counts.retain(|key, count| {
             let Some(row) = Row::from_key(key) else { return true };
@@ -135,10 +134,13 @@ fn to_legacy_wording(text: String) -> String {
     REWORDED_PHRASES.iter().fold(text, |text, (old, current)| text.replace(current, old))
 }
 
-// RENAME marks -> legacy_counts
 /// Returns the counts of the rows that `is_shown` accepts, under the English keys of releases up to 0.4.0. `--json`
 /// prints them in `points_reached`. Rows without such a key are left out.
-pub(crate) fn marks(system: &AnySystem, evidence: &Evidence, is_shown: fn(&Row) -> bool) -> BTreeMap<String, u64> {
+pub(crate) fn legacy_counts(
+    system: &AnySystem,
+    evidence: &Evidence,
+    is_shown: fn(&Row) -> bool,
+) -> BTreeMap<String, u64> {
     let shown = evidence.rows().filter(|(row, _)| is_shown(row));
     shown.filter_map(|(row, count)| Some((legacy_key(system, row)?, count))).collect()
 }
@@ -146,7 +148,7 @@ pub(crate) fn marks(system: &AnySystem, evidence: &Evidence, is_shown: fn(&Row) 
 /// Returns the English phrase under which releases up to 0.4.0 stored a row of evidence, or `None` if this kind of row
 /// has no such form.
 fn legacy_key(system: &AnySystem, row: &Row) -> Option<String> {
-    let describe = |term: &Term| system.backend.released_words(term).unwrap_or_else(|| term.plain_words());
+    let describe = |term: &Term| system.backend.describe_term_as_released(term).unwrap_or_else(|| term.plain_words());
     let obligation =
         |state, subject, why: String| format!("{OBLIGATION_PREFIX}{}", json!([state, describe(subject), why]));
 
@@ -202,6 +204,6 @@ mod tests {
         let reworded = Term::of_words("messages that come again: `no-redelivery = true` checks that");
         assert_eq!((evidence.rows().count(), evidence.count(&Row::Gap(reworded))), (keys.len(), 2));
         old.remove("a-failpoint");
-        assert_eq!(marks(AnySystem::of::<Counter>(), &evidence, |_| true), old);
+        assert_eq!(legacy_counts(AnySystem::of::<Counter>(), &evidence, |_| true), old);
     }
 }

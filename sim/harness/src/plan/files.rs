@@ -39,14 +39,12 @@ const READ_BUFFER_BYTES: usize = 1 << 16;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct UsedFiles(BTreeMap<String, String>);
 
-// RENAME Place -> PathResolver
 /// A function that converts a file name, as a plan or corpus records it, to the file's path on this host.
-pub(crate) type Place<'a> = &'a dyn Fn(&str) -> PathBuf;
+pub(crate) type PathResolver<'a> = &'a dyn Fn(&str) -> PathBuf;
 
 impl UsedFiles {
-    // RENAME of -> hash_files
     /// Hashes the current contents of the named files. Files that cannot be read are skipped.
-    pub fn of(names: Vec<String>, resolve: Place<'_>) -> Self {
+    pub fn hash_files(names: Vec<String>, resolve: PathResolver<'_>) -> Self {
         let mut hashes = BTreeMap::new();
         for name in names {
             let path = resolve(&name);
@@ -62,9 +60,9 @@ impl UsedFiles {
     }
 
     /// Hashes and adds those of the named files that have no entry yet. Returns whether it added any.
-    pub fn add(&mut self, mut names: Vec<String>, resolve: Place<'_>) -> bool {
+    pub fn add(&mut self, mut names: Vec<String>, resolve: PathResolver<'_>) -> bool {
         names.retain(|name| !self.0.contains_key(name));
-        let new = Self::of(names, resolve);
+        let new = Self::hash_files(names, resolve);
         self.merge(&new);
         !new.0.is_empty()
     }
@@ -89,9 +87,8 @@ impl UsedFiles {
         self
     }
 
-    // RENAME of_plan -> from_plan_text
     /// Reads only the `[recorded.files]` table from a plan's text. The result is empty if there is no such table.
-    pub fn of_plan(text: &str) -> Result<Self, PlanError> {
+    pub fn from_plan_text(text: &str) -> Result<Self, PlanError> {
         read_file(text, "the plan", &Vocabulary::default(), |plan| match plan.spot("recorded") {
             Some(recorded) => Self::read(&recorded.fields("[recorded]")?),
             None => Ok(Self::default()),
@@ -121,13 +118,13 @@ impl UsedFiles {
     }
 
     /// Returns a message for each recorded file that changed or became unreadable after the plan was saved.
-    pub fn changes(&self, resolve: Place<'_>) -> Vec<String> {
+    pub fn changes(&self, resolve: PathResolver<'_>) -> Vec<String> {
         self.changes_since("the plan was kept", resolve)
     }
 
     /// Returns a message for each recorded file that changed or became unreadable. `occasion` says when the hashes
     /// were recorded, and completes the phrase "has changed since".
-    pub fn changes_since(&self, occasion: &str, resolve: Place<'_>) -> Vec<String> {
+    pub fn changes_since(&self, occasion: &str, resolve: PathResolver<'_>) -> Vec<String> {
         let mut messages = Vec::new();
         for (name, recorded) in &self.0 {
             if name == DIRECTORY_LISTING_KEY {
@@ -143,12 +140,11 @@ impl UsedFiles {
         messages
     }
 
-    // RENAME changes_of_listing -> listing_changes
     /// Compares `names`, the current contents of the system file's directory, with the recorded listing.
     ///
     /// Returns a message for each new file, and a single one if any files are missing. Missing files cannot be named,
     /// because only the hashes of their names were recorded.
-    pub fn changes_of_listing(&self, names: &[String]) -> Vec<String> {
+    pub fn listing_changes(&self, names: &[String]) -> Vec<String> {
         let Some(listing) = self.0.get(DIRECTORY_LISTING_KEY) else { return Vec::new() };
         let recorded: BTreeSet<String> = listing.split(' ').map(str::to_owned).collect();
         let current: BTreeSet<String> = names.iter().map(|name| hash_name(name)).collect();
@@ -247,8 +243,9 @@ mod tests {
         }
 
         let mut text = "[recorded]\n".to_owned();
-        UsedFiles::of(["*.py", "gone", "\"odd\"", "same.so"].map(String::from).to_vec(), &resolve).write(&mut text);
-        let used = UsedFiles::of_plan(&text).expect("it was just written");
+        UsedFiles::hash_files(["*.py", "gone", "\"odd\"", "same.so"].map(String::from).to_vec(), &resolve)
+            .write(&mut text);
+        let used = UsedFiles::from_plan_text(&text).expect("it was just written");
         assert_eq!(used.changes(&resolve), [""; 0]);
 
         for name in ["b.py", "\"odd\""] {

@@ -35,9 +35,8 @@ impl Needs {
         self.had.retain(|term| other.had.contains(term));
     }
 
-    // RENAME of_plan -> from_plan_text
     /// Reads only the `[recorded.needs]` table from a plan's text. Returns `None` if there is no such table.
-    pub(crate) fn of_plan(text: &str) -> Result<Option<Self>, PlanError> {
+    pub(crate) fn from_plan_text(text: &str) -> Result<Option<Self>, PlanError> {
         read_file(text, "the plan", &Vocabulary::default(), |plan| match plan.spot("recorded") {
             Some(recorded) => Self::read(&recorded.fields("[recorded]")?),
             None => Ok(None),
@@ -108,10 +107,10 @@ mod tests {
         let had = [Term::new("choice", &["MODE", "a \"b\"\n"]), Term::new("dump", &[])].into();
         let needs = Needs { steps: [1, 3].into(), check: Some("log".to_owned()), had, ..Needs::default() };
         let mut text = "[recorded]\n".to_owned();
-        assert_eq!(Needs::of_plan(&text), Ok(None));
+        assert_eq!(Needs::from_plan_text(&text), Ok(None));
         needs.write(&mut text);
-        assert_eq!(Needs::of_plan(&text), Ok(Some(needs)));
-        let error = Needs::of_plan(&text.replace("[\"dump\"]", "\"dump\"")).expect_err("a term is a list");
+        assert_eq!(Needs::from_plan_text(&text), Ok(Some(needs)));
+        let error = Needs::from_plan_text(&text.replace("[\"dump\"]", "\"dump\"")).expect_err("a term is a list");
         assert!(error.to_string().starts_with("8:3"), "{error}");
     }
 }

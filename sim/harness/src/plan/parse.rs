@@ -7,7 +7,7 @@
 use toml::{Spanned, de::DeTable};
 
 use super::{
-    FORMAT, Plan, TESTS,
+    FORMAT, Plan, SYSTEM_NAME_KEY,
     error::{PlanError, Problem},
     field::{Context, Fields, Spot},
     kernel,
@@ -35,7 +35,7 @@ const REQUIRED_KEY_EXAMPLES: &[(&str, &str)] =
 impl<S: System> Plan<S> {
     /// Parses a plan from the contents of a file, which must be UTF-8.
     pub fn parse_bytes(bytes: &[u8], vocabulary: &Vocabulary) -> Result<Self, PlanError> {
-        Self::parse(text_of(bytes)?, vocabulary)
+        Self::parse(decode_utf8(bytes)?, vocabulary)
     }
 
     /// Parses a plan from its text. Every name in it must be in `vocabulary`, or be defined by the plan itself.
@@ -93,9 +93,8 @@ pub fn is_plan(text: &str) -> bool {
     read_file(text, "the file", &Vocabulary::default(), |file| Ok(file.spot("reenact").is_some())).unwrap_or(false)
 }
 
-// RENAME text_of -> decode_utf8
 /// Interprets the contents of a plan file as UTF-8. The error points at the first invalid byte.
-pub(crate) fn text_of(bytes: &[u8]) -> Result<&str, PlanError> {
+pub(crate) fn decode_utf8(bytes: &[u8]) -> Result<&str, PlanError> {
     std::str::from_utf8(bytes).map_err(|error| {
         let valid = String::from_utf8_lossy(&bytes[..error.valid_up_to()]);
         PlanError::at(&valid, valid.len()..valid.len(), Problem::NotText)
@@ -140,7 +139,7 @@ fn read_setup<S: System>(document: &Spanned<DeTable<'_>>, context: &Context<'_>)
     let system_has_name = !S::NAME.is_empty();
     let mut allowed_keys: Vec<&str> = COMMON_KEYS.iter().chain(S::Setup::KEYS).copied().collect();
     if system_has_name {
-        allowed_keys.push(TESTS);
+        allowed_keys.push(SYSTEM_NAME_KEY);
     }
     if S::Setup::KERNELS.is_some() {
         allowed_keys.push(kernel::KEY);
@@ -156,7 +155,7 @@ fn read_setup<S: System>(document: &Spanned<DeTable<'_>>, context: &Context<'_>)
         return Err(version_spot.error(Problem::Version(version.to_string())));
     }
 
-    if system_has_name && let Some(name) = fields.spot(TESTS) {
+    if system_has_name && let Some(name) = fields.spot(SYSTEM_NAME_KEY) {
         name.word("system", &[S::NAME])?;
     }
     fields.only(&allowed_keys)?;

@@ -6,7 +6,7 @@
 use std::fmt;
 
 use super::{
-    FORMAT, Plan, TESTS,
+    FORMAT, Plan, SYSTEM_NAME_KEY,
     field::{quote, write_list},
     kernel,
 };
@@ -16,7 +16,7 @@ impl<S: System> fmt::Display for Plan<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut out = format!("reenact = {FORMAT}\n");
         if !S::NAME.is_empty() {
-            write_key(&mut out, TESTS, |out| quote(S::NAME, out));
+            write_key(&mut out, SYSTEM_NAME_KEY, |out| quote(S::NAME, out));
         }
         if let Some(version) = self.knobs.kernel() {
             write_key(&mut out, kernel::KEY, |out| out.push_str(&version.to_string()));
@@ -68,13 +68,12 @@ impl<S: System> fmt::Display for Plan<S> {
 impl<S: System> Plan<S> {
     /// Prints the plan with `text` above it as a TOML comment. `text` may contain any characters.
     pub fn with_comment(&self, text: &str) -> String {
-        format!("{}\n{self}", comment(text))
+        format!("{}\n{self}", to_toml_comment(text))
     }
 }
 
-// RENAME comment -> to_toml_comment
 /// Turns arbitrary text into TOML comment lines, each starting with `#`.
-pub(crate) fn comment(text: &str) -> String {
+pub(crate) fn to_toml_comment(text: &str) -> String {
     let mut out = String::new();
     // TOML forbids control characters in comments. Line breaks start a new comment line, and the others become spaces.
     for line in text.trim_end().split(['\n', '\r', '\u{2028}', '\u{2029}']) {

@@ -13,7 +13,7 @@ use super::{
     needs::Needs,
 };
 use crate::{
-    failure::About,
+    failure::FailureDetails,
     verdict::{Class, Verdict},
 };
 
@@ -47,12 +47,11 @@ impl Recorded {
         }
     }
 
-    // RENAME is_failure_of -> matches_fingerprint
     /// Returns whether `verdict` is the recorded failure, judging by its fingerprint.
     ///
     /// The match need not be exact. A later build may tell more failures apart by appending `: clause` to a
     /// fingerprint, and it may replace a secret with `*`.
-    pub(crate) fn is_failure_of(&self, verdict: &Verdict) -> bool {
+    pub(crate) fn matches_fingerprint(&self, verdict: &Verdict) -> bool {
         let current = verdict.fingerprint.as_str();
         let prefixes = current.match_indices(": ").map(|(end, _)| &current[..end]);
         prefixes.chain([current]).any(|pattern| crate::event::path_matches(pattern, &self.fingerprint))
@@ -71,7 +70,7 @@ impl Recorded {
 
         compare("class", self.class.to_string(), now.class.to_string());
         compare("check", format!("`{}`", self.check), format!("`{}`", now.check));
-        if self.build == build || !self.is_failure_of(verdict) {
+        if self.build == build || !self.matches_fingerprint(verdict) {
             compare("fingerprint", format!("`{}`", self.fingerprint), format!("`{}`", now.fingerprint));
         }
         if self.build == build {
@@ -87,7 +86,7 @@ impl Recorded {
         fields.only(&["class", "check", "fingerprint", "step", "trace", "build", "failure", "needs", "files"])?;
 
         // `Recorded` has no fields for the subtables, so they are only validated here.
-        About::read(&fields)?;
+        FailureDetails::read(&fields)?;
         Needs::read(&fields)?;
         UsedFiles::read(&fields)?;
 

@@ -9,7 +9,7 @@ use super::{
     field::{Fields, Spot, quoted},
     parse::read_file,
 };
-use crate::failure::{About, Subject, SubjectKind};
+use crate::failure::{FailureDetails, FailureSubject, SubjectKind};
 
 /// The failure that a saved plan reproduces, as its `[recorded]` table describes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,7 +18,7 @@ pub struct RecordedFailure {
     /// The verdict, from the `[recorded]` table itself.
     pub verdict: Recorded,
     /// The details from the `[recorded.failure]` table, if the plan has one.
-    pub about: Option<About>,
+    pub about: Option<FailureDetails>,
 }
 
 impl From<Recorded> for RecordedFailure {
@@ -27,10 +27,9 @@ impl From<Recorded> for RecordedFailure {
     }
 }
 
-impl About {
-    // RENAME of_plan -> from_plan_text
+impl FailureDetails {
     /// Reads only the `[recorded.failure]` table from a plan's text. Returns `None` if there is no such table.
-    pub(crate) fn of_plan(text: &str) -> Result<Option<Self>, PlanError> {
+    pub(crate) fn from_plan_text(text: &str) -> Result<Option<Self>, PlanError> {
         read_file(text, "the plan", &Vocabulary::default(), |plan| match plan.spot("recorded") {
             Some(recorded) => Self::read(&recorded.fields("[recorded]")?),
             None => Ok(None),
@@ -84,7 +83,7 @@ impl About {
 }
 
 /// Parses a failure's subject from an inline table such as `{ kind = "key", name = "k1" }`.
-fn read_subject(spot: &Spot<'_, '_>) -> Result<Subject, PlanError> {
+fn read_subject(spot: &Spot<'_, '_>) -> Result<FailureSubject, PlanError> {
     let table = spot.fields("the subject")?;
     table.only(&["kind", "name", "invariant"])?;
 
@@ -92,11 +91,15 @@ fn read_subject(spot: &Spot<'_, '_>) -> Result<Subject, PlanError> {
     let word = kind_spot.word("kind of subject", &SubjectKind::NAMES.map(|(_, name)| name))?;
     let (kind, _) = SubjectKind::NAMES.into_iter().find(|(_, name)| *name == word).expect("the word is in this list");
 
-    Ok(Subject { kind, name: table.required("name", Some("name = \"k1\""))?, invariant: table.optional("invariant")? })
+    Ok(FailureSubject {
+        kind,
+        name: table.required("name", Some("name = \"k1\""))?,
+        invariant: table.optional("invariant")?,
+    })
 }
 
 /// Formats a failure's subject as an inline TOML table, such as `{ kind = "key", name = "k1" }`.
-fn format_subject(subject: &Subject) -> String {
+fn format_subject(subject: &FailureSubject) -> String {
     let (_, kind) = SubjectKind::NAMES.into_iter().find(|(kind, _)| *kind == subject.kind).expect("each has a name");
     let invariant = subject.invariant.as_deref().map(|name| format!(", invariant = {}", quoted(name)));
     format!("{{ kind = \"{kind}\", name = {}{} }}", quoted(&subject.name), invariant.unwrap_or_default())
@@ -108,12 +111,12 @@ mod tests {
 
     #[test]
     fn every_field_and_subject_kind_round_trips() {
-        assert_eq!(About::of_plan("[recorded]\n"), Ok(None));
+        assert_eq!(FailureDetails::from_plan_text("[recorded]\n"), Ok(None));
         for (kind, name) in SubjectKind::NAMES {
             assert_eq!(serde_json::json!(kind), name);
-            let about = About {
+            let about = FailureDetails {
                 rule: Some("lost".to_owned()),
-                subject: Some(Subject { kind, ..Subject::line("dump", "a \"b\"\n") }),
+                subject: Some(FailureSubject { kind, ..FailureSubject::line("dump", "a \"b\"\n") }),
                 machine: Some("db-2".to_owned()),
                 machine_kind: Some("db".to_owned()),
                 exit_status: Some(127),
@@ -122,7 +125,7 @@ mod tests {
             };
             let mut text = "[recorded]\n".to_owned();
             about.write(&mut text);
-            assert_eq!(About::of_plan(&text), Ok(Some(about)));
+            assert_eq!(FailureDetails::from_plan_text(&text), Ok(Some(about)));
         }
     }
 }

@@ -112,11 +112,10 @@ impl<S: System> EventRecorder<S> {
         self.inner.lock().effects.steps[position].is_fault = false;
     }
 
-    // RENAME step_waited_out -> step_confirmed_absence
     /// Records that the step at index `position` succeeded by timing out: it checked that an event does not occur, like
     /// `forbid`. It then does not count as a step without effect.
     #[doc(hidden)]
-    pub fn step_waited_out(&self, position: usize) {
+    pub fn step_confirmed_absence(&self, position: usize) {
         self.inner.lock().effects.steps[position].confirmed_absence = true;
     }
 
@@ -126,10 +125,9 @@ impl<S: System> EventRecorder<S> {
         self.inner.lock().effects.steps[position].not_begun_reason.extend(["; ", advice]);
     }
 
-    // RENAME refused_steps -> ineffective_steps
     /// Returns the steps that were executed so far, but had no effect. Steps that never began are not included.
     #[doc(hidden)]
-    pub fn refused_steps(&self) -> Vec<IdleStep> {
+    pub fn ineffective_steps(&self) -> Vec<IdleStep> {
         let effects = &self.inner.lock().effects;
         effects.idle_steps().into_iter().filter(|idle| effects.steps[idle.step - 1].has_begun).collect()
     }

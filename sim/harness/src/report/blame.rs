@@ -38,9 +38,8 @@ impl Blame {
         matches!(self.result, Without::FailsAlike | Without::FailsOtherwise)
     }
 
-    // RENAME fails_alike -> reproduces_without_faults
     /// Returns whether the very same failure occurs without any faults. If so, lost writes cannot be its cause.
-    pub fn fails_alike(&self) -> bool {
+    pub fn reproduces_without_faults(&self) -> bool {
         self.result == Without::FailsAlike
     }
 
@@ -64,10 +63,9 @@ pub(crate) fn lines(blame: Option<&Blame>) -> String {
     blame.sentences().map(|sentence| format!("  {}\n", continued(&sentence, "  "))).collect()
 }
 
-// RENAME around -> add_to_report
 /// Adds the result of a control run (the same plan without faults) to a failure's text report. It goes first if the
 /// control run also failed, and last otherwise.
-pub(crate) fn around(blame: Option<&Blame>, report: &str) -> String {
+pub(crate) fn add_to_report(blame: Option<&Blame>, report: &str) -> String {
     if blame.is_some_and(Blame::fails_without_faults) {
         format!("{}{report}", lines(blame).trim_start())
     } else {

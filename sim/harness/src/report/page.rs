@@ -53,7 +53,7 @@ impl<S: System> Page<'_, S> {
     /// Renders the report as a complete HTML document.
     pub fn html(&self) -> String {
         let Self { plan, outcome, history, build, commands, others } = *self;
-        let plan = &AnyPlan::of(plan);
+        let plan = &AnyPlan::from_typed(plan);
         AnyPage { plan, result: &outcome.clone().into(), history, build, commands, others, blame: None }.html()
     }
 }
@@ -379,7 +379,7 @@ impl AnyPage<'_> {
 
         let was_reached = |name: &str| stats.checks_reached.iter().any(|reached| reached == name);
         let checkers: Vec<&str> =
-            system.checks.iter().map(|spec| spec.name).filter(|name| !was_reached(name)).collect();
+            system.checkers.iter().map(|spec| spec.name).filter(|name| !was_reached(name)).collect();
         let steps: Vec<String> = (1..=self.plan.body.steps.len())
             .filter(|step| !self.history.steps_done.contains(step))
             .map(|step| format!("step {step}"))

@@ -101,10 +101,9 @@ fn failure_time(verdict: &Verdict, stats: &RunStats) -> Nanos {
     Nanos::millis(verdict.time_ns.saturating_sub(stats.began_ns) / 1_000_000)
 }
 
-// RENAME without_headline -> strip_rule_prefix
 /// Removes the `rule: site: ` prefix from a verdict's detail, because those are the checker's internal names. They are
 /// taken from the fingerprint, which has the form `check/rule/site`.
-pub(crate) fn without_headline<'a>(check: &str, fingerprint: &str, detail: &'a str) -> &'a str {
+pub(crate) fn strip_rule_prefix<'a>(check: &str, fingerprint: &str, detail: &'a str) -> &'a str {
     let rule_and_site = fingerprint.strip_prefix(check).and_then(|rest| rest.strip_prefix('/')).unwrap_or_default();
     let prefix = rule_and_site.replacen('/', ": ", 1);
     detail.strip_prefix(&prefix).and_then(|rest| rest.strip_prefix(": ")).unwrap_or(detail)
@@ -113,7 +112,7 @@ pub(crate) fn without_headline<'a>(check: &str, fingerprint: &str, detail: &'a s
 /// Shortens a verdict's detail for its summary. It removes the `rule: site: ` prefix and the final full stop, and cuts
 /// a long semicolon-separated list down to its first few items and a count of the rest.
 fn shorten_detail(check: &str, fingerprint: &str, detail: &str) -> String {
-    let detail = without_headline(check, fingerprint, detail).trim_end_matches(['.', '\n']);
+    let detail = strip_rule_prefix(check, fingerprint, detail).trim_end_matches(['.', '\n']);
     let parts: Vec<&str> = detail.split("; ").collect();
     if parts.len() <= DETAIL_PARTS_MAX {
         return detail.to_owned();

@@ -3,8 +3,8 @@
 //! An `Outcome` stores its evidence among the failpoint counts in `points_reached`. It has no notes, and describes its
 //! failure only by the verdict, so converting to it loses information.
 
-use super::{Notes, RunResult};
-use crate::{check::CYCLE, evidence::Evidence, failure::Failure, run::Outcome};
+use super::{RunResult, SystemNotes};
+use crate::{check::CYCLE_SITE, evidence::Evidence, failure::ReportedFailure, run::Outcome};
 
 impl RunResult {
     /// Moves the fields of an outcome into a result, and derives the only failure from the verdict. Unlike
@@ -12,12 +12,12 @@ impl RunResult {
     pub(super) fn from_outcome_fields(outcome: Outcome) -> Self {
         let Outcome { verdict, triggers, stats, trace_hash, last_events, timeline, history, state, losses } = outcome;
         Self {
-            failures: Failure::of_verdict(&verdict).into_iter().collect(),
+            failures: ReportedFailure::from_verdict(&verdict).into_iter().collect(),
             evidence: Evidence::default(),
             unmet_needs: Vec::new(),
             cases: None,
             story: None,
-            notes: Notes::default(),
+            notes: SystemNotes::default(),
             verdict,
             triggers,
             stats,
@@ -34,15 +34,15 @@ impl RunResult {
 impl From<Outcome> for RunResult {
     fn from(outcome: Outcome) -> Self {
         let mut result = Self::from_outcome_fields(outcome);
-        result.evidence = Evidence::take(&mut result.stats.coverage.points_reached);
+        result.evidence = Evidence::take_from_counts(&mut result.stats.coverage.points_reached);
 
         // An outcome names the broken rule only in its fingerprint: `CHECKER/RULE` or `CHECKER/RULE/SITE`.
         if let Some(failure) = result.failures.first_mut()
             && let Some(rest) = result.verdict.fingerprint.strip_prefix(&format!("{}/", failure.check))
         {
             let (rule, site) = rest.split_once('/').unwrap_or((rest, ""));
-            failure.about.rule = Some(rule.to_owned());
-            failure.is_cycle = site == CYCLE;
+            failure.details.rule = Some(rule.to_owned());
+            failure.is_cycle = site == CYCLE_SITE;
         }
         result
     }
@@ -71,7 +71,7 @@ mod tests {
         let result = RunResult::from(outcome.clone());
         assert_eq!(result.stats.coverage.points_reached.keys().collect::<Vec<_>>(), ["a-failpoint"]);
         assert_eq!(result.evidence.count(&Row::Needless(3)), 1);
-        assert_eq!(result.failures[0].about.rule.as_deref(), Some("G1c"));
+        assert_eq!(result.failures[0].details.rule.as_deref(), Some("G1c"));
         assert!(result.failures[0].is_cycle);
         assert_eq!(Outcome::from(result), outcome);
     }

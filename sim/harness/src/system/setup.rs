@@ -13,7 +13,7 @@ pub trait Setup: Clone + fmt::Debug + PartialEq + Eq + Send + Sync + 'static {
 
     /// The versions of the simulated Linux kernel, if this system's plans specify one.
     #[doc(hidden)]
-    const KERNELS: Option<crate::plan::Kernels> = None;
+    const KERNELS: Option<crate::plan::KernelVersions> = None;
 
     /// Alternative names for kinds of steps, as `(alias, name that Reenact writes)`. Unlike an old name, an alias
     /// causes no hint.

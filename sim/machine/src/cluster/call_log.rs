@@ -6,7 +6,7 @@
 use std::fs::File;
 
 use super::Cluster;
-use crate::{MachineError, Tried as _, kernel::trace};
+use crate::{ErrorContext as _, MachineError, kernel::trace};
 
 impl Cluster {
     /// Returns the hash and the number of all system calls so far, and the number of switches between threads.
@@ -32,6 +32,6 @@ impl Cluster {
 
     /// Flushes and closes the file that was passed to [`Cluster::transcribe`], if any. Fails if any write to it failed.
     pub fn end_transcript(&mut self) -> Result<(), MachineError> {
-        self.memory.end_transcript().tried("write the trace")
+        self.memory.end_transcript().context("write the trace")
     }
 }

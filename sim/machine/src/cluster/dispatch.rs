@@ -4,7 +4,7 @@
 //! note is either text that a program wrote to [`NOTES`](super::NOTES), or a report from the shim itself, which has a
 //! prefix that identifies its kind.
 
-use super::{Attempt, Cluster, Death, Delay, Event, Happened, HostId, Message};
+use super::{CallAttempt, Cluster, Death, Delay, Event, Happened, HostId, Message};
 use crate::{
     disk::Timed,
     kernel::record::DIED,
@@ -33,7 +33,7 @@ impl Cluster {
     /// Empties the log in which the shim records what programs did. Output becomes events, file operations are stored
     /// for the disk model, and notes go to their handlers.
     pub(super) fn drain_record(&mut self) {
-        let entries = record::read_with_output(self.memory.record());
+        let entries = record::read_with_raw_output(self.memory.record());
         self.memory.kernel().recorded = 0;
         for (entry, output) in entries {
             let process = entry.process;
@@ -73,8 +73,8 @@ impl Cluster {
         }
 
         let Some(program) = self.owning_program(process) else { return };
-        if Attempt::matches_note(note) {
-            if let Some(attempt) = Attempt::from_note(note, program) {
+        if CallAttempt::matches_note(note) {
+            if let Some(attempt) = CallAttempt::from_note(note, program) {
                 self.watch_reports.call_attempts.push(attempt);
             }
         } else if let Some(DeathNote { signal, path, function }) = DeathNote::parse(note) {

@@ -4,14 +4,13 @@
 //! there, so that the caller can inject an error or another fault.
 
 use super::{Cluster, HostId, ProgramId};
-use crate::kernel::failable::{CALL, Failable};
+use crate::kernel::failable::{CALL_NOTE_PREFIX, Failable};
 
-// RENAME Attempt -> CallAttempt
 /// A system call that a program is about to make, and that the harness can make fail.
 #[derive(Clone, Debug)]
 #[doc(hidden)]
 #[non_exhaustive]
-pub struct Attempt {
+pub struct CallAttempt {
     /// The program that makes the call.
     pub program: ProgramId,
     /// The kind of call, such as a write, a sync or an allocation.
@@ -20,16 +19,16 @@ pub struct Attempt {
     pub subject: String,
 }
 
-impl Attempt {
+impl CallAttempt {
     /// Whether a note in the shim's record announces a call that can fail.
     pub(super) fn matches_note(note: &str) -> bool {
-        note.starts_with(CALL)
+        note.starts_with(CALL_NOTE_PREFIX)
     }
 
     /// Parses the note with which the shim announces a call that can fail. After its prefix, one digit gives the kind
     /// of call, and the rest is the subject.
     pub(super) fn from_note(note: &str, program: ProgramId) -> Option<Self> {
-        let (digit, subject) = note.strip_prefix(CALL)?.split_at_checked(1)?;
+        let (digit, subject) = note.strip_prefix(CALL_NOTE_PREFIX)?.split_at_checked(1)?;
         let kind = *Failable::ALL.get(digit.parse::<usize>().ok()?)?;
         Some(Self { program, kind, subject: subject.to_owned() })
     }
@@ -41,22 +40,21 @@ impl Cluster {
     /// are bit sets of kinds. The calls in `awaited` are reported too, and [`Cluster::go_on`] returns right before each
     /// of them.
     pub fn watch_calls(&mut self, reported: u16, awaited: u16) {
-        let failing = &mut self.memory.kernel().pace.failing;
-        failing.reported = reported | awaited;
-        failing.awaited = awaited;
-        failing.waiting = 0;
+        let failing = &mut self.memory.kernel().pace.failable_calls;
+        failing.reported_kinds = reported | awaited;
+        failing.awaited_kinds = awaited;
+        failing.waiting_tid = 0;
     }
 
-    // RENAME take_attempts -> take_call_attempts
     /// Returns the failable system calls that [`Cluster::watch_calls`] selected, since this was last called.
-    pub fn take_attempts(&mut self) -> Vec<Attempt> {
+    pub fn take_call_attempts(&mut self) -> Vec<CallAttempt> {
         std::mem::take(&mut self.watch_reports.call_attempts)
     }
 
     /// Makes the awaited system call fail at which [`Cluster::go_on`] just returned. `host` must be the machine that
     /// makes the call. Returns false if no thread is stopped before such a call.
     pub fn fail_call(&mut self, host: HostId) -> bool {
-        let will_fail = self.memory.kernel().pace.failing.fail();
+        let will_fail = self.memory.kernel().pace.failable_calls.fail_waiting_call();
         if will_fail {
             self.hosts[host as usize].failed_call_ns = Some(self.now_ns());
         }

@@ -10,7 +10,7 @@ use std::{
 
 use super::{Cluster, HostId, Remover};
 use crate::{
-    MachineError, Tried as _,
+    ErrorContext as _, MachineError,
     disk::Disk,
     kernel::fault::{FAULTS, Fault},
     record::Operation,
@@ -86,9 +86,9 @@ impl Cluster {
     /// damage survives power losses. `path` must come from [`Cluster::real_path`].
     pub fn overwrite(&mut self, host: HostId, path: &Path, offset: u64, bytes: &[u8]) -> Result<(), MachineError> {
         self.sync_disk(host);
-        let file = fs::OpenOptions::new().write(true).open(path).tried("damage a file")?;
-        file.write_all_at(bytes, offset).tried("damage a file")?;
-        let inode = file.metadata().tried("damage a file")?.ino();
+        let file = fs::OpenOptions::new().write(true).open(path).context("damage a file")?;
+        file.write_all_at(bytes, offset).context("damage a file")?;
+        let inode = file.metadata().context("damage a file")?.ino();
         self.memory.mapped_files().note_write(inode);
 
         let write = Operation::Write { inode, offset, bytes: bytes.to_vec(), durable: true, is_part: false };

@@ -38,7 +38,7 @@ impl Cluster {
         let (breakpoints, lister) = self.memory.breakpoints();
         breakpoints.hosts = first_hosts_mask(hosts);
         lister.patterns = patterns;
-        lister.further = counted_files;
+        lister.extra_counted_files = counted_files;
     }
 
     /// Makes [`Cluster::go_on`] return at the `nth` entry from now into a function that matches pattern number `watch`.
@@ -54,7 +54,7 @@ impl Cluster {
     #[doc(hidden)]
     pub fn await_return(&mut self, watch: usize) {
         let (breakpoints, _) = self.memory.breakpoints();
-        breakpoints.of_returns |= 1 << watch;
+        breakpoints.return_watches |= 1 << watch;
     }
 
     /// Returns the awaited function entry at which [`Cluster::go_on`] just returned, if any, and a bit for each watch
@@ -88,7 +88,7 @@ impl Cluster {
     /// Whether pattern number `watch` matches a function in any of the [`Cluster::code_files`].
     pub fn has_function(&mut self, watch: usize) -> bool {
         let (_, lister) = self.memory.breakpoints();
-        lister.matched >> watch & 1 != 0
+        lister.matched_watches >> watch & 1 != 0
     }
 
     /// Returns advice for the user if calls can bypass the breakpoints of pattern number `watch`, for example because

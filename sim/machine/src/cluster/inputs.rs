@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use super::{Cluster, HostId};
 use crate::{
     Program,
-    digest::{Digest, changed_ns},
+    digest::{Digest, ctime_ns},
     kernel::lookups::Lookup,
     root::{self, etc},
 };
@@ -85,7 +85,7 @@ impl Cluster {
             if parts & Lookup::SHOWN != 0
                 && let Some(name) = path.strip_prefix("/etc/")
             {
-                self.real_etc.show(name);
+                self.real_etc.expose(name);
             }
         }
         hash_paths(&inputs.paths).is_some_and(|hash| hash == inputs.hash)
@@ -94,8 +94,8 @@ impl Cluster {
     /// Adds the host's files that a command names, as in `server -c /etc/mine.conf`, to the machines' otherwise
     /// synthetic `/etc`. If inputs are being recorded, they become inputs too.
     pub(super) fn expose_named_etc_files(&mut self, host: HostId, program: &Program) {
-        for name in etc::named(program) {
-            self.real_etc.show(name);
+        for name in etc::files_named_by(program) {
+            self.real_etc.expose(name);
             let records_inputs = self.memory.lookups().began_ns != 0;
             if records_inputs {
                 let path = format!("/etc/{name}");
@@ -117,7 +117,7 @@ fn is_unchanged(lookup: &Lookup, path: &Path, began_ns: u64) -> bool {
     let predates_run = lookup.changed_ns.saturating_add(rounding_ns) < began_ns;
     // A zero means that the lookup didn't record the inode or the change time.
     let inode_matches = lookup.inode == 0 || lookup.inode == file.ino();
-    let time_matches = lookup.changed_ns == 0 || (changed_ns(&file) == lookup.changed_ns && predates_run);
+    let time_matches = lookup.changed_ns == 0 || (ctime_ns(&file) == lookup.changed_ns && predates_run);
     file.mode() == lookup.mode && inode_matches && time_matches
 }
 
@@ -128,15 +128,15 @@ fn hash_paths(paths: &BTreeMap<String, u8>) -> Option<String> {
     let mut digest = Digest::default();
     for (path, parts) in paths {
         let path = Path::new(path);
-        let Some(file) = digest.entry(path) else { continue };
+        let Some(file) = digest.add_metadata(path) else { continue };
         if parts & Lookup::MODIFIED != 0 {
             digest.add(file.mtime());
         }
         if parts & Lookup::CONTENTS != 0 && file.is_file() {
-            digest.contents(path)?;
+            digest.add_contents(path)?;
         }
         if parts & Lookup::NAMES != 0 {
-            digest.names(path);
+            digest.add_listing(path);
         }
     }
     Some(digest.finish())

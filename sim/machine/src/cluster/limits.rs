@@ -14,10 +14,10 @@ use std::{
 
 use super::{Cluster, HostId};
 use crate::{
-    CALLS, DISK, MachineError, SYSTEM, Support, isolate,
+    CALLS, DISK, MACHINE_DIR, MachineError, Support, isolate,
     kernel::{End, call, full, outside::REAL_PROC, schedule::HARNESS},
-    progress::Reporter,
-    root::{self, own::WRITABLE},
+    progress::ProgressReporter,
+    root::{self, per_machine::WRITABLE_DIRS},
 };
 
 /// The simulated time between two measurements of the disk space that a run uses.
@@ -49,7 +49,7 @@ impl Limits {
     }
 
     /// Whether a program used more CPU time than [`Limits::standstill`] allows while the simulated clock barely moved.
-    pub(super) fn is_clock_standing_still(&self, progress: &Reporter) -> bool {
+    pub(super) fn is_clock_standing_still(&self, progress: &ProgressReporter) -> bool {
         self.standstill.is_some_and(|limit| progress.standstill() > limit)
     }
 
@@ -109,7 +109,8 @@ impl Cluster {
     /// Returns the error for a run that exceeded [`Limits::space`]. It names the machine that uses the most.
     fn out_of_space_error(&self) -> MachineError {
         let used_bytes = |host: &HostId| {
-            let file_bytes: u64 = WRITABLE.iter().map(|(part, _)| tree_bytes(&self.private_path(*host, part))).sum();
+            let file_bytes: u64 =
+                WRITABLE_DIRS.iter().map(|(part, _)| tree_bytes(&self.private_path(*host, part))).sum();
             file_bytes.max(self.hosts[*host as usize].operation_bytes)
         };
         let largest = (0..self.hosts.len() as HostId).max_by_key(used_bytes).unwrap_or_default();
@@ -180,7 +181,7 @@ impl Cluster {
                 let call = format!("{}({first:#x}, {second:#x}, …)", call::name(number as usize));
                 format!("the simulated machine does not support this use of `{call}`{note}; {CALLS_HINT}")
             }
-            (End::Full, [table, ..]) => reached(table).to_string(),
+            (End::Full, [table, ..]) => table_full_error(table).to_string(),
             (other, _) => format!("{other:?}"),
         };
         MachineError { action, source: io::Error::other(problem) }
@@ -200,10 +201,9 @@ impl Cluster {
     }
 }
 
-// RENAME reached -> table_full_error
 /// Returns the error for a run that filled one of the kernel model's fixed-size tables, such as that for sockets or
 /// threads. `table` is the number of a [`full::Table`].
-pub(crate) fn reached(table: u64) -> io::Error {
+pub(crate) fn table_full_error(table: u64) -> io::Error {
     let (capacity, contents) = full::LIMITS[table as usize];
     io::Error::other(format!(
         "the simulated machine has reached its limit of {capacity} {contents}; test a smaller system"
@@ -212,7 +212,7 @@ pub(crate) fn reached(table: u64) -> io::Error {
 
 /// Returns the name of a process, its own CPU time, and the CPU time of its exited children, from the real `/proc`.
 pub(super) fn process_name_and_cpu_times(pid: u32) -> Option<(String, [Duration; 2])> {
-    crate::progress::cpu_times(&root::real_folder(pid)?)
+    crate::progress::cpu_times(&root::real_proc_dir(pid)?)
 }
 
 /// Returns the part of an error message that names the function in which a looping thread was last seen, if known.
@@ -225,8 +225,8 @@ fn total_file_bytes() -> u64 {
     let used_bytes =
         |mount| rustix::fs::statvfs(mount).map_or(0, |stats| (stats.f_blocks - stats.f_bfree) * stats.f_frsize);
     // The shared memory of the kernel model is a file on the same file system, and doesn't count.
-    let model_bytes = fs::metadata(Path::new(SYSTEM).join("shared")).map_or(0, |file| allocated_bytes(&file));
-    (used_bytes(DISK) + used_bytes(SYSTEM)).saturating_sub(model_bytes)
+    let model_bytes = fs::metadata(Path::new(MACHINE_DIR).join("shared")).map_or(0, |file| allocated_bytes(&file));
+    (used_bytes(DISK) + used_bytes(MACHINE_DIR)).saturating_sub(model_bytes)
 }
 
 /// Returns the space that the files in a directory and its subdirectories take up. Unreadable entries count as empty.

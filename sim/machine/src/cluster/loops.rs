@@ -6,7 +6,7 @@
 
 use super::{Cluster, limits::process_name_and_cpu_times};
 use crate::{
-    MachineError, Tried as _, crash,
+    ErrorContext as _, MachineError, crash,
     kernel::schedule::{HARNESS, State},
     progress::EndlessLoop,
 };
@@ -24,7 +24,7 @@ impl Cluster {
         let process = kernel.schedule.process();
         let pid = kernel.schedule.processes[process as usize].pid;
         // The shim stores the instruction pointer there at each interrupt.
-        let location = crash::place(pid, kernel.end_details[0]);
+        let location = crash::describe_address(pid, kernel.end_details[0]);
         let program = self.owning_program(process);
         let name = process_name_and_cpu_times(pid).map(|(name, _)| name).unwrap_or_default();
 
@@ -32,7 +32,8 @@ impl Cluster {
         let patience_ns = std::mem::take(&mut self.limits.loop_patience_ns);
         let is_endless =
             patience_ns > 0 && thread != HARNESS && self.keeps_looping(thread, patience_ns).unwrap_or(false);
-        self.progress.endless_loop = Some(EndlessLoop { program, process: name, place: location.clone(), is_endless });
+        self.progress.endless_loop =
+            Some(EndlessLoop { program, process: name, location: location.clone(), is_endless });
         location
     }
 
@@ -44,19 +45,19 @@ impl Cluster {
         let tid = schedule.threads[slot as usize].tid;
         let until_ns = schedule.now_ns + patience_ns;
         // This makes the thread yield at each interrupt. Its next system call clears the field.
-        schedule.overdue = Some(slot);
+        schedule.looping_thread = Some(slot);
         self.wait_for_harness_turn()?;
 
         for _ in 0..HARNESS_TURNS_MAX {
             self.drain_record();
             self.reap_programs();
             self.check_limits()?;
-            let next_wire_ns = self.wire.work(&mut self.memory).tried("carry bytes")?;
+            let next_wire_ns = self.wire.work(&mut self.memory).context("carry bytes")?;
 
             let schedule = &mut self.memory.kernel().schedule;
             let thread = &schedule.threads[slot as usize];
             let is_alive = thread.tid == tid && !matches!(thread.state, State::Free | State::Ended);
-            let is_looping = is_alive && schedule.overdue.is_some();
+            let is_looping = is_alive && schedule.looping_thread.is_some();
             if !is_looping || schedule.now_ns >= until_ns {
                 return Ok(is_looping);
             }

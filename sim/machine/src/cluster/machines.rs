@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 
 use super::{Cluster, HostId, Remover, file_names::FileNames, removals::RecentRemovals};
 use crate::{
-    DISK, MachineError, Tried as _, attributes,
+    DISK, ErrorContext as _, MachineError, attributes,
     disk::{Disk, Timed},
     kernel::{net, user},
-    root::own::{Own, WRITABLE},
+    root::per_machine::{MachineDirs, WRITABLE_DIRS},
 };
 
 /// The harness's state for one simulated machine.
@@ -56,9 +56,9 @@ impl Cluster {
 
     /// Returns a handle for the directories and files that are private to a machine's current boot, such as its disk,
     /// `/tmp` and `/proc`.
-    pub(super) fn private_files(&self, host: HostId) -> Own<'_> {
+    pub(super) fn private_files(&self, host: HostId) -> MachineDirs<'_> {
         let machine = &self.hosts[host as usize];
-        Own { name: &machine.name, boot: machine.boots }
+        MachineDirs { name: &machine.name, boot: machine.boots }
     }
 
     /// Returns the path at which the harness finds one of a machine's private directories or files. `part` is its short
@@ -76,7 +76,7 @@ impl Cluster {
             return Some(path);
         }
         let path = Path::new(DISK).join(path);
-        WRITABLE.iter().find_map(|(part, mount_point)| {
+        WRITABLE_DIRS.iter().find_map(|(part, mount_point)| {
             let relative = path.strip_prefix(mount_point).ok()?;
             Some(self.private_path(host, part).join(relative))
         })
@@ -86,15 +86,15 @@ impl Cluster {
     /// as `/tmp`. Files that the new disk lacks are recorded as removed by `remover`.
     pub(super) fn install_disk(&mut self, host: HostId, disk: Disk, remover: &Remover) -> Result<(), MachineError> {
         if self.hosts[host as usize].boots > 0 {
-            self.private_files(host).remove().tried("remove the old disk")?;
+            self.private_files(host).remove().context("remove the old disk")?;
             self.memory.mapped_files().close_removed();
         }
         self.hosts[host as usize].boots += 1;
-        self.private_files(host).make(self.here_in_tmp.as_deref()).tried("make the folders of a host")?;
+        self.private_files(host).create(self.here_in_tmp.as_deref()).context("make the folders of a host")?;
         self.write_boot_info(host)?;
 
-        let disk = attributes::lay_out(disk, &self.private_path(host, "disk")).tried("lay out the disk")?;
-        self.memory.allocate(&disk).tried("lay out the disk")?;
+        let disk = attributes::lay_out(disk, &self.private_path(host, "disk")).context("lay out the disk")?;
+        self.memory.mark_blocks_allocated(&disk).context("lay out the disk")?;
         self.register_owners(&disk);
         self.restore_initial_owners(host);
 
@@ -120,7 +120,7 @@ impl Cluster {
     /// Writes a machine's `boot_id` and boot time to its synthetic `/proc`.
     pub(super) fn write_boot_info(&mut self, host: HostId) -> Result<(), MachineError> {
         let boot_time_ns = self.memory.net().clocks[host as usize].boot_time_ns();
-        self.private_files(host).begin(self.seed, boot_time_ns).tried("make the files of /proc")
+        self.private_files(host).write_boot_files(self.seed, boot_time_ns).context("make the files of /proc")
     }
 
     /// Returns the TCP ports on which a machine's programs are listening, in ascending order.

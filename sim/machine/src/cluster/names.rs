@@ -4,7 +4,7 @@ use std::{io, net::Ipv4Addr};
 
 use super::{Cluster, HostId};
 use crate::{
-    MachineError, Tried as _,
+    ErrorContext as _, MachineError,
     kernel::net::address::ip_of,
     root,
     wire::name_server::{self, NameServer},
@@ -26,7 +26,7 @@ impl Cluster {
         let is_duplicate = |ip: &u32| fixed.iter().filter(|other| *other == ip).count() > 1;
         if let Some(duplicate) = fixed.iter().copied().find(is_duplicate) {
             let problem = format!("two machines have the address {}", Ipv4Addr::from(duplicate));
-            return Err(io::Error::other(problem)).tried("name the machines");
+            return Err(io::Error::other(problem)).context("name the machines");
         }
 
         // Without any fixed address there are no free ones either, so all machines keep their default addresses.
@@ -46,7 +46,7 @@ impl Cluster {
                 aliases.iter().filter(|alias| **alias != machine.name).map(|alias| format!(" {alias}")).collect();
             etc_hosts += &format!("{} {}{aliases}\n", Ipv4Addr::from(address.unwrap_or(ip_of(host))), machine.name);
         }
-        root::etc::set_names(&etc_hosts).tried("write the names of the hosts")
+        root::etc::write_hosts_file(&etc_hosts).context("write the names of the hosts")
     }
 
     /// Returns the IPv4 address at which programs reach a machine.
@@ -61,13 +61,13 @@ impl Cluster {
     /// Each of the `services` becomes an SRV record, and consists of its name, its target machine and its port.
     pub fn serve_names(&mut self, services: &[(String, HostId, u16)]) -> Result<(), MachineError> {
         let mut server = NameServer::default();
-        for (address, names) in root::etc::names().tried("read the names of the hosts")? {
+        for (address, names) in root::etc::read_hosts_file().context("read the names of the hosts")? {
             server.add_host(address, &names);
         }
         for (name, host, port) in services {
             server.add_service(name, &self.hosts[*host as usize].name, *port);
         }
         self.wire.name_server = Some(server);
-        root::etc::set_name_server(name_server::IP).tried("name the name server")
+        root::etc::set_name_server(name_server::IP).context("name the name server")
     }
 }

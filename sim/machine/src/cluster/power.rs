@@ -37,8 +37,8 @@ impl Cluster {
         let operations = disk::seen(operations.drain(..), self.syncs_do_nothing);
         // To explain a failure, a rerun may override what each power loss loses. A kill loses nothing, so it is exempt.
         let explanation = if model == DiskModel::Kill { (None, None) } else { self.losses.begin(name, now_ns) };
-        let disk_time_ns = self.date.for_disks(now_ns);
-        let loss = disk::lose_power_as(disk.clone(), &operations, disk_time_ns, (model, seed), explanation);
+        let disk_time_ns = self.date.to_disk_time(now_ns);
+        let loss = disk::lose_power_with_override(disk.clone(), &operations, disk_time_ns, (model, seed), explanation);
         let unsynced = loss.kept.len();
         let lost = loss.lost();
 

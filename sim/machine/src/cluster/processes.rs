@@ -28,11 +28,10 @@ impl Cluster {
         processes.len()
     }
 
-    // RENAME signal_first -> signal_first_process
     /// Sends a signal to the process with which a program started, but not to its descendants. Returns false if that
     /// process has exited.
     #[doc(hidden)]
-    pub fn signal_first(&mut self, program: ProgramId, signal: i32) -> bool {
+    pub fn signal_first_process(&mut self, program: ProgramId, signal: i32) -> bool {
         let processes = self.program_processes(program);
         let pid = self.programs[program].pid;
         let table = &self.memory.kernel().schedule.processes;
@@ -93,7 +92,7 @@ impl Cluster {
             let schedule = &mut self.memory.kernel().schedule;
             isolate::kill(schedule.processes[process as usize].pid, libc::SIGKILL);
             schedule.end_process(process);
-            self.memory.wait_for_leaving();
+            self.memory.wait_for_pending_exit();
         }
         self.reap_programs();
     }

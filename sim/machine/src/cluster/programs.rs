@@ -7,8 +7,8 @@ use std::{path::PathBuf, process::ExitStatus, sync::atomic::Ordering};
 
 use super::{Cluster, HostId, ProgramId, forks::ForkState, limits};
 use crate::{
-    MachineError, Program, Tried as _,
-    isolate::{self, View},
+    ErrorContext as _, MachineError, Program,
+    isolate::{self, MachineView},
     kernel::{full::Table, user::Identity},
     program::Input,
 };
@@ -92,11 +92,11 @@ impl Cluster {
         program: &Program,
         input: Input,
         identity: Identity,
-        view: View,
+        view: MachineView,
     ) -> Result<ProgramId, MachineError> {
         let schedule = &mut self.memory.kernel().schedule;
         let Some(thread) = schedule.add_program(host) else {
-            return Err(limits::reached(Table::Threads as u64)).tried("start a program");
+            return Err(limits::table_full_error(Table::Threads as u64)).context("start a program");
         };
         let process = schedule.threads[thread as usize].process;
         let pid = schedule.threads[thread as usize].tid;
@@ -104,13 +104,13 @@ impl Cluster {
         schedule.holder = thread;
         schedule.harness_ns = schedule.now_ns + 1;
 
-        self.memory.used().label(process, std::mem::take(&mut self.next_labels));
+        self.memory.used_files().label(process, std::mem::take(&mut self.next_labels));
         let users = self.memory.users();
         users.identities[process as usize] = identity;
         users.has_others |= identity != Identity::default();
 
         // An earlier thread may have used the same slot.
-        let turn = self.memory.turn(thread);
+        let turn = self.memory.shared_thread(thread);
         turn.go.store(0, Ordering::Relaxed);
         turn.selector.store(0, Ordering::Relaxed);
 
@@ -143,7 +143,7 @@ impl Cluster {
         // A process that lives on may still complete a line or a UTF-8 character.
         if self.program_processes(program).is_empty() {
             self.notes.flush(program);
-            for descriptor in self.decoder.end(program) {
+            for descriptor in self.decoder.finish_writer(program) {
                 self.report_output(at_ns, program, descriptor, char::REPLACEMENT_CHARACTER.into());
             }
         }

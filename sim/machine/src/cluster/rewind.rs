@@ -36,14 +36,14 @@ impl Cluster {
             return None;
         }
         let operations = disk::seen(machine.operations.iter().cloned(), self.syncs_do_nothing);
-        Some(Past { disk: machine.disk.clone(), operations, date_offset_ns: self.date.for_disks(0) })
+        Some(Past { disk: machine.disk.clone(), operations, date_offset_ns: self.date.to_disk_time(0) })
     }
 
     /// Returns the latest file operation on a machine's disk since its last boot, and its simulated time.
     #[doc(hidden)]
     pub fn last_disk_operation(&mut self, host: HostId) -> Option<(u64, &Operation)> {
         let (at_ns, operation) = self.hosts[host as usize].operations.last()?;
-        Some((at_ns.saturating_sub(self.date.for_disks(0)), operation))
+        Some((at_ns.saturating_sub(self.date.to_disk_time(0)), operation))
     }
 
     /// Kills a machine's programs, and gives it the disk that [`Cluster::lose_power_with`] would have left at the

@@ -20,8 +20,8 @@ use rustix::{
 
 use super::{Cluster, Files, HostId, ProgramId, shares::Share};
 use crate::{
-    DISK, HERE, MachineError, Program, SYSTEM, Tried as _,
-    isolate::{self, View},
+    DISK, ErrorContext as _, HERE, MACHINE_DIR, MachineError, Program,
+    isolate::{self, MachineView},
     kernel::{outside::REAL_PROC, user::Identity},
     program::Input,
     root,
@@ -34,7 +34,7 @@ pub const OF_MACHINE: [(&str, bool); 8] = [
     ("/proc", true),
     ("/sys", true),
     (HERE, true),
-    (SYSTEM, true),
+    (MACHINE_DIR, true),
     ("/etc/hosts", false),
     ("/etc/hostname", false),
     ("/etc/resolv.conf", false),
@@ -107,9 +107,8 @@ impl Outside {
         Ok(Self { tree: open_tree(CWD, path, flags)?, is_directory: path.is_dir() })
     }
 
-    // RENAME attach -> mount_read_only
     /// Creates a mount point at `path`, and mounts the host's file or directory there, read-only.
-    pub(crate) fn attach(self, path: &Path) -> io::Result<()> {
+    pub(crate) fn mount_read_only(self, path: &Path) -> io::Result<()> {
         create_mount_point(path, self.is_directory)?;
         move_mount(&self.tree, "", CWD, path, MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH)?;
         isolate::make_read_only(path)
@@ -135,8 +134,8 @@ impl Cluster {
     /// harness can read or use in a [`Mount::Real`].
     pub fn show(&mut self, outside: Outside) -> Result<PathBuf, MachineError> {
         self.roots.mount_source_count += 1;
-        let path = Path::new(SYSTEM).join(format!("outside.{}", self.roots.mount_source_count));
-        outside.attach(&path).tried("show a folder of this computer")?;
+        let path = Path::new(MACHINE_DIR).join(format!("outside.{}", self.roots.mount_source_count));
+        outside.mount_read_only(&path).context("show a folder of this computer")?;
         Ok(path)
     }
 
@@ -147,7 +146,7 @@ impl Cluster {
         self.roots.mount_source_count += 1;
         let path = Path::new(DISK).join(format!(".shared.{}", self.roots.mount_source_count));
         let files = files.into_synced();
-        let share = self.install_share(&path, files.disk, files.owners).tried("make a shared folder")?;
+        let share = self.install_share(&path, files.disk, files.owners).context("make a shared folder")?;
         self.roots.shares.push(share);
         Ok(path)
     }
@@ -250,20 +249,20 @@ impl Cluster {
     pub(super) fn start_in_root(&mut self, host: HostId, program: &Program) -> Option<Result<ProgramId, MachineError>> {
         let root = self.roots.by_host.get(&host)?;
         let identity = root.identity();
-        let input = if root.is_stdin_open { Input::Open } else { Input::Text };
-        let view = self.prepare_root_view(host, root).tried("mount the folders of a machine");
+        let input = if root.is_stdin_open { Input::OpenPipe } else { Input::Text };
+        let view = self.prepare_root_view(host, root).context("mount the folders of a machine");
         Some(view.and_then(|view| self.spawn(host, &with_host_libraries(program), input, identity, view)))
     }
 
     /// Creates the files and the mount points that a program in `root` needs, and returns the description from which
     /// its process sets up its mounts.
-    fn prepare_root_view(&self, host: HostId, root: &Root) -> io::Result<View> {
+    fn prepare_root_view(&self, host: HostId, root: &Root) -> io::Result<MachineView> {
         self.write_system_files(host, root)?;
         let mut mounts = self.simulator_mounts(host);
         for (mount_point, mount) in &root.mounts {
             mounts.push(self.prepare_mount(host, root, mount_point, mount)?);
         }
-        Ok(View::with_root(&root.name, &self.disk_path(host, &root.top), &mounts, &root.home))
+        Ok(MachineView::with_root(&root.name, &self.disk_path(host, &root.top), &mounts, &root.home))
     }
 
     /// Writes the files in `/etc` and `/proc` that describe a machine with a [`Root`] to its programs.
@@ -290,7 +289,7 @@ impl Cluster {
             let is_read_only = matches!(mount, Mount::Disk(_, true));
             (mount_point.as_str(), is_in_memory, is_read_only)
         });
-        root::proc::list_mounts(&self.private_path(host, "proc"), listing)
+        root::proc::write_mount_tables(&self.private_path(host, "proc"), listing)
     }
 
     /// Returns the mounts that every [`Root`] gets: [`OF_MACHINE`] and `/dev/shm`. Some come from the machine's private
@@ -317,7 +316,7 @@ impl Cluster {
         let path = Path::new(mount_point);
         let source = self.translate_path(host, root, path, 0);
         if matches!(mount, Mount::Memory) && fs::create_dir(&source).is_ok() {
-            root::share(&source)?;
+            root::make_world_writable(&source)?;
         }
 
         // The disk has its mount points from the start, but directories in memory and shared volumes don't.
@@ -337,11 +336,11 @@ impl Cluster {
 /// libraries, which an image doesn't have. Returns any other program unchanged.
 fn with_host_libraries(program: &Program) -> Program {
     let mut program = program.clone();
-    if program.path != Path::new(SYSTEM).join("program") {
+    if program.path != Path::new(MACHINE_DIR).join("program") {
         return program;
     }
 
-    let directory = Path::new(SYSTEM).join("libraries");
+    let directory = Path::new(MACHINE_DIR).join("libraries");
     let is_first_use = fs::create_dir(&directory).is_ok();
     if is_first_use {
         mount_loaded_libraries(&directory);

@@ -13,7 +13,7 @@ use disks::Inode;
 
 use super::{Cluster, HostId, initial_files::OwnersByPath};
 use crate::{
-    MachineError, Tried as _, attributes,
+    ErrorContext as _, MachineError, attributes,
     disk::{self, Disk, DiskModel, Timed},
     record::Operation,
 };
@@ -37,7 +37,7 @@ impl Cluster {
     pub(super) fn install_share(&mut self, path: &Path, disk: Disk, owners: OwnersByPath) -> io::Result<Share> {
         fs::create_dir(path)?;
         let disk = attributes::lay_out(disk, path)?;
-        self.memory.allocate(&disk)?;
+        self.memory.mark_blocks_allocated(&disk)?;
         self.register_owners(&disk);
         self.restore_owners(path, &owners);
         let inodes = disk.names().map(|(_, inode)| inode).collect();
@@ -54,7 +54,7 @@ impl Cluster {
             return;
         }
 
-        let at_ns = self.date.for_disks(at_ns);
+        let at_ns = self.date.to_disk_time(at_ns);
         for index in 0..self.roots.shares.len() {
             let syncs_share = matches!(operation, Operation::SyncAll)
                 && self.share_mount_point(host, &self.roots.shares[index].path).is_some();
@@ -95,12 +95,18 @@ impl Cluster {
             let boots = self.hosts[host as usize].boots;
             let seed = self.seed.split("power").split(name.as_str()).split(u64::from(boots));
             let explanation = self.losses.begin(&name, now_ns);
-            let loss = disk::lose_power_as(disk, &operations, self.date.for_disks(now_ns), (model, seed), explanation);
+            let loss = disk::lose_power_with_override(
+                disk,
+                &operations,
+                self.date.to_disk_time(now_ns),
+                (model, seed),
+                explanation,
+            );
             unsynced += loss.kept.len();
             lost += loss.lost();
 
-            fs::remove_dir_all(&path).tried("make a shared folder")?;
-            let share = self.install_share(&path, loss.after, owners).tried("make a shared folder")?;
+            fs::remove_dir_all(&path).context("make a shared folder")?;
+            let share = self.install_share(&path, loss.after, owners).context("make a shared folder")?;
             self.roots.shares.insert(index, share);
         }
         Ok((unsynced, lost))

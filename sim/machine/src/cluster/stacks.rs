@@ -12,10 +12,9 @@ use crate::{
     root,
 };
 
-// RENAME Waiting -> ProcessStacks
 /// The stacks of all live threads of one process.
 #[non_exhaustive]
-pub struct Waiting {
+pub struct ProcessStacks {
     /// The name of the process.
     pub name: String,
     /// For each thread, the system call that it is waiting in, and its stack, innermost frame first.
@@ -24,14 +23,14 @@ pub struct Waiting {
 
 impl Cluster {
     /// Returns the stacks of a machine's processes, except for the processes that have a handler for `unless_handled`.
-    pub fn stacks(&mut self, host: HostId, unless_handled: i32) -> Vec<Waiting> {
+    pub fn stacks(&mut self, host: HostId, unless_handled: i32) -> Vec<ProcessStacks> {
         let mut processes = self.live_processes(host);
         processes.retain(|process| !self.has_signal_handler(*process, unless_handled));
         processes.into_iter().map(|process| self.capture_stacks(process)).collect()
     }
 
     /// Unwinds the stack of each live thread of the process in slot `process`.
-    fn capture_stacks(&mut self, process: u32) -> Waiting {
+    fn capture_stacks(&mut self, process: u32) -> ProcessStacks {
         let schedule = &self.memory.kernel().schedule;
         let pid = schedule.processes[process as usize].pid;
         let is_live_thread = |slot: &usize| {
@@ -40,19 +39,18 @@ impl Cluster {
         };
         let slots: Vec<usize> = (0..schedule.threads_used as usize).filter(is_live_thread).collect();
 
-        let comm = root::real_folder(pid).and_then(|directory| fs::read_to_string(directory.join("comm")).ok());
+        let comm = root::real_proc_dir(pid).and_then(|directory| fs::read_to_string(directory.join("comm")).ok());
         let name = comm.unwrap_or_default().trim_end().to_owned();
         let mut threads = Vec::new();
         for slot in slots {
-            let (registers, call_number) = self.memory.wait_of(slot);
-            threads.push((call::name(call_number), crash::waiting_frames(pid, registers).unwrap_or_default()));
+            let (registers, call_number) = self.memory.blocked_call(slot);
+            threads.push((call::name(call_number), crash::blocked_frame_names(pid, registers).unwrap_or_default()));
         }
-        Waiting { name, threads }
+        ProcessStacks { name, threads }
     }
 
-    // RENAME signal_handlers -> signal_if_handled
     /// Sends a signal to those processes of a machine that have a handler for it.
-    pub fn signal_handlers(&mut self, host: HostId, signal: i32) {
+    pub fn signal_if_handled(&mut self, host: HostId, signal: i32) {
         for process in self.live_processes(host) {
             if self.has_signal_handler(process, signal) {
                 self.signal_process(process, signal);

@@ -11,10 +11,10 @@ use super::{Cluster, HostId};
 use crate::kernel::{
     call,
     delays::GROUPINGS,
-    places::Kind,
-    stalls::{Entry, Moment},
+    stall_points::Kind,
+    stalls::{EntryKind, JournalEntry},
 };
-pub use crate::places::PrivatePlaces;
+pub use crate::stall_points::PrivateStallPoints;
 
 /// The maximum length of [`Stall::meanwhile`], which lists the sites that other threads passed during one stall.
 const MEANWHILE_MAX: usize = 64;
@@ -83,20 +83,18 @@ impl Cluster {
         self.memory.stalls().longest_ns = longest_ns;
     }
 
-    // RENAME record_sharing -> record_memory_sharing
     /// Makes this a recording run, which finds out which stall points access memory that threads share. The run ends
     /// early once it has seen enough. [`Cluster::private_stall_points`] returns the result.
-    pub fn record_sharing(&mut self) {
-        self.memory.sharing().is_on = true;
+    pub fn record_memory_sharing(&mut self) {
+        self.memory.sharing().is_recording = true;
     }
 
-    // RENAME private_places -> private_stall_points
     /// Returns the stall points that accessed only thread-private memory since [`Cluster::record_memory_sharing`]. They
     /// are unlikely to be part of a race, so other runs can exclude them.
-    pub fn private_places(&mut self) -> PrivatePlaces {
+    pub fn private_stall_points(&mut self) -> PrivateStallPoints {
         let mut seen_shared = BTreeSet::new();
         let mut seen_private = BTreeSet::new();
-        for (point, is_shared) in self.memory.sharing().uses() {
+        for (point, is_shared) in self.memory.sharing().accesses() {
             if is_shared {
                 seen_shared.insert(point);
             } else {
@@ -104,16 +102,15 @@ impl Cluster {
             }
         }
         let only_private = &seen_private - &seen_shared;
-        let (points, finder) = self.memory.places();
-        finder.name(points, &only_private)
+        let (points, finder) = self.memory.stall_points();
+        finder.offsets_by_file(points, &only_private)
     }
 
-    // RENAME leave_out_places -> exclude_stall_points
     /// Keeps threads from stalling at these stall points. Call it before the first program starts.
-    pub fn leave_out_places(&mut self, points: PrivatePlaces) {
-        self.memory.stalls().is_aimed = !points.is_empty();
-        let (_, finder) = self.memory.places();
-        finder.left_out = points;
+    pub fn exclude_stall_points(&mut self, points: PrivateStallPoints) {
+        self.memory.stalls().skips_private_points = !points.is_empty();
+        let (_, finder) = self.memory.stall_points();
+        finder.excluded = points;
     }
 
     /// Suppresses some of the run's delays and stalls, so that `shrink` can find the ones that a failure needs.
@@ -121,12 +118,12 @@ impl Cluster {
     /// The kernel model hashes each delay or stall into a group, in several independent ways. `groups` has a bit set of
     /// groups for each of those ways, and a delay or stall is suppressed if any of its groups is set.
     pub fn leave_out_delays(&mut self, groups: [u64; GROUPINGS]) {
-        self.memory.delays().left_out = groups;
+        self.memory.delays().removed_groups = groups;
     }
 
     /// Returns the number and the lengths of the thread stalls so far.
     pub fn stall_totals(&mut self) -> StallTotals {
-        let groups = self.memory.delays().happened;
+        let groups = self.memory.delays().occurred_groups;
         let stalls = self.memory.stalls();
         StallTotals { count: stalls.count, longest_ns: stalls.longest_so_far_ns, total_ns: stalls.total_ns, groups }
     }
@@ -134,31 +131,31 @@ impl Cluster {
     /// Describes the run's first stalls, as many as fit into the kernel model's journal. This reads debug information
     /// for each of them, so call it only if there are few.
     pub fn stalls(&mut self) -> Vec<Stall> {
-        let journal = self.memory.stalls().entries().to_vec();
+        let journal = self.memory.stalls().journal().to_vec();
         let mut site_cache = BTreeMap::new();
-        let mut cached_site = |entry: &Entry| {
-            let key = (entry.moment as u8, entry.subject);
+        let mut cached_site = |entry: &JournalEntry| {
+            let key = (entry.kind as u8, entry.subject);
             site_cache.entry(key).or_insert_with(|| self.describe_site(entry)).clone()
         };
 
         let mut stalls = Vec::new();
         for (index, entry) in journal.iter().enumerate() {
             // The remaining entries record what other threads did during a stall.
-            let is_stall = entry.lasting_ns > 0 || entry.moment == Moment::SpuriousWakeUp;
+            let is_stall = entry.duration_ns > 0 || entry.kind == EntryKind::SpuriousWakeUp;
             if !is_stall {
                 continue;
             }
-            let end_ns = entry.at_ns + entry.lasting_ns;
+            let end_ns = entry.at_ns + entry.duration_ns;
             let during = journal[index..].iter().take_while(|other| other.at_ns < end_ns);
             let by_other_threads = during.filter(|other| other.tid != entry.tid && other.host == entry.host);
-            let name = entry.name.split(|byte| *byte == 0).next().unwrap_or_default();
+            let name = entry.thread_name.split(|byte| *byte == 0).next().unwrap_or_default();
             stalls.push(Stall {
                 host: entry.host,
                 tid: entry.tid,
                 thread: String::from_utf8_lossy(name).into_owned(),
                 at_ns: entry.at_ns,
-                lasting_ns: entry.lasting_ns,
-                outlasted_ns: entry.outlasted_ns,
+                lasting_ns: entry.duration_ns,
+                outlasted_ns: entry.outlasted_wait_ns,
                 site: cached_site(entry),
                 meanwhile: by_other_threads.take(MEANWHILE_MAX).map(|other| (other.tid, cached_site(other))).collect(),
             });
@@ -168,21 +165,22 @@ impl Cluster {
 
     /// Works out where a thread was at an entry of the stall journal. For an instruction, this looks up its function
     /// and source line.
-    fn describe_site(&mut self, entry: &Entry) -> Site {
+    fn describe_site(&mut self, entry: &JournalEntry) -> Site {
         // This is the index of a stall point, or the number of a system call.
         let subject = entry.subject as usize;
-        let (points, finder) = self.memory.places();
-        match entry.moment {
-            Moment::Place if points.all[subject].kind == Kind::Interpreter => Site::Bytecode,
-            Moment::Place => {
+        let (points, finder) = self.memory.stall_points();
+        match entry.kind {
+            EntryKind::StallPoint if points.points[subject].kind == Kind::Interpreter => Site::Bytecode,
+            EntryKind::StallPoint => {
                 let (file, source) = finder.source(points, subject).unwrap_or(("".as_ref(), Default::default()));
                 let name = file.file_name().unwrap_or_default().to_string_lossy();
-                let function = source.function.unwrap_or_else(|| format!("{name}+{:#x}", points.all[subject].offset));
+                let function =
+                    source.function.unwrap_or_else(|| format!("{name}+{:#x}", points.points[subject].offset));
                 Site::Code { function, line: source.line }
             }
-            Moment::Call => Site::Call(call::name(subject)),
-            Moment::Start => Site::Start,
-            Moment::Exit => Site::Exit,
+            EntryKind::Call => Site::Call(call::name(subject)),
+            EntryKind::Start => Site::Start,
+            EntryKind::Exit => Site::Exit,
             _ => Site::SpuriousWakeUp,
         }
     }

@@ -13,7 +13,7 @@ use std::{
 };
 
 use super::{Cluster, HostId};
-use crate::{MachineError, SYSTEM, Tried as _};
+use crate::{ErrorContext as _, MACHINE_DIR, MachineError};
 
 /// The device number under which the kernel model lists the files in a watched directory.
 const WATCHED_FILE_DEVICE: u64 = 0;
@@ -38,7 +38,7 @@ impl Cluster {
     /// Returns the host files that programs executed or opened under each of the bits in `labels`. Zero selects the
     /// files of all programs. Each file has its device and inode, and the path under which it was first used.
     pub fn files_with_labels(&mut self, labels: u8) -> Vec<([u64; 2], PathBuf)> {
-        self.memory.used().labelled(labels).map(|(identity, path)| (identity, as_path(path).into())).collect()
+        self.memory.used_files().labelled(labels).map(|(identity, path)| (identity, as_path(path).into())).collect()
     }
 
     /// Returns the [`Lineage`] of each live process on a machine. Only the processes of labelled programs have one.
@@ -46,7 +46,7 @@ impl Cluster {
         let mut lineages = Vec::new();
         for process in self.live_processes(host) {
             let uses_network = self.memory.kernel().schedule.processes[process as usize].uses_network;
-            let executables = self.memory.used().lineage(process);
+            let executables = self.memory.used_files().lineage(process);
             let files: Vec<_> = executables.map(|(identity, path)| (identity, as_path(path).into())).collect();
             if !files.is_empty() {
                 lineages.push(Lineage { files, uses_network });
@@ -57,15 +57,15 @@ impl Cluster {
 
     /// Returns the device and inode of each file that a labelled program executed.
     pub fn started_files(&mut self) -> Vec<[u64; 2]> {
-        self.memory.used().started().collect()
+        self.memory.used_files().started().collect()
     }
 
     /// From now on, also records the files that programs use below `path`, as they see it, even if those files are
     /// copies on a simulated disk. [`Cluster::watched_files`] returns them.
     pub fn watch_directory(&mut self, path: &str) -> Result<(), MachineError> {
-        let had_room = self.memory.used().watch(path.as_bytes());
+        let had_room = self.memory.used_files().watch(path.as_bytes());
         if !had_room {
-            return Err(io::Error::other("there are too many")).tried("watch a mount");
+            return Err(io::Error::other("there are too many")).context("watch a mount");
         }
         Ok(())
     }
@@ -73,7 +73,7 @@ impl Cluster {
     /// Returns the files that programs used in the directories passed to [`Cluster::watch_directory`], under the paths
     /// that the programs see.
     pub fn watched_files(&mut self) -> Vec<PathBuf> {
-        let watched = self.memory.used().all().filter(|([device, _], _)| *device == WATCHED_FILE_DEVICE);
+        let watched = self.memory.used_files().all().filter(|([device, _], _)| *device == WATCHED_FILE_DEVICE);
         watched.map(|(_, path)| as_path(path).into()).collect()
     }
 
@@ -81,10 +81,10 @@ impl Cluster {
     /// those that only some machines have at their path, such as the files of an image.
     pub fn used_files(&mut self) -> Vec<PathBuf> {
         let mut paths = Vec::new();
-        for (identity, path) in self.memory.used().all() {
+        for (identity, path) in self.memory.used_files().all() {
             let path = as_path(path);
             let is_same_for_harness = path.metadata().is_ok_and(|file| [file.dev(), file.ino()] == identity);
-            if is_same_for_harness && !path.starts_with(SYSTEM) {
+            if is_same_for_harness && !path.starts_with(MACHINE_DIR) {
                 paths.push(path.components().collect());
             }
         }
@@ -94,7 +94,7 @@ impl Cluster {
     /// Returns the files outside the simulated disks that programs used, under the paths that the programs see. Unlike
     /// [`Cluster::used_files`], this includes files in overlays, which the harness sees elsewhere or not at all.
     pub fn seen_files(&mut self) -> Vec<PathBuf> {
-        self.memory.used().all().map(|(_, path)| as_path(path).components().collect()).collect()
+        self.memory.used_files().all().map(|(_, path)| as_path(path).components().collect()).collect()
     }
 }
 

@@ -3,7 +3,7 @@
 //! No other thread runs between a watched system call and the harness's turn. The caller can therefore inject a fault
 //! at exactly that point, or *hold* the thread: suspend it there while the other threads keep running.
 
-use super::{Attempt, Cluster, HostId, file_names::FileNames, first_hosts_mask};
+use super::{CallAttempt, Cluster, HostId, file_names::FileNames, first_hosts_mask};
 use crate::{
     kernel::{pace::MESSAGE, record::Kind, version::Fix},
     record::Operation,
@@ -89,7 +89,7 @@ pub(super) struct WatchReports {
     watched: Watched,
     file_changes: Vec<(HostId, FileChange)>,
     pub(super) messages: Vec<Message>,
-    pub(super) call_attempts: Vec<Attempt>,
+    pub(super) call_attempts: Vec<CallAttempt>,
 }
 
 impl WatchReports {
@@ -164,7 +164,7 @@ impl Cluster {
     #[doc(hidden)]
     pub fn end_holds(&mut self, host: HostId) {
         let kernel = self.memory.kernel();
-        if kernel.schedule.has(Fix::LongHolds) {
+        if kernel.schedule.has_fix(Fix::LongHolds) {
             kernel.end_holds(host);
         }
     }

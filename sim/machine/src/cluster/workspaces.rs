@@ -11,15 +11,15 @@ use std::{
 
 use super::{Cluster, HostId};
 use crate::{
-    MachineError, Tried as _, Workspace,
-    isolate::View,
+    ErrorContext as _, MachineError, Workspace,
+    isolate::MachineView,
     kernel::{
-        test_host::Dates,
+        test_host::FileTimeMapping,
         user::{self, Identity, Owner},
         version::Fix,
     },
-    root::own::WRITABLE,
-    workspace::LaidOut,
+    root::per_machine::WRITABLE_DIRS,
+    workspace::WorkspaceLayout,
 };
 
 /// The user and group IDs of root, who owns every file unless the kernel model is told otherwise.
@@ -27,7 +27,7 @@ const ROOT_OWNER: Owner = [0; 2];
 
 /// The copies of the user's project, by the machine that has one.
 #[derive(Default)]
-pub(super) struct Workspaces(BTreeMap<HostId, LaidOut>);
+pub(super) struct Workspaces(BTreeMap<HostId, WorkspaceLayout>);
 
 impl Workspaces {
     /// Whether a machine has a copy of the user's project. The disk model doesn't track such a machine.
@@ -45,8 +45,8 @@ impl Cluster {
     /// Copies the user's project to a machine, for the programs that start there from now on. The machine must never
     /// lose power. Returns the directory in which those programs find the copy.
     pub fn add_workspace(&mut self, host: HostId, mut workspace: Workspace) -> Result<PathBuf, MachineError> {
-        if !self.memory.kernel().schedule.has(Fix::CopiedHardLinks) {
-            workspace.copier.links = None;
+        if !self.memory.kernel().schedule.has_fix(Fix::CopiedHardLinks) {
+            workspace.copier.hard_links = None;
         }
         self.memory.outside().test.set_reuses_inodes(workspace.disk_layers.is_some());
 
@@ -55,21 +55,22 @@ impl Cluster {
         let now_ns = self.now_ns();
         let wall_ns = self.memory.net().clocks[host as usize].wall_ns(now_ns);
         self.memory.outside().show_real_times(host, workspace.began_ns, wall_ns);
-        let shifts_dates = self.memory.kernel().schedule.has(Fix::FilesBeforeDate);
+        let shifts_dates = self.memory.kernel().schedule.has_fix(Fix::FilesBeforeDate);
 
         let disk = self.private_path(host, "disk");
-        let writable = WRITABLE.map(|(part, mount_point)| (self.private_path(host, part), PathBuf::from(mount_point)));
-        let copy = workspace.lay_out(&disk, &writable, shifts_dates.then_some(wall_ns)).tried("copy the project")?;
+        let writable =
+            WRITABLE_DIRS.map(|(part, mount_point)| (self.private_path(host, part), PathBuf::from(mount_point)));
+        let copy = workspace.lay_out(&disk, &writable, shifts_dates.then_some(wall_ns)).context("copy the project")?;
 
         let owner = copy.identity.map(|identity| [identity.users[0], identity.groups[0]]);
-        let dates = if shifts_dates { copy.dates } else { Dates::default() };
-        self.memory.outside().test.begin(host, dates, owner);
+        let dates = if shifts_dates { copy.dates } else { FileTimeMapping::default() };
+        self.memory.outside().test.configure(host, dates, owner);
         if let Some(owner) = owner.filter(|owner| *owner != ROOT_OWNER) {
-            let disk_device = disk.metadata().tried("find the disk")?.dev();
+            let disk_device = disk.metadata().context("find the disk")?.dev();
             self.set_owner_recursively(&disk.join("project"), disk_device, owner);
         }
 
-        let working_directory = copy.places[0].clone();
+        let working_directory = copy.project_paths[0].clone();
         self.workspaces.0.insert(host, copy);
         Ok(working_directory)
     }
@@ -91,20 +92,19 @@ impl Cluster {
         }
     }
 
-    // RENAME barriers -> isolation_symptoms
     /// Returns signs that a test failed because it is isolated from the host: the errno values of failed calls that the
     /// isolation may have caused, and the ports that the test connected to without starting a server on them.
-    pub fn barriers(&mut self) -> (Vec<i32>, Vec<u16>) {
+    pub fn isolation_symptoms(&mut self) -> (Vec<i32>, Vec<u16>) {
         let test = &self.memory.outside().test;
-        (test.errors().collect(), test.foreign_ports().collect())
+        (test.isolation_errors().collect(), test.foreign_ports().collect())
     }
 
     /// Returns the mounts for a program on a machine without a [`Root`](super::Root): the machine's private
     /// directories, and its copy of the user's project if it has one.
-    pub(super) fn default_view(&self, host: HostId) -> View {
+    pub(super) fn default_view(&self, host: HostId) -> MachineView {
         let view = self.private_files(host).view();
         match self.workspaces.0.get(&host) {
-            Some(copy) => view.with_trees(&copy.mounts),
+            Some(copy) => view.with_recursive_mounts(&copy.mounts),
             None => view,
         }
     }

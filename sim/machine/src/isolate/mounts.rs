@@ -14,15 +14,14 @@ use rustix::{
     thread::{self, UnshareFlags},
 };
 
-use super::checked;
+use super::check_errno;
 
-// RENAME View -> MachineView
 /// The hostname, bind mounts and root directory that the programs of one simulated machine see.
 ///
 /// All machines of a cluster live in the same file system. A program gets its own mount namespace when it starts, in
 /// which its machine's directories are mounted at `/disk`, `/tmp` and so on. The paths are stored as C strings, because
 /// nothing may be allocated after `fork`.
-pub struct View {
+pub struct MachineView {
     mounts: Vec<BindMount>,
     hostname: String,
     /// The directory to `chroot` into, for a machine that runs a container image.
@@ -40,7 +39,7 @@ struct BindMount {
     is_read_only: bool,
 }
 
-impl View {
+impl MachineView {
     /// Creates a view in which programs keep the harness's root and start in `/disk`. Each of the `mounts` is a source
     /// and a target.
     pub fn new(hostname: &str, mounts: &[(PathBuf, &str)]) -> Self {
@@ -69,10 +68,9 @@ impl View {
         }
     }
 
-    // RENAME with_trees -> with_recursive_mounts
     /// Appends `mounts`, each a source and a target, and makes all of the view's mounts recursive. The sources are
     /// resolved after the earlier mounts are in place.
-    pub fn with_trees(mut self, mounts: &[(PathBuf, PathBuf)]) -> Self {
+    pub fn with_recursive_mounts(mut self, mounts: &[(PathBuf, PathBuf)]) -> Self {
         self.mounts.extend(mounts.iter().map(|(source, target)| BindMount::new(source, target, false)));
         Self { is_recursive: true, ..self }
     }
@@ -138,7 +136,7 @@ fn set_mount_attributes(target: &CStr, attr_set: u64) -> io::Result<()> {
     let result = unsafe {
         libc::syscall(libc::SYS_mount_setattr, libc::AT_FDCWD, target.as_ptr(), libc::AT_RECURSIVE, &attributes, size)
     };
-    checked(result as libc::c_int)
+    check_errno(result as libc::c_int)
 }
 
 fn to_c_string(path: &Path) -> CString {

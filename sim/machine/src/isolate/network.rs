@@ -4,7 +4,7 @@ use std::{io, net::Ipv4Addr, os::fd::AsRawFd as _};
 
 use rustix::net::{AddressFamily, SocketType};
 
-use super::checked;
+use super::check_errno;
 
 /// The `ifr_flags` value that brings an interface up.
 const FLAGS_UP: [u8; 2] = (libc::IFF_UP as u16).to_ne_bytes();
@@ -72,5 +72,5 @@ fn configure_interface(interface: &[u8], request: libc::c_ulong, value: &[u8]) -
     ifreq[..interface.len()].copy_from_slice(interface);
     ifreq[libc::IFNAMSIZ..][..value.len()].copy_from_slice(value);
     // SAFETY: the buffer has the size of a `struct ifreq`, and outlives the call.
-    checked(unsafe { libc::ioctl(socket.as_raw_fd(), request, ifreq.as_mut_ptr()) })
+    check_errno(unsafe { libc::ioctl(socket.as_raw_fd(), request, ifreq.as_mut_ptr()) })
 }

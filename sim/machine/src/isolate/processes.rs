@@ -15,7 +15,7 @@ use rustix::{
     process::{self, Pid, PidfdFlags, WaitOptions},
 };
 
-use super::checked;
+use super::check_errno;
 use crate::kernel::INTERRUPT;
 
 /// A file descriptor that refers to a process. It can be used to wait for the process's exit without reaping it.
@@ -60,7 +60,7 @@ pub fn spawn_with_pid(command: &mut Command, pid: u32) {
             let arguments = libc::clone_args { flags, set_tid, set_tid_size: 1, ..std::mem::zeroed() };
             match libc::syscall(libc::SYS_clone3, &arguments, size_of_val(&arguments)) {
                 1.. => libc::_exit(0),
-                result => checked(result as libc::c_int),
+                result => check_errno(result as libc::c_int),
             }
         }
     };
@@ -111,9 +111,8 @@ pub fn interrupt(tid: u32) {
     unsafe { libc::syscall(libc::SYS_tkill, tid, INTERRUPT) };
 }
 
-// RENAME processor_seconds -> cpu_seconds
 /// Returns the user and the system CPU time, in seconds, of this process and all the children that it has reaped.
-pub fn processor_seconds() -> [f64; 2] {
+pub fn cpu_seconds() -> [f64; 2] {
     let to_seconds = |time: libc::timeval| time.tv_sec as f64 + time.tv_usec as f64 / 1e6;
     let mut user_seconds = 0.0;
     let mut system_seconds = 0.0;

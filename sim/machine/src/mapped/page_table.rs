@@ -63,7 +63,7 @@ struct ScanArguments {
 impl PageTable {
     /// Opens the page table of process `pid`. Returns `None` if that fails, or if the process has exited.
     pub fn open(pid: u32) -> Option<Self> {
-        let file = File::open(root::real_folder(pid)?.join("pagemap")).ok()?;
+        let file = File::open(root::real_proc_dir(pid)?.join("pagemap")).ok()?;
         Some(Self(file)).filter(Self::is_alive)
     }
 

@@ -90,7 +90,7 @@ impl Memory {
     pub(super) fn handle_stall_point_request(&mut self) {
         let Requester { slot, pid } = self.requester();
         let seed = self.kernel().settings.seed;
-        let (table, finder) = self.places();
+        let (table, finder) = self.stall_points();
         finder.handle_request(table, pid, seed);
         self.wake(slot);
     }
@@ -127,7 +127,7 @@ impl Memory {
     /// Locates the code file that the current patch or breakpoint request is about.
     fn file_request(&mut self) -> FileRequest {
         let Requester { slot, pid } = self.requester();
-        let proc_dir = root::real_folder(pid).unwrap_or_default();
+        let proc_dir = root::real_proc_dir(pid).unwrap_or_default();
         let (_, descriptor) = self.processor().question;
         let file_link = proc_dir.join(format!("fd/{descriptor}"));
         FileRequest { slot, proc_dir, file_link }

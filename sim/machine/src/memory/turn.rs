@@ -14,7 +14,7 @@ use crate::{
     kernel::{
         process::PROCESSES,
         schedule::{
-            EXECUTES, HARNESS, LISTS_FUNCTIONS, LISTS_PAGES, LISTS_PLACES, NAMES_CRASH, SCANS, State, THREADS,
+            EXECUTES, HARNESS, LISTS_FUNCTIONS, LISTS_PAGES, LISTS_STALL_POINTS, NAMES_CRASH, SCANS, State, THREADS,
             TRANSCRIBES, TURN,
         },
     },
@@ -53,7 +53,7 @@ impl Memory {
 
     /// Lets the thread in `slot` run, by setting its futex word to [`TURN`] and waking it.
     pub(super) fn wake(&self, slot: u32) {
-        let word = &self.turn(slot).go;
+        let word = &self.shared_thread(slot).go;
         word.store(TURN, Ordering::Release);
         let _ = futex::wake(word, futex::Flags::empty(), 1);
     }
@@ -107,7 +107,7 @@ impl Memory {
     /// Returns true if the harness has the turn, or if the run cannot continue. Returns false after a timeout or a
     /// handled request, in which case the program's thread still has the turn.
     fn wait_for_turn(&mut self, timeout: Duration) -> bool {
-        let word = &self.turn(HARNESS).go;
+        let word = &self.shared_thread(HARNESS).go;
         let mut message = word.swap(0, Ordering::Acquire);
         if message == 0 {
             let _ = futex::wait(word, futex::Flags::empty(), 0, timeout.try_into().ok().as_ref());
@@ -120,25 +120,24 @@ impl Memory {
             SCANS => self.handle_patch_request(),
             LISTS_FUNCTIONS => self.handle_breakpoint_request(),
             LISTS_PAGES => self.handle_page_request(),
-            LISTS_PLACES => self.handle_stall_point_request(),
+            LISTS_STALL_POINTS => self.handle_stall_point_request(),
             NAMES_CRASH => self.handle_crash(),
             // `TURN`
             _ => {
-                self.wait_for_leaving();
+                self.wait_for_pending_exit();
                 return true;
             }
         }
         false
     }
 
-    // RENAME wait_for_leaving -> wait_for_pending_exit
     /// If a thread or process gave up the turn by exiting, or was just killed, waits until the real kernel has finished
     /// with it. Until then, its exit could still have effects at a time that depends on the host.
-    pub fn wait_for_leaving(&mut self) {
+    pub fn wait_for_pending_exit(&mut self) {
         let slot = self.kernel().schedule.leaving_thread;
         if slot != NO_THREAD {
             // The real kernel zeroes this word when the thread is gone.
-            let alive = &self.turn(slot).alive;
+            let alive = &self.shared_thread(slot).alive;
             while let value @ 1.. = alive.load(Ordering::Acquire) {
                 let _ = futex::wait(alive, futex::Flags::empty(), value, None);
             }

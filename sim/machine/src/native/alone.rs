@@ -17,7 +17,7 @@ use std::{
 use rustix::mount::mount_bind;
 
 use crate::{
-    DISK, MachineError, Program, Role, Tried,
+    DISK, ErrorContext, MachineError, Program, Role,
     control::{self, set_role},
     isolate,
     kernel::net::address::ip_of,
@@ -51,16 +51,16 @@ impl Alone {
     /// directory `disk` becomes its `/disk`, and the files `here` appear in `/here`.
     pub fn new(hosts: &[String], position: usize, disk: &Path, here: &[PathBuf]) -> Result<Self, MachineError> {
         let mount_disk = |new_root: &Path| Ok(mount_bind(disk, new_root.join(&DISK[1..]))?);
-        let real_etc = root::build_with(here, false, mount_disk).tried("make the file system of the machine")?;
-        root::etc::write_cluster_hosts(hosts.iter().map(String::as_str)).tried("write the names of the hosts")?;
+        let real_etc = root::build_with(here, false, mount_disk).context("make the file system of the machine")?;
+        root::etc::write_cluster_hosts(hosts.iter().map(String::as_str)).context("write the names of the hosts")?;
 
         let name = &hosts[position];
         fs::write(Path::new(root::SYNTHETIC_DIR).join("etc/hostname"), format!("{name}\n"))
-            .tried("name the machine")?;
-        rustix::system::sethostname(name.as_bytes()).tried("name the machine")?;
+            .context("name the machine")?;
+        rustix::system::sethostname(name.as_bytes()).context("name the machine")?;
 
-        isolate::bring_up_loopback().tried("switch on the loopback interface")?;
-        isolate::add_address(Ipv4Addr::from(ip_of(position as u32))).tried("give the machine its address")?;
+        isolate::bring_up_loopback().context("switch on the loopback interface")?;
+        isolate::add_address(Ipv4Addr::from(ip_of(position as u32))).context("give the machine its address")?;
         Ok(Self(real_etc))
     }
 
@@ -88,7 +88,7 @@ impl Alone {
         }
         let mut owners = owners.to_vec();
         owners.sort_unstable();
-        chown_tree(Path::new(DISK), &owners).tried("give files to their owners")
+        chown_tree(Path::new(DISK), &owners).context("give files to their owners")
     }
 }
 

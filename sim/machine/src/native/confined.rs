@@ -19,7 +19,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    MachineError, Role, Tried as _,
+    ErrorContext as _, MachineError, Role,
     control::{self, set_role},
     isolate, root,
 };
@@ -91,12 +91,12 @@ impl Confined {
             program: command.get_program().into(),
             arguments: command.get_args().map(Into::into).collect(),
             variables: command.get_envs().map(|(name, value)| (name.into(), value.map(Into::into))).collect(),
-            directory: std::path::absolute(directory).tried("find a directory")?,
+            directory: std::path::absolute(directory).context("find a directory")?,
             user: rustix::process::getuid().as_raw(),
         };
 
         let mut isolated = Command::new("/proc/self/exe");
-        isolated.env(JOB_VARIABLE, serde_json::to_string(&job).tried("describe a command")?);
+        isolated.env(JOB_VARIABLE, serde_json::to_string(&job).context("describe a command")?);
         set_role(&mut isolated, Role::Control);
         // Ctrl-C must kill the intermediate process outside the namespace, which takes the command down with it.
         isolate::use_default_signal_actions(&mut isolated);
@@ -108,7 +108,7 @@ impl Confined {
             Ok(response) => response.map_err(io::Error::other),
             Err(_) => Err(io::Error::other(format!("the isolated process ended with {}", output.status))),
         };
-        result.tried("run the command in isolation")
+        result.context("run the command in isolation")
     }
 
     /// The `main` function of the isolated process that [`Confined::run`] starts. It runs the command, and prints the
@@ -126,15 +126,15 @@ impl Job {
     /// Switches the isolated process to the confined file system, runs the command there, and collects its results.
     fn run(self) -> Result<Finished, MachineError> {
         let Confined { writable, scratch, has_network, time_max } = &self.limits;
-        let scratch_overlays = root::confined::build(writable, scratch).tried("protect the files of the host")?;
+        let scratch_overlays = root::confined::build(writable, scratch).context("protect the files of the host")?;
         if !has_network {
-            isolate::bring_up_loopback().tried("switch on the loopback interface")?;
+            isolate::bring_up_loopback().context("switch on the loopback interface")?;
         }
         let mut command = self.command();
         let start_action = format!("start `{}`", self.program.display());
 
         if let Some(time_max) = time_max {
-            let child = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().tried(&start_action)?;
+            let child = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().context(&start_action)?;
             let is_success = succeeds_within(child.id(), *time_max);
             isolate::kill_all_others();
             return Ok(Finished {
@@ -146,7 +146,7 @@ impl Job {
             });
         }
 
-        let output = command.output().tried(&start_action)?;
+        let output = command.output().context(&start_action)?;
         let mut discarded = Vec::new();
         for overlay in &scratch_overlays {
             list_files(&overlay.upper_layer, &overlay.mount_point, &mut discarded);

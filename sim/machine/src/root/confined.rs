@@ -14,9 +14,9 @@ use rustix::mount::{MountFlags, mount, mount_bind_recursive};
 use super::{
     STAGING_DIR, bind_host_directories, create_devices,
     disk_layers::DiskLayers,
-    mount_real_proc, mount_staging_root, protect_kernel_settings,
+    make_world_writable, mount_real_proc, mount_staging_root, protect_kernel_settings,
     seal::{Overlay, mask_special_files, seal},
-    share, staged, switch_to_staged_root,
+    staged, switch_to_staged_root,
 };
 use crate::{cluster::Outside, isolate};
 
@@ -43,10 +43,10 @@ pub fn build(writable: &[PathBuf], scratch: &[PathBuf]) -> io::Result<Vec<Overla
         disk_layers.attach(&staged(LAYERS_DIR))?;
     }
     fs::create_dir_all(staged(MEMORY_DIR))?;
-    share(&staged(MEMORY_DIR))?;
+    make_world_writable(&staged(MEMORY_DIR))?;
 
     set_up_dev_and_proc()?;
-    sys.attach(&staged("sys"))?;
+    sys.mount_read_only(&staged("sys"))?;
     for directory in bind_host_directories(&REPLACED_DIRS)? {
         seal(&directory, &staged(LAYERS_DIR))?;
     }
@@ -61,7 +61,7 @@ fn set_up_dev_and_proc() -> io::Result<()> {
     for directory in ["dev", "dev/pts", "dev/shm", "proc"] {
         fs::create_dir(staged(directory))?;
     }
-    share(&staged("dev/shm"))?;
+    make_world_writable(&staged("dev/shm"))?;
     create_devices(false)?;
     // A new `devpts` instance contains none of the user's terminals. If the host refuses it, the command just has no
     // terminals.

@@ -138,10 +138,9 @@ fn belongs_to_program(name: &OsStr) -> bool {
     ALWAYS_COPIED.contains(&&*name) || name.split_once('.').is_some_and(|(program, _)| is_installed(program))
 }
 
-// RENAME named -> files_named_by
 /// Returns the entries of `/etc` that a program's arguments, variables or input mention. For example, it returns
 /// `mine.conf` for `server -c /etc/mine.conf`.
-pub fn named(program: &Program) -> impl Iterator<Item = &str> {
+pub fn files_named_by(program: &Program) -> impl Iterator<Item = &str> {
     let variable_values = program.environment.iter().map(|(_, value)| value);
     let texts = program.arguments.iter().chain(variable_values).chain([&program.input]);
     let ends_file_name = |c: char| !c.is_alphanumeric() && !"._-+@".contains(c);
@@ -152,15 +151,14 @@ pub fn named(program: &Program) -> impl Iterator<Item = &str> {
 impl RealEtc {
     /// Copies the files that `program` mentions from the host's `/etc` to the machines' `/etc`.
     pub fn expose_files_named_by(&self, program: &Program) {
-        for name in named(program) {
-            self.show(name);
+        for name in files_named_by(program) {
+            self.expose(name);
         }
     }
 
-    // RENAME show -> expose
     /// Copies the file `name` from the host's `/etc` to the machines' `/etc`, unless they already have one by that
     /// name.
-    pub fn show(&self, name: &str) {
+    pub fn expose(&self, name: &str) {
         let destination = backing_dir().join(name);
         if destination.symlink_metadata().is_err() {
             // If the copy fails, the program itself reports the missing file.
@@ -190,18 +188,16 @@ fn backing_dir() -> PathBuf {
 /// Writes an `/etc/hosts` that gives the machines of a cluster their default addresses, in the order of `names`.
 pub fn write_cluster_hosts<'a>(names: impl Iterator<Item = &'a str>) -> io::Result<()> {
     let lines: String = (0..).zip(names).map(|(id, name)| format!("{} {name}\n", Ipv4Addr::from(ip_of(id)))).collect();
-    set_names(&lines)
+    write_hosts_file(&lines)
 }
 
-// RENAME set_names -> write_hosts_file
 /// Replaces the machines' `/etc/hosts` with the loopback entries, followed by `lines`.
-pub fn set_names(lines: &str) -> io::Result<()> {
+pub fn write_hosts_file(lines: &str) -> io::Result<()> {
     fs::write(Path::new(SYNTHETIC_DIR).join("etc/hosts"), format!("{LOOPBACK_HOSTS}{lines}"))
 }
 
-// RENAME names -> read_hosts_file
 /// Parses the machines' `/etc/hosts`, and returns each IPv4 address with its names.
-pub(crate) fn names() -> io::Result<Vec<(Ipv4Addr, Vec<String>)>> {
+pub(crate) fn read_hosts_file() -> io::Result<Vec<(Ipv4Addr, Vec<String>)>> {
     let parse_line = |line: &str| {
         let (address, names) = line.split_once(' ')?;
         Some((address.parse().ok()?, names.split(' ').map(str::to_owned).collect()))

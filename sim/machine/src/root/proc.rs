@@ -8,7 +8,7 @@ use std::{fs, io, os::unix::fs::symlink, path::Path};
 
 use super::write_files;
 use crate::{
-    SYSTEM,
+    MACHINE_DIR,
     kernel::{
         EPOCH_NS,
         outside::REAL_PROC,
@@ -168,7 +168,7 @@ pub fn build(proc_dir: &Path, hostname: &str) -> io::Result<()> {
     }
     // Scripts in containers write to the container's log through the standard streams of PID 1.
     for (name, stream) in [("1/fd/1", "output"), ("1/fd/2", "errors")] {
-        symlink(Path::new(SYSTEM).join(stream), proc_dir.join(name))?;
+        symlink(Path::new(MACHINE_DIR).join(stream), proc_dir.join(name))?;
     }
     write_boot_files(proc_dir, 0, EPOCH_NS)
 }
@@ -189,10 +189,9 @@ const STANDARD_CONTAINER_MOUNTS: [MountEntry<'static>; 3] = [
     MountEntry { path: "/dev/shm", fs_type: "tmpfs", device: "shm", access: "rw" },
 ];
 
-// RENAME list_mounts -> write_mount_tables
 /// Rewrites `mounts` and `mountinfo` in the `/proc` of a machine that runs a container image. Each of the `volumes` is
 /// a path, whether it is in memory, and whether it is read-only.
-pub fn list_mounts<'a>(proc_dir: &Path, volumes: impl Iterator<Item = (&'a str, bool, bool)>) -> io::Result<()> {
+pub fn write_mount_tables<'a>(proc_dir: &Path, volumes: impl Iterator<Item = (&'a str, bool, bool)>) -> io::Result<()> {
     let volume_entry = |(path, is_in_memory, is_read_only)| MountEntry {
         path,
         fs_type: if is_in_memory { "tmpfs" } else { "ext4" },

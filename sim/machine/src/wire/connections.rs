@@ -80,7 +80,7 @@ impl Wire {
 
         let ServerSocketPair { program_side, wire_side, inode } = ServerSocketPair::new()?;
         let Some(server) = net.add_connected(listener, inode, to, from) else {
-            return Err(cluster::reached(Table::Sockets as u64));
+            return Err(cluster::table_full_error(Table::Sockets as u64));
         };
         let Some(listener_endpoint) = self.endpoint(listener) else { return Ok(()) };
         if sockets::send_descriptor(listener_endpoint.socket.real(), server, &program_side).is_err() {

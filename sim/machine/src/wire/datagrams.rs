@@ -122,7 +122,7 @@ impl Wire {
         if to == name_server::ADDRESS
             && let Some(server) = &self.name_server
         {
-            let truncates = memory.kernel().schedule.has(Fix::LongDnsAnswers);
+            let truncates = memory.kernel().schedule.has_fix(Fix::LongDnsAnswers);
             let transport = if truncates { Transport::Udp } else { Transport::LegacyUdp };
             if let Some(data) = server.respond(&data, transport) {
                 // The name server has a loopback address, so `from_host` and `to_host` are the same machine.

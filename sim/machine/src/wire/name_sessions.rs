@@ -39,7 +39,7 @@ impl Wire {
     pub(super) fn is_dns_over_tcp(&self, address: Address, memory: &mut Memory) -> bool {
         address == name_server::ADDRESS
             && self.name_server.is_some()
-            && memory.kernel().schedule.has(Fix::LongDnsAnswers)
+            && memory.kernel().schedule.has_fix(Fix::LongDnsAnswers)
     }
 
     /// Accepts the TCP connection from the socket in slot `client` on behalf of the name server.
@@ -49,7 +49,7 @@ impl Wire {
         let net = memory.net();
         let client_socket = net.sockets[client as usize];
         let Some(server) = net.add(client_socket.host, inode, Protocol::Stream) else {
-            return Err(cluster::reached(Table::Sockets as u64));
+            return Err(cluster::table_full_error(Table::Sockets as u64));
         };
         let server_socket = &mut net.sockets[server as usize];
         server_socket.state = State::Connected;

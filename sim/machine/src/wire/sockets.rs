@@ -107,7 +107,7 @@ pub fn start_peeking_at_second_byte(socket: &impl AsRawFd) -> io::Result<()> {
     let value = (&raw const offset).cast();
     let length = size_of_val(&offset) as u32;
     // SAFETY: the call only reads `length` bytes at `value`. Those are the bytes of `offset`, which outlives the call.
-    crate::isolate::checked(unsafe {
+    crate::isolate::check_errno(unsafe {
         libc::setsockopt(socket.as_raw_fd(), libc::SOL_SOCKET, libc::SO_PEEK_OFF, value, length)
     })
 }

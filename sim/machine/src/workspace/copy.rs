@@ -19,7 +19,7 @@ use rustix::{
 };
 
 use super::layers_dir;
-use crate::{kernel::test_host::Dates, root::seal};
+use crate::{kernel::test_host::FileTimeMapping, root::seal};
 
 /// The most files and bytes of a project that are copied for each run. Entries that do not fit are mounted instead.
 const COPY_BUDGET: Budget = Budget { files: 4000, bytes: 32 << 20 };
@@ -48,12 +48,11 @@ pub struct Copier {
     is_hidden: fn(&Path) -> bool,
     /// Whether the test has the environment of the user's shell, in which every file of the project must be writable.
     is_for_shell: bool,
-    // RENAME links -> hard_links
     /// The path of the first copy of each hard-linked file, by its device and inode, so that its other names can link
     /// to that copy. `None` if each name gets a separate copy, as on earlier kernel versions.
-    pub links: Option<BTreeMap<(u64, u64), PathBuf>>,
+    pub hard_links: Option<BTreeMap<(u64, u64), PathBuf>>,
     /// The shift to apply to modification times. `None` if files keep their real times, as on earlier kernel versions.
-    dates: Option<Dates>,
+    dates: Option<FileTimeMapping>,
 }
 
 /// The decision, for each top-level entry of a project, whether it is copied or mounted.
@@ -94,7 +93,7 @@ impl CopySelection {
 
 impl Copier {
     pub fn new(is_hidden: fn(&Path) -> bool, is_for_shell: bool) -> Self {
-        Self { is_hidden, is_for_shell, links: Some(BTreeMap::new()), dates: None }
+        Self { is_hidden, is_for_shell, hard_links: Some(BTreeMap::new()), dates: None }
     }
 
     /// Decides which top-level entries of `project` are copied. It goes through them in alphabetical order, and selects
@@ -162,8 +161,8 @@ impl Copier {
         selection: &CopySelection,
         destination: &Path,
         date_ns: Option<u64>,
-    ) -> io::Result<Dates> {
-        self.dates = date_ns.map(|date_ns| Dates::new(date_ns, selection.newest_ns));
+    ) -> io::Result<FileTimeMapping> {
+        self.dates = date_ns.map(|date_ns| FileTimeMapping::new(date_ns, selection.newest_ns));
         for TopLevelEntry { name, is_copied, .. } in &selection.entries {
             let from = project.join(name);
             let to = destination.join(name);
@@ -207,7 +206,7 @@ impl Copier {
         }
 
         if metadata.nlink() > 1
-            && let Some(first_copies) = &mut self.links
+            && let Some(first_copies) = &mut self.hard_links
         {
             let first_copy = first_copies.entry((metadata.dev(), metadata.ino())).or_insert_with(|| to.to_owned());
             if first_copy != to {

@@ -13,7 +13,7 @@ use std::{
 use rustix::{fs::Access, mount::mount_bind_recursive};
 
 use super::{
-    LaidOut, TMP,
+    TMP, WorkspaceLayout,
     copy::{Copier, CopySelection, set_file_times},
     layers_dir,
 };
@@ -39,12 +39,10 @@ pub struct Shell {
     pub directory: PathBuf,
     /// The path at which the test sees the current user's home directory.
     pub home: Option<PathBuf>,
-    // RENAME named -> mentioned_paths
     /// The paths that appear in the test's command or in its environment variables.
-    pub named: Vec<PathBuf>,
-    // RENAME temporary -> tmpdir
+    pub mentioned_paths: Vec<PathBuf>,
     /// The test's `$TMPDIR`. It is created for the test if this host does not have it.
-    pub temporary: Option<PathBuf>,
+    pub tmpdir: Option<PathBuf>,
     /// The name of the user that the test runs as.
     pub user: String,
     /// That user's ID, followed by the primary group ID and then the supplementary group IDs.
@@ -84,12 +82,11 @@ struct TestMount {
 }
 
 impl Shell {
-    // RENAME writable -> writable_directories
     /// Returns the topmost host directories in which the user can write, as far as they are easy to find.
     ///
     /// Each of them needs its own overlay. A single one for `/` would not do, because an overlay cannot write below
     /// another user's directory.
-    pub fn writable(&self) -> BTreeSet<PathBuf> {
+    pub fn writable_directories(&self) -> BTreeSet<PathBuf> {
         let standard_directories = WRITABLE_SEARCH_ROOTS
             .into_iter()
             .flat_map(|root| fs::read_dir(root).into_iter().flatten().flatten())
@@ -106,7 +103,7 @@ impl Shell {
     /// Returns the paths that the test mentions, the home directory and the project, with symlinks resolved. Paths that
     /// do not exist on this host are left out.
     fn existing_paths(&self) -> impl Iterator<Item = PathBuf> {
-        let paths = self.named.iter().cloned().chain(std::env::home_dir()).chain([self.project.clone()]);
+        let paths = self.mentioned_paths.iter().cloned().chain(std::env::home_dir()).chain([self.project.clone()]);
         paths.filter_map(|path| path.canonicalize().ok())
     }
 
@@ -138,7 +135,7 @@ impl Shell {
     /// the project, any that cannot be opened are left out.
     pub(super) fn open(self, selection: CopySelection) -> io::Result<OpenedShell> {
         let comes_from_host = |path: &PathBuf| root::depends_on_host(path) && !path.starts_with("/etc") && path != HERE;
-        let mut paths: BTreeSet<PathBuf> = self.writable().into_iter().filter(comes_from_host).collect();
+        let mut paths: BTreeSet<PathBuf> = self.writable_directories().into_iter().filter(comes_from_host).collect();
         paths.extend(self.existing_paths().filter_map(volatile_entry_to_mount));
         paths.remove(&self.project);
 
@@ -227,13 +224,13 @@ impl OpenedShell {
         disk: &Path,
         machine_dirs: &[(PathBuf, PathBuf)],
         date_ns: Option<u64>,
-    ) -> io::Result<LaidOut> {
+    ) -> io::Result<WorkspaceLayout> {
         let Self { shell, selection, project, host_trees } = self;
         let mut mounts = TestMounts::new(machine_dirs, disk);
         mounts.add_host_trees(host_trees)?;
 
         let original = new_mount_path()?;
-        project.attach(&original)?;
+        project.mount_read_only(&original)?;
         let dates = copier.copy_project(&original, &selection, &disk.join("project"), date_ns)?;
         fs::set_permissions(disk.join("project"), original.metadata()?.permissions())?;
 
@@ -243,11 +240,11 @@ impl OpenedShell {
         project_paths.dedup();
         project_paths.retain(|path| path.parent().is_some() && mounts.add(TestMount::from_disk(disk, "project", path)));
 
-        if let Some(tmpdir) = &shell.temporary
+        if let Some(tmpdir) = &shell.tmpdir
             && !mounts.resolve(tmpdir).exists()
             && mounts.create_path(tmpdir, true).is_ok()
         {
-            root::share(&mounts.resolve(tmpdir))?;
+            root::make_world_writable(&mounts.resolve(tmpdir))?;
         }
         for (name, contents) in shell.account_files() {
             let file = new_mount_path()?;
@@ -258,8 +255,8 @@ impl OpenedShell {
             set_file_times(&disk.join(name), 0)?;
         }
 
-        Ok(LaidOut {
-            places: project_paths,
+        Ok(WorkspaceLayout {
+            project_paths,
             mounts: mounts.into_bind_mounts(),
             host_tmp_mounts: Vec::new(),
             dates,
@@ -300,7 +297,7 @@ impl TestMounts {
         let mut attached = Vec::new();
         for (target, tree) in host_trees {
             let path = new_mount_path()?;
-            tree.attach(&path)?;
+            tree.mount_read_only(&path)?;
             attached.push(TestMount::from_harness_path(path, target));
         }
 

@@ -54,7 +54,7 @@ struct Hold {
 impl Hold {
     /// Whether the goroutine may continue, because the hold expired or a plan step released it.
     fn is_over(&self, task: &Task) -> bool {
-        task.now_ns() >= self.until_ns || task.kernel.releases() != self.releases_at_start
+        task.now_ns() >= self.until_ns || task.kernel.hold_release_count() != self.releases_at_start
     }
 }
 
@@ -74,7 +74,7 @@ impl HeldGoroutines {
 pub fn current(task: &mut Task, point: usize) -> Option<usize> {
     let goroutine = match task.breakpoints.points[point].goroutine {
         Goroutine::None => 0,
-        Goroutine::Register => task.program().registers.r14,
+        Goroutine::Register => task.context().registers.r14,
         Goroutine::Local => {
             let found;
             // SAFETY: the function's own first instruction reads the same thread-local word.
@@ -88,7 +88,7 @@ pub fn current(task: &mut Task, point: usize) -> Option<usize> {
 /// Returns a pointer to a goroutine's `stackguard0`, which its functions compare with the stack pointer on entry.
 fn stack_guard(goroutine: usize) -> Ptr<usize> {
     // SAFETY: the address comes from the program.
-    unsafe { Ptr::at(goroutine.wrapping_add(STACK_GUARD_OFFSET)) }
+    unsafe { Ptr::from_address(goroutine.wrapping_add(STACK_GUARD_OFFSET)) }
 }
 
 /// Handles the Go-specific part of a breakpoint hit at function number `point`. Returns whether the hit counts as a new
@@ -98,18 +98,18 @@ fn stack_guard(goroutine: usize) -> Ptr<usize> {
 /// stack must grow, and while the goroutine is held. For a held goroutine, this also continues or ends the hold.
 pub fn on_hit(task: &mut Task, point: usize) -> bool {
     let Some(goroutine) = current(task, point) else { return true };
-    let frame_bottom = task.program().registers.rsp.wrapping_sub(task.breakpoints.points[point].frame as usize);
+    let frame_bottom = task.context().registers.rsp.wrapping_sub(task.breakpoints.points[point].frame as usize);
     let will_restart = stack_guard(goroutine).load().is_ok_and(|guard| frame_bottom <= guard);
     if will_restart {
         return false;
     }
 
-    let holds = &task.local.armed.held_goroutines.0;
+    let holds = &task.local.breakpoints.held_goroutines.0;
     let Some(index) = holds.iter().position(|hold| hold.goroutine == goroutine && hold.point == point) else {
         return true;
     };
     if holds[index].is_over(task) {
-        task.local.armed.held_goroutines.0[index].goroutine = 0;
+        task.local.breakpoints.held_goroutines.0[index].goroutine = 0;
     } else {
         sleep_and_preempt(task, index);
     }
@@ -122,7 +122,7 @@ pub fn on_hit(task: &mut Task, point: usize) -> bool {
 /// to suspend the whole thread instead.
 pub fn try_hold(task: &mut Task, point: usize, until_ns: u64) -> bool {
     let Some(goroutine) = current(task, point) else { return false };
-    let Some(index) = task.local.armed.held_goroutines.0.iter().position(|hold| hold.goroutine == 0) else {
+    let Some(index) = task.local.breakpoints.held_goroutines.0.iter().position(|hold| hold.goroutine == 0) else {
         return false;
     };
     if until_ns <= task.now_ns() {
@@ -130,11 +130,11 @@ pub fn try_hold(task: &mut Task, point: usize, until_ns: u64) -> bool {
     }
 
     let duration_ns = until_ns - task.now_ns();
-    let is_long = duration_ns / LONG_HOLD_ROUND_NS > 8 * ROUNDS_PER_HOLD && task.has(Fix::LongHolds);
+    let is_long = duration_ns / LONG_HOLD_ROUND_NS > 8 * ROUNDS_PER_HOLD && task.has_fix(Fix::LongHolds);
     let round_ns =
         if is_long { LONG_HOLD_ROUND_NS } else { (duration_ns / ROUNDS_PER_HOLD).clamp(ROUND_NS_MIN, ROUND_NS_MAX) };
-    let releases_at_start = task.kernel.releases();
-    task.local.armed.held_goroutines.0[index] = Hold { goroutine, point, until_ns, round_ns, releases_at_start };
+    let releases_at_start = task.kernel.hold_release_count();
+    task.local.breakpoints.held_goroutines.0[index] = Hold { goroutine, point, until_ns, round_ns, releases_at_start };
     let _ = stack_guard(goroutine).store(STACK_PREEMPT);
     true
 }
@@ -142,8 +142,8 @@ pub fn try_hold(task: &mut Task, point: usize, until_ns: u64) -> bool {
 /// Keeps the held goroutine at `index` suspended for one more round: sleeps for a short simulated time, and then makes
 /// the Go runtime preempt it, so that other goroutines can run.
 fn sleep_and_preempt(task: &mut Task, index: usize) {
-    let Hold { goroutine, until_ns, round_ns, .. } = task.local.armed.held_goroutines.0[index];
-    spins::stop(task);
+    let Hold { goroutine, until_ns, round_ns, .. } = task.local.breakpoints.held_goroutines.0[index];
+    spins::stop_stepping(task);
     // Show the harness that the thread is not stuck.
     task.breakpoints.progress += 1;
     waits::until(task, until_ns.min(task.now_ns() + round_ns));

@@ -68,17 +68,17 @@ fn current_caller(task: &mut Task, point: usize, stack_pointer: usize) -> Caller
 /// Does nothing if the table is full, or if the return address cannot take a breakpoint.
 pub fn await_return(task: &mut Task, point: usize, watches: u64) {
     remove_expired(task);
-    let stack_pointer = task.program().registers.rsp;
+    let stack_pointer = task.context().registers.rsp;
     // SAFETY: this is the program's stack pointer. At a function's entry, it points to the return address.
-    let Ok(address) = unsafe { Ptr::<usize>::at(stack_pointer) }.load() else { return };
+    let Ok(address) = unsafe { Ptr::<usize>::from_address(stack_pointer) }.load() else { return };
     // SAFETY: the address comes from the program.
-    let Ok(code) = unsafe { Ptr::<[u8; 2]>::at(address) }.load() else { return };
+    let Ok(code) = unsafe { Ptr::<[u8; 2]>::from_address(address) }.load() else { return };
 
     // The address may already have a breakpoint, for another awaited return or for a stall point.
-    let original_byte = if let Some(other) = task.local.armed.awaited_returns.find(address) {
+    let original_byte = if let Some(other) = task.local.breakpoints.awaited_returns.find(address) {
         other.original_byte
     } else if let Some(stall_point) = stall_points::find(task, address) {
-        task.places.all[stall_point].byte
+        task.places.points[stall_point].byte
     } else {
         code[0]
     };
@@ -88,7 +88,7 @@ pub fn await_return(task: &mut Task, point: usize, watches: u64) {
     if original_byte == INT3 || [original_byte, code[1]] == SYSCALL {
         return;
     }
-    if let Some(free) = task.local.armed.awaited_returns.0.iter_mut().find(|entry| entry.is_none()) {
+    if let Some(free) = task.local.breakpoints.awaited_returns.0.iter_mut().find(|entry| entry.is_none()) {
         *free = Some(AwaitedReturn { address, original_byte, point, caller, watches });
         write_code_byte(address, INT3);
     }
@@ -97,12 +97,12 @@ pub fn await_return(task: &mut Task, point: usize, watches: u64) {
 /// Forgets the awaited returns whose plan steps have all timed out, and removes the breakpoints that only they needed.
 fn remove_expired(task: &mut Task) {
     for index in 0..AWAITED_RETURNS_MAX {
-        let Some(awaited) = task.local.armed.awaited_returns.0[index] else { continue };
-        if task.breakpoints.in_time(awaited.watches, task.now_ns()) != 0 {
+        let Some(awaited) = task.local.breakpoints.awaited_returns.0[index] else { continue };
+        if task.breakpoints.unexpired_watches(awaited.watches, task.now_ns()) != 0 {
             continue;
         }
-        task.local.armed.awaited_returns.0[index] = None;
-        if !task.local.armed.awaited_returns.contains(awaited.address) {
+        task.local.breakpoints.awaited_returns.0[index] = None;
+        if !task.local.breakpoints.awaited_returns.contains(awaited.address) {
             write_code_byte(awaited.address, awaited.original_byte);
         }
     }
@@ -111,27 +111,27 @@ fn remove_expired(task: &mut Task) {
 /// Handles an `int3` trap at `address` if an awaited call returns there, and reports the return if this thread or
 /// goroutine made that call. Returns false if no awaited call returns to `address`.
 pub fn on_trap(task: &mut Task, address: usize) -> bool {
-    let Some(AwaitedReturn { original_byte, .. }) = task.local.armed.awaited_returns.find(address) else {
+    let Some(AwaitedReturn { original_byte, .. }) = task.local.breakpoints.awaited_returns.find(address) else {
         return false;
     };
-    task.program().registers.rip = address;
+    task.context().registers.rip = address;
     remove_expired(task);
 
-    let stack_pointer = task.program().registers.rsp;
+    let stack_pointer = task.context().registers.rsp;
     for index in 0..AWAITED_RETURNS_MAX {
-        let Some(awaited) = task.local.armed.awaited_returns.0[index] else { continue };
+        let Some(awaited) = task.local.breakpoints.awaited_returns.0[index] else { continue };
         if awaited.address != address || awaited.caller != current_caller(task, awaited.point, stack_pointer) {
             continue;
         }
-        task.local.armed.awaited_returns.0[index] = None;
-        if !task.local.armed.awaited_returns.contains(address) {
+        task.local.breakpoints.awaited_returns.0[index] = None;
+        if !task.local.breakpoints.awaited_returns.contains(address) {
             write_code_byte(address, original_byte);
         }
         report_return(task, awaited);
     }
 
     // Keep the breakpoint if other calls are still expected to return here.
-    if task.local.armed.awaited_returns.contains(address) {
+    if task.local.breakpoints.awaited_returns.contains(address) {
         write_code_byte(address, original_byte);
         step_over(task, address);
     }
@@ -142,11 +142,11 @@ pub fn on_trap(task: &mut Task, address: usize) -> bool {
 ///
 /// Go has no stack check at a return address, so this blocks the whole thread, with all of its goroutines.
 fn report_return(task: &mut Task, awaited: AwaitedReturn) {
-    spins::stop(task);
+    spins::stop_stepping(task);
     let returned = Entered { at_ns: task.now_ns(), point: awaited.point as u32, host: task.schedule().host() };
-    let watches = task.breakpoints.in_time(awaited.watches, returned.at_ns);
-    if task.breakpoints.announce(returned, watches) {
-        let until_ns = record::ask_for_hold(task);
-        waits::in_hold(task, until_ns);
+    let watches = task.breakpoints.unexpired_watches(awaited.watches, returned.at_ns);
+    if task.breakpoints.trigger_watches(returned, watches) {
+        let until_ns = record::yield_to_harness(task);
+        waits::until_hold_ends(task, until_ns);
     }
 }

@@ -38,7 +38,7 @@ fn event_at(ring: Ptr<AioRing>, index: u32) -> Ptr<IoEvent> {
 /// Reads the header of a completion ring. Fails with `EINVAL` if `io_setup` did not create the ring, or if the program
 /// has corrupted its indexes.
 fn read_header(task: &Task, ring: Ptr<AioRing>) -> Result<AioRing> {
-    if ring.is_null() || !task.local.contexts.contains(&ring) {
+    if ring.is_null() || !task.local.aio_contexts.contains(&ring) {
         return Err(EINVAL);
     }
     let header = ring.load().map_err(|_| EINVAL)?;
@@ -66,8 +66,8 @@ pub fn io_setup(task: &mut Task, events: u32, out: Ptr<Ptr<AioRing>>) -> Result<
     // Linux allocates twice as many events as the program asks for, and one slot of a ring always stays free.
     let bytes = ring_bytes(2 * events + 1);
     // SAFETY: the mapping is new, and belongs to the program.
-    let ring = unsafe { Ptr::at(real::map_anonymous(0, bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE)?) };
-    if !task.local.contexts.add(ring, Ptr::is_null) {
+    let ring = unsafe { Ptr::from_address(real::map_anonymous(0, bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE)?) };
+    if !task.local.aio_contexts.add(ring, Ptr::is_null) {
         // SAFETY: this is the range that was just mapped, and nothing refers to it.
         unsafe { sys!(__NR_munmap, ring, bytes) }?;
         return Err(EAGAIN);
@@ -81,7 +81,7 @@ pub fn io_setup(task: &mut Task, events: u32, out: Ptr<Ptr<AioRing>>) -> Result<
 
 pub fn io_destroy(task: &mut Task, ring: Ptr<AioRing>) -> Result {
     let header = read_header(task, ring)?;
-    for context in task.local.contexts.iter_mut() {
+    for context in task.local.aio_contexts.iter_mut() {
         if *context == ring {
             *context = Ptr::NULL;
         }
@@ -115,7 +115,7 @@ fn run_request(task: &mut Task, ring: Ptr<AioRing>, iocb: Ptr<Iocb>) -> Result<(
 
     let request = iocb.load()?;
     // A bad descriptor takes precedence over the other errors.
-    real::status(Fd(request.aio_fildes))?;
+    real::status_flags(Fd(request.aio_fildes))?;
     let number = match request.aio_lio_opcode {
         IOCB_CMD_PREAD | IOCB_CMD_PREADV => __NR_preadv2,
         IOCB_CMD_PWRITE | IOCB_CMD_PWRITEV => __NR_pwritev2,
@@ -165,7 +165,7 @@ pub fn io_getevents(
     if !(0..=max_events).contains(&min_events) {
         return Err(EINVAL);
     }
-    let until_ns = waits::after_timeout(task, timeout)?;
+    let until_ns = waits::deadline_from_timeout(task, timeout)?;
 
     let mut count = 0;
     loop {
@@ -180,7 +180,7 @@ pub fn io_getevents(
         if count >= min_events as usize || task.now_ns() >= until_ns {
             return Ok(count);
         }
-        if waits::change(task, until_ns, Signals::End) == Err(EINTR) {
+        if waits::for_change(task, until_ns, OnSignal::Interrupt) == Err(EINTR) {
             return partial_result(count, Err(EINTR));
         }
     }

@@ -114,7 +114,7 @@ fn read_checked_name<'a>(
     access: u32,
     buffer: &'a mut [u8; PATH_MAX],
 ) -> Result<&'a [u8]> {
-    let name = name.text(buffer).map_err(|error| if error == ENAMETOOLONG { ERANGE } else { error })?;
+    let name = name.read_c_str(buffer).map_err(|error| if error == ENAMETOOLONG { ERANGE } else { error })?;
     if name.is_empty() || name.len() > NAME_MAX {
         return Err(ERANGE);
     }

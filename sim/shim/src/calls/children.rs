@@ -23,7 +23,7 @@ pub fn wait4(
     const STATUS_CONTINUED: u32 = 0xffff;
 
     usage.store_optional(Plain::ZERO)?;
-    waits::retry(task, FOR_EVER, results_to_retry(options), |task| {
+    waits::retry(task, NO_TIMEOUT, results_to_retry(options), |task| {
         let Some(event) = take_stop_or_continue(task, options, pid) else {
             return real::wait4(pid, status, options | WNOHANG);
         };
@@ -55,11 +55,11 @@ pub fn waitid(
         _ => None,
     };
     let mut event = Siginfo::ZERO;
-    waits::retry(task, FOR_EVER, results_to_retry(options), |task| {
+    waits::retry(task, NO_TIMEOUT, results_to_retry(options), |task| {
         event = match selector.and_then(|selector| take_stop_or_continue(task, options, selector)) {
             Some(event) => event,
             // SAFETY: the call writes one `siginfo`.
-            None => unsafe { real::fetch(|info| sys!(__NR_waitid, id_type, id, info, options | WNOHANG)) }?,
+            None => unsafe { real::call_with_output(|info| sys!(__NR_waitid, id_type, id, info, options | WNOHANG)) }?,
         };
         Ok(child_pid(&event))
     })?;

@@ -17,12 +17,12 @@ pub fn close(task: &mut Task, fd: Fd) -> Result {
     }
     // Closing any other file can release a lock, but cannot make another process's descriptor ready.
     task.schedule().changed_without_readiness();
-    net::closed(task);
+    net::schedule_close_check(task);
     task.forward()
 }
 
 pub fn close_range(task: &mut Task, first: u32, last: u32, flags: u32) -> Result {
-    net::closes_many(task);
+    net::deliver_bulk_close_locally(task);
     let result = forward_closing_call(task)?;
     if flags & CLOSE_RANGE_CLOEXEC == 0 {
         for fd in first..=last.min(DESCRIPTORS as u32) {
@@ -35,7 +35,7 @@ pub fn close_range(task: &mut Task, first: u32, last: u32, flags: u32) -> Result
 pub fn dup(task: &mut Task, from: Fd) -> Result {
     task.schedule().changed_without_readiness();
     let duplicate = task.forward()?;
-    timers::rebind_descriptor(task, real::descriptor(duplicate), Some(from));
+    timers::rebind_descriptor(task, real::to_fd(duplicate), Some(from));
     Ok(duplicate)
 }
 
@@ -63,7 +63,7 @@ fn forget_descriptor(task: &mut Task, fd: Fd) {
 /// waiting threads, and asks the harness to look for closed sockets.
 fn forward_closing_call(task: &mut Task) -> Result {
     task.schedule().changed();
-    net::closed(task);
+    net::schedule_close_check(task);
     task.forward()
 }
 
@@ -75,7 +75,7 @@ pub fn fcntl(task: &mut Task, fd: Fd, command: u32, lock: Ptr<u8>) -> Result {
             let command = if command == F_SETLKW { F_SETLK } else { F_OFD_SETLK };
             // SAFETY: both commands only read the program's `struct flock`.
             let attempt = |_: &mut Task| unsafe { sys!(__NR_fcntl, fd, command, lock) };
-            waits::retry(task, FOR_EVER, &[Err(EAGAIN), Err(EACCES)], attempt)
+            waits::retry(task, NO_TIMEOUT, &[Err(EAGAIN), Err(EACCES)], attempt)
         }
         // Duplicates, flags and non-blocking locks.
         F_DUPFD..=F_SETLK | F_OFD_GETLK | F_OFD_SETLK | F_DUPFD_CLOEXEC => {
@@ -96,7 +96,7 @@ pub fn fcntl(task: &mut Task, fd: Fd, command: u32, lock: Ptr<u8>) -> Result {
 pub fn flock(task: &mut Task, fd: Fd, operation: u32) -> Result {
     task.schedule().changed();
     let results_to_retry: &[_] = if operation & LOCK_NB == 0 { &[Err(EAGAIN)] } else { &[] };
-    waits::retry(task, FOR_EVER, results_to_retry, |_| real::flock(fd, operation | LOCK_NB))
+    waits::retry(task, NO_TIMEOUT, results_to_retry, |_| real::flock(fd, operation | LOCK_NB))
 }
 
 pub fn ioctl(task: &mut Task, fd: Fd, request: u32, argument: Ptr<i32>) -> Result {

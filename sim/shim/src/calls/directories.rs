@@ -33,11 +33,11 @@ impl DiskEntry {
     pub fn for_path(task: &Task, path: Path) -> Option<Self> {
         let mut path_buffer = [0; PATH_MAX];
         let mut name_buffer = [0; NAME_MAX];
-        let Range { start, end } = last_component(path.text.text(&mut path_buffer).ok()?);
+        let Range { start, end } = last_component(path.text.read_c_str(&mut path_buffer).ok()?);
         name_buffer.get_mut(..end - start)?.copy_from_slice(&path_buffer[start..end]);
 
         let parent =
-            if start == 0 { real::stat(path.directory, c".", 0) } else { path.stat_of_prefix(&mut path_buffer, start) };
+            if start == 0 { real::stat(path.directory, c".", 0) } else { path.stat_prefix(&mut path_buffer, start) };
         Some(Self { directory_inode: record::on_disk(task, parent)?.st_ino, name_buffer, name_length: end - start })
     }
 
@@ -192,7 +192,7 @@ pub fn symlinkat(task: &mut Task, target: Ptr<u8>, path: Path) -> Result {
     const INLINE_TARGET_BYTES: usize = 60;
 
     let mut target_buffer = [0; PATH_MAX];
-    let target = target.text(&mut target_buffer)?;
+    let target = target.read_c_str(&mut target_buffer)?;
     if target.len() >= INLINE_TARGET_BYTES {
         check_free_block(task, path)?;
     }

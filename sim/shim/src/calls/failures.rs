@@ -10,7 +10,7 @@ use core::ffi::CStr;
 
 use crate::{
     kernel::{
-        failable::{CALL, Failable, Streak},
+        failable::{CALL_NOTE_PREFIX, Failable, FallbackWindow},
         outside::REAL_PROC,
         record::Kind,
     },
@@ -63,7 +63,7 @@ pub fn intercept(task: &mut Task) -> Option<Result> {
     if pace.watched_hosts >> task.kernel.schedule.host() & 1 == 0 {
         return None;
     }
-    let mut watched_kinds = pace.failing.reported;
+    let mut watched_kinds = pace.failable_calls.reported_kinds;
     // Neither the dynamic loader nor a wrapper shell survives a failed allocation. They have no socket yet, so this
     // test tells them apart from the server.
     if !task.process().uses_network {
@@ -72,28 +72,35 @@ pub fn intercept(task: &mut Task) -> Option<Result> {
 
     let mut buffer = [0; 2 * PATH_MAX];
     let Candidate { kind, subject, failure } = classify_call(task, watched_kinds, &mut buffer)?;
-    record::push_as_is(task, Kind::Note, [0; 3], &[CALL.as_bytes(), &[b'0' + kind as u8], subject]);
-    if task.kernel.pace.failing.awaited & kind.bit() == 0 {
+    record::push_without_mmap_check(
+        task,
+        Kind::Note,
+        [0; 3],
+        &[CALL_NOTE_PREFIX.as_bytes(), &[b'0' + kind as u8], subject],
+    );
+    if task.kernel.pace.failable_calls.awaited_kinds & kind.bit() == 0 {
         return None;
     }
 
     // Let the harness decide what happens to the call.
     let thread = task.thread().tid;
-    task.kernel.pace.failing.waiting = thread;
-    let held_until_ns = record::ask_for_hold(task);
+    task.kernel.pace.failable_calls.waiting_tid = thread;
+    let held_until_ns = record::yield_to_harness(task);
 
     let end_ns = task.now_ns() + FALLBACK_WINDOW_NS;
-    let failing = &mut task.kernel.pace.failing;
-    let must_fail = failing.doomed == thread;
+    let failing = &mut task.kernel.pace.failable_calls;
+    let must_fail = failing.failing_tid == thread;
     if must_fail {
-        failing.doomed = 0;
-        failing.streak = match kind {
-            Failable::Allocate => Some(Streak { thread, kind, calls_left: ALLOCATION_FALLBACK_CALLS, end_ns }),
-            Failable::Lookup => Some(Streak { thread, kind, calls_left: LOOKUP_FALLBACK_CALLS, end_ns }),
+        failing.failing_tid = 0;
+        failing.fallback_window = match kind {
+            Failable::Allocate => {
+                Some(FallbackWindow { tid: thread, kind, calls_left: ALLOCATION_FALLBACK_CALLS, end_ns })
+            }
+            Failable::Lookup => Some(FallbackWindow { tid: thread, kind, calls_left: LOOKUP_FALLBACK_CALLS, end_ns }),
             _ => None,
         };
     }
-    waits::in_hold(task, held_until_ns);
+    waits::until_hold_ends(task, held_until_ns);
     must_fail.then_some(failure)
 }
 
@@ -102,13 +109,13 @@ pub fn intercept(task: &mut Task) -> Option<Result> {
 fn fail_fallback(task: &mut Task) -> Option<Result> {
     let thread = task.thread().tid;
     let now_ns = task.now_ns();
-    let failing = &mut task.kernel.pace.failing;
-    if failing.streak.is_some_and(|streak| now_ns > streak.end_ns) {
-        failing.streak = None;
+    let failing = &mut task.kernel.pace.failable_calls;
+    if failing.fallback_window.is_some_and(|streak| now_ns > streak.end_ns) {
+        failing.fallback_window = None;
     }
-    let streak = failing.streak.filter(|streak| streak.thread == thread)?;
+    let streak = failing.fallback_window.filter(|streak| streak.tid == thread)?;
     let calls_left = streak.calls_left - 1;
-    failing.streak = if calls_left > 0 { Some(Streak { calls_left, ..streak }) } else { None };
+    failing.fallback_window = if calls_left > 0 { Some(FallbackWindow { calls_left, ..streak }) } else { None };
 
     let [family, ..] = task.arguments();
     match streak.kind {
@@ -129,7 +136,7 @@ fn classify_call<'a>(task: &Task, kinds: u16, buffer: &'a mut [u8]) -> Option<Ca
 
     let arguments = task.arguments();
     // SAFETY: the addresses come from the program's registers.
-    let pointer = |index: usize| unsafe { Ptr::at(arguments[index]) };
+    let pointer = |index: usize| unsafe { Ptr::from_address(arguments[index]) };
     let fd = |index: usize| Fd(arguments[index] as i32);
     let cwd_path = |index: usize| Path::cwd(pointer(index));
     let at_path = |index: usize| Path { directory: fd(index), text: pointer(index + 1) };
@@ -196,17 +203,17 @@ impl<'a> Candidate<'a> {
     fn for_write(task: &Task, fd: Fd, offset: Option<usize>, buffer: &'a mut [u8]) -> Option<Self> {
         let stat = real::fstat(fd).ok().filter(|stat| stat.is(S_IFREG))?;
         let offset = match offset {
-            None | Some(usize::MAX) => real::position(fd).ok()?,
+            None | Some(usize::MAX) => real::file_offset(fd).ok()?,
             Some(offset) => offset,
         };
-        let appends = offset as u64 >= stat.st_size || real::status(fd).is_ok_and(|flags| flags & O_APPEND != 0);
+        let appends = offset as u64 >= stat.st_size || real::status_flags(fd).is_ok_and(|flags| flags & O_APPEND != 0);
         Self::for_fd(task, fd, Failable::Write, if appends { ENOSPC } else { EIO }, buffer)
     }
 
     /// Describes how an `open` would fail: with `ENOSPC` if it creates the file, and with `ENFILE` if the file exists.
     /// Opening `/etc/hosts` counts as a name lookup instead.
     fn for_open(task: &Task, path: Path, flags: u32, buffer: &'a mut [u8]) -> Option<Self> {
-        if path.text.text(&mut [0; PATH_MAX]).is_ok_and(|text| text == HOSTS_FILE) {
+        if path.text.read_c_str(&mut [0; PATH_MAX]).is_ok_and(|text| text == HOSTS_FILE) {
             return Some(Self { kind: Failable::Lookup, subject: b"name", failure: Err(ENFILE) });
         }
         match path.stat(0) {
@@ -250,7 +257,7 @@ impl<'a> Candidate<'a> {
     /// decides whether it is on the simulated disk.
     fn for_path(task: &Task, path: Path, kind: Failable, error: Errno, buffer: &'a mut [u8]) -> Option<Self> {
         let mut path_buffer = [0; PATH_MAX];
-        let text = &*path.text.text(&mut path_buffer).ok()?;
+        let text = &*path.text.read_c_str(&mut path_buffer).ok()?;
 
         // Build the absolute path in `buffer`.
         let mut length = 0;

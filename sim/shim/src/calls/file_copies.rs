@@ -7,7 +7,7 @@ use super::{nested_call, writes::partial_result};
 use crate::prelude::*;
 
 pub fn sendfile(task: &mut Task, to: Fd, from: Fd, offset: Ptr<usize>, count: usize) -> Result {
-    if !real::fstat(from)?.is(S_IFREG) || real::status(to)? & O_APPEND != 0 {
+    if !real::fstat(from)?.is(S_IFREG) || real::status_flags(to)? & O_APPEND != 0 {
         return Err(EINVAL);
     }
     copy(task, Endpoint { fd: from, offset }, Endpoint { fd: to, offset: Ptr::NULL }, count)
@@ -30,7 +30,7 @@ pub fn copy_file_range(
     if !source_stat.is(S_IFREG) || !target_stat.is(S_IFREG) {
         return Err(EINVAL);
     }
-    if real::status(to)? & O_APPEND != 0 {
+    if real::status_flags(to)? & O_APPEND != 0 {
         return Err(EBADF);
     }
     if source_stat.st_dev != target_stat.st_dev {
@@ -64,7 +64,7 @@ impl Endpoint {
     fn current_offset(self) -> Result {
         match self.offset.load_optional()? {
             Some(offset) => Ok(offset),
-            None => real::position(self.fd),
+            None => real::file_offset(self.fd),
         }
     }
 }

@@ -59,7 +59,7 @@ pub fn fchmod(task: &mut Task, fd: Fd) -> Result {
 /// cluster send notes to the harness. Each program takes that file for its own, so a change of its mode must neither
 /// fail nor lock out the others.
 fn ignores_chmod(task: &Task, stat: Result<Stat>) -> bool {
-    stat.is_ok_and(|stat| record::is_notes_of_cluster(task, &stat))
+    stat.is_ok_and(|stat| record::is_cluster_notes_file(task, &stat))
 }
 
 /// Updates the ctime of a file after a `chmod`, and records its new mode, if the file is on the simulated disk.
@@ -111,7 +111,7 @@ fn set_timestamps(task: &mut Task, stat: Result<Stat>, times: Option<[Timespec; 
             task.files.set_accessed_ns(stat.st_ino, accessed_ns);
         }
         if let Some(modified) = modified.filter(|time| time.tv_nsec != UTIME_OMIT) {
-            record::file(task, stat.st_ino).modified_ns = encode_timestamp(task, modified);
+            record::file_metadata(task, stat.st_ino).modified_ns = encode_timestamp(task, modified);
         }
     }
 }
@@ -128,7 +128,7 @@ const EARLY_TIMESTAMP_BASE_NS: u64 = 0xe000_0000_0000_0000;
 /// Converts a file timestamp from the program into the unsigned form that the model stores. It is clamped to the range
 /// of ext4, and times up to the Unix epoch are encoded from [`EARLY_TIMESTAMP_BASE_NS`] on.
 fn encode_timestamp(task: &Task, time: Timespec) -> u64 {
-    if !task.has(Fix::EarlyFileTimes) {
+    if !task.has_fix(Fix::EarlyFileTimes) {
         return time.ns();
     }
     let time = Timespec { tv_sec: time.tv_sec.clamp(*EXT4_SECONDS.start(), *EXT4_SECONDS.end()), ..time };
@@ -142,10 +142,10 @@ fn encode_timestamp(task: &Task, time: Timespec) -> u64 {
 /// [`encode_timestamp`].
 pub fn decode_timestamp(task: &Task, stored_ns: u64) -> Timespec {
     match stored_ns.checked_sub(EARLY_TIMESTAMP_BASE_NS) {
-        Some(since_earliest_ns) if task.has(Fix::EarlyFileTimes) => {
-            let time = Timespec::of(since_earliest_ns);
+        Some(since_earliest_ns) if task.has_fix(Fix::EarlyFileTimes) => {
+            let time = Timespec::from_ns(since_earliest_ns);
             Timespec { tv_sec: time.tv_sec + EXT4_SECONDS.start(), ..time }
         }
-        _ => Timespec::of(stored_ns),
+        _ => Timespec::from_ns(stored_ns),
     }
 }

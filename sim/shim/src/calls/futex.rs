@@ -29,11 +29,12 @@ pub fn futex(
     value3: u32,
 ) -> Result<u32> {
     match operation & !(FUTEX_PRIVATE_FLAG | FUTEX_CLOCK_REALTIME) {
-        FUTEX_WAIT => wait(task, word, value, FUTEX_BITSET_MATCH_ANY, waits::after_timeout(task, timeout)?),
+        FUTEX_WAIT => wait(task, word, value, FUTEX_BITSET_MATCH_ANY, waits::deadline_from_timeout(task, timeout)?),
         FUTEX_WAIT_BITSET => {
             // Unlike that of `FUTEX_WAIT`, this timeout is absolute.
             let is_wall_clock = operation & FUTEX_CLOCK_REALTIME != 0;
-            let until_ns = timeout.load_optional()?.map_or(NEVER, |time| waits::at(task, time.ns(), is_wall_clock));
+            let until_ns =
+                timeout.load_optional()?.map_or(NEVER, |time| waits::deadline_at(task, time.ns(), is_wall_clock));
             wait(task, word, value, value3, until_ns)
         }
         FUTEX_WAKE => Ok(wake(task, word, FUTEX_BITSET_MATCH_ANY, value)),
@@ -60,7 +61,7 @@ fn wait(task: &mut Task, word: Ptr<u32>, expected: u32, bits: u32, until_ns: u64
         if deadlines::wakes_spuriously(task) {
             return Ok(0);
         }
-        waits::wait(task, wait, until_ns, Signals::with_limit(until_ns))?;
+        waits::wait(task, wait, until_ns, OnSignal::for_deadline(until_ns))?;
         // A signal that did not fail the call with `EINTR` is no wake-up, so the wait starts again.
         if !task.thread().interrupted {
             return Ok(0);
@@ -94,10 +95,10 @@ pub fn semtimedop(task: &mut Task, set: i32, operations: Ptr<Sembuf>, count: u32
         operation.sem_flg |= IPC_NOWAIT;
     }
 
-    let until_ns = waits::after_timeout(task, timeout)?;
+    let until_ns = waits::deadline_from_timeout(task, timeout)?;
     // SAFETY: the call only reads the `count` operations.
     let attempt = |_: &mut Task| unsafe { sys!(__NR_semop, set, lend(copied.as_ptr()), count) };
-    let result = waits::retry(task, (until_ns, Signals::End), results_to_retry, attempt);
+    let result = waits::retry(task, (until_ns, OnSignal::Interrupt), results_to_retry, attempt);
     task.schedule().changed();
     result
 }

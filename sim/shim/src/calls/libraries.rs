@@ -25,7 +25,7 @@ pub fn retry_with_added_library(task: &mut Task) -> Result {
 
     let mut path_buffer = [0; PATH_MAX];
     // SAFETY: the address comes from one of the program's registers.
-    let path = unsafe { Ptr::at(arguments[path_index]) }.text(&mut path_buffer).map_err(|_| ENOENT)?;
+    let path = unsafe { Ptr::from_address(arguments[path_index]) }.read_c_str(&mut path_buffer).map_err(|_| ENOENT)?;
     let name = library_name(path).ok_or(ENOENT)?;
 
     let mut added_buffer = [0; 2 * NAME_MAX];

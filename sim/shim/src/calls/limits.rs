@@ -39,11 +39,10 @@ const RESOURCES: [Resource; RLIM_NLIMITS] = [
     Resource { name: "realtime timeout", initial: [RLIM_INFINITY; 2], unit: "us" },
 ];
 
-// RENAME begin -> set_initial_limits
 /// Sets the initial resource limits of a process that the harness started. Its children inherit them.
-pub fn begin(task: &mut Task) {
+pub fn set_initial_limits(task: &mut Task) {
     let process = task.schedule().process() as usize;
-    task.outside.limits[process] = RESOURCES.map(|resource| resource.initial);
+    task.outside.rlimits[process] = RESOURCES.map(|resource| resource.initial);
 }
 
 pub fn getrlimit(task: &mut Task, resource: u32, out: Ptr<Rlimit>) -> Result<()> {
@@ -74,8 +73,10 @@ pub fn prlimit64(task: &mut Task, pid: u32, resource: u32, new: Ptr<Rlimit>, old
             set_real_soft_limit(task, pid, resource, new.rlim_cur)?;
         }
         match resource {
-            RLIMIT_NOFILE => task.schedule().open_files[process as usize] = [new.rlim_cur as u32, new.rlim_max as u32],
-            _ => task.outside.limits[process as usize][resource as usize] = [new.rlim_cur, new.rlim_max],
+            RLIMIT_NOFILE => {
+                task.schedule().open_file_limits[process as usize] = [new.rlim_cur as u32, new.rlim_max as u32]
+            }
+            _ => task.outside.rlimits[process as usize][resource as usize] = [new.rlim_cur, new.rlim_max],
         }
     }
     old.store_optional(Rlimit { rlim_cur: old_soft, rlim_max: old_hard })
@@ -85,7 +86,7 @@ pub fn prlimit64(task: &mut Task, pid: u32, resource: u32, new: Ptr<Rlimit>, old
 /// own mappings are added to a memory limit, so that the program can use all of it.
 fn set_real_soft_limit(task: &Task, pid: u32, resource: u32, soft: usize) -> Result<()> {
     let real_hard = real_limit(resource)?.rlim_max;
-    let shim_bytes = if task.has(Fix::MemoryLimits) { start::mapped_bytes(resource) } else { 0 };
+    let shim_bytes = if task.has_fix(Fix::MemoryLimits) { start::mapped_bytes(resource) } else { 0 };
     let limit = Rlimit { rlim_cur: soft.saturating_add(shim_bytes).min(real_hard), rlim_max: real_hard };
     // SAFETY: the call only reads the structure.
     unsafe { sys!(__NR_prlimit64, pid, resource, lend(&limit), 0) }?;
@@ -95,30 +96,29 @@ fn set_real_soft_limit(task: &Task, pid: u32, resource: u32, soft: usize) -> Res
 /// Returns the soft and the hard limit that the process in the slot `process` sees, or `None` for an unknown resource.
 fn simulated_limits(task: &mut Task, process: u32, resource: u32) -> Option<[usize; 2]> {
     match resource {
-        RLIMIT_NOFILE => Some(task.schedule().open_files[process as usize].map(|limit| limit as usize)),
-        _ => task.outside.limits[process as usize].get(resource as usize).copied(),
+        RLIMIT_NOFILE => Some(task.schedule().open_file_limits[process as usize].map(|limit| limit as usize)),
+        _ => task.outside.rlimits[process as usize].get(resource as usize).copied(),
     }
 }
 
 /// Returns the limit that the real kernel enforces on this process, which may differ from the one the program sees.
 pub fn real_limit(resource: u32) -> Result<Rlimit> {
     // SAFETY: the call writes one `struct rlimit`.
-    unsafe { real::fetch(|limit| sys!(__NR_getrlimit, resource, limit)) }
+    unsafe { real::call_with_output(|limit| sys!(__NR_getrlimit, resource, limit)) }
 }
 
 /// Returns whether the program has set its own `RLIMIT_DATA`. The real limit then enforces that value, instead of the
 /// default cap on a simulated process's memory.
 pub fn has_data_limit(task: &mut Task) -> bool {
     let process = task.schedule().process();
-    task.has(Fix::MemoryLimits)
+    task.has_fix(Fix::MemoryLimits)
         && simulated_limits(task, process, RLIMIT_DATA).is_some_and(|[soft, _]| soft != RLIM_INFINITY)
 }
 
-// RENAME exempt -> without_memory_limits
 /// Makes a real call that maps memory for the shim or makes code writable, regardless of the program's memory limits.
 ///
 /// If the call fails with `ENOMEM`, it is repeated once, with the soft limits temporarily raised to the hard ones.
-pub fn exempt(call: impl Fn() -> Result) -> Result {
+pub fn without_memory_limits(call: impl Fn() -> Result) -> Result {
     let result = call();
     if result != Err(ENOMEM) {
         return result;

@@ -23,19 +23,18 @@ const SCRIPT_DEPTH_MAX: usize = 5;
 /// The number of bytes that Linux reads from the start of an executable to find its `#!` line.
 const BINPRM_BUF_SIZE: usize = 256;
 
-// RENAME Started -> StartupPaths
 /// The paths that the kernel resolved to start this process's program. They are null once they have been listed.
 ///
 /// Listing them waits for the first system call. At startup, the shim runs on the program's own stack, where it must
 /// not leave the host's inodes and timestamps behind.
-pub struct Started {
+pub struct StartupPaths {
     /// The path that was passed to `execve`.
     pub program: Ptr<u8>,
     /// The path of the dynamic loader, or null for a static program.
     pub loader: Ptr<u8>,
 }
 
-impl Started {
+impl StartupPaths {
     pub const NONE: Self = Self { program: Ptr::NULL, loader: Ptr::NULL };
 }
 
@@ -46,7 +45,7 @@ pub fn note_call(task: &mut Task) {
 
     let arguments = task.arguments();
     // SAFETY: the addresses come from the program's registers.
-    let pointer = |index: usize| unsafe { Ptr::at(arguments[index]) };
+    let pointer = |index: usize| unsafe { Ptr::from_address(arguments[index]) };
     let fd = |index: usize| Fd(arguments[index] as i32);
     let cwd_path = |index: usize| Path::cwd(pointer(index));
     let at_path = |index: usize| Path { directory: fd(index), text: pointer(index + 1) };
@@ -89,7 +88,7 @@ pub fn note_failed_execve(task: &mut Task, path: Ptr<u8>, error: Result) {
 /// Lists the files that the kernel opened to start this program: the loader, the executable, and the interpreters of
 /// `#!` scripts. Only the first call after `execve` finds anything to list.
 fn note_startup_files(task: &mut Task) {
-    let Started { program, loader } = core::mem::replace(&mut task.local.started, Started::NONE);
+    let StartupPaths { program, loader } = core::mem::replace(&mut task.local.started, StartupPaths::NONE);
     note_path_argument(task, Path::cwd(loader), Lookup::CONTENTS);
     if program.is_null() {
         return;
@@ -126,7 +125,7 @@ fn note_stat(task: &mut Task, path: Path) {
 /// skipped.
 fn note_path_argument(task: &mut Task, path: Path, parts: u8) {
     if !path.text.is_null()
-        && let Ok(text @ [_, ..]) = path.text.text(&mut [0; PATH_MAX])
+        && let Ok(text @ [_, ..]) = path.text.read_c_str(&mut [0; PATH_MAX])
     {
         note_path(task, path.directory, text, parts);
     }

@@ -20,13 +20,14 @@ use super::{
     shared::{self, SlotTable},
 };
 use crate::{
-    busy, code,
+    busy,
     kernel::{
-        full::MAPPINGS,
+        full::DISK_MAPPINGS_MAX,
         pages::{Request, UNWATCHED},
         record::Kind,
         schedule::LISTS_PAGES,
     },
+    mapped_code,
     prelude::*,
 };
 
@@ -35,7 +36,7 @@ use crate::{
 const SMALL_MAPPING_BYTES: usize = 32 * PAGE_SIZE;
 
 /// One process's shared mappings of files on the simulated disk.
-pub type Mappings = SlotTable<Mapping, MAPPINGS>;
+pub type Mappings = SlotTable<Mapping, DISK_MAPPINGS_MAX>;
 
 /// A `MAP_SHARED` mapping of a file on the simulated disk, which the shim tracks to detect writes through memory.
 #[derive(Clone, Copy)]
@@ -100,7 +101,7 @@ pub fn mmap(task: &mut Task, requested: Bytes, protection: u32, flags: u32, fd: 
     let shared_file = if is_shared && !is_anonymous { real::fstat(fd).ok() } else { None };
 
     if is_fixed && is_anonymous && is_writable {
-        busy::notice_growth(task, length);
+        busy::on_heap_growth(task, length);
     }
     if is_fixed {
         untrack_range(task, requested);
@@ -113,21 +114,21 @@ pub fn mmap(task: &mut Task, requested: Bytes, protection: u32, flags: u32, fd: 
 
     let address = task.forward()?;
     // SAFETY: the kernel has just given this address to the program.
-    let start = unsafe { Ptr::at(address) };
+    let start = unsafe { Ptr::from_address(address) };
 
     if !is_shared && !is_anonymous && protection & PROT_EXEC != 0 {
-        code::patch(task, fd, Bytes { at: start, length }, offset, protection);
+        mapped_code::patch(task, fd, Bytes { at: start, length }, offset, protection);
     }
     if is_shared {
-        task.local.places.shares_memory |= is_writable;
+        task.local.stall_points.shares_memory |= is_writable;
         shared::add_region(task, address, length, shared_file.map(|stat| (stat.st_dev, stat.st_ino)), offset);
     }
     if let Some(stat) = shared_file.filter(|stat| record::is_on_disk(task, stat)) {
-        record::file(task, stat.st_ino).size = stat.st_size;
+        record::file_metadata(task, stat.st_ino).size = stat.st_size;
         let mapping = Mapping { start, length, offset, inode: stat.st_ino, shadow: 0, watch_id: UNWATCHED, has_gap: 0 };
         let mapping = if is_writable { attach_shadow(task, mapping, Some(fd)) } else { Ok(mapping) };
         if !mapping.is_ok_and(|mapping| task.local.mappings.add(mapping, Mapping::is_free)) {
-            turn::full(task, Table::Mappings);
+            turn::table_full(task, Table::Mappings);
         }
     }
     Ok(address)
@@ -149,7 +150,7 @@ fn attach_shadow(task: &mut Task, mut mapping: Mapping, fd: Option<Fd>) -> Resul
     // Child processes that inherit the mapping share its shadow too. Shared memory also does not count as data for
     // `RLIMIT_DATA`.
     let map_shadow = || real::map_anonymous(0, mapping.length, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_NORESERVE);
-    mapping.shadow = limits::exempt(map_shadow)?;
+    mapping.shadow = limits::without_memory_limits(map_shadow)?;
     mapping.watch_id = register_with_harness(task, mapping, fd);
 
     for_each_suspect_page(task, mapping, |_, page_offset, shadow_page| match fd {
@@ -256,7 +257,7 @@ fn for_each_suspect_page(task: &mut Task, mapping: Mapping, mut visit: impl FnMu
         task.pages.watch = mapping.watch_id;
         send_page_request(task, request, mapping.inode, batch_start..mapping.offset + length);
         let mut index = 0;
-        while let Some(page) = task.pages.get(index) {
+        while let Some(page) = task.pages.listed_page(index) {
             visit_page(task, page as usize * PAGE_SIZE - mapping.offset);
             index += 1;
         }
@@ -295,7 +296,7 @@ fn record_changed_pages(task: &mut Task, mapping: Mapping) {
             let last = (0..current.len()).rfind(differs).unwrap_or(0);
             shadow_page.copy_from_slice(current);
             let words = [mapping.inode, (file_offset + first) as u64, 0];
-            record::push_as_is(task, Kind::WriteThroughMemory, words, &[&current[first..=last]]);
+            record::push_without_mmap_check(task, Kind::WriteThroughMemory, words, &[&current[first..=last]]);
         }
     });
     // Unreadable pages must be compared later, for example after `mprotect` has made them readable again.
@@ -332,7 +333,7 @@ pub fn msync(task: &mut Task, range: Bytes, Flags(flags): Flags<{ MS_SYNC | MS_A
     {
         let start = mapping.offset + range.at.address().saturating_sub(mapping.start.address());
         record::wait_for_sync(task, true);
-        record::meet_faults(task, mapping.inode, Affected::Sync)?;
+        record::apply_disk_faults(task, mapping.inode, Affected::Sync)?;
         let end = start + range.length.next_multiple_of(PAGE_SIZE);
         record::push(task, Kind::Sync, [mapping.inode, start as u64, end as u64], &[]);
     }
@@ -351,10 +352,10 @@ pub fn munmap(task: &mut Task, range: Bytes) -> Result {
 fn untrack_range(task: &mut Task, range: Bytes) {
     let start = range.at.address();
     let end = start.wrapping_add(range.length.next_multiple_of(PAGE_SIZE));
-    task.local.armed.forget(start, end);
-    task.local.places.forget(start, end);
+    task.local.breakpoints.forget(start, end);
+    task.local.stall_points.forget(start, end);
     if task.local.regions.remove_range(start, end).is_none() {
-        turn::full(task, Table::Regions);
+        turn::table_full(task, Table::Regions);
     }
     record_changes(task);
     note_changes_in_memory_range(task, range);
@@ -408,14 +409,14 @@ pub fn mremap(task: &mut Task, range: Bytes, new_length: usize) -> Result {
     if let Some(index) = tracked_index {
         let old = task.local.mappings[index];
         // SAFETY: the kernel has just given this address to the program.
-        let start = unsafe { Ptr::at(address) };
+        let start = unsafe { Ptr::from_address(address) };
         release_shadow(task, old);
         let moved = Mapping { start, length: new_length, ..old };
         let moved = if old.shadow == 0 { Ok(moved) } else { attach_shadow(task, moved, None) };
-        task.local.mappings[index] = moved.unwrap_or_else(|_| turn::full(task, Table::Mappings));
+        task.local.mappings[index] = moved.unwrap_or_else(|_| turn::table_full(task, Table::Mappings));
     }
     if task.local.regions.remap(range.at.address(), range.length, address, new_length).is_none() {
-        turn::full(task, Table::Regions);
+        turn::table_full(task, Table::Regions);
     }
     Ok(address)
 }

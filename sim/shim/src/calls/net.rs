@@ -101,13 +101,13 @@ impl NetSocket {
     /// socket's `SO_RCVTIMEO` or `SO_SNDTIMEO` expires. A non-blocking socket does not wait.
     fn wait_until_ready(self, task: &mut Task, event: u16) -> Result<()> {
         let timeout_ns = self.model(task).timeouts_ns[usize::from(event == POLLOUT)];
-        let until_ns = if timeout_ns == 0 { NEVER } else { waits::after(task, timeout_ns) };
+        let until_ns = if timeout_ns == 0 { NEVER } else { waits::deadline_after(task, timeout_ns) };
         waits::until_ready(task, self.fd, event, until_ns)
     }
 
     /// Returns whether a call with these `MSG_*` flags may block: it lacks `MSG_DONTWAIT`, and the socket is blocking.
     fn may_block(self, flags: u32) -> bool {
-        flags & MSG_DONTWAIT == 0 && real::blocks(self.fd)
+        flags & MSG_DONTWAIT == 0 && real::is_blocking(self.fd)
     }
 
     /// Handles `EAGAIN` from a real call. If the program's call may block, this waits for `event`, and the caller
@@ -129,7 +129,7 @@ const CACHE_FIRST_SLOT: u16 = 2;
 /// Returns the entry for `fd` in the process's cache from descriptors to socket slots, which saves an `fstat` per call.
 /// The child of a `vfork` cannot use the cache, because it shares its parent's memory but not its descriptors.
 fn cache_entry<'a>(task: &'a mut Task, fd: Fd) -> Option<&'a mut u16> {
-    if task.owns_memory() { task.local.sockets.get_mut(fd.index()) } else { None }
+    if task.owns_memory() { task.local.socket_slots.get_mut(fd.index()) } else { None }
 }
 
 /// Forgets which socket, if any, `fd` referred to. Call this when the descriptor is closed, replaced or newly assigned.
@@ -151,7 +151,7 @@ pub fn find(task: &mut Task, fd: Fd) -> Option<NetSocket> {
         let slot = cached.checked_sub(CACHE_FIRST_SLOT)?;
         // The harness frees the slot of a connection that is shut down in both directions, even if a program still has
         // its descriptor. So the slot may belong to another socket by now.
-        let is_same_socket = task.net.sockets[usize::from(slot)].inode as u32 == task.local.inodes[fd.index()];
+        let is_same_socket = task.net.sockets[usize::from(slot)].inode as u32 == task.local.socket_inodes[fd.index()];
         return is_same_socket.then_some(NetSocket { fd, slot: slot.into() });
     }
 
@@ -159,15 +159,14 @@ pub fn find(task: &mut Task, fd: Fd) -> Option<NetSocket> {
     let slot = if stat.is(S_IFSOCK) { task.net.find(stat.st_ino) } else { None };
     if let Some(entry) = cache_entry(task, fd) {
         *entry = slot.map_or(CACHE_NO_SOCKET, |slot| slot as u16 + CACHE_FIRST_SLOT);
-        task.local.inodes[fd.index()] = stat.st_ino as u32;
+        task.local.socket_inodes[fd.index()] = stat.st_ino as u32;
     }
     slot.map(|slot| NetSocket { fd, slot })
 }
 
-// RENAME key -> wait_key
 /// Returns the scheduler key for a wait on `fd` alone. For a network socket, only changes to that socket then wake the
 /// thread. Any other descriptor gives [`Key::NONE`], with which every change on the machine does.
-pub fn key(task: &mut Task, fd: Fd) -> Key {
+pub fn wait_key(task: &mut Task, fd: Fd) -> Key {
     find(task, fd).map_or(Key::NONE, |socket| Key::of_socket(socket.model(task).inode))
 }
 
@@ -192,7 +191,9 @@ pub fn create_socket(task: &mut Task, family: u32, type_and_flags: u32, protocol
 
     let fd = open_real_socket(task, protocol, type_and_flags & !SOCK_TYPE_MASK)?;
     let host = task.schedule().host();
-    let Some(slot) = task.net.add(host, real::fstat(fd)?.st_ino, protocol) else { turn::full(task, Table::Sockets) };
+    let Some(slot) = task.net.add(host, real::fstat(fd)?.st_ino, protocol) else {
+        turn::table_full(task, Table::Sockets)
+    };
     let socket = NetSocket { fd, slot };
 
     let user = task.identity().users[EFFECTIVE];
@@ -212,7 +213,7 @@ pub fn create_socket(task: &mut Task, family: u32, type_and_flags: u32, protocol
 fn open_real_socket(task: &mut Task, protocol: Protocol, flags: u32) -> Result<Fd> {
     let (socket_type, path) =
         if protocol == Protocol::Stream { (SOCK_STREAM, b"/machine/wire") } else { (SOCK_SEQPACKET, b"/machine/post") };
-    let fd = real::descriptor(real::socket(AF_UNIX, socket_type | flags, 0)?);
+    let fd = real::to_fd(real::socket(AF_UNIX, socket_type | flags, 0)?);
 
     // The default buffer size depends on the host, so set a fixed one. Linux doubles the value.
     let buffer_size = REAL_BUFFER_BYTES as u32 / 2;
@@ -295,10 +296,9 @@ fn let_harness_catch_up(task: &mut Task) {
     }
 }
 
-// RENAME closed -> schedule_close_check
 /// Asks the harness to check soon whether any network socket lost its last descriptor or was shut down. Call this for
 /// every call that may close a descriptor.
-pub fn closed(task: &mut Task) {
+pub fn schedule_close_check(task: &mut Task) {
     if task.net.used > 0 {
         task.net.has_closed = true;
         let schedule = task.schedule();
@@ -309,7 +309,7 @@ pub fn closed(task: &mut Task) {
 /// Prepares for closing or shutting down `fd`. If it is a TCP connection within this machine, the harness runs at the
 /// end of the call, so that the peer sees the close at once, as on Linux.
 pub fn deliver_close_locally(task: &mut Task, fd: Fd) {
-    if task.has(Fix::InstantLoopback)
+    if task.has_fix(Fix::InstantLoopback)
         && let Ok(stat) = real::fstat(fd)
         && stat.is(S_IFSOCK)
         && let Some(slot) = task.net.find(stat.st_ino)
@@ -322,10 +322,9 @@ pub fn deliver_close_locally(task: &mut Task, fd: Fd) {
     }
 }
 
-// RENAME closes_many -> deliver_bulk_close_locally
 /// Lets the harness run at the end of a call that closes an unknown set of descriptors, such as `close_range` or
 /// `execve`. One of them may be a connection within this machine, whose peer must see the close at once.
-pub fn closes_many(task: &mut Task) {
+pub fn deliver_bulk_close_locally(task: &mut Task) {
     if task.net.used > 0 {
         task.schedule().deliver_locally();
     }

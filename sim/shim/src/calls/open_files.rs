@@ -14,10 +14,10 @@ pub const HARD_LIMIT_MAX: usize = OPEN_FILES_MAX as usize;
 /// the program sees. The program would not get that error on Linux.
 pub fn end_run_if_real_limit_hit(task: &mut Task) {
     let process = task.schedule().process() as usize;
-    let simulated_soft_limit = task.schedule().open_files[process][0] as usize;
+    let simulated_soft_limit = task.schedule().open_file_limits[process][0] as usize;
     // `inotify_init` returns `EMFILE` for another limit too, so test whether the descriptors have really run out.
     let is_out_of_descriptors = real::open(AT_FDCWD, c"/", O_PATH, 0).map(real::close) == Err(EMFILE);
     if is_out_of_descriptors && real_limit(RLIMIT_NOFILE).is_ok_and(|limit| limit.rlim_cur < simulated_soft_limit) {
-        turn::full(task, Table::Descriptors);
+        turn::table_full(task, Table::Descriptors);
     }
 }

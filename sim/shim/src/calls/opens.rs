@@ -43,7 +43,7 @@ fn open_permitted(task: &mut Task, path: Path, mut flags: u32, mode: u32) -> Res
     }
 
     let mut path_buffer = [0; PATH_MAX];
-    let text = &*path.text.text(&mut path_buffer)?;
+    let text = &*path.text.read_c_str(&mut path_buffer)?;
     if text == b"/dev/tty" {
         // No process has a terminal.
         return Err(ENXIO);
@@ -75,7 +75,7 @@ fn open_permitted(task: &mut Task, path: Path, mut flags: u32, mode: u32) -> Res
     }
     let fd = opened?;
     if flags & O_PATH == 0 {
-        witness::opened(task, fd, text);
+        call_log::note_opened(task, fd, text);
     }
 
     let may_modify = flags & (O_CREAT | O_TRUNC) != 0;
@@ -135,18 +135,18 @@ fn record_creation_or_truncation(task: &mut Task, path: Path, flags: u32, before
 fn open_fifo(task: &mut Task, path: Path, flags: u32) -> Result<Fd> {
     // A writer gets `ENXIO` until there is a reader.
     let attempt = |_: &mut Task| real::open(path.directory, path.text, flags | O_NONBLOCK, 0).map(Fd::word);
-    let fd = real::descriptor(waits::retry(task, FOR_EVER, &[Err(ENXIO)], attempt)?);
+    let fd = real::to_fd(waits::retry(task, NO_TIMEOUT, &[Err(ENXIO)], attempt)?);
     task.schedule().changed();
 
     // A reader's open succeeds at once, so probe for a writer. `poll` reports data or a hang-up only if there was one.
     // Otherwise the pipe is empty, so the read consumes nothing, and it fails with `EAGAIN` only if a writer exists.
     let has_writer = || real::poll(fd, POLLIN, 0) != Ok(0) || real::read(fd, &mut [0]) == Err(EAGAIN);
     while flags & O_ACCMODE == O_RDONLY && !has_writer() {
-        if let Err(error) = waits::change(task, NEVER, Signals::Restart) {
+        if let Err(error) = waits::for_change(task, NEVER, OnSignal::Restart) {
             real::close(fd);
             return Err(error);
         }
     }
-    real::set_status(fd, flags);
+    real::set_status_flags(fd, flags);
     Ok(fd)
 }

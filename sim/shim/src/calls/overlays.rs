@@ -50,7 +50,7 @@ fn mtime_slot<'a>(task: &'a mut Task, stat: &Stat) -> Option<&'a mut u64> {
         return None;
     }
     let (_, inode) = visible_device_and_inode(task, stat.st_dev, stat.st_ino);
-    task.outside.test.modified_ns(inode)
+    task.outside.test.overlay_modified_ns(inode)
 }
 
 /// Sets the mtime of a modified file to the current simulated time, if it is in an overlay. `stat_file` is called only
@@ -70,8 +70,8 @@ pub fn touch(task: &mut Task, stat_file: impl FnOnce() -> Result<Stat>) {
 pub fn touch_parent(task: &mut Task, path: Path) {
     touch(task, || {
         let mut buffer = [0; PATH_MAX];
-        let name_start = last_component(path.text.text(&mut buffer)?).start;
-        if name_start == 0 { real::stat(path.directory, c".", 0) } else { path.stat_of_prefix(&mut buffer, name_start) }
+        let name_start = last_component(path.text.read_c_str(&mut buffer)?).start;
+        if name_start == 0 { real::stat(path.directory, c".", 0) } else { path.stat_prefix(&mut buffer, name_start) }
     });
 }
 
@@ -93,6 +93,6 @@ pub fn file_losing_last_link(task: &Task, path: Path) -> Option<Stat> {
 pub fn forget_inode(task: &mut Task, deleted: Option<Stat>) {
     if let Some(stat) = deleted {
         task.outside.forget_inode(stat.st_dev, stat.st_ino);
-        task.nameless.forget(stat.st_ino, stat.st_mode & S_IFMT);
+        task.nameless.forget_inode(stat.st_ino, stat.st_mode & S_IFMT);
     }
 }

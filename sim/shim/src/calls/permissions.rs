@@ -45,10 +45,10 @@ pub fn file_owner(task: &Task, stat: &Stat) -> Owner {
 fn store_owner(task: &mut Task, stat: &Stat, owner: Owner) {
     if let Some(key) = file_key(task, stat) {
         if !task.users.give(key, owner) {
-            turn::full(task, Table::Files);
+            turn::table_full(task, Table::Files);
         }
     } else if is_nameless(stat) {
-        task.nameless.give(stat.st_ino, stat.st_mode & S_IFMT, owner);
+        task.nameless.set_owner(stat.st_ino, stat.st_mode & S_IFMT, owner);
     }
 }
 
@@ -94,7 +94,7 @@ pub fn socketpair(task: &mut Task, _family: u32, _kind: u32, _protocol: u32, fds
 fn forward_pair_creation(task: &mut Task, fds: Ptr<[u32; 2]>) -> Result<()> {
     task.forward()?;
     for fd in fds.load()? {
-        take_ownership_of_fd(task, real::descriptor(fd as usize));
+        take_ownership_of_fd(task, real::to_fd(fd as usize));
     }
     Ok(())
 }
@@ -102,7 +102,7 @@ fn forward_pair_creation(task: &mut Task, fds: Ptr<[u32; 2]>) -> Result<()> {
 /// Forwards `memfd_create`, and makes the caller the owner of the new file.
 pub fn memfd_create(task: &mut Task) -> Result {
     let fd = task.forward()?;
-    take_ownership_of_fd(task, real::descriptor(fd));
+    take_ownership_of_fd(task, real::to_fd(fd));
     Ok(fd)
 }
 
@@ -276,13 +276,13 @@ fn search_path(task: &mut Task, path: Path, stat_flags: u32) -> Result<Option<Re
         return Ok(None);
     }
     let mut buffer = [0; PATH_MAX];
-    let Ok(text) = path.text.text(&mut buffer) else { return Ok(None) };
+    let Ok(text) = path.text.read_c_str(&mut buffer) else { return Ok(None) };
     let name_start = last_component(text).start;
 
     let mut parent = real::stat(path.directory, c".", 0);
     for prefix_length in 1..=name_start {
         if buffer[prefix_length - 1] == b'/' {
-            parent = path.stat_of_prefix(&mut buffer, prefix_length);
+            parent = path.stat_prefix(&mut buffer, prefix_length);
             let Ok(directory) = parent else { return Ok(None) };
             check_access(task, &directory, X_OK)?;
         }

@@ -15,15 +15,15 @@ use crate::{kernel::schedule::Key, prelude::*};
 fn poll_until_ready(task: &mut Task, key: Key, until_ns: u64, mask: Ptr<u64>, attempt: impl Fn() -> Result) -> Result {
     let attempt = |task: &mut Task| {
         if key == Key::NONE {
-            task.schedule().begin_idleness();
+            task.schedule().mark_poller_idle();
         }
         attempt()
     };
-    let limits = (until_ns, Signals::End);
-    let result = delivery::with_mask(task, mask, |task| waits::retry_for(task, key, limits, &[Ok(0)], attempt));
+    let limits = (until_ns, OnSignal::Interrupt);
+    let result = delivery::with_mask(task, mask, |task| waits::retry_on(task, key, limits, &[Ok(0)], attempt));
 
     let schedule = task.schedule();
-    schedule.pollers.end_idleness(schedule.process());
+    schedule.pollers.clear_idle_thread(schedule.process());
     result
 }
 
@@ -31,7 +31,7 @@ fn poll_until_ready(task: &mut Task, key: Key, until_ns: u64, mask: Ptr<u64>, at
 /// reason to run the process's polling thread again.
 fn register_polled_socket(task: &mut Task, fd: Fd) {
     if let Some(socket) = net::find(task, fd) {
-        task.schedule().poll_socket(socket.slot);
+        task.schedule().note_polled_socket(socket.slot);
     }
 }
 
@@ -39,7 +39,7 @@ fn register_polled_socket(task: &mut Task, fd: Fd) {
 /// `until_ns`.
 fn wait_for_pollfds(task: &mut Task, pollfds: Ptr<Pollfd>, count: u32, until_ns: u64, mask: Ptr<u64>) -> Result {
     // Servers with a thread per connection poll a single socket. Such a thread need not wake up for anything else.
-    let key = if count == 1 { net::key(task, Fd(pollfds.load()?.fd)) } else { Key::NONE };
+    let key = if count == 1 { net::wait_key(task, Fd(pollfds.load()?.fd)) } else { Key::NONE };
     if key == Key::NONE {
         for index in 0..DESCRIPTORS.min(count as usize) {
             let Ok(pollfd) = pollfds.element(index).load() else { break };
@@ -59,7 +59,7 @@ fn store_remaining_time<T: Plain>(task: &Task, until_ns: u64, timeout: Ptr<T>, f
 
 /// Converts a timeout in milliseconds into a deadline in simulated nanoseconds. A negative timeout gives [`NEVER`].
 fn deadline_after_ms(task: &Task, timeout_ms: i32) -> u64 {
-    u64::try_from(timeout_ms).map_or(NEVER, |ms| waits::after(task, ms * 1_000_000))
+    u64::try_from(timeout_ms).map_or(NEVER, |ms| waits::deadline_after(task, ms * 1_000_000))
 }
 
 pub fn poll(task: &mut Task, pollfds: Ptr<Pollfd>, count: u32, timeout_ms: i32) -> Result {
@@ -67,9 +67,9 @@ pub fn poll(task: &mut Task, pollfds: Ptr<Pollfd>, count: u32, timeout_ms: i32) 
 }
 
 pub fn ppoll(task: &mut Task, pollfds: Ptr<Pollfd>, count: u32, timeout: Ptr<Timespec>, mask: Ptr<u64>) -> Result {
-    let until_ns = waits::after_timeout(task, timeout)?;
+    let until_ns = waits::deadline_from_timeout(task, timeout)?;
     let result = wait_for_pollfds(task, pollfds, count, until_ns, mask);
-    store_remaining_time(task, until_ns, timeout, Timespec::of);
+    store_remaining_time(task, until_ns, timeout, Timespec::from_ns);
     result
 }
 
@@ -83,26 +83,26 @@ fn private_epoll_bit(task: &Task, fd: Fd) -> u64 {
 /// Handles `epoll_create` and `epoll_create1`, and notes that no other process shares the new instance yet.
 pub fn epoll_create(task: &mut Task) -> Result {
     let fd = task.forward()?;
-    task.local.own_epolls |= private_epoll_bit(task, real::descriptor(fd));
+    task.local.private_epolls |= private_epoll_bit(task, real::to_fd(fd));
     Ok(fd)
 }
 
 /// Removes a descriptor that is being closed or replaced from the process's set of unshared epoll instances.
 pub fn forget_epoll(task: &mut Task, fd: Fd) {
-    task.local.own_epolls &= !private_epoll_bit(task, fd);
+    task.local.private_epolls &= !private_epoll_bit(task, fd);
 }
 
 pub fn epoll_ctl(task: &mut Task, epoll: Fd, _operation: u32, fd: Fd) -> Result {
-    if task.local.own_epolls & private_epoll_bit(task, epoll) == 0 {
+    if task.local.private_epolls & private_epoll_bit(task, epoll) == 0 {
         // Another process may be waiting on this instance, so the scheduler can no longer tell what that one polls.
         let schedule = task.schedule();
-        schedule.pollers.share_descriptors(1 << schedule.host());
+        schedule.pollers.note_shared_descriptors(1 << schedule.host());
     }
     register_polled_socket(task, fd);
 
     let result = task.forward()?;
     // If the descriptor is ready already, a thread in `epoll_wait` must wake up.
-    if task.schedule().pollers.control_wakes && real::poll(epoll, POLLIN, 0) != Ok(0) {
+    if task.schedule().pollers.epoll_ctl_wakes && real::poll(epoll, POLLIN, 0) != Ok(0) {
         task.schedule().changed();
     }
     Ok(result)
@@ -132,7 +132,7 @@ pub fn epoll_pwait2(
     timeout: Ptr<Timespec>,
     mask: Ptr<u64>,
 ) -> Result {
-    let until_ns = waits::after_timeout(task, timeout)?;
+    let until_ns = waits::deadline_from_timeout(task, timeout)?;
     poll_until_ready(task, Key::NONE, until_ns, mask, || real::epoll_wait(epoll, events, max_events, 0))
 }
 
@@ -148,9 +148,9 @@ pub fn select(
     timeout: Ptr<Timeval>,
 ) -> Result {
     let timeout_ns = timeout.load_optional()?.map_or(NEVER, |time| time.timespec().ns());
-    let until_ns = waits::after(task, timeout_ns);
+    let until_ns = waits::deadline_after(task, timeout_ns);
     let result = wait_for_fd_sets(task, fd_limit, [read_fds, write_fds, except_fds], until_ns, Ptr::NULL);
-    store_remaining_time(task, until_ns, timeout, Timeval::of);
+    store_remaining_time(task, until_ns, timeout, Timeval::from_ns);
     result
 }
 
@@ -163,10 +163,10 @@ pub fn pselect6(
     timeout: Ptr<Timespec>,
     mask: Ptr<Ptr<u64>>,
 ) -> Result {
-    let until_ns = waits::after_timeout(task, timeout)?;
+    let until_ns = waits::deadline_from_timeout(task, timeout)?;
     let mask = mask.load_optional()?.unwrap_or(Ptr::NULL);
     let result = wait_for_fd_sets(task, fd_limit, [read_fds, write_fds, except_fds], until_ns, mask);
-    store_remaining_time(task, until_ns, timeout, Timespec::of);
+    store_remaining_time(task, until_ns, timeout, Timespec::from_ns);
     result
 }
 
@@ -186,7 +186,7 @@ fn wait_for_fd_sets(task: &mut Task, fd_limit: u32, sets: [FdSetPtr; 3], until_n
     for word in 0..words {
         let in_any_set = saved.iter().fold(0, |bits, set| bits | set[word]);
         for bit in (0..64).filter(|bit| in_any_set >> bit & 1 != 0) {
-            register_polled_socket(task, real::descriptor(word * 64 + bit));
+            register_polled_socket(task, real::to_fd(word * 64 + bit));
         }
     }
 

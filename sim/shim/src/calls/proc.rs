@@ -98,7 +98,7 @@ pub fn open(task: &mut Task, path: Path, text: &[u8], flags: u32) -> Option<Resu
 #[inline(never)]
 pub fn with_proc_file<T>(task: &mut Task, path: Path, at_flags: u32, call: impl FnOnce(Fd) -> Result<T>) -> Result<T> {
     let mut path_buffer = [0; PATH_MAX];
-    let text = path.text.text(&mut path_buffer)?;
+    let text = path.text.read_c_str(&mut path_buffer)?;
     let no_follow = if at_flags & AT_SYMLINK_NOFOLLOW != 0 { O_NOFOLLOW } else { 0 };
     let fd = open(task, path, text, O_PATH | O_CLOEXEC | no_follow).ok_or(ENOENT)??;
     let result = call(fd);
@@ -246,7 +246,7 @@ fn outer_pid_for_pidfd(Fd(fd): Fd) -> Option<u32> {
 
 /// Translates a PID that programs see into the one in the real procfs. Returns `None` once the process has been reaped.
 fn outer_pid(pid: u32) -> Option<u32> {
-    let pidfd = real::pidfd_open(pid, 0).map(real::descriptor).ok()?;
+    let pidfd = real::pidfd_open(pid, 0).map(real::to_fd).ok()?;
     let outer = outer_pid_for_pidfd(pidfd);
     real::close(pidfd);
     outer
@@ -304,7 +304,7 @@ pub fn pid_for_fd(task: &Task, fd: Fd) -> Option<u32> {
 #[inline(never)]
 pub fn refresh_process_link(task: &mut Task, path: Path) {
     let mut path_buffer = [0; PATH_MAX];
-    let Ok(text) = path.text.text(&mut path_buffer) else { return };
+    let Ok(text) = path.text.read_c_str(&mut path_buffer) else { return };
     // This cheap test rules out almost all paths.
     let may_start_with_pid = text.strip_prefix(b"/proc/").unwrap_or(text).first().is_some_and(u8::is_ascii_digit);
     if may_start_with_pid
@@ -368,7 +368,7 @@ pub fn prepare_listing(task: &mut Task, fd: Fd) -> Option<Listing> {
 /// a link as the directory itself.
 pub fn is_process_link(task: &Task, path: Path, stat: &Stat) -> bool {
     let ends_in_number = |text: &mut [u8]| parse_number(&text[last_component(text)]).is_some();
-    stat.st_dev == task.outside.made && stat.is(S_IFLNK) && path.text.text(&mut [0; _]).is_ok_and(ends_in_number)
+    stat.st_dev == task.outside.made && stat.is(S_IFLNK) && path.text.read_c_str(&mut [0; _]).is_ok_and(ends_in_number)
 }
 
 /// Forwards `readlink` or `readlinkat`, and rewrites targets that would reveal the simulation.

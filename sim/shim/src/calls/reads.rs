@@ -44,7 +44,7 @@ fn read_at(task: &mut Task, fd: Fd, buffers: Buffers, offset: Option<usize>) -> 
 
     let stat = real::fstat(fd)?;
     // `/dev/random` and `/dev/urandom` return bytes from the run's seeded stream.
-    if record::is_special(task, &stat, task.kernel.settings.random) {
+    if record::is_system_file(task, &stat, task.kernel.settings.random) {
         for part in buffers.parts() {
             part.fill(|bytes| task.kernel.random.fill(bytes))?;
         }
@@ -81,12 +81,12 @@ fn read_at(task: &mut Task, fd: Fd, buffers: Buffers, offset: Option<usize>) -> 
 pub fn check_direct_io_alignment(task: &Task, fd: Fd, offset: Option<usize>, length: usize) -> Result<()> {
     const SECTOR_BYTES: usize = 512;
 
-    if !task.kernel.has_direct_files || real::status(fd)? & O_DIRECT == 0 {
+    if !task.kernel.has_direct_files || real::status_flags(fd)? & O_DIRECT == 0 {
         return Ok(());
     }
     let offset = match offset {
         Some(offset) => offset,
-        None => real::position(fd)?,
+        None => real::file_offset(fd)?,
     };
     if offset.is_multiple_of(SECTOR_BYTES) && length.is_multiple_of(SECTOR_BYTES) { Ok(()) } else { Err(EINVAL) }
 }

@@ -7,7 +7,7 @@
 use core::ops::{Deref, DerefMut};
 
 use crate::{
-    kernel::{full::REGIONS, futex::SHARED, schedule::Key},
+    kernel::{full::SHARED_REGIONS_MAX, futex::SHARED, schedule::Key},
     prelude::*,
 };
 
@@ -53,7 +53,7 @@ impl<T, const N: usize> DerefMut for SlotTable<T, N> {
 }
 
 /// The shared memory regions of one process, which are used to identify futexes across processes.
-pub type Regions = SlotTable<Region, REGIONS>;
+pub type Regions = SlotTable<Region, SHARED_REGIONS_MAX>;
 
 /// A range of one process's addresses that maps shared memory: a file, a System V segment or anonymous memory.
 #[derive(Clone, Copy)]
@@ -130,7 +130,7 @@ pub fn add_region(task: &mut Task, start: usize, length: usize, file: Option<(u6
     };
     let region = Region { start, end: start + length.next_multiple_of(PAGE_SIZE), memory, offset };
     if task.local.regions.insert(region).is_none() {
-        turn::full(task, Table::Regions);
+        turn::table_full(task, Table::Regions);
     }
 }
 
@@ -146,8 +146,8 @@ pub fn shmat(task: &mut Task, segment: u32) -> Result {
 
     let address = task.forward()?;
     // SAFETY: the call writes one `struct shmid_ds`.
-    let status: ShmidDs = unsafe { real::fetch(|out| sys!(__NR_shmctl, segment, IPC_STAT, out)) }?;
-    task.local.places.shares_memory = true;
+    let status: ShmidDs = unsafe { real::call_with_output(|out| sys!(__NR_shmctl, segment, IPC_STAT, out)) }?;
+    task.local.stall_points.shares_memory = true;
     add_region(task, address, status.shm_segsz, Some((SEGMENT_DEVICE, segment.into())), 0);
     Ok(address)
 }

@@ -39,10 +39,10 @@ pub fn rt_sigaction(
     let real_action = unsafe { real::sigaction(signal, None) };
     let previous = if real_action.sa_handler > SIG_IGN { task.local.actions[signal as usize] } else { real_action };
     if let Some(new) = new {
-        delivery::drop_stale(task, bit(signal));
-        delivery::note_action(task, signal, new);
+        delivery::discard_stale_signals(task, bit(signal));
+        delivery::set_action(task, signal, new);
         // For fault signals, the real handler remains the shim's, because it must see them first.
-        if bit(signal) & FAULTS == 0 {
+        if bit(signal) & FAULT_SIGNALS == 0 {
             // SAFETY: the real kernel blocks this signal, so it never runs the program's handler; see `traps`.
             unsafe { real::sigaction(signal, Some(&new)) };
         }
@@ -61,7 +61,7 @@ pub fn rt_sigprocmask(task: &mut Task, how: u32, new: Ptr<u64>, old: Ptr<u64>) -
             _ => return Err(EINVAL),
         };
         task.thread().blocked = blocked & BLOCKABLE;
-        delivery::drop_stale(task, blocked & !previous);
+        delivery::discard_stale_signals(task, blocked & !previous);
     }
     old.store_optional(previous)
 }
@@ -69,7 +69,7 @@ pub fn rt_sigprocmask(task: &mut Task, how: u32, new: Ptr<u64>, old: Ptr<u64>) -
 /// Sets the program's alternate signal stack in the model only. The real alternate stack belongs to the shim.
 pub fn sigaltstack(task: &mut Task, new: Ptr<Stack>, old: Ptr<Stack>) -> Result<()> {
     let previous = frames::alternate_stack(task);
-    let is_on_stack = previous.holds(task.program().registers.rsp);
+    let is_on_stack = previous.contains(task.context().registers.rsp);
     if let Some(Stack { ss_sp, ss_flags, ss_size }) = new.load_optional()? {
         if is_on_stack {
             return Err(EPERM);
@@ -196,11 +196,11 @@ fn send_signal(task: &mut Task, pid: i32, tid: Option<i32>, info: Notice, send_r
         SIGKILL => {
             let _ = real::kill(schedule.processes[process as usize].pid as i32, SIGKILL);
             schedule.end_process(process);
-            turn::wait_for_leaving(task);
+            turn::wait_for_pending_exit(task);
         }
         // The real kernel does not block fault signals, so it cannot queue them. The model keeps the signal until the
         // process runs next.
-        _ if bit(signal) & FAULTS != 0 => {
+        _ if bit(signal) & FAULT_SIGNALS != 0 => {
             schedule.notify(Notice { process, thread: thread.unwrap_or(FREE), ..info });
         }
         _ if is_discarded_terminal_stop(schedule, process, signal) => {}
@@ -248,26 +248,26 @@ fn is_in_orphaned_group(schedule: &Schedule, process: u32) -> bool {
 
 pub fn rt_sigpending(task: &mut Task, out: Ptr<u64>) -> Result<()> {
     // First bring the model and the real kernel into agreement about the pending signals.
-    delivery::adopt(task, !FAULTS);
-    delivery::forget_taken(task);
+    delivery::queue_in_real_kernel(task, !FAULT_SIGNALS);
+    delivery::forget_consumed_signals(task);
     out.store((task.process().pending | task.thread().pending) & task.thread().blocked)
 }
 
 pub fn rt_sigtimedwait(task: &mut Task, set: Ptr<u64>, out: Ptr<Siginfo>, timeout: Ptr<Timespec>) -> Result<u32> {
     let set = set.load()? & BLOCKABLE;
-    delivery::drop_stale(task, set);
-    let until_ns = waits::after_timeout(task, timeout)?;
+    delivery::discard_stale_signals(task, set);
+    let until_ns = waits::deadline_from_timeout(task, timeout)?;
     loop {
         // Only the model queues fault signals. All others are taken from the real kernel.
         if let Some(info) = delivery::take_fault(task, set) {
             return out.store_optional(info).map(|()| info.si_signo);
         }
-        delivery::adopt(task, set & !FAULTS);
+        delivery::queue_in_real_kernel(task, set & !FAULT_SIGNALS);
         if let Ok(info) = real::take_signal(set) {
-            delivery::forget_taken(task);
+            delivery::forget_consumed_signals(task);
             return out.store_optional(info).map(|()| info.si_signo);
         }
-        waits::change(task, until_ns, Signals::End)?;
+        waits::for_change(task, until_ns, OnSignal::Interrupt)?;
     }
 }
 
@@ -278,6 +278,6 @@ pub fn rt_sigsuspend(task: &mut Task, mask: Ptr<u64>) -> Result {
 /// Waits until a signal handler has run, and then fails with `EINTR`.
 pub fn pause(task: &mut Task) -> Result {
     loop {
-        waits::wait(task, waits::TIME, NEVER, Signals::End)?;
+        waits::wait(task, waits::SLEEP, NEVER, OnSignal::Interrupt)?;
     }
 }

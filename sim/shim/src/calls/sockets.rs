@@ -17,7 +17,7 @@ pub fn socket(task: &mut Task, family: u32, type_and_flags: u32, protocol: u32) 
     } else {
         net::create_socket(task, family, type_and_flags, protocol)?
     };
-    permissions::take_ownership_of_fd(task, real::descriptor(fd));
+    permissions::take_ownership_of_fd(task, real::to_fd(fd));
     Ok(fd)
 }
 
@@ -46,16 +46,16 @@ pub fn connect(task: &mut Task, fd: Fd, address: Ptr<u8>, length: u32) -> Result
     }
 }
 
-pub fn accept(task: &mut Task, fd: Fd, peer: Room) -> Result {
+pub fn accept(task: &mut Task, fd: Fd, peer: OutBuffer) -> Result {
     accept4(task, fd, peer, Flags(0))
 }
 
-pub fn accept4(task: &mut Task, fd: Fd, peer: Room, Flags(flags): Flags<{ O_CLOEXEC | O_NONBLOCK }>) -> Result {
+pub fn accept4(task: &mut Task, fd: Fd, peer: OutBuffer, Flags(flags): Flags<{ O_CLOEXEC | O_NONBLOCK }>) -> Result {
     let accepted = match net::find(task, fd) {
         Some(socket) => connect::accept(task, socket, peer, flags)?,
         None => unix::forward_without_blocking(task, fd, SO_RCVTIMEO)?,
     };
-    permissions::take_ownership_of_fd(task, real::descriptor(accepted));
+    permissions::take_ownership_of_fd(task, real::to_fd(accepted));
     Ok(accepted)
 }
 
@@ -64,12 +64,12 @@ pub fn shutdown(task: &mut Task, fd: Fd, how: u32) -> Result<()> {
     connect::shutdown(task, socket, how)
 }
 
-pub fn getsockname(task: &mut Task, fd: Fd, out: Room) -> Result<()> {
+pub fn getsockname(task: &mut Task, fd: Fd, out: OutBuffer) -> Result<()> {
     let Some(socket) = net::find(task, fd) else { return unix::forward_and_wake(task) };
     addresses::getsockname(task, socket, out)
 }
 
-pub fn getpeername(task: &mut Task, fd: Fd, out: Room) -> Result<()> {
+pub fn getpeername(task: &mut Task, fd: Fd, out: OutBuffer) -> Result<()> {
     let Some(socket) = net::find(task, fd) else { return unix::forward_and_wake(task) };
     addresses::getpeername(task, socket, out)
 }
@@ -79,7 +79,7 @@ pub fn setsockopt(task: &mut Task, fd: Fd, level: u32, option: u32, value: Ptr<i
     options::set(task, socket, (level, option), value, length as usize)
 }
 
-pub fn getsockopt(task: &mut Task, fd: Fd, level: u32, option: u32, out: Room) -> Result<()> {
+pub fn getsockopt(task: &mut Task, fd: Fd, level: u32, option: u32, out: OutBuffer) -> Result<()> {
     match net::find(task, fd) {
         Some(socket) => options::get(task, socket, (level, option), out),
         None => unix::getsockopt(task, level, option, out),
@@ -108,7 +108,7 @@ pub fn sendmmsg(task: &mut Task, fd: Fd, messages: Ptr<Mmsghdr>, count: u32, fla
     transfer_each_message(messages, count, |_, message| sendmsg(task, fd, message, flags))
 }
 
-pub fn recvfrom(task: &mut Task, fd: Fd, bytes: Bytes, flags: u32, sender: Room) -> Result {
+pub fn recvfrom(task: &mut Task, fd: Fd, bytes: Bytes, flags: u32, sender: OutBuffer) -> Result {
     let Some(socket) = net::find(task, fd) else { return unix::recvfrom(task, fd, bytes, flags, sender) };
     let received = net::receive(task, socket, Buffers::One(bytes), flags)?;
     addresses::write_sockaddr(task, socket, received.sender, sender)?;
@@ -129,7 +129,7 @@ pub fn recvmsg(task: &mut Task, fd: Fd, message: Ptr<Msghdr>, flags: u32) -> Res
     let msg_flags = received.flags | if control.is_truncated { MSG_CTRUNC } else { 0 };
     message.store(Msghdr { msg_namelen, msg_control, msg_flags, ..header })?;
 
-    let sender = Room { at: header.msg_name, length: message.field(offset_of!(Msghdr, msg_namelen)) };
+    let sender = OutBuffer { at: header.msg_name, length: message.field(offset_of!(Msghdr, msg_namelen)) };
     addresses::write_sockaddr(task, socket, received.sender, sender)?;
     Ok(received.count)
 }
@@ -144,7 +144,7 @@ pub fn recvmmsg(
     flags: u32,
     timeout: Ptr<Timespec>,
 ) -> Result {
-    let until_ns = if flags & MSG_WAITFORONE != 0 { 0 } else { waits::after_timeout(task, timeout)? };
+    let until_ns = if flags & MSG_WAITFORONE != 0 { 0 } else { waits::deadline_from_timeout(task, timeout)? };
     let flags = flags & !MSG_WAITFORONE;
     transfer_each_message(messages, count, |index, message| {
         let may_block = index == 0 || task.now_ns() < until_ns;

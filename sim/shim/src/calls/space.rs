@@ -49,7 +49,7 @@ pub fn fallocate(task: &mut Task, fd: Fd, mode: u32, offset: u64, length: u64) -
     if operation != 0 && operation != FALLOC_FL_ZERO_RANGE && !punches_hole {
         return Err(EOPNOTSUPP);
     }
-    if real::status(fd)? & O_ACCMODE == O_RDONLY {
+    if real::status_flags(fd)? & O_ACCMODE == O_RDONLY {
         return Err(EBADF);
     }
     if (end as i64) < 0 {
@@ -90,8 +90,8 @@ pub fn fallocate(task: &mut Task, fd: Fd, mode: u32, offset: u64, length: u64) -
     } else {
         round_down_to_block(offset)..end.next_multiple_of(BLOCK_BYTES)
     };
-    if task.has(Fix::AllocatedBlocks) && !task.extents.set(inode, blocks, !punches_hole) {
-        turn::full(task, Table::Extents);
+    if task.has_fix(Fix::AllocatedBlocks) && !task.extents.set(inode, blocks, !punches_hole) {
+        turn::table_full(task, Table::Extents);
     }
     Ok(0)
 }
@@ -99,7 +99,7 @@ pub fn fallocate(task: &mut Task, fd: Fd, mode: u32, offset: u64, length: u64) -
 /// Releases the space that `fallocate` reserved beyond `length`, because the file was truncated to that length.
 pub fn truncate_blocks(task: &mut Task, inode: u64, length: u64) {
     task.files.reserve_at_most(inode, length);
-    task.extents.cut(inode, length.next_multiple_of(BLOCK_BYTES));
+    task.extents.truncate(inode, length.next_multiple_of(BLOCK_BYTES));
 }
 
 /// Applies the injected disk faults to a write of `length` bytes, and returns how many bytes may be written. On a full
@@ -112,11 +112,11 @@ pub fn admit_write(task: &mut Task, fd: Fd, stat: &Stat, offset: Option<usize>, 
         return Ok(length);
     }
 
-    let appends = real::status(fd)? & O_APPEND != 0 || flags & RWF_APPEND != 0;
+    let appends = real::status_flags(fd)? & O_APPEND != 0 || flags & RWF_APPEND != 0;
     let start = match offset {
         _ if appends => stat.st_size,
         Some(offset) => offset as u64,
-        None => real::position(fd)? as u64,
+        None => real::file_offset(fd)? as u64,
     };
     let fitting = first_unallocated(task, fd, stat.st_ino, start..start.saturating_add(length as u64))? - start;
     apply_write_faults(task, stat.st_ino, fitting > 0 || length == 0)?;
@@ -126,14 +126,14 @@ pub fn admit_write(task: &mut Task, fd: Fd, stat: &Stat, offset: Option<usize>, 
 /// Fails with `ENOSPC` if a disk-full fault is active, for a call that needs a block for something new in the directory
 /// `directory_inode`. Other write faults do not apply.
 pub fn admit_new_block(task: &mut Task, directory_inode: u64) -> Result<()> {
-    record::meet_faults_among(task, directory_inode, |effect| effect == Effect::DiskIsFull)
+    record::apply_matching_disk_faults(task, directory_inode, |effect| effect == Effect::DiskIsFull)
 }
 
 /// Returns whether a disk-full fault is active on this machine, so that calls must check whether they need a new block.
 ///
 /// Under older versions of the simulated kernel, this is always false, and a full disk rejects every write instead.
 pub fn is_full(task: &Task) -> bool {
-    task.has(Fix::AllocatedBlocks) && task.kernel.has_disk_fault(Effect::DiskIsFull)
+    task.has_fix(Fix::AllocatedBlocks) && task.kernel.has_disk_fault(Effect::DiskIsFull)
 }
 
 /// Fails with `EIO` or `ENOSPC` if an injected write fault affects this call. If `fits_on_full_disk` is set, the call
@@ -141,14 +141,14 @@ pub fn is_full(task: &Task) -> bool {
 fn apply_write_faults(task: &mut Task, inode: u64, fits_on_full_disk: bool) -> Result<()> {
     let applies =
         |effect: Effect| effect.affects() == Affected::Write && !(fits_on_full_disk && effect == Effect::DiskIsFull);
-    record::meet_faults_among(task, inode, applies)
+    record::apply_matching_disk_faults(task, inode, applies)
 }
 
 /// Returns the first offset in `range` for which the file has no block on the simulated disk, or `range.end` if it is
 /// all allocated. A block is allocated if the real file has data there, or if `fallocate` reserved it.
 fn first_unallocated(task: &Task, fd: Fd, inode: u64, range: Range<u64>) -> Result<u64> {
     // `SEEK_DATA` moves the program's file offset, so that must be restored.
-    let saved_position = real::position(fd)?;
+    let saved_position = real::file_offset(fd)?;
     let is_allocated = |offset: u64| {
         task.extents.is_allocated(inode, offset) || real::lseek(fd, offset as usize, SEEK_DATA) == Ok(offset as usize)
     };
@@ -166,7 +166,7 @@ fn round_down_to_block(bytes: u64) -> u64 {
 /// skipped, because they already read as zeros.
 fn record_zeroing(task: &mut Task, fd: Fd, inode: u64, range: Range<u64>) -> Result<()> {
     // `SEEK_DATA` moves the program's file offset, so that must be restored.
-    let saved_position = real::position(fd)?;
+    let saved_position = real::file_offset(fd)?;
     let mut offset = range.start;
     while let Ok(data_start) = real::lseek(fd, offset as usize, SEEK_DATA).map(|start| start as u64)
         && data_start < range.end

@@ -88,7 +88,7 @@ fn simulate_stat(task: &mut Task, real: Stat) -> Stat {
     // harness set that when the machine started. A FIFO is the exception: each write gives it the real time.
     let initial_ns = match real.st_mtime.ns() {
         _ if real.is(S_IFIFO) => EPOCH_NS,
-        ns @ 1.. if task.outside.test.dates(host).is_some() => ns,
+        ns @ 1.. if task.outside.test.time_mapping(host).is_some() => ns,
         ns => ns.max(EPOCH_NS),
     };
     let timestamp = |ns: u64| files::decode_timestamp(task, if ns == 0 { initial_ns } else { ns });
@@ -98,7 +98,7 @@ fn simulate_stat(task: &mut Task, real: Stat) -> Stat {
 
     let [st_uid, st_gid] = permissions::file_owner(task, &real);
     // `/dev/random` and `/dev/urandom` must look like devices, although the real file is not one.
-    let is_random_device = record::is_special(task, &real, task.kernel.settings.random);
+    let is_random_device = record::is_system_file(task, &real, task.kernel.settings.random);
     let st_mode = if is_random_device { real.st_mode & !S_IFMT | S_IFCHR } else { real.st_mode };
     let st_dev = if is_on_disk { DISK_DEVICE } else { OTHER_DEVICE };
     Stat { st_dev, st_mode, st_uid, st_gid, st_atime, st_mtime, st_ctime, ..normalize_layout(task, real) }
@@ -113,7 +113,7 @@ fn simulate_fstat(task: &mut Task, real: Stat) -> Stat {
     const UNIX98_PTY_SLAVE_MAJOR: u32 = 136;
 
     let stat = simulate_stat(task, real);
-    if !record::is_notes_of_cluster(task, &real) {
+    if !record::is_cluster_notes_file(task, &real) {
         return stat;
     }
     Stat { st_mode: stat.st_mode & !S_IFMT | S_IFCHR, st_rdev: makedev(UNIX98_PTY_SLAVE_MAJOR, 0), ..stat }
@@ -145,7 +145,7 @@ pub fn newfstatat(task: &mut Task, path: Path, out: Ptr<Stat>, flags: u32) -> Re
     let mut stat = if flags & AT_EMPTY_PATH != 0 { simulate_fstat(task, real) } else { simulate_stat(task, real) };
     if real.is(S_IFREG) && !record::is_on_disk(task, &real) && is_installed_python_module(path) {
         let whole_seconds_ns = real.st_mtime.ns() / SECOND_NS * SECOND_NS;
-        stat.st_mtime = Timespec::of(whole_seconds_ns);
+        stat.st_mtime = Timespec::from_ns(whole_seconds_ns);
     }
     out.store(stat)
 }
@@ -160,7 +160,7 @@ pub fn is_installed_python_module(path: Path) -> bool {
     const LIBRARY_DIRECTORY: &[u8] = b"/lib/python";
 
     let mut buffer = [0; PATH_MAX];
-    let Ok(text) = path.text.text(&mut buffer) else { return false };
+    let Ok(text) = path.text.read_c_str(&mut buffer) else { return false };
     text.ends_with(b".py") && text.windows(LIBRARY_DIRECTORY.len()).any(|window| window == LIBRARY_DIRECTORY)
 }
 
@@ -194,7 +194,7 @@ pub fn statx(task: &mut Task, path: Path, flags: u32, mask: u32, out: Ptr<Statx>
         stx_atime: stat.st_atime,
         stx_mtime: stat.st_mtime,
         stx_ctime: stat.st_ctime,
-        stx_btime: Timespec::of(EPOCH_NS),
+        stx_btime: Timespec::from_ns(EPOCH_NS),
         // File systems differ in which of the remaining fields they fill.
         stx_attributes: 0,
         stx_attributes_mask: 0,

@@ -81,5 +81,5 @@ pub fn is_on_read_only_mount(path: Path) -> bool {
 /// Calls `fstatfs` on the real kernel.
 fn real_fstatfs(fd: Fd) -> Result<Statfs> {
     // SAFETY: the call writes one `struct statfs`.
-    unsafe { real::fetch(|out| sys!(__NR_fstatfs, fd, out)) }
+    unsafe { real::call_with_output(|out| sys!(__NR_fstatfs, fd, out)) }
 }

@@ -61,14 +61,14 @@ fn sync_descriptor(task: &mut Task, fd: Fd, scope: SyncScope) -> Result<()> {
     // Syncing a clean file takes no time. After a crash, PostgreSQL syncs a thousand files that have not changed.
     record::wait_for_sync(task, scope == SyncScope::Disk || task.files.is_dirty(inode));
 
-    if let Err(error) = record::meet_faults(task, inode, Affected::Sync) {
+    if let Err(error) = record::apply_disk_faults(task, inode, Affected::Sync) {
         task.kernel.has_write_errors = true;
-        let file = record::file(task, inode);
+        let file = record::file_metadata(task, inode);
         file.errors = file.errors % ERROR_COUNTER_MAX + 1;
         mark_errors_seen(task, fd, inode);
         return Err(error);
     }
-    if task.kernel.has_write_errors && last_seen_error(fd) != Ok(record::file(task, inode).errors as usize) {
+    if task.kernel.has_write_errors && last_seen_error(fd) != Ok(record::file_metadata(task, inode).errors as usize) {
         mark_errors_seen(task, fd, inode);
         return Err(EIO);
     }
@@ -94,5 +94,5 @@ fn last_seen_error(fd: Fd) -> Result {
 /// them.
 pub fn mark_errors_seen(task: &mut Task, fd: Fd, inode: u64) {
     // SAFETY: this command takes only integers, and touches no memory.
-    let _ = unsafe { sys!(__NR_fcntl, fd, F_SETSIG, record::file(task, inode).errors) };
+    let _ = unsafe { sys!(__NR_fcntl, fd, F_SETSIG, record::file_metadata(task, inode).errors) };
 }

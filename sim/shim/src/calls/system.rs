@@ -30,7 +30,7 @@ pub fn getrandom(task: &mut Task, out: Bytes, _: Flags<{ GRND_NONBLOCK | GRND_RA
 
 /// Always reports CPU 0 on NUMA node 0. The call is counted, to detect loops that do nothing else.
 pub fn getcpu(task: &mut Task, cpu: Ptr<u32>, node: Ptr<u32>) -> Result<()> {
-    time::count(task);
+    time::count_cpu_read(task);
     cpu.store_optional(0).and(node.store_optional(0))
 }
 
@@ -65,7 +65,7 @@ pub fn getrusage(task: &mut Task, who: i32, out: Ptr<Rusage>) -> Result<()> {
     const MAX_RESIDENT_KIB: u64 = 2000;
 
     let ru_utime = match who {
-        RUSAGE_SELF | RUSAGE_THREAD => Timeval::of(time::cpu_time_ns(task, 0, who == RUSAGE_SELF)),
+        RUSAGE_SELF | RUSAGE_THREAD => Timeval::from_ns(time::cpu_time_ns(task, 0, who == RUSAGE_SELF)),
         RUSAGE_CHILDREN => return out.store(Plain::ZERO),
         _ => return Err(EINVAL),
     };

@@ -16,7 +16,7 @@ use crate::{
 };
 
 pub fn clone3(task: &mut Task, arguments: Bytes) -> Result {
-    let request: CloneArgs = arguments.at.cast().load_first(arguments.length)?;
+    let request: CloneArgs = arguments.at.cast().load_prefix(arguments.length)?;
     // The shim needs `set_tid` itself, and a child without signal handlers would lose the shim. C libraries then fall
     // back to `clone`, as on older kernels.
     if request.set_tid_size != 0 || request.flags & CLONE_CLEAR_SIGHAND != 0 {
@@ -58,17 +58,17 @@ fn spawn(task: &mut Task, request: CloneArgs) -> Result {
     let parent_process = task.schedule().process();
 
     let slot = if is_thread { task.schedule().add_thread(parent_process) } else { task.schedule().add_process() };
-    let Some(slot) = slot else { turn::full(task, Table::Threads) };
+    let Some(slot) = slot else { turn::table_full(task, Table::Threads) };
     let child_process = task.schedule().threads[slot as usize].process;
     if is_thread {
-        task.local.places.notice_thread();
+        task.local.stall_points.on_thread_created();
     } else {
         // The child inherits all epoll instances, so none of them is private any more.
-        task.local.own_epolls = 0;
-        task.used.inherit(parent_process, child_process);
+        task.local.private_epolls = 0;
+        task.used.inherit_lineage(parent_process, child_process);
         if request.flags & CLONE_FILES != 0 {
             let schedule = task.schedule();
-            schedule.pollers.share_descriptors(1 << schedule.host());
+            schedule.pollers.note_shared_descriptors(1 << schedule.host());
         }
     }
 
@@ -80,9 +80,9 @@ fn spawn(task: &mut Task, request: CloneArgs) -> Result {
         child.exit_word = request.child_tid.address() as u64;
     }
     task.users.identities[child_process as usize] = identity;
-    task.outside.limits[child_process as usize] = task.outside.limits[parent_process as usize];
-    turn::shared(slot).alive.store(tid, Relaxed);
-    turn::shared(slot).go.store(0, Relaxed);
+    task.outside.rlimits[child_process as usize] = task.outside.rlimits[parent_process as usize];
+    turn::shared_thread(slot).alive.store(tid, Relaxed);
+    turn::shared_thread(slot).go.store(0, Relaxed);
 
     // SAFETY: the call only reads this one id, which outlives it.
     let request = CloneArgs { set_tid: unsafe { lend(&tid) }, set_tid_size: 1, ..request };
@@ -107,21 +107,21 @@ fn clone_sharing_memory(task: &mut Task, slot: u32, request: CloneArgs) -> Resul
     }
 
     // In the child, the call returns 0, on the stack that the program chose.
-    let mut child_context = Context { uc_stack: frames::signal_stack(child.stack), ..*task.program() };
+    let mut child_context = Context { uc_stack: frames::signal_stack(child.stack), ..*task.context() };
     child_context.registers.rax = 0;
     child_context.registers.fpstate = Ptr::NULL;
     if request.stack != 0 {
         child_context.registers.rsp = request.stack;
     }
-    frames::begin_thread(task, child.stack);
-    task.own(child.stack).birth = child_context;
-    task.own(child.stack).is_new = task.stalls.longest_ns != 0;
+    frames::reset_thread_state(task, child.stack);
+    task.thread_state(child.stack).initial_context = child_context;
+    task.thread_state(child.stack).is_new = task.stalls.longest_ns != 0;
 
     // When the child exits, the real kernel clears the model's `alive` word. The shim clears the program's word itself.
     let real_request = CloneArgs {
         flags: request.flags & !CLONE_CHILD_SETTID | CLONE_CHILD_CLEARTID,
         // SAFETY: the word is atomic, and stays mapped for as long as the process lives.
-        child_tid: unsafe { lend(turn::shared(slot).alive.as_ptr()) },
+        child_tid: unsafe { lend(turn::shared_thread(slot).alive.as_ptr()) },
         stack: STACKS + child.stack as usize * STACK_BYTES,
         stack_size: STACK_BYTES,
         ..request
@@ -136,7 +136,7 @@ fn clone_sharing_memory(task: &mut Task, slot: u32, request: CloneArgs) -> Resul
     }
 
     // SAFETY: the child runs on a stack of its own.
-    let result = real::decode(unsafe { clone_on_stack(&real_request, CloneArgs::BYTES, slot) });
+    let result = real::decode_result(unsafe { clone_on_stack(&real_request, CloneArgs::BYTES, slot) });
     if result.is_err() {
         task.schedule().holder = caller;
     } else if is_vfork {
@@ -173,10 +173,10 @@ unsafe extern "C" fn child_entry(slot: u32) -> ! {
     turn::sleep(slot);
     // SAFETY: the thread has just received the turn, and has no other task.
     let task = &mut unsafe { Task::enter(None) };
-    turn::arrive(task);
-    turn::arm(task);
+    turn::on_acquired(task);
+    turn::enable_syscall_dispatch(task);
     // SAFETY: `clone_sharing_memory` copied this context from one that the kernel made, and the task ends here.
-    unsafe { traps::resume(&frames::running(task).birth) }
+    unsafe { traps::resume(&frames::thread_state(task).initial_context) }
 }
 
 /// Makes the real `clone3` call for a child with its own copy of the memory, as for `fork`. `slot` is the child's slot
@@ -198,9 +198,9 @@ fn clone_copying_memory(task: &mut Task, slot: u32, request: CloneArgs) -> Resul
         // This is the child.
         turn::wait(task, slot);
         task.local.owner = task.schedule().process();
-        task.local.places.has_threads = false;
-        frames::running(task).is_new = task.stalls.longest_ns != 0;
-        turn::arm(task);
+        task.local.stall_points.has_threads = false;
+        frames::thread_state(task).is_new = task.stalls.longest_ns != 0;
+        turn::enable_syscall_dispatch(task);
         maps::register_inherited_mappings(task);
     } else if request.flags & CLONE_PARENT_SETTID != 0 {
         // Linux also ignores a bad address here, because the child already exists.
@@ -215,14 +215,14 @@ pub fn execve(task: &mut Task, path: Ptr<u8>) -> Result {
     permissions::check_path_access(task, Path::cwd(path), X_OK)?;
     task.identity().keeps_rights = false;
     maps::record_changes(task);
-    witness::runs(task, path);
-    turn::announce_program(task);
+    call_log::note_executed(task, path);
+    turn::announce_execve(task);
 
     let error = task.forward();
 
     // The call failed. This signal tells the harness to detach, and never reaches the program.
     real::raise(SIGSTOP);
-    turn::arm(task);
+    turn::enable_syscall_dispatch(task);
     lookups::note_failed_execve(task, path, error);
     error
 }
@@ -238,11 +238,11 @@ pub fn exit(task: &mut Task, status: u32) -> Result {
     task.schedule().set_state(slot, State::Ended);
     if task.thread().tid == task.process().pid {
         // The main thread's id stays in use until the process exits, and the real kernel clears no `alive` word for it.
-        turn::shared(slot).alive.store(0, Relaxed);
+        turn::shared_thread(slot).alive.store(0, Relaxed);
     }
     task.schedule().leaving_thread = slot;
 
-    let next = turn::next(task);
+    let next = turn::choose_next(task);
     // SAFETY: the thread exits without using the task again.
     unsafe { turn::hand_to(task, next) };
     loop {
@@ -255,9 +255,9 @@ pub fn exit(task: &mut Task, status: u32) -> Result {
 /// through its `clear_child_tid` word, which this function clears.
 fn wake_waiters_on_thread_exit(task: &mut Task) {
     // SAFETY: the program passed this address to `set_robust_list`.
-    let robust_list: Ptr<RobustListHead> = unsafe { Ptr::at(task.thread().robust_list as usize) };
+    let robust_list: Ptr<RobustListHead> = unsafe { Ptr::from_address(task.thread().robust_list as usize) };
     // SAFETY: the program passed this address to `clone` or `set_tid_address`.
-    let tid_word: Ptr<u32> = unsafe { Ptr::at(task.thread().exit_word as usize) };
+    let tid_word: Ptr<u32> = unsafe { Ptr::from_address(task.thread().exit_word as usize) };
 
     // An empty list points to itself. Otherwise the real kernel will mark the locks, and every waiter must look again.
     if let Ok(Some(head)) = robust_list.load_optional()
@@ -274,7 +274,7 @@ fn wake_waiters_on_thread_exit(task: &mut Task) {
 /// Ends the calling process, after recording its last writes through shared file mappings.
 pub fn exit_group(task: &mut Task, status: u32) -> Result {
     maps::record_changes(task);
-    turn::leave(task, || status)
+    turn::exit_process(task, || status)
 }
 
 /// Stores the address of the word to clear when the thread exits. Only the model learns it, because the shim clears the

@@ -16,20 +16,18 @@ const READS_PER_SLOWDOWN: u64 = 256;
 /// to be in a busy loop. In normal work, the Go runtime makes a few hundred such reads in a row.
 const BUSY_LOOP_READS: u64 = 4096;
 
-// RENAME count -> count_cpu_read
 /// Counts one read of the cycle counter or of the CPU number by this thread. Returns by how much such reads since its
 /// last system call exceed [`BUSY_LOOP_READS`], which is zero unless the thread is in a busy loop.
-pub fn count(task: &mut Task) -> u64 {
-    spins::forget(task);
-    let thread_state = frames::running(task);
-    thread_state.counts += 1;
-    thread_state.counts.saturating_sub(BUSY_LOOP_READS)
+pub fn count_cpu_read(task: &mut Task) -> u64 {
+    spins::abandon_detection(task);
+    let thread_state = frames::thread_state(task);
+    thread_state.cpu_reads_since_syscall += 1;
+    thread_state.cpu_reads_since_syscall.saturating_sub(BUSY_LOOP_READS)
 }
 
-// RENAME spend -> spend_cpu_time
 /// Advances simulated time by `ns` of work by this thread, and lets other threads run if its time slice is over. This
 /// keeps a loop without system calls from starving them.
-pub fn spend(task: &mut Task, ns: u64) {
+pub fn spend_cpu_time(task: &mut Task, ns: u64) {
     task.schedule().work(ns);
     if task.schedule().is_slice_over() {
         turn::pass(task);
@@ -38,8 +36,8 @@ pub fn spend(task: &mut Task, ns: u64) {
 
 /// Returns whether this thread is in a busy loop of clock reads while a signal is pending for it. Reads through the
 /// vDSO deliver no signals, so the caller must then make a system call.
-pub fn misses_signal(task: &mut Task) -> bool {
-    frames::running(task).reads > BUSY_LOOP_READS && task.schedule().open_signals() != 0
+pub fn has_undelivered_signal(task: &mut Task) -> bool {
+    frames::thread_state(task).clock_reads_since_syscall > BUSY_LOOP_READS && task.schedule().open_signals() != 0
 }
 
 /// Returns the simulated time on the clock with the id `clock`, in nanoseconds. The read itself takes simulated time,
@@ -56,13 +54,13 @@ fn read_clock(task: &mut Task, clock: u32) -> u64 {
     let (calls_at_last_read, earlier_reads) = task.local.clock_reads;
     let consecutive_reads = if calls == calls_at_last_read { earlier_reads + 1 } else { 0 };
     task.local.clock_reads = (calls, consecutive_reads);
-    spins::forget(task);
-    busy::notice_read(task);
+    spins::abandon_detection(task);
+    busy::on_clock_read(task);
 
-    let thread_state = frames::running(task);
-    thread_state.reads += 1;
-    let extra_ns = if thread_state.counts > BUSY_LOOP_READS { CALIBRATION_LOOP_NS } else { 0 };
-    spend(task, CLOCK_READ_NS * (1 + consecutive_reads / READS_PER_SLOWDOWN) + extra_ns);
+    let thread_state = frames::thread_state(task);
+    thread_state.clock_reads_since_syscall += 1;
+    let extra_ns = if thread_state.cpu_reads_since_syscall > BUSY_LOOP_READS { CALIBRATION_LOOP_NS } else { 0 };
+    spend_cpu_time(task, CLOCK_READ_NS * (1 + consecutive_reads / READS_PER_SLOWDOWN) + extra_ns);
 
     match clock {
         CLOCK_REALTIME | CLOCK_REALTIME_COARSE | CLOCK_TAI => task.clock().wall_ns(task.now_ns()),
@@ -84,23 +82,23 @@ pub fn cpu_time_ns(task: &Task, tid: u32, whole_process: bool) -> u64 {
 }
 
 pub fn clock_gettime(task: &mut Task, clock: u32, out: Ptr<Timespec>) -> Result<()> {
-    out.store(Timespec::of(read_clock(task, clock)))
+    out.store(Timespec::from_ns(read_clock(task, clock)))
 }
 
 pub fn gettimeofday(task: &mut Task, out: Ptr<Timeval>, timezone: Ptr<[i32; 2]>) -> Result<()> {
-    out.store_optional(Timeval::of(read_clock(task, CLOCK_REALTIME)))?;
+    out.store_optional(Timeval::from_ns(read_clock(task, CLOCK_REALTIME)))?;
     timezone.store_optional([0; 2])
 }
 
 pub fn time(task: &mut Task, out: Ptr<i64>) -> Result<i64> {
-    let seconds = Timespec::of(read_clock(task, CLOCK_REALTIME)).tv_sec;
+    let seconds = Timespec::from_ns(read_clock(task, CLOCK_REALTIME)).tv_sec;
     out.store_optional(seconds)?;
     Ok(seconds)
 }
 
 /// Reports a resolution of one nanosecond for every clock.
 pub fn clock_getres(_: &mut Task, _clock: u32, out: Ptr<Timespec>) -> Result<()> {
-    out.store_optional(Timespec::of(1))
+    out.store_optional(Timespec::from_ns(1))
 }
 
 pub fn nanosleep(task: &mut Task, duration: Ptr<Timespec>, remaining: Ptr<Timespec>) -> Result<()> {
@@ -116,14 +114,18 @@ pub fn clock_nanosleep(
 ) -> Result<()> {
     let ns = time.load()?.checked_ns()?;
     let is_relative = flags & TIMER_ABSTIME == 0;
-    let until_ns = if is_relative { waits::after(task, ns) } else { waits::at(task, ns, clock == CLOCK_REALTIME) };
+    let until_ns = if is_relative {
+        waits::deadline_after(task, ns)
+    } else {
+        waits::deadline_at(task, ns, clock == CLOCK_REALTIME)
+    };
     loop {
-        match waits::wait(task, waits::TIME, until_ns, Signals::End) {
+        match waits::wait(task, waits::SLEEP, until_ns, OnSignal::Interrupt) {
             // The thread woke up early without running a signal handler, so it goes back to sleep.
             Ok(()) => {}
             Err(ETIMEDOUT) => return Ok(()),
             Err(EINTR) if is_relative => {
-                remaining.store_optional(Timespec::of(until_ns.saturating_sub(task.now_ns())))?;
+                remaining.store_optional(Timespec::from_ns(until_ns.saturating_sub(task.now_ns())))?;
                 return Err(EINTR);
             }
             Err(error) => return Err(error),

@@ -40,7 +40,7 @@ fn interval_timer_slot(task: &mut Task, which: u32) -> Result {
         return Ok(slot);
     }
     let Some(slot) = add_timer(task, Alarm { clock: which, signal, ..Alarm::NONE }) else {
-        turn::full(task, Table::Timers)
+        turn::table_full(task, Table::Timers)
     };
     Ok(slot)
 }
@@ -49,7 +49,7 @@ fn interval_timer_slot(task: &mut Task, which: u32) -> Result {
 /// is zero. Returns the old setting, as the remaining time and the interval in nanoseconds.
 fn set_interval_timer(task: &mut Task, which: u32, delay_ns: u64, interval_ns: u64) -> Result<[u64; 2]> {
     let slot = interval_timer_slot(task, which)?;
-    let expires_ns = if delay_ns == 0 { NEVER } else { waits::after(task, delay_ns) };
+    let expires_ns = if delay_ns == 0 { NEVER } else { waits::deadline_after(task, delay_ns) };
     Ok(task.schedule().set_alarm(slot, expires_ns, interval_ns))
 }
 
@@ -63,13 +63,13 @@ pub fn setitimer(task: &mut Task, which: u32, new: ItimervalPtr, old: ItimervalP
     let delay_ns = delay.timespec().checked_ns()?;
     let interval_ns = interval.timespec().checked_ns()?;
     let [old_remaining_ns, old_interval_ns] = set_interval_timer(task, which, delay_ns, interval_ns)?;
-    old.store_optional([old_interval_ns, old_remaining_ns].map(Timeval::of))
+    old.store_optional([old_interval_ns, old_remaining_ns].map(Timeval::from_ns))
 }
 
 pub fn getitimer(task: &mut Task, which: u32, out: ItimervalPtr) -> Result<()> {
     let slot = interval_timer_slot(task, which)?;
     let [remaining_ns, interval_ns] = task.schedule().alarm_left(slot);
-    out.store([interval_ns, remaining_ns].map(Timeval::of))
+    out.store([interval_ns, remaining_ns].map(Timeval::from_ns))
 }
 
 /// Creates a POSIX timer. The id that the program gets is the timer's slot in the model.
@@ -114,17 +114,17 @@ fn set_timer(task: &mut Task, slot: usize, is_absolute: bool, new: ItimerspecPtr
     let is_wall_clock = matches!(task.schedule().alarms[slot].clock, CLOCK_REALTIME | CLOCK_REALTIME_ALARM);
     let expires_ns = match expiration.checked_ns()? {
         0 => NEVER,
-        ns if is_absolute => waits::at(task, ns, is_wall_clock).max(1),
-        ns => waits::after(task, ns),
+        ns if is_absolute => waits::deadline_at(task, ns, is_wall_clock).max(1),
+        ns => waits::deadline_after(task, ns),
     };
     let [old_remaining_ns, old_interval_ns] = task.schedule().set_alarm(slot, expires_ns, interval.checked_ns()?);
-    old.store_optional([old_interval_ns, old_remaining_ns].map(Timespec::of))
+    old.store_optional([old_interval_ns, old_remaining_ns].map(Timespec::from_ns))
 }
 
 /// Writes the interval and the remaining time of the POSIX timer or `timerfd` in `slot` to `out`.
 fn get_timer(task: &mut Task, slot: usize, out: ItimerspecPtr) -> Result<()> {
     let [remaining_ns, interval_ns] = task.schedule().alarm_left(slot);
-    out.store([interval_ns, remaining_ns].map(Timespec::of))
+    out.store([interval_ns, remaining_ns].map(Timespec::from_ns))
 }
 
 pub fn timer_settime(
@@ -161,20 +161,20 @@ pub fn timerfd_create(task: &mut Task, clock: u32, Flags(flags): Flags<{ TFD_CLO
     }
     let fd = real::eventfd2(0, flags)?;
     let slot = add_timer(task, Alarm { purpose: Use::Descriptor, clock, ..Alarm::NONE });
-    let Some(slot) = slot.filter(|_| fd < DESCRIPTORS) else { turn::full(task, Table::Timers) };
+    let Some(slot) = slot.filter(|_| fd < DESCRIPTORS) else { turn::table_full(task, Table::Timers) };
     task.local.has_timers = true;
     // This table stores the slot plus one, because zero means "no timer".
-    task.local.timers[fd] = slot as u16 + 1;
+    task.local.timer_slots[fd] = slot as u16 + 1;
     Ok(fd)
 }
 
 /// Returns the slot of the timer behind a `timerfd`. Fails with `EBADF` if `fd` is not open, and with `EINVAL` if it is
 /// another kind of descriptor.
 fn timerfd_slot(task: &Task, fd: Fd) -> Result {
-    if let Some(slot) = task.local.timers.get(fd.index()).and_then(|entry| entry.checked_sub(1)) {
+    if let Some(slot) = task.local.timer_slots.get(fd.index()).and_then(|entry| entry.checked_sub(1)) {
         return Ok(slot.into());
     }
-    real::status(fd)?;
+    real::status_flags(fd)?;
     Err(EINVAL)
 }
 
@@ -197,10 +197,9 @@ pub fn timerfd_gettime(task: &mut Task, fd: Fd, out: ItimerspecPtr) -> Result<()
     get_timer(task, timerfd_slot(task, fd)?, out)
 }
 
-// RENAME fill_descriptors -> post_timerfd_expirations
 /// Moves the new expirations of each of this process's `timerfd`s from the model into the real `eventfd` that stands in
 /// for it, which makes the descriptor readable.
-pub fn fill_descriptors(task: &mut Task) {
+pub fn post_timerfd_expirations(task: &mut Task) {
     if !task.local.has_timers {
         return;
     }
@@ -208,10 +207,10 @@ pub fn fill_descriptors(task: &mut Task) {
         if timer.purpose == Use::Descriptor
             && timer.process != FREE
             && timer.count != 0
-            && let Some(fd) = task.local.timers.iter().position(|entry| *entry == slot_plus_one)
+            && let Some(fd) = task.local.timer_slots.iter().position(|entry| *entry == slot_plus_one)
         {
             let expirations = u64::from(core::mem::take(&mut timer.count));
-            real::write(real::descriptor(fd), expirations.bytes());
+            real::write(real::to_fd(fd), expirations.bytes());
         }
     }
 }
@@ -225,7 +224,7 @@ pub fn rebind_descriptor(task: &mut Task, fd: Fd, source: Option<Fd>) {
         return;
     }
     // An entry is the timer's slot plus one, or zero for a descriptor without a timer.
-    let entries = &mut task.local.timers;
+    let entries = &mut task.local.timer_slots;
     let new_entry = source.and_then(|source| entries.get(source.index()).copied()).unwrap_or(0);
     let old_entry = core::mem::replace(&mut entries[fd.index()], new_entry);
     if old_entry == 0 || entries.contains(&old_entry) {

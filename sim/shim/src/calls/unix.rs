@@ -31,12 +31,12 @@ fn retry_while_blocked(
     let mut deadline_ns = None;
     loop {
         let result = attempt(task);
-        if result != Err(EAGAIN) || flags & MSG_DONTWAIT != 0 || !real::blocks(fd) {
+        if result != Err(EAGAIN) || flags & MSG_DONTWAIT != 0 || !real::is_blocking(fd) {
             task.schedule().changed();
             return result;
         }
         let until_ns = *deadline_ns.get_or_insert_with(|| socket_deadline(task, fd, timeout_option));
-        waits::change(task, until_ns, Signals::with_limit(until_ns))?;
+        waits::for_change(task, until_ns, OnSignal::for_deadline(until_ns))?;
     }
 }
 
@@ -52,15 +52,15 @@ fn socket_deadline(task: &Task, fd: Fd, timeout_option: u32) -> u64 {
 /// Forwards `accept` or `connect` on a Unix socket, and does any waiting in the model. These calls have no flag like
 /// `MSG_DONTWAIT`, so a blocking socket is switched to `O_NONBLOCK` for the duration of each attempt.
 pub fn forward_without_blocking(task: &mut Task, fd: Fd, timeout_option: u32) -> Result {
-    let status = real::status(fd).unwrap_or(O_NONBLOCK);
+    let status = real::status_flags(fd).unwrap_or(O_NONBLOCK);
     if status & O_NONBLOCK != 0 {
         task.schedule().changed();
         return task.forward();
     }
     retry_while_blocked(task, fd, 0, timeout_option, |task| {
-        real::set_status(fd, status | O_NONBLOCK);
+        real::set_status_flags(fd, status | O_NONBLOCK);
         let result = task.forward();
-        real::set_status(fd, status);
+        real::set_status_flags(fd, status);
         result
     })
 }
@@ -110,7 +110,7 @@ pub fn connect(task: &mut Task, fd: Fd, sockaddr: Bytes) -> Result<()> {
 
 /// Forwards `getsockopt` on a Unix socket. For `SO_PEERCRED`, it substitutes the peer's simulated user and group, which
 /// the real kernel does not know.
-pub fn getsockopt(task: &mut Task, level: u32, option: u32, out: Room) -> Result<()> {
+pub fn getsockopt(task: &mut Task, level: u32, option: u32, out: OutBuffer) -> Result<()> {
     forward_and_wake(task)?;
     if level == SOL_SOCKET && option == SO_PEERCRED && out.length.load()? as usize == Ucred::BYTES {
         let Ucred { pid, .. } = out.at.cast().load()?;
@@ -123,7 +123,7 @@ pub fn getsockopt(task: &mut Task, level: u32, option: u32, out: Room) -> Result
 }
 
 /// Implements `recvfrom` on a Unix socket. On a stream socket, it emulates `MSG_WAITALL` by receiving repeatedly.
-pub fn recvfrom(task: &mut Task, fd: Fd, buffer: Bytes, flags: u32, sender: Room) -> Result {
+pub fn recvfrom(task: &mut Task, fd: Fd, buffer: Bytes, flags: u32, sender: OutBuffer) -> Result {
     let real_flags = flags & !MSG_WAITALL | MSG_DONTWAIT;
     let mut total = 0;
     loop {
@@ -160,7 +160,7 @@ pub fn send(task: &mut Task, fd: Fd, buffers: Buffers, flags: u32, header: Msghd
     if header.msg_control.length > 0 {
         // The message may pass an epoll instance to a process on any machine. The scheduler can then no longer tell
         // which descriptors a thread polls.
-        task.schedule().pollers.share_descriptors(u64::MAX);
+        task.schedule().pollers.note_shared_descriptors(u64::MAX);
     }
 
     let (msg_iov, msg_iovlen) = match &buffers {
@@ -172,10 +172,10 @@ pub fn send(task: &mut Task, fd: Fd, buffers: Buffers, flags: u32, header: Msghd
     let real_flags = flags | MSG_DONTWAIT | MSG_NOSIGNAL;
     let result = retry_while_blocked(task, fd, flags, SO_SNDTIMEO, |_| real::sendmsg(fd, &header, real_flags));
     if result == Err(EPIPE) && flags & MSG_NOSIGNAL == 0 {
-        delivery::break_pipe(task);
+        delivery::raise_sigpipe(task);
     }
     let mut total = result?;
-    if total == buffers.length() || flags & MSG_DONTWAIT != 0 || !real::blocks(fd) {
+    if total == buffers.length() || flags & MSG_DONTWAIT != 0 || !real::is_blocking(fd) {
         return Ok(total);
     }
 

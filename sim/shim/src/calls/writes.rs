@@ -42,7 +42,7 @@ fn write_at(task: &mut Task, fd: Fd, buffers: Buffers, offset: Option<usize>, fl
     if let Some((kind, stream)) = captured_stream(task, fd, &stat) {
         maps::record_changes(task);
         for part in buffers.parts() {
-            record::push_from(task, kind, [stream, 0, 0], &[part])?;
+            record::push_from_program(task, kind, [stream, 0, 0], &[part])?;
         }
         // A note may report a failure, which must end the run at once. So the harness runs right after this call.
         task.kernel.pace.has_news |= kind == Kind::Note && task.kernel.settings.cluster;
@@ -100,15 +100,15 @@ fn write_regular_file(
         return Ok(count);
     }
 
-    let status = real::status(fd)?;
+    let status = real::status_flags(fd)?;
     let end = match offset {
         // On Linux, an append ignores the offset.
         Some(_) if status & O_APPEND != 0 || flags & RWF_APPEND != 0 => real::fstat(fd)?.st_size as usize,
         Some(offset) => offset + count,
-        None => real::position(fd)?,
+        None => real::file_offset(fd)?,
     };
     let is_durable = status & O_DSYNC != 0 || flags & (RWF_DSYNC | RWF_SYNC) != 0;
-    record::file(task, stat.st_ino).size = stat.st_size.max(end as u64);
+    record::file_metadata(task, stat.st_ino).size = stat.st_size.max(end as u64);
     record_write(task, stat.st_ino, end - count..end, is_durable, buffers)?;
     record::touch(task, stat.st_ino, true);
     if is_durable {
@@ -157,7 +157,7 @@ fn record_write(task: &mut Task, inode: u64, range: Range<usize>, is_durable: bo
                 let durable = if is_durable { DURABLE } else { 0 };
                 let continues = if offset < range.end { CONTINUES } else { 0 };
                 let words = [inode, entry_start as u64, durable | continues];
-                record::push_from(task, Kind::Write, words, &pieces[..piece_count])?;
+                record::push_from_program(task, Kind::Write, words, &pieces[..piece_count])?;
                 entry_start = offset;
                 piece_count = 0;
             }
@@ -171,11 +171,11 @@ fn record_write(task: &mut Task, inode: u64, range: Range<usize>, is_durable: bo
 /// A large real write to a blocking pipe would wait for the reader, which cannot run meanwhile. So the data is written
 /// in chunks of `PIPE_BUF`, which always fit once the pipe is writable. Smaller writes stay atomic.
 fn write_pipe_or_device(task: &mut Task, fd: Fd, buffers: Buffers, has_offset: bool) -> Result {
-    if buffers.length() <= PIPE_BUF || has_offset || !real::blocks(fd) {
+    if buffers.length() <= PIPE_BUF || has_offset || !real::is_blocking(fd) {
         return write_when_ready(task, fd, |task| task.forward());
     }
     let mut total = 0;
-    for chunk in buffers.parts().flat_map(|part| part.pieces(PIPE_BUF)) {
+    for chunk in buffers.parts().flat_map(|part| part.chunks(PIPE_BUF)) {
         match write_when_ready(task, fd, |_| real::write_from(fd, chunk.at, chunk.length)) {
             Ok(count) => total += count,
             failed => return partial_result(total, failed),
@@ -190,7 +190,7 @@ fn write_when_ready(task: &mut Task, fd: Fd, write: impl FnOnce(&mut Task) -> Re
     let result = waits::until_ready(task, fd, POLLOUT, NEVER).and_then(|()| write(task));
     task.schedule().changed();
     if result == Err(EPIPE) {
-        delivery::break_pipe(task);
+        delivery::raise_sigpipe(task);
     }
     result
 }

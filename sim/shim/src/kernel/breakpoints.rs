@@ -12,9 +12,8 @@ pub const POINTS: usize = 1 << 21;
 /// The maximum number of executables and libraries whose functions the harness can list in one run.
 const FILES_MAX: usize = 4096;
 
-// RENAME MAPPED -> MAPPED_FILES_MAX
 /// The maximum number of file mappings with function breakpoints in one process.
-pub(crate) const MAPPED: usize = 512;
+pub(crate) const MAPPED_FILES_MAX: usize = 512;
 
 /// The maximum number of steps in a plan that wait for a function. Each takes one bit in a mask of watches.
 pub const WATCHES: usize = 64;
@@ -112,10 +111,9 @@ pub struct Breakpoints {
     /// The number of entries to count per function. After that, counting no longer needs the function's breakpoint.
     count_max: u8,
     watches: [Watch; WATCHES],
-    // RENAME of_returns -> return_watches
     /// A bit mask of the watches that trigger when their awaited function call returns, instead of at its entry.
     #[doc(hidden)]
-    pub of_returns: u64,
+    pub return_watches: u64,
     /// The latest function entry or return that triggered a watch.
     triggering_entry: Entered,
     /// A bit mask of the triggered watches that the harness has not yet taken.
@@ -131,10 +129,9 @@ pub struct Breakpoints {
 }
 
 impl Breakpoints {
-    // RENAME points_of -> point_range
     /// Returns the start and end of a file's functions in [`Self::points`], or `None` if the harness has not listed
     /// that file.
-    pub(crate) fn points_of(&self, key: Key) -> Option<[usize; 2]> {
+    pub(crate) fn point_range(&self, key: Key) -> Option<[usize; 2]> {
         let file = self.files[..self.files_used].iter().find(|file| file.key == key)?;
         Some(file.point_range)
     }
@@ -186,24 +183,21 @@ impl Breakpoints {
         &self.counted[..self.counted_used]
     }
 
-    // RENAME waiting -> waiting_watches
     /// Returns a bit mask of the watches that are waiting for the function `point` on the simulated machine `host`.
-    pub(crate) fn waiting(&self, point: usize, host: u32, now_ns: u64) -> u64 {
+    pub(crate) fn waiting_watches(&self, point: usize, host: u32, now_ns: u64) -> u64 {
         self.filter_watches(self.points[point].watches, |watch| watch.is_waiting(host, now_ns))
     }
 
-    // RENAME counts -> counts_next_entry
     /// Returns whether the next entry of the function `point` will be counted, and so needs a breakpoint.
-    pub(crate) fn counts(&self, point: usize) -> bool {
+    pub(crate) fn counts_next_entry(&self, point: usize) -> bool {
         self.points[point].is_counted && self.points[point].entry_count < self.count_max
     }
 
-    // RENAME enter -> record_entry
     /// Handles a function entry: logs it if the function is being counted, and counts down the watches that wait for
     /// the function. Returns a bit mask of the watches for which this is the awaited entry.
-    pub(crate) fn enter(&mut self, entered: Entered) -> u64 {
+    pub(crate) fn record_entry(&mut self, entered: Entered) -> u64 {
         let point = entered.point as usize;
-        if self.counts(point) {
+        if self.counts_next_entry(point) {
             self.points[point].entry_count += 1;
             self.progress += 1;
             if let Some(free) = self.counted.get_mut(self.counted_used) {
@@ -213,7 +207,7 @@ impl Breakpoints {
         }
 
         let mut due_watches = 0;
-        for index in set_bits(self.waiting(point, entered.host, entered.at_ns)) {
+        for index in set_bits(self.waiting_watches(point, entered.host, entered.at_ns)) {
             self.progress += 1;
             let watch = &mut self.watches[index];
             watch.entries_left -= 1;
@@ -224,10 +218,9 @@ impl Breakpoints {
         due_watches
     }
 
-    // RENAME announce -> trigger_watches
     /// Stores a function entry or return for the harness to take, along with the mask of the watches that it triggers.
     /// Does nothing and returns false if that mask is empty.
-    pub(crate) fn announce(&mut self, entered: Entered, due_watches: u64) -> bool {
+    pub(crate) fn trigger_watches(&mut self, entered: Entered, due_watches: u64) -> bool {
         if due_watches == 0 {
             return false;
         }
@@ -236,9 +229,8 @@ impl Breakpoints {
         true
     }
 
-    // RENAME in_time -> unexpired_watches
     /// Returns those watches in the bit mask `watches` whose deadline has not passed.
-    pub(crate) fn in_time(&self, watches: u64, now_ns: u64) -> u64 {
+    pub(crate) fn unexpired_watches(&self, watches: u64, now_ns: u64) -> u64 {
         self.filter_watches(watches, |watch| now_ns <= watch.until_ns)
     }
 

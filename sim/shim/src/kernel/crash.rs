@@ -6,9 +6,8 @@
 
 use super::schedule::THREADS;
 
-// RENAME NAME_BYTES -> FUNCTION_NAME_BYTES
 /// The length to which the name of a crashing function is truncated. C++ and Rust names can be thousands of bytes long.
-pub(crate) const NAME_BYTES: usize = 200;
+pub(crate) const FUNCTION_NAME_BYTES: usize = 200;
 
 /// The registers from which the harness walks stacks, and the name that it found for the latest crash.
 #[repr(C)]
@@ -16,25 +15,23 @@ pub(crate) const NAME_BYTES: usize = 200;
 pub struct Crash {
     /// The values of `rip`, `rsp` and `rbp` in the crashing thread.
     pub registers: [u64; 3],
-    // RENAME waits -> wait_sites
     /// For each thread slot, where the thread last gave up the turn: its `rip`, `rsp` and `rbp`, and the number of the
     /// system call that it was in.
-    pub waits: [([u64; 3], usize); THREADS],
+    pub wait_sites: [([u64; 3], usize); THREADS],
     function_name_length: usize,
-    function_name: [u8; NAME_BYTES],
+    function_name: [u8; FUNCTION_NAME_BYTES],
 }
 
 impl Crash {
     /// Stores the harness's response: the name of the crashing function, or an empty string if it is unknown.
     pub fn answer(&mut self, name: &str) {
-        let length = name.floor_char_boundary(NAME_BYTES);
+        let length = name.floor_char_boundary(FUNCTION_NAME_BYTES);
         self.function_name[..length].copy_from_slice(&name.as_bytes()[..length]);
         self.function_name_length = length;
     }
 
-    // RENAME name -> copy_function_name
     /// Copies the name of the crashing function into `buffer`, and returns the part that holds it.
-    pub(crate) fn name<'a>(&self, buffer: &'a mut [u8; NAME_BYTES]) -> &'a [u8] {
+    pub(crate) fn copy_function_name<'a>(&self, buffer: &'a mut [u8; FUNCTION_NAME_BYTES]) -> &'a [u8] {
         *buffer = self.function_name;
         &buffer[..self.function_name_length]
     }

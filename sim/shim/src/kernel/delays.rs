@@ -9,7 +9,7 @@
 //! *groups*, to which delays and stalls are assigned by their hashes.
 
 use super::{call, random::Random, schedule::THREADS, trace::mix};
-use crate::calls::NUMBERS;
+use crate::calls::SYSCALL_NUMBER_LIMIT;
 
 /// The prefix of the note that reports a delay in the record. It is followed by the call number, the delay in
 /// nanoseconds and the thread's name, separated by spaces.
@@ -35,22 +35,20 @@ const SLOW_THREAD_ONE_IN: u64 = 3;
 /// a long suite are still delayed.
 const CALL_COUNT_MAX: u32 = 256;
 
-// RENAME number_of_unlock -> unlock_call_number
 /// Returns the pseudo call number under which the mutex unlocks from one call site are counted and delayed.
-pub(crate) fn number_of_unlock(return_address: usize) -> usize {
-    NUMBERS + mix(0, return_address as u64) as usize % PSEUDO_CALLS
+pub(crate) fn unlock_call_number(return_address: usize) -> usize {
+    SYSCALL_NUMBER_LIMIT + mix(0, return_address as u64) as usize % PSEUDO_CALLS
 }
 
-// RENAME number_of_wait -> wait_call_number
 /// Returns the pseudo call number under which waits in the system call `call` are counted, if their timeouts are of a
 /// similar length. `timeout_log2` is the base-2 logarithm of the timeout in nanoseconds.
-pub(crate) fn number_of_wait(call: usize, timeout_log2: u32) -> usize {
-    NUMBERS + mix(call as u64, u64::from(timeout_log2) << 32) as usize % PSEUDO_CALLS
+pub(crate) fn wait_call_number(call: usize, timeout_log2: u32) -> usize {
+    SYSCALL_NUMBER_LIMIT + mix(call as u64, u64::from(timeout_log2) << 32) as usize % PSEUDO_CALLS
 }
 
 /// Returns the name for the call number in a [`DELAYED`] note. A pseudo call number in such a note is a mutex unlock.
 pub fn name(number: usize) -> &'static str {
-    if number < NUMBERS { call::name(number) } else { "pthread_mutex_unlock" }
+    if number < SYSCALL_NUMBER_LIMIT { call::name(number) } else { "pthread_mutex_unlock" }
 }
 
 /// The delay settings of a run, and the call counts of each thread. When zeroed, it causes no delays.
@@ -68,14 +66,12 @@ pub struct Delays {
     pub spared_hosts: u64,
     /// Whether threads may also switch at each futex wake-up and mutex unlock, and may be delayed at an unlock.
     pub switches: bool,
-    // RENAME left_out -> removed_groups
     /// For each grouping, a bit mask of the groups that `shrink` removed. Their delays and stalls are skipped.
     #[doc(hidden)]
-    pub left_out: [u64; GROUPINGS],
-    // RENAME happened -> occurred_groups
+    pub removed_groups: [u64; GROUPINGS],
     /// For each grouping, a bit mask of the groups in which a delay or stall occurred. `shrink` tries to remove these.
     #[doc(hidden)]
-    pub happened: [u64; GROUPINGS],
+    pub occurred_groups: [u64; GROUPINGS],
     pub(crate) deadline: Deadline,
     /// The call counts of the thread in each slot.
     call_counts: [CallCounts; THREADS],
@@ -108,39 +104,43 @@ struct CallCounts {
     /// The ID of the thread that the counts belong to. They are reset when another thread reuses the slot.
     tid: u32,
     /// The count for each system call number and pseudo call number.
-    by_call: [u32; NUMBERS + PSEUDO_CALLS],
+    by_call: [u32; SYSCALL_NUMBER_LIMIT + PSEUDO_CALLS],
 }
 
 impl Delays {
-    // RENAME draw -> choose_delay_ns
     /// Decides whether to delay a thread after a call, and counts the call if the thread is a slow one. Returns the
     /// delay in nanoseconds, or zero for none.
-    pub(crate) fn draw(&mut self, seed: u64, (slot, tid): (u32, u32), call: usize) -> u64 {
+    pub(crate) fn choose_delay_ns(&mut self, seed: u64, (slot, tid): (u32, u32), call: usize) -> u64 {
         let thread_hash = mix(seed, tid.into());
         if !Random::new(thread_hash).one_in(SLOW_THREAD_ONE_IN) {
             return 0;
         }
-        let Some(mut random) = self.choose(seed, (slot, tid), call, self.percent) else { return 0 };
+        let Some(mut random) = self.sample_call(seed, (slot, tid), call, self.percent) else { return 0 };
 
         let location_hash = mix(thread_hash, call as u64);
         let delay_hash = random.draw();
-        if !is_in_part(delay_hash, self.part) || !self.keeps(location_hash, delay_hash) {
+        if !is_in_part(delay_hash, self.part) || !self.admit(location_hash, delay_hash) {
             return 0;
         }
         let shortest_ns = self.longest_ns / 4;
         shortest_ns + random.below(self.longest_ns - shortest_ns)
     }
 
-    // RENAME choose -> sample_call
     /// Counts a thread's call, and randomly decides whether to disturb it. The chance is `percent` divided by the
     /// number of times that the thread has made this call. If it is chosen, returns a random stream for the details.
-    pub(crate) fn choose(&mut self, seed: u64, (slot, tid): (u32, u32), call: usize, percent: u64) -> Option<Random> {
+    pub(crate) fn sample_call(
+        &mut self,
+        seed: u64,
+        (slot, tid): (u32, u32),
+        call: usize,
+        percent: u64,
+    ) -> Option<Random> {
         let counts = &mut self.call_counts[slot as usize];
         if counts.tid != tid {
             counts.tid = tid;
             counts.by_call.fill(0);
         }
-        let count = &mut counts.by_call[call % (NUMBERS + PSEUDO_CALLS)];
+        let count = &mut counts.by_call[call % (SYSCALL_NUMBER_LIMIT + PSEUDO_CALLS)];
         *count = count.saturating_add(1);
         let count = *count;
 
@@ -150,21 +150,20 @@ impl Delays {
         is_chosen.then_some(random)
     }
 
-    // RENAME keeps -> admit
     /// Returns whether a delay or stall may occur, which it may unless `shrink` removed one of its groups. If it may,
     /// marks its groups as having occurred.
     ///
     /// `location_hash` is the same for all delays at one call or stall point, and `delay_hash` identifies this one.
-    pub(crate) fn keeps(&mut self, location_hash: u64, delay_hash: u64) -> bool {
+    pub(crate) fn admit(&mut self, location_hash: u64, delay_hash: u64) -> bool {
         let mut location_random = Random::new(location_hash);
         let mut delay_random = Random::new(!delay_hash);
         let groups = [location_random.below(GROUPS), delay_random.below(GROUPS), delay_random.below(GROUPS)];
 
-        let is_removed = groups.iter().zip(self.left_out).any(|(group, removed)| removed >> group & 1 != 0);
+        let is_removed = groups.iter().zip(self.removed_groups).any(|(group, removed)| removed >> group & 1 != 0);
         if is_removed {
             return false;
         }
-        for (occurred, group) in self.happened.iter_mut().zip(groups) {
+        for (occurred, group) in self.occurred_groups.iter_mut().zip(groups) {
             *occurred |= 1 << group;
         }
         true

@@ -3,10 +3,9 @@
 //! The shim reports a watched call before doing any work for it. The harness can then make the call fail, suspend its
 //! thread, or kill its program. `calls::failures` is the shim's side of this.
 
-// RENAME CALL -> CALL_NOTE_PREFIX
 /// The prefix of the note that reports a watched call in the record. It is followed by the call's [`Failable`] kind as
 /// one digit, and by its subject: a path, a size or a port.
-pub const CALL: &str = "\0call ";
+pub const CALL_NOTE_PREFIX: &str = "\0call ";
 
 /// A kind of system call that can fail even on a healthy machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,38 +59,30 @@ impl Failable {
     }
 }
 
-// RENAME Failing -> FailableCalls
 /// The state through which the harness watches system calls in a cluster, and tells the shim to make one fail.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
-pub struct Failing {
-    // RENAME reported -> reported_kinds
+pub struct FailableCalls {
     /// A bit mask of the [`Failable`] kinds of calls that the shim reports in the record.
-    pub reported: u16,
-    // RENAME awaited -> awaited_kinds
+    pub reported_kinds: u16,
     /// A bit mask of the reported kinds for which the shim also gives the harness the turn before it makes the call.
-    pub awaited: u16,
-    // RENAME waiting -> waiting_tid
+    pub awaited_kinds: u16,
     /// The ID of the thread that stopped before an awaited call so that the harness can make it fail, or zero.
-    pub waiting: u32,
-    // RENAME doomed -> failing_tid
+    pub waiting_tid: u32,
     /// The ID of the thread whose pending call the harness decided to fail, or zero.
-    pub(crate) doomed: u32,
-    // RENAME streak -> fallback_window
+    pub(crate) failing_tid: u32,
     /// Set after an injected failure that a library may try to work around, so that its fallback calls fail too.
-    pub(crate) streak: Option<Streak>,
+    pub(crate) fallback_window: Option<FallbackWindow>,
 }
 
-// RENAME Streak -> FallbackWindow
 /// The short period after an injected call failure in which the same thread's fallback calls also fail.
 ///
 /// For example, `malloc` tries both `mmap` and `brk`, and a resolver queries the name server if it cannot read
 /// `/etc/hosts`. If only one of these calls failed, the program would never notice.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Streak {
-    // RENAME thread -> tid
+pub(crate) struct FallbackWindow {
     /// The ID of the thread whose call failed.
-    pub thread: u32,
+    pub tid: u32,
     /// The kind of call that failed.
     pub kind: Failable,
     /// The number of further system calls by the thread, of any kind, after which the window closes.
@@ -100,22 +91,22 @@ pub(crate) struct Streak {
     pub end_ns: u64,
 }
 
-impl Failing {
+impl FailableCalls {
     /// The initial state, in which no call is watched.
-    pub(super) const NONE: Self = Self { reported: 0, awaited: 0, waiting: 0, doomed: 0, streak: None };
+    pub(super) const NONE: Self =
+        Self { reported_kinds: 0, awaited_kinds: 0, waiting_tid: 0, failing_tid: 0, fallback_window: None };
 
-    // RENAME fail -> fail_waiting_call
     /// Tells the thread that stopped before an awaited call to fail that call. Returns false if no thread is waiting.
-    pub fn fail(&mut self) -> bool {
-        if self.waiting == 0 {
+    pub fn fail_waiting_call(&mut self) -> bool {
+        if self.waiting_tid == 0 {
             return false;
         }
-        self.doomed = core::mem::take(&mut self.waiting);
+        self.failing_tid = core::mem::take(&mut self.waiting_tid);
         true
     }
 
     /// Returns whether the shim must inspect each system call first, because it may have to report it or make it fail.
     pub(crate) fn is_active(&self) -> bool {
-        self.reported != 0 || self.streak.is_some()
+        self.reported_kinds != 0 || self.fallback_window.is_some()
     }
 }

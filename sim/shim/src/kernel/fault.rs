@@ -77,13 +77,12 @@ impl Kernel {
     /// Counts the running thread's write or sync against the first active fault for that kind of call on its machine.
     /// Returns the fault's effect, unless there is no such fault or it skips this call.
     pub fn disk_fault(&mut self, call: Affected) -> Option<Effect> {
-        self.disk_fault_among(|effect| effect.affects() == call)
+        self.matching_disk_fault(|effect| effect.affects() == call)
     }
 
-    // RENAME disk_fault_among -> matching_disk_fault
     /// Counts the running thread's call against the first active disk fault on its machine whose effect satisfies
     /// `can_apply`. Returns that effect, unless there is no such fault or it skips this call.
-    pub(crate) fn disk_fault_among(&mut self, can_apply: impl Fn(Effect) -> bool) -> Option<Effect> {
+    pub(crate) fn matching_disk_fault(&mut self, can_apply: impl Fn(Effect) -> bool) -> Option<Effect> {
         let now_ns = self.schedule.now_ns;
         let host = self.schedule.host();
         for (fault, fault_host) in self.settings.faults.iter_mut().zip(self.fault_hosts) {

@@ -8,7 +8,7 @@
 
 use super::{
     INODES, RECORD_BYTES,
-    breakpoints::{MAPPED, POINTS},
+    breakpoints::{MAPPED_FILES_MAX, POINTS},
     extents::EXTENTS_MAX,
     net::SOCKETS,
     schedule::HARNESS,
@@ -18,17 +18,14 @@ use super::{
 /// The maximum number of open files in one process, whatever limit it sees. The harness has the same limit.
 pub const DESCRIPTORS: usize = 16_384;
 
-// RENAME MAPPINGS -> DISK_MAPPINGS_MAX
 /// The maximum number of shared mappings of files on the simulated disk in one process.
-pub(crate) const MAPPINGS: usize = 4096;
+pub(crate) const DISK_MAPPINGS_MAX: usize = 4096;
 
-// RENAME REGIONS -> SHARED_REGIONS_MAX
 /// The maximum number of shared memory mappings of any kind in one process.
-pub(crate) const REGIONS: usize = 8192;
+pub(crate) const SHARED_REGIONS_MAX: usize = 8192;
 
-// RENAME NAMES -> DIRECTORY_ENTRIES_MAX
 /// The maximum number of entries in a directory that a program lists.
-pub(crate) const NAMES: usize = 1 << 20;
+pub(crate) const DIRECTORY_ENTRIES_MAX: usize = 1 << 20;
 
 /// Defines the [`Table`] enum and [`LIMITS`] from one list. Each row gives a table's name, its capacity, and the words
 /// that describe its contents in the message for the user.
@@ -49,15 +46,15 @@ macro_rules! tables {
 tables! {
     Record => RECORD_BYTES, "bytes of writes and output in its record";
     Files => INODES, "files made in one run";
-    Mappings => MAPPINGS, "shared mappings of the disk in one process";
-    Names => NAMES, "names in one folder";
+    Mappings => DISK_MAPPINGS_MAX, "shared mappings of the disk in one process";
+    Names => DIRECTORY_ENTRIES_MAX, "names in one folder";
     Sockets => SOCKETS, "sockets at a time";
     Timers => ALARMS, "timers at a time";
-    Regions => REGIONS, "regions of shared memory in one process";
+    Regions => SHARED_REGIONS_MAX, "regions of shared memory in one process";
     Threads => HARNESS as usize, "threads and processes at a time";
     Descriptors => DESCRIPTORS, "open files in one process";
     Breakpoints => POINTS, "functions with a breakpoint, in up to 4096 files";
-    Libraries => MAPPED, "files with breakpoints in one process";
+    Libraries => MAPPED_FILES_MAX, "files with breakpoints in one process";
     #[doc(hidden)]
     Extents => EXTENTS_MAX, "ranges of `fallocate` in one run";
 }

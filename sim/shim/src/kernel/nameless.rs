@@ -57,16 +57,14 @@ impl Nameless {
         self.find(file_key(real_inode, file_type)).map_or(ROOT_OWNER, |bucket| self.buckets[bucket].owner)
     }
 
-    // RENAME give -> set_owner
     /// Sets the user and group that own a pipe, socket or in-memory file.
-    pub(crate) fn give(&mut self, real_inode: u64, file_type: u32, owner: Owner) {
+    pub(crate) fn set_owner(&mut self, real_inode: u64, file_type: u32, owner: Owner) {
         let bucket = self.find_or_insert(real_inode, file_type);
         self.buckets[bucket].owner = owner;
     }
 
-    // RENAME forget -> forget_inode
     /// Drops the synthetic inode number of a removed file, so that a file that reuses the real inode gets a new one.
-    pub(crate) fn forget(&mut self, real_inode: u64, file_type: u32) {
+    pub(crate) fn forget_inode(&mut self, real_inode: u64, file_type: u32) {
         if let Ok(bucket) = self.find(file_key(real_inode, file_type)) {
             self.buckets[bucket].ordinal = 0;
         }

@@ -20,7 +20,7 @@ mod ports;
 mod socket;
 mod table;
 
-pub(crate) use self::groups::Member;
+pub(crate) use self::groups::Membership;
 pub use self::socket::{Protocol, Socket, State};
 use self::{
     address::Address,
@@ -304,7 +304,7 @@ impl Schedule {
     /// Gives the harness the turn at the end of the current call, which sent something to its own machine. Linux
     /// delivers loopback traffic before the call returns. Does nothing in kernel versions without that fix.
     pub(crate) fn deliver_locally(&mut self) {
-        if self.has(Fix::InstantLoopback) {
+        if self.has_fix(Fix::InstantLoopback) {
             self.harness_ns = self.harness_ns.min(self.now_ns);
         }
     }

@@ -60,10 +60,9 @@ pub struct Outside {
     pub made: u64,
     /// The real inode of the file that serves as standard error.
     pub errors: u64,
-    // RENAME limits -> rlimits
     /// The soft and hard resource limits that programs see, indexed by process slot and `RLIMIT_*` number. The limit on
     /// open files is in `Schedule::open_file_limits` instead.
-    pub(crate) limits: [[[usize; 2]; RLIM_NLIMITS]; PROCESSES],
+    pub(crate) rlimits: [[[usize; 2]; RLIM_NLIMITS]; PROCESSES],
     real_times: RealTimes,
     /// The state of the machine that runs a user's own test, if there is one.
     pub test: TestHost,
@@ -92,7 +91,7 @@ impl Outside {
         if real_ns >= began_ns {
             return Some(changed_ns);
         }
-        Some(self.test.dates(host).unwrap_or_default().shown_ns(real_ns))
+        Some(self.test.time_mapping(host).unwrap_or_default().shown_ns(real_ns))
     }
 
     /// Returns the inode number that programs see for a file, assigning one on first use. Once the table is half full,

@@ -8,7 +8,7 @@
 
 use super::{
     Kernel,
-    failable::Failing,
+    failable::FailableCalls,
     net::HOSTS,
     record::Kind,
     schedule::{Key, State, Wait, WaitKind},
@@ -21,10 +21,9 @@ pub const MESSAGE: &str = "\0message ";
 /// The maximum number of holds (thread suspensions) that the harness has ordered and their threads have not yet begun.
 const PENDING_HOLDS_MAX: usize = 8;
 
-// RENAME HELD -> HOLD_WAIT
 /// The wait of a thread that a `hold` step has suspended. Its `bits` distinguish it from an ordinary sleep, so that
 /// [`Kernel::end_holds`] can wake it early.
-pub(crate) const HELD: Wait = Wait { kind: WaitKind::Time, bits: 1, key: Key::NONE };
+pub(crate) const HOLD_WAIT: Wait = Wait { kind: WaitKind::Time, bits: 1, key: Key::NONE };
 
 /// The harness's order to suspend a thread in its current call. The thread picks it up when it next gets the turn.
 #[repr(C)]
@@ -64,10 +63,9 @@ pub struct Pace {
     pending_holds: [PendingHold; PENDING_HOLDS_MAX],
     /// For each machine, how many times [`Kernel::end_holds`] has released its suspended threads.
     hold_release_counts: [u32; HOSTS],
-    // RENAME failing -> failable_calls
     /// The calls that the harness watches before they run, so that it can make them fail.
     #[doc(hidden)]
-    pub failing: Failing,
+    pub failable_calls: FailableCalls,
 }
 
 impl Pace {
@@ -82,7 +80,7 @@ impl Pace {
         reporter: 0,
         pending_holds: [PendingHold::NONE; PENDING_HOLDS_MAX],
         hold_release_counts: [0; HOSTS],
-        failing: Failing::NONE,
+        failable_calls: FailableCalls::NONE,
     };
 
     /// Suspends the thread [`Pace::reporter`] in its call until the simulated time `until_ns`. If the table of pending
@@ -133,16 +131,15 @@ impl Kernel {
                 continue;
             }
             self.pace.take_hold(thread.tid);
-            if thread.state == State::Waiting && thread.wait == HELD {
+            if thread.state == State::Waiting && thread.wait == HOLD_WAIT {
                 self.schedule.set_state(slot, State::Ready);
             }
         }
     }
 
-    // RENAME releases -> hold_release_count
     /// Returns how many times [`Kernel::end_holds`] was called for the running thread's machine. A suspended thread or
     /// goroutine knows that it was released early when this number changes.
-    pub(crate) fn releases(&self) -> u32 {
+    pub(crate) fn hold_release_count(&self) -> u32 {
         self.pace.hold_release_counts[self.schedule.host() as usize]
     }
 

@@ -77,14 +77,13 @@ impl Pages {
         self.mapped_filter[inode as usize % MAPPED_FILTER_SIZE]
     }
 
-    // RENAME get -> listed_page
     /// Returns the page number at `index` in the harness's list of possibly changed pages, or `None` past its end.
-    pub(crate) fn get(&self, index: usize) -> Option<u64> {
+    pub(crate) fn listed_page(&self, index: usize) -> Option<u64> {
         self.response[..self.response_length].get(index).copied()
     }
 
     /// If the response is full, returns the page at which the next [`Request::ListMore`] must start.
     pub fn rest(&self) -> Option<u64> {
-        self.get(RESPONSE_PAGES_MAX - 1).map(|last_page| last_page + 1)
+        self.listed_page(RESPONSE_PAGES_MAX - 1).map(|last_page| last_page + 1)
     }
 }

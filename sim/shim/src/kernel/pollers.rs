@@ -39,10 +39,9 @@ pub(crate) struct Pollers {
     hosts_sharing_descriptors: u64,
     /// The polling state of the process in each slot.
     processes: [PollState; PROCESSES],
-    // RENAME control_wakes -> epoll_ctl_wakes
     /// Whether `epoll_ctl` wakes the threads that wait on an epoll set, if the set is ready afterwards. It is separate
     /// from the kernel version, because an old plan can enable this fix on its own.
-    pub(crate) control_wakes: bool,
+    pub(crate) epoll_ctl_wakes: bool,
 }
 
 /// The sockets that one process polls, and which of its threads, if any, is known to have nothing ready.
@@ -70,7 +69,7 @@ impl Pollers {
         last_socket_events: [0; _],
         hosts_sharing_descriptors: 0,
         processes: [PollState::NEW; PROCESSES],
-        control_wakes: false,
+        epoll_ctl_wakes: false,
     };
 
     /// Resets the polling state for a new process. It inherits the epoll instances of its parent, if it has one, and
@@ -86,16 +85,14 @@ impl Pollers {
         self.last_global_event = self.event_count;
     }
 
-    // RENAME end_idleness -> clear_idle_thread
     /// Forgets that a thread of `process` found no descriptor ready, so that it really polls again when it is woken.
-    pub(crate) fn end_idleness(&mut self, process: u32) {
+    pub(crate) fn clear_idle_thread(&mut self, process: u32) {
         self.processes[process as usize].idle_thread = FREE;
     }
 
-    // RENAME share_descriptors -> note_shared_descriptors
     /// Permanently stops skipping polling threads on the machines in the bit mask `hosts`, because a process there may
     /// be able to change the descriptors that another one polls.
-    pub(crate) fn share_descriptors(&mut self, hosts: u64) {
+    pub(crate) fn note_shared_descriptors(&mut self, hosts: u64) {
         self.hosts_sharing_descriptors |= hosts;
     }
 
@@ -113,12 +110,11 @@ impl Pollers {
 impl Schedule {
     /// From now on, adding a ready descriptor to an epoll set wakes the threads that wait on the set.
     pub fn wake_at_epoll_ctl(&mut self) {
-        self.pollers.control_wakes = true;
+        self.pollers.epoll_ctl_wakes = true;
     }
 
-    // RENAME poll_socket -> note_polled_socket
     /// Records that the running process polls the socket in `slot`, so that activity on it is not skipped.
-    pub(crate) fn poll_socket(&mut self, slot: u32) {
+    pub(crate) fn note_polled_socket(&mut self, slot: u32) {
         self.pollers.processes[self.process() as usize].polled_sockets |= 1 << (slot % SOCKET_BITS);
     }
 
@@ -132,10 +128,9 @@ impl Schedule {
         }
     }
 
-    // RENAME begin_idleness -> mark_poller_idle
     /// Marks the running thread as having no descriptor ready, so that needless wake-ups skip it. The shim calls this
     /// just before each real poll, and clears the mark when the program's call returns.
-    pub(crate) fn begin_idleness(&mut self) {
+    pub(crate) fn mark_poller_idle(&mut self) {
         let state = &mut self.pollers.processes[self.process() as usize];
         state.idle_thread = self.holder;
         state.last_seen_event = self.pollers.event_count;
@@ -154,7 +149,7 @@ impl Schedule {
         if can_skip {
             self.set_state(slot, State::Waiting);
         } else {
-            self.pollers.end_idleness(process);
+            self.pollers.clear_idle_thread(process);
         }
         can_skip
     }

@@ -129,8 +129,8 @@ impl Schedule {
 
         self.process_cpu_ns[slot as usize] = 0;
         self.pollers.add_process(slot, process.parent);
-        let parent_limits = self.open_files.get(process.parent as usize).copied();
-        self.open_files[slot as usize] = parent_limits.unwrap_or(INITIAL_OPEN_FILE_LIMITS);
+        let parent_limits = self.open_file_limits.get(process.parent as usize).copied();
+        self.open_file_limits[slot as usize] = parent_limits.unwrap_or(INITIAL_OPEN_FILE_LIMITS);
 
         let thread = self.add_thread(slot)?;
         Some((slot, thread))

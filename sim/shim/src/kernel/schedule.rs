@@ -59,10 +59,9 @@ pub const NAMES_CRASH: u32 = 6;
 /// A request to the harness: empty the transcript buffer, which is full.
 pub const TRANSCRIBES: u32 = 8;
 
-// RENAME LISTS_PLACES -> LISTS_STALL_POINTS
 /// A request to the harness: list the stall points in the code of the running process.
 #[doc(hidden)]
-pub const LISTS_PLACES: u32 = 9;
+pub const LISTS_STALL_POINTS: u32 = 9;
 
 /// XORed into the scheduler's seed, so that its random stream differs from the others with the same seed.
 const SCHEDULE_SEED_SALT: u64 = 0x7475_726E;
@@ -96,11 +95,10 @@ pub struct Schedule {
     pub calls: u64,
     /// The value of `calls` right after the last [spin](Schedule::spin), or zero if there was none.
     pub last_spin: u64,
-    // RENAME overdue -> looping_thread
     /// The slot of a thread that the harness suspects of looping endlessly. Until it makes a system call, it gives up
     /// the turn at every interrupt, as if it were spinning. This shows whether another thread would end its loop.
     #[doc(hidden)]
-    pub overdue: Option<u32>,
+    pub looping_thread: Option<u32>,
     /// Whether any program uses inotify. If so, every call wakes the threads that wait for a change.
     pub watches_files: bool,
     /// The number of anonymous shared mappings created so far. It gives each one a unique [`Key::memory`].
@@ -135,9 +133,8 @@ pub struct Schedule {
     pub threads: [Thread; THREADS],
     /// The processes, indexed by slot.
     pub processes: [Process; PROCESSES],
-    // RENAME open_files -> open_file_limits
     /// For each process slot, the soft and hard limit on open files (`RLIMIT_NOFILE`) that the process sees.
-    pub(crate) open_files: [[u32; 2]; PROCESSES],
+    pub(crate) open_file_limits: [[u32; 2]; PROCESSES],
     pub(super) queues: Queues,
     pub(crate) pollers: Pollers,
     /// The simulated CPU time that the thread in each slot has used.
@@ -167,7 +164,7 @@ impl Schedule {
             last_tid: 1,
             calls: 0,
             last_spin: 0,
-            overdue: None,
+            looping_thread: None,
             watches_files: false,
             shared_memories: 0,
             switches: 0,
@@ -185,7 +182,7 @@ impl Schedule {
             notified: 0,
             threads: [Thread { state: State::Free, ..Thread::ready(0) }; THREADS],
             processes: [Process { is_alive: false, ..Process::new(0, NO_PARENT) }; PROCESSES],
-            open_files: [INITIAL_OPEN_FILE_LIMITS; PROCESSES],
+            open_file_limits: [INITIAL_OPEN_FILE_LIMITS; PROCESSES],
             queues: Queues::EMPTY,
             pollers: Pollers::NONE,
             thread_cpu_ns: [0; THREADS],

@@ -4,7 +4,7 @@
 //! recording run first logs the memory that each one accesses. Other runs then skip the stall points that accessed only
 //! private memory.
 
-use super::{places::Kind, random::Random, trace::mix};
+use super::{random::Random, stall_points::Kind, trace::mix};
 
 /// The run that records memory sharing ends after this many system calls, so that it adds little to a long test.
 const CALLS_MAX: u64 = 4_000;
@@ -60,9 +60,8 @@ struct Access {
 #[repr(C)]
 #[non_exhaustive]
 pub struct Sharing {
-    // RENAME is_on -> is_recording
     /// Whether this run records the memory accesses at stall points.
-    pub is_on: bool,
+    pub is_recording: bool,
     access_count: usize,
     accesses: [Access; ACCESSES_MAX],
     /// A hash table with linear probing, keyed by address.
@@ -73,14 +72,13 @@ impl Sharing {
     /// Returns whether this run records memory accesses and should end, because its log is full or because it has made
     /// enough system calls. `calls` is the number of calls so far.
     pub(crate) fn is_done(&self, calls: u64) -> bool {
-        self.is_on && (calls > CALLS_MAX || self.access_count == ACCESSES_MAX)
+        self.is_recording && (calls > CALLS_MAX || self.access_count == ACCESSES_MAX)
     }
 
-    // RENAME note -> record_access
     /// Logs that the thread `tid` accesses `address` at the stall point with the index `point`, unless the log is full.
     ///
     /// The same address in different processes counts as the same memory, because they may share it.
-    pub(crate) fn note(&mut self, (point, kind): (usize, Kind), tid: u32, address: usize) {
+    pub(crate) fn record_access(&mut self, (point, kind): (usize, Kind), tid: u32, address: usize) {
         if self.access_count == ACCESSES_MAX {
             return;
         }
@@ -109,10 +107,9 @@ impl Sharing {
         bucket
     }
 
-    // RENAME uses -> accesses
     /// Returns, for each logged access, the index of its stall point and whether its memory turned out to be shared.
     /// Memory is shared if several threads accessed it, and at least one may have written it.
-    pub fn uses(&self) -> impl Iterator<Item = (usize, bool)> {
+    pub fn accesses(&self) -> impl Iterator<Item = (usize, bool)> {
         self.accesses[..self.access_count].iter().map(|access| {
             let is_shared = self.words.get(access.word_bucket as usize).is_some_and(Word::is_shared);
             (access.point as usize, is_shared)

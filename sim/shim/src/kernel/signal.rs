@@ -128,7 +128,7 @@ impl Schedule {
     /// Returns false if the signal does not become pending, because the process ignores it or is stopped by it at once.
     /// This does not store the signal's details. Use [`Schedule::notify`] unless the real kernel already has them.
     pub fn post(&mut self, process: u32, thread: Option<u32>, signal: u32) -> bool {
-        self.pollers.end_idleness(process);
+        self.pollers.clear_idle_thread(process);
         if signal == CONTINUE {
             self.continue_process(process);
         }
@@ -231,7 +231,7 @@ impl Schedule {
 
         // If the thread was polling, its handler may wait for something else, so the scheduler must not skip it.
         let process = self.process();
-        self.pollers.end_idleness(process);
+        self.pollers.clear_idle_thread(process);
         if self.running().pending & bit(signal) != 0 {
             self.running().pending &= !bit(signal);
         } else {

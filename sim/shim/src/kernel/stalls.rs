@@ -13,8 +13,8 @@
 //! The module also keeps a journal of the first stalls, and of what other threads did meanwhile, for failure reports.
 
 use super::{
-    places::{Choice, Kind, Place},
     random::Random,
+    stall_points::{Kind, Selection, StallPoint},
     trace::mix,
 };
 
@@ -93,15 +93,13 @@ const JOURNAL_ENTRIES_MAX: usize = 1 << 12;
 /// The maximum number of journal entries about the progress of other threads after each stall begins.
 const PROGRESS_ENTRIES_MAX: u32 = 128;
 
-// RENAME Moment -> EntryKind
 /// Where a thread was in its execution when an entry of the stall journal was written.
 #[repr(u8)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Moment {
-    // RENAME Place -> StallPoint
+pub enum EntryKind {
     /// The thread was about to execute the instruction at a stall point.
-    Place = 0,
+    StallPoint = 0,
     /// The thread was new, and about to make its first system call.
     Start,
     /// The thread had just finished a system call.
@@ -112,32 +110,27 @@ pub enum Moment {
     SpuriousWakeUp,
 }
 
-// RENAME Entry -> JournalEntry
 /// An entry of the stall journal: a stall, a spurious wake-up, or a point that another thread passed during a stall.
 #[repr(C)]
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
-pub struct Entry {
+pub struct JournalEntry {
     /// The simulated time at which the stall began, or at which the thread passed the point.
     pub at_ns: u64,
-    // RENAME lasting_ns -> duration_ns
     /// The length of the stall, or zero if the thread did not stall.
-    pub lasting_ns: u64,
-    // RENAME outlasted_ns -> outlasted_wait_ns
+    pub duration_ns: u64,
     /// If the thread stalls until another thread's timed wait expires, the length of that wait. Otherwise zero.
-    pub outlasted_ns: u64,
+    pub outlasted_wait_ns: u64,
     /// Depending on `kind`, the index of the stall point, the number of the system call, or zero.
     pub subject: u32,
     /// The thread's ID.
     pub tid: u32,
     /// The simulated machine on which the thread runs.
     pub host: u32,
-    // RENAME moment -> kind
     /// Where the thread was in its execution.
-    pub moment: Moment,
-    // RENAME name -> thread_name
+    pub kind: EntryKind,
     /// The thread's name, padded with zeroes. The shim fills it in only for the first stalls of a run.
-    pub name: [u8; 16],
+    pub thread_name: [u8; 16],
 }
 
 /// The settings, current round, totals and journal of a run's stalls. When zeroed, no thread stalls.
@@ -146,18 +139,16 @@ pub struct Entry {
 pub struct Stalls {
     /// The longest stall at a stall point. While this is zero, no new stall begins.
     pub longest_ns: u64,
-    // RENAME is_aimed -> skips_private_points
     /// Whether the harness removed the stall points that accessed only private memory in a recording run.
-    pub is_aimed: bool,
+    pub skips_private_points: bool,
     /// The number of stalls so far, including spurious wake-ups.
     pub count: u64,
     /// The longest stall so far, not counting those just before a process exits.
     pub longest_so_far_ns: u64,
     /// The total simulated time during which at least one thread was stalled.
     pub total_ns: u64,
-    // RENAME choice -> selection
     /// The stall points that have a breakpoint in the current round.
-    pub(crate) choice: Choice,
+    pub(crate) selection: Selection,
     /// The parameters of the current round.
     strategy: Strategy,
     /// The number of breakpoint hits in the current round, plus other costs that were charged as hits.
@@ -178,24 +169,22 @@ pub struct Stalls {
     /// How many more journal entries about the progress of other threads may follow the latest stall.
     progress_entries_left: u32,
     journal_length: usize,
-    journal: [Entry; JOURNAL_ENTRIES_MAX],
+    journal: [JournalEntry; JOURNAL_ENTRIES_MAX],
 }
 
 impl Stalls {
-    // RENAME entries -> journal
     /// Returns the journal: the first stalls of the run, and what other threads did meanwhile, in order.
-    pub fn entries(&self) -> &[Entry] {
+    pub fn journal(&self) -> &[JournalEntry] {
         &self.journal[..self.journal_length]
     }
 
-    // RENAME renew -> start_round_if_due
     /// Starts a new round, with the next strategy and a new selection of stall points, once the run has made enough
     /// system calls. `calls` is their number so far. A run that records memory sharing has only one round.
-    pub(crate) fn renew(&mut self, seed: u64, calls: u64, is_recording: bool) {
-        if calls < self.next_round_at_calls || (is_recording && self.choice.round > 0) {
+    pub(crate) fn start_round_if_due(&mut self, seed: u64, calls: u64, is_recording: bool) {
+        if calls < self.next_round_at_calls || (is_recording && self.selection.round > 0) {
             return;
         }
-        let round = self.choice.round + 1;
+        let round = self.selection.round + 1;
         self.strategy = if is_recording {
             RECORDING_STRATEGY
         } else {
@@ -208,49 +197,46 @@ impl Stalls {
         let Strategy { kinds, thinning, hits_max, .. } = self.strategy;
         let round_seed = Random::new(mix(seed, round.into())).draw();
         let halvings = u32::from(thinning) + self.extra_thinning;
-        self.choice = Choice { seed: round_seed, round, halvings, kinds, hits_max };
+        self.selection = Selection { seed: round_seed, round, halvings, kinds, hits_max };
         self.round_hits = 0;
         self.next_round_at_calls = calls + ROUND_CALLS_MIN;
     }
 
-    // RENAME pay -> extend_round
     /// Extends the current round of stalls by `calls` system calls, to amortise the cost of setting its breakpoints.
-    pub(crate) fn pay(&mut self, calls: u64) {
+    pub(crate) fn extend_round(&mut self, calls: u64) {
         self.next_round_at_calls += calls;
     }
 
-    // RENAME hit -> record_hit
     /// Counts a thread reaching a selected stall point, and returns a random length for its stall. The caller must
     /// still pass that length through [`Self::shorten`].
-    pub(crate) fn hit(&mut self, point: &mut Place, is_recording: bool) -> u64 {
-        if point.last_hit_round != self.choice.round {
-            point.last_hit_round = self.choice.round;
+    pub(crate) fn record_hit(&mut self, point: &mut StallPoint, is_recording: bool) -> u64 {
+        if point.last_hit_round != self.selection.round {
+            point.last_hit_round = self.selection.round;
             point.hits_in_round = 0;
         }
         point.hits_in_round += 1;
-        point.hits = point.hits.wrapping_add(1);
+        point.total_hits = point.total_hits.wrapping_add(1);
 
         // The first stream is the same for all hits of this point in this round, and the second differs for each hit.
-        let mut point_random = self.choice.random_for(point);
-        let mut hit_random = Random::new(mix(point_random.draw(), point.hits.into()));
+        let mut point_random = self.selection.random_for(point);
+        let mut hit_random = Random::new(mix(point_random.draw(), point.total_hits.into()));
         let strategy = if point.kind == Kind::Interpreter { INTERPRETER_STRATEGY } else { self.strategy };
         let point_halvings = point_random.below(u64::from(strategy.point_halvings) + 1);
         let hit_halvings = hit_random.below(u64::from(strategy.hit_halvings) + 1);
 
-        self.charge(1, is_recording);
+        self.charge_hits(1, is_recording);
         let upper_bound_ns = self.longest_ns >> (point_halvings + hit_halvings);
         upper_bound_ns - point_random.below(upper_bound_ns / 2)
     }
 
-    // RENAME charge -> charge_hits
     /// Charges the current round for work that cost as much as `hits` breakpoint hits. This extends the round. It also
     /// halves the selection of stall points at every [`HITS_PER_HALVING`] hits, unless the run records memory sharing.
-    pub(crate) fn charge(&mut self, hits: u64, is_recording: bool) {
+    pub(crate) fn charge_hits(&mut self, hits: u64, is_recording: bool) {
         let halvings_before = self.round_hits / HITS_PER_HALVING;
         self.round_hits += hits;
         self.next_round_at_calls += hits * CALLS_PER_HIT;
         if !is_recording {
-            self.choice.halvings += (self.round_hits / HITS_PER_HALVING - halvings_before) as u32;
+            self.selection.halvings += (self.round_hits / HITS_PER_HALVING - halvings_before) as u32;
         }
     }
 
@@ -278,32 +264,30 @@ impl Stalls {
         self.last_refill_calls = calls;
     }
 
-    // RENAME begin -> record_stall
     /// Adds a stall that is beginning to the journal and the totals, and charges it to the time allowance.
     ///
     /// Time in which stalls overlap is charged only once. A stall that outlasts another thread's timed wait is free.
-    pub(crate) fn begin(&mut self, entry: Entry) {
-        let end_ns = entry.at_ns + entry.lasting_ns;
+    pub(crate) fn record_stall(&mut self, entry: JournalEntry) {
+        let end_ns = entry.at_ns + entry.duration_ns;
         let added_ns = end_ns.saturating_sub(self.until_ns.max(entry.at_ns));
         self.until_ns = self.until_ns.max(end_ns);
-        if entry.outlasted_ns == 0 {
+        if entry.outlasted_wait_ns == 0 {
             self.allowance_used_ns += added_ns;
         }
 
         self.count += 1;
         self.total_ns += added_ns;
-        if entry.moment != Moment::Exit {
-            self.longest_so_far_ns = self.longest_so_far_ns.max(entry.lasting_ns);
+        if entry.kind != EntryKind::Exit {
+            self.longest_so_far_ns = self.longest_so_far_ns.max(entry.duration_ns);
         }
 
         self.progress_entries_left = PROGRESS_ENTRIES_MAX;
         self.append_to_journal(entry);
     }
 
-    // RENAME pass -> record_progress
     /// Notes in the journal that a thread passed a stall point or finished a call while another thread is stalled. Does
     /// nothing if no thread is stalled, or if the latest stall already has its share of such entries.
-    pub(crate) fn pass(&mut self, entry: Entry) {
+    pub(crate) fn record_progress(&mut self, entry: JournalEntry) {
         if self.is_stalling(entry.at_ns) && self.progress_entries_left > 0 {
             self.progress_entries_left -= 1;
             self.append_to_journal(entry);
@@ -311,7 +295,7 @@ impl Stalls {
     }
 
     /// Appends an entry to the stall journal, unless it is full.
-    fn append_to_journal(&mut self, entry: Entry) {
+    fn append_to_journal(&mut self, entry: JournalEntry) {
         if let Some(free) = self.journal.get_mut(self.journal_length) {
             *free = entry;
             self.journal_length += 1;

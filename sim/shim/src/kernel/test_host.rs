@@ -35,7 +35,7 @@ pub struct TestHost {
     pub(crate) reuses_inodes: bool,
     /// The user and group that are shown as the owner of the real user's files.
     user: Owner,
-    time_mapping: Dates,
+    time_mapping: FileTimeMapping,
     /// A bit mask of the errno values that the test's calls returned and that its isolation may have caused.
     isolation_errors: u128,
     /// The ports that the test's programs tried to connect to.
@@ -47,19 +47,18 @@ pub struct TestHost {
     overlay_modified_ns: [u64; OVERLAY_INODES],
 }
 
-// RENAME Dates -> FileTimeMapping
 /// Maps the real times of host files to times before the date at which the simulated clocks start, preserving their
 /// order. Build tools compare these times with those of the files that they write. The default changes nothing.
 #[repr(C)]
 #[derive(Clone, Copy, Default)]
-pub struct Dates {
+pub struct FileTimeMapping {
     /// The wall-clock time at which the test starts, or zero if file times stay as they are.
     date_ns: u64,
     /// The amount by which all file times are moved back. It is a whole number of days.
     shift_ns: u64,
 }
 
-impl Dates {
+impl FileTimeMapping {
     /// Returns a mapping that moves all times back by as many whole days as it takes to put `newest_ns` at least a
     /// minute before `date_ns`. `newest_ns` is the time of the project's newest source file.
     pub fn new(date_ns: u64, newest_ns: u64) -> Self {
@@ -81,12 +80,11 @@ impl Dates {
 }
 
 impl TestHost {
-    // RENAME begin -> configure
     /// Makes `host` the machine that runs the test.
     ///
     /// `user` is given if the machine recreates the user's shell environment. The real user's files then appear to
     /// belong to it, and the shim tracks the modification times of files in overlays.
-    pub fn begin(&mut self, host: u32, time_mapping: Dates, user: Option<Owner>) {
+    pub fn configure(&mut self, host: u32, time_mapping: FileTimeMapping, user: Option<Owner>) {
         self.host_plus_one = host + 1;
         self.time_mapping = time_mapping;
         self.has_user = user.is_some();
@@ -110,24 +108,21 @@ impl TestHost {
         (self.runs_test(host) && self.has_user).then_some(self.user)
     }
 
-    // RENAME dates -> time_mapping
     /// Returns how the times of host files are moved before the simulated start date, if the machine `host` runs the
     /// test and moves them at all.
-    pub(crate) fn dates(&self, host: u32) -> Option<Dates> {
+    pub(crate) fn time_mapping(&self, host: u32) -> Option<FileTimeMapping> {
         (self.runs_test(host) && self.time_mapping.date_ns != 0).then_some(self.time_mapping)
     }
 
-    // RENAME modified_ns -> overlay_modified_ns
     /// Returns the simulated modification time of the overlay file with this synthetic inode. It is zero until the run
     /// changes the file. Returns `None` if the file has no synthetic inode number, because they ran out.
-    pub(crate) fn modified_ns(&mut self, inode: u64) -> Option<&mut u64> {
+    pub(crate) fn overlay_modified_ns(&mut self, inode: u64) -> Option<&mut u64> {
         self.overlay_modified_ns.get_mut(inode as usize)
     }
 
-    // RENAME note_error -> note_isolation_error
     /// Records that a call failed with an errno that the test's isolation from the host may have caused, such as
     /// `EROFS`. Does nothing unless the machine `host` runs the test.
-    pub(crate) fn note_error(&mut self, host: u32, errno: u32) {
+    pub(crate) fn note_isolation_error(&mut self, host: u32, errno: u32) {
         if self.runs_test(host) {
             self.isolation_errors |= 1 << errno;
         }
@@ -142,9 +137,8 @@ impl TestHost {
         }
     }
 
-    // RENAME errors -> isolation_errors
     /// Returns the errno values that the test's calls returned and that its isolation from the host may have caused.
-    pub fn errors(&self) -> impl Iterator<Item = i32> {
+    pub fn isolation_errors(&self) -> impl Iterator<Item = i32> {
         (0..u128::BITS as i32).filter(|errno| self.isolation_errors >> errno & 1 != 0)
     }
 
@@ -167,10 +161,10 @@ mod tests {
         let date_ns = 20_000 * DAY_NS;
         let real = [date_ns - 9 * DAY_NS, date_ns - 1, date_ns + SECOND_NS, date_ns + 400 * DAY_NS];
         for newest_ns in real {
-            let shown = real.map(|ns| Dates::new(date_ns, newest_ns).shown_ns(ns));
+            let shown = real.map(|ns| FileTimeMapping::new(date_ns, newest_ns).shown_ns(ns));
             assert!(shown.is_sorted_by(|one, next| one < next) && shown[3] < date_ns, "{shown:?}");
         }
-        assert_eq!(Dates::new(date_ns, real[0]).shown_ns(real[0]), real[0]);
-        assert_eq!(Dates::default().shown_ns(real[3]), real[3]);
+        assert_eq!(FileTimeMapping::new(date_ns, real[0]).shown_ns(real[0]), real[0]);
+        assert_eq!(FileTimeMapping::default().shown_ns(real[3]), real[3]);
     }
 }

@@ -79,12 +79,11 @@ impl Used {
         self.insert(0, identity, write_path);
     }
 
-    // RENAME add_for -> add_for_program
     /// Adds a file like [`Used::add`], and gives it the labels of the program whose first process is in slot `program`.
     ///
     /// Returns the file's index, for [`Used::add_exec`]. Returns `None` if the program has no labels, or if the list is
     /// full.
-    pub(crate) fn add_for(
+    pub(crate) fn add_for_program(
         &mut self,
         program: u32,
         identity: Identity,
@@ -160,10 +159,9 @@ impl Used {
         self.last_execs[program as usize] = 0;
     }
 
-    // RENAME add_start -> add_exec
     /// Records that the process in slot `process` executes the file with the index `file`, which extends its
     /// [lineage](Used::lineage). Does nothing if the table of `execve` calls is full.
-    pub(crate) fn add_start(&mut self, process: u32, file: u32) {
+    pub(crate) fn add_exec(&mut self, process: u32, file: u32) {
         if let Some(free) = self.execs.get_mut(self.exec_count) {
             *free = Exec { file, previous: self.last_execs[process as usize] };
             self.exec_count += 1;
@@ -171,9 +169,8 @@ impl Used {
         }
     }
 
-    // RENAME inherit -> inherit_lineage
     /// Gives a new process its parent's [lineage](Used::lineage), the list of executables that its ancestors ran.
-    pub(crate) fn inherit(&mut self, parent: u32, child: u32) {
+    pub(crate) fn inherit_lineage(&mut self, parent: u32, child: u32) {
         self.last_execs[child as usize] = self.last_execs[parent as usize];
     }
 

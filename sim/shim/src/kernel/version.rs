@@ -76,9 +76,8 @@ impl Schedule {
         self.version = version;
     }
 
-    // RENAME has -> has_fix
     /// Returns whether this run's kernel version includes a fix.
-    pub fn has(&self, fix: Fix) -> bool {
+    pub fn has_fix(&self, fix: Fix) -> bool {
         self.version >= fix.version()
     }
 }

@@ -4,15 +4,14 @@
 use serde_json::Value;
 
 use super::Contents;
-use crate::facts::{Entries, text};
+use crate::facts::{Entries, json_to_text};
 
 /// The number of characters of a value that a message shows.
 const DISPLAYED_CHARS_MAX: usize = 60;
 
-// RENAME plain -> normalize_value
 /// Returns a value in the form in which the checkers compare it: trimmed, and in compact form if it is a JSON array or
 /// object. An empty result stands for a key that does not exist.
-pub fn plain(value: &str) -> String {
+pub fn normalize_value(value: &str) -> String {
     let value = value.trim();
     if value.starts_with(['[', '{'])
         && let Ok(json) = value.parse::<Value>()
@@ -22,15 +21,16 @@ pub fn plain(value: &str) -> String {
     value.to_owned()
 }
 
-// RENAME contents -> decode_entries
 /// Converts the JSON keys and values in a fact to plain text, and normalizes the values for comparison.
-pub fn contents(entries: &Entries) -> Contents {
-    entries.iter().map(|(key, value)| (text(&parse_json(key)), plain(&text(&parse_json(value))))).collect()
+pub fn decode_entries(entries: &Entries) -> Contents {
+    entries
+        .iter()
+        .map(|(key, value)| (json_to_text(&parse_json(key)), normalize_value(&json_to_text(&parse_json(value)))))
+        .collect()
 }
 
-// RENAME entries -> encode_entries
 /// Converts plain keys and values to the form that a fact carries, in which each is a JSON string.
-pub fn entries(contents: &Contents) -> Entries {
+pub fn encode_entries(contents: &Contents) -> Entries {
     contents.iter().map(|(key, value)| (quoted(key).into(), quoted(value).into())).collect()
 }
 
@@ -39,9 +39,8 @@ pub fn parse_json(json: &str) -> Value {
     json.parse().unwrap_or_default()
 }
 
-// RENAME short -> abbreviated
 /// Quotes a value for a message. A long value is cut off, and followed by its size in bytes.
-pub fn short(value: &str) -> String {
+pub fn abbreviated(value: &str) -> String {
     match value.char_indices().nth(DISPLAYED_CHARS_MAX) {
         Some((end, _)) => format!("{}… ({} bytes)", quoted(&value[..end]), value.len()),
         None => quoted(value),

@@ -6,27 +6,26 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Lines;
+use super::StateLines;
 
 /// The maximum number of lines added by one operation that are searched for varying words. It bounds the cost, because
 /// each one is compared with every line from the second control run.
 const VARYING_LINES_MAX: usize = 100;
 
-// RENAME Varying -> VaryingLines
 /// The lines that one operation adds to the state, with a record of which words in them may differ between runs, such
 /// as random ids.
 #[derive(Clone, Default)]
-pub struct Varying {
+pub struct VaryingLines {
     /// The added lines as the first control run printed them, each with one flag per word that says whether it varies.
     lines: Vec<(String, Vec<bool>)>,
     /// The lines that existed before the operation. However similar they look, they are never taken for its result.
     preexisting: BTreeSet<String>,
 }
 
-impl Varying {
+impl VaryingLines {
     /// Finds the varying words by comparing two control runs with different random numbers. `before` and `after` are
     /// the states around the operation, and `second_after` is the state after it in the second control.
-    pub fn new(before: &Lines, after: &Lines, second_after: &Lines) -> Self {
+    pub fn new(before: &StateLines, after: &StateLines, second_after: &StateLines) -> Self {
         // An id in a line that the operation replaces also differs between the controls. It was generated earlier,
         // though, so the operation must preserve it.
         let replaced_lines = before.0.keys().filter(|line| after.count_of(line) == 0);
@@ -58,7 +57,7 @@ impl Varying {
 
     /// Returns the `expected` state with its varying words replaced by the values in `found`, so that the two can be
     /// compared. A word that occurs in several lines must get the same replacement in all of them.
-    pub fn adapt(&self, expected: &Lines, found: &Lines) -> Lines {
+    pub fn adapt(&self, expected: &StateLines, found: &StateLines) -> StateLines {
         let mut adapted = expected.clone();
         let mut replacements = BTreeMap::new();
         for (line, varies) in self.lines.iter().filter(|(line, _)| found.count_of(line) == 0) {
@@ -102,11 +101,11 @@ mod tests {
 
     #[test]
     fn only_varying_words_may_change_and_only_consistently() {
-        let parse = |text: &str| Lines::parse(&text.replace(", ", "\n"), &[]).0;
+        let parse = |text: &str| StateLines::parse(&text.replace(", ", "\n"), &[]).0;
         let before = parse("order a 7");
         let after = parse("order a 7, order b 1, index 1");
-        let varying = Varying::new(&before, &after, &parse("order a 8, order b 2, index 2"));
-        let accepts = |found: &str| varying.adapt(&after, &parse(found)).has_lines_of(&parse(found));
+        let varying = VaryingLines::new(&before, &after, &parse("order a 8, order b 2, index 2"));
+        let accepts = |found: &str| varying.adapt(&after, &parse(found)).has_same_lines_as(&parse(found));
         assert!(accepts("order a 7, order b 3, index 3") && accepts("order a 7, order b 1, index 1"));
         for wrong in ["order a 7, order b 3, index 4", "order a 7, order c 3, index 3", "order a 9, order b 3, index 3"]
         {
@@ -117,8 +116,8 @@ mod tests {
         // An id that was generated before the operation must not change.
         let before = parse("order a 7 open");
         let after = parse("order a 7 paid");
-        let varying = Varying::new(&before, &after, &parse("order a 8 paid"));
+        let varying = VaryingLines::new(&before, &after, &parse("order a 8 paid"));
         let found = parse("order a 9 paid");
-        assert!(!varying.adapt(&after, &found).has_lines_of(&found));
+        assert!(!varying.adapt(&after, &found).has_same_lines_as(&found));
     }
 }

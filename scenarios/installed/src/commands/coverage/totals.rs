@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::text;
 use crate::{
-    run::counts::{self, Covered, FileId, Function},
+    run::counts::{self, FileId, FunctionInfo, RunCoverage},
     spec::Installed,
 };
 
@@ -19,7 +19,7 @@ const INCONCLUSIVE_RUNS_MAX: usize = 3;
 pub struct Totals {
     /// The functions in each program or library. Those with the same name and source location, such as the instances of
     /// a generic function, share one element.
-    functions: BTreeMap<FileId, Vec<Function>>,
+    functions: BTreeMap<FileId, Vec<FunctionInfo>>,
     /// For each file, maps the address of a function to its index in `functions`.
     index_by_address: BTreeMap<FileId, BTreeMap<u64, usize>>,
     /// For each file, maps an index in `functions` to the number of runs that entered that function.
@@ -142,7 +142,7 @@ impl Totals {
 
     /// Adds the functions that one run reached. If `covered` is an error, the plan could not be generated, and the run
     /// counts as inconclusive.
-    pub fn add_run(&mut self, run_name: &str, covered: Result<Covered, Box<Unplanned<Installed>>>) {
+    pub fn add_run(&mut self, run_name: &str, covered: Result<RunCoverage, Box<Unplanned<Installed>>>) {
         self.runs += 1;
         let covered = match covered {
             Ok(covered) => covered,
@@ -178,8 +178,8 @@ impl Totals {
     }
 
     /// Stores the functions of a program or library, and merges those with the same name and source location.
-    fn add_file(&mut self, file: FileId, mut functions: Vec<Function>) {
-        let is_same = |one: &Function, other: &Function| one.name == other.name && one.source == other.source;
+    fn add_file(&mut self, file: FileId, mut functions: Vec<FunctionInfo>) {
+        let is_same = |one: &FunctionInfo, other: &FunctionInfo| one.name == other.name && one.source == other.source;
         functions.sort_by(|one, other| (&one.name, &one.source).cmp(&(&other.name, &other.source)));
 
         let mut index_by_address = BTreeMap::new();
@@ -216,7 +216,7 @@ impl Totals {
         if self.functions.is_empty() {
             return Err(ReportError::NoCode { uncovered_paths });
         }
-        if !self.functions.values().flatten().any(|function| function.is_named && !function.is_of_runtime) {
+        if !self.functions.values().flatten().any(|function| function.is_named && !function.is_in_runtime) {
             return Err(ReportError::NoNames);
         }
 
@@ -251,15 +251,15 @@ impl Package {
 impl Program {
     /// Groups the functions of the file at `path` by package, and sets aside runtime, unnamed and inlined ones.
     /// `run_counts` maps an index in `functions` to the number of runs that entered that function.
-    fn new(path: String, functions: Vec<Function>, run_counts: &BTreeMap<usize, u64>) -> Self {
+    fn new(path: String, functions: Vec<FunctionInfo>, run_counts: &BTreeMap<usize, u64>) -> Self {
         let mut runtime = Vec::new();
         let mut unnamed = 0;
         let mut inlined = Vec::new();
         // The key starts with "is a dependency", so that the program's own packages sort first.
         let mut by_package = BTreeMap::<(bool, String), Vec<FunctionCoverage>>::new();
         for (index, function) in functions.into_iter().enumerate() {
-            let Function { name, package, source, .. } = function;
-            if function.is_of_runtime {
+            let FunctionInfo { name, package, source, .. } = function;
+            if function.is_in_runtime {
                 runtime.push(QualifiedName { package, name });
             } else if !function.is_named {
                 unnamed += 1;
@@ -267,7 +267,7 @@ impl Program {
                 inlined.push(QualifiedName { package, name });
             } else {
                 let runs = run_counts.get(&index).copied().unwrap_or(0);
-                by_package.entry((!function.is_own, package)).or_default().push(FunctionCoverage {
+                by_package.entry((!function.is_in_program, package)).or_default().push(FunctionCoverage {
                     name,
                     source,
                     runs,

@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, path::Path};
 use harness::cli::called::word;
 use images::Store;
 
-use crate::spec::{SystemFile, container::Source};
+use crate::spec::{SystemFile, container::MountSource};
 
 /// Returns the shell-quoted `docker run` command for the node with index `node_index`, whose simulated disk was
 /// extracted into `disk`. The container gets no network.
@@ -24,7 +24,7 @@ pub fn run_command(system: &SystemFile, node_index: usize, disk: &Path) -> Strin
 
     // The volumes that the image declares have no source. A mount in the system file overrides such a volume.
     let image_volumes = image.iter().flat_map(|image| image.config.volumes.iter().flat_map(BTreeMap::keys));
-    let mut mounts: BTreeMap<&String, Option<&Source>> = image_volumes.map(|target| (target, None)).collect();
+    let mut mounts: BTreeMap<&String, Option<&MountSource>> = image_volumes.map(|target| (target, None)).collect();
     mounts.extend(container.mounts.iter().map(|mount| (&mount.target, Some(&mount.source))));
     for (target, source) in mounts {
         let resolved = image.as_ref().and_then(|image| image.tree.resolve(target)).unwrap_or_else(|| target.clone());
@@ -38,7 +38,7 @@ pub fn run_command(system: &SystemFile, node_index: usize, disk: &Path) -> Strin
     if let Some(user) = &container.user {
         words.extend(["--user".to_owned(), user.clone()]);
     }
-    if let Some(directory) = &container.folder {
+    if let Some(directory) = &container.working_directory {
         words.extend(["--workdir".to_owned(), directory.clone()]);
     }
 
@@ -62,16 +62,16 @@ pub fn run_command(system: &SystemFile, node_index: usize, disk: &Path) -> Strin
 
 /// Returns the `docker run` option, and its value, that mounts something at `target` in the container. `extracted` is
 /// the corresponding path in the extracted disk, which is what gets mounted in most cases.
-fn mount_option(system: &SystemFile, target: &str, source: Option<&Source>, extracted: &Path) -> [String; 2] {
+fn mount_option(system: &SystemFile, target: &str, source: Option<&MountSource>, extracted: &Path) -> [String; 2] {
     let is_missing_or_empty_directory =
         extracted.read_dir().map_or(!extracted.is_file(), |mut entries| entries.next().is_none());
     match source {
-        Some(Source::Memory) => ["--tmpfs".to_owned(), target.to_owned()],
+        Some(MountSource::Memory) => ["--tmpfs".to_owned(), target.to_owned()],
         // Large and read-only host files are not copied to the simulated disk, so mount the originals.
-        Some(Source::Path(path))
+        Some(MountSource::Path(path))
             if is_missing_or_empty_directory || extracted.metadata().is_ok_and(|file| file.len() == 0) =>
         {
-            let original = std::path::absolute(Path::new(&system.folder).join(path)).unwrap_or_default();
+            let original = std::path::absolute(Path::new(&system.directory).join(path)).unwrap_or_default();
             ["--volume".to_owned(), format!("{}:{target}:ro", original.display())]
         }
         _ => {

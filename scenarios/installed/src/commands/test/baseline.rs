@@ -15,14 +15,14 @@ use std::{
 use harness::{
     GenerateOptions, Plan, RunOptions, System as _,
     any::AnyPlan,
-    cases::{CHECKER, CaseOutcome, TestCase},
+    cases::{CaseOutcome, TEST_CHECKER, TestCase},
     cli::{
         input::Refused,
         interrupt,
         output::counted,
         test::{Always, Baseline, Cause, Experiments, Finding},
     },
-    failure::Failure,
+    failure::ReportedFailure,
     plan::{Nanos, field::quote},
     result::RunResult,
     system::{KnownEntry, may_accept},
@@ -31,10 +31,10 @@ use harness::{
 
 use super::{causes, delays};
 use crate::{
-    check::NO_CASE,
-    last_words::cases_run,
-    run::{self, test::baseline::Native, used::Notes, without_faults},
-    runners::{Report, ResultsError, plain},
+    check::NO_CASE_RAN,
+    log_tail::cases_run,
+    run::{self, test::baseline::NativeTest, used::RunNotes, without_faults},
+    runners::{ResultsError, TestReport, clean_output_line},
     search::Planner,
     spec::{Installed, SystemFile, knobs, secrets::Mask, test::Test},
 };
@@ -104,9 +104,9 @@ struct UndelayedRun {
 /// The results of running the test natively: on the real kernel, but still isolated from the host's files and servers.
 struct NativeRun {
     /// The environment in which the test ran. It can run further commands, such as doctests.
-    sandbox: Native,
+    sandbox: NativeTest,
     /// The cases and failures that the test runner reported, with secrets masked.
-    report: Report,
+    report: TestReport,
     /// Whether all of the test's programs exited with status 0.
     has_succeeded: bool,
     /// The outcome of each case in `report`, by name.
@@ -187,8 +187,8 @@ fn needs_more_runs(runs: &[UndelayedRun], suspects: &BTreeMap<CaseKey, Finding>,
 }
 
 /// Whether a simulated run's failure is about this test case, or for `None`, about no particular case.
-fn belongs_to_case(failure: &Failure, case: &CaseKey) -> bool {
-    failure.about.subject.as_ref().map(|subject| &subject.name) == case.as_ref()
+fn belongs_to_case(failure: &ReportedFailure, case: &CaseKey) -> bool {
+    failure.details.subject.as_ref().map(|subject| &subject.name) == case.as_ref()
 }
 
 impl UndelayedRun {
@@ -205,7 +205,7 @@ impl UndelayedRun {
             plan.knobs.set(knobs::STALL, SHORT_STALL.min(delay_max));
         }
 
-        let result = run::outside(&plan, &RunOptions::default(), Some(run_timeout));
+        let result = run::run_plan(&plan, &RunOptions::default(), Some(run_timeout));
         Self { plan, result }
     }
 
@@ -224,13 +224,13 @@ impl UndelayedRun {
     fn suspects(&self, native: &NativeRun) -> BTreeMap<CaseKey, Finding> {
         let mut suspects = BTreeMap::new();
         for failure in &self.result.failures {
-            if failure.check != CHECKER || may_accept(&self.plan.setup.known, &failure.fingerprint) {
+            if failure.check != TEST_CHECKER || may_accept(&self.plan.setup.known, &failure.fingerprint) {
                 continue;
             }
-            let mut finding = Finding::of(failure, Cause::OnlySimulated);
-            finding.output = failure.quoted.lines().map(plain).collect();
+            let mut finding = Finding::from_failure(failure, Cause::OnlySimulated);
+            finding.output = failure.quoted.lines().map(clean_output_line).collect();
             if finding.output.is_empty() {
-                finding.output = Notes::of(&self.result).test.unwrap_or_default().lines;
+                finding.output = RunNotes::from_result(&self.result).test.unwrap_or_default().lines;
             }
             suspects.entry(finding.case.clone()).or_insert(finding);
         }
@@ -245,7 +245,7 @@ impl UndelayedRun {
                 None if simulated.len() < native.outcomes.len() && self.has_results() => "does not run",
                 _ => continue,
             };
-            let fingerprint = format!("{CHECKER}/skipped/{name}");
+            let fingerprint = format!("{TEST_CHECKER}/skipped/{name}");
             let finding = Finding::new(Cause::OnlySimulated, Some(name), &fingerprint, format!("`{name}` {problem}"));
             suspects.entry(Some(name.clone())).or_insert(finding);
         }
@@ -254,12 +254,12 @@ impl UndelayedRun {
 
     /// Whether this case failed in this simulated run. A skipped or missing case does not count.
     fn has_failure(&self, case: &CaseKey) -> bool {
-        self.result.failures.iter().any(|failure| failure.check == CHECKER && belongs_to_case(failure, case))
+        self.result.failures.iter().any(|failure| failure.check == TEST_CHECKER && belongs_to_case(failure, case))
     }
 
     /// Returns a type-erased copy of the plan and its result, which a [`Finding`] carries as its reproduction.
     fn to_reproduction(&self) -> Box<(AnyPlan, RunResult)> {
-        Box::new((AnyPlan::of(&self.plan), self.result.clone()))
+        Box::new((AnyPlan::from_typed(&self.plan), self.result.clone()))
     }
 }
 
@@ -267,9 +267,9 @@ impl NativeRun {
     /// Runs the test natively. Its timeout is derived from the `first` simulated run, which took `first_wall_time`.
     fn run(first: &UndelayedRun, test: &Test, first_wall_time: Duration) -> Result<Self, NativeRunError> {
         let timeout = native_timeout(first, test, first_wall_time);
-        let sandbox = Native::new(&first.plan.setup, test, timeout)?;
-        let (mut report, has_succeeded) = sandbox.report()?;
-        report.hide(&Mask::of(&first.plan.setup));
+        let sandbox = NativeTest::new(&first.plan.setup, test, timeout)?;
+        let (mut report, has_succeeded) = sandbox.run_and_report()?;
+        report.hide_secrets(&Mask::for_system(&first.plan.setup));
         if let Some(problem) = report.problem.take() {
             return Err(NativeRunError::Results(problem));
         }
@@ -295,7 +295,7 @@ impl NativeRun {
 ///
 /// If the simulated test hung, only the time until its last output counts.
 fn native_timeout(first: &UndelayedRun, test: &Test, first_wall_time: Duration) -> Duration {
-    let notes = Notes::of(&first.result).test.unwrap_or_default();
+    let notes = RunNotes::from_result(&first.result).test.unwrap_or_default();
     let simulated_ns = first.result.stats.simulated_ns;
     let has_hung = notes.hang.is_some() || (simulated_ns > ASSUMED_HANG_AFTER.0 && notes.printed_ns > 0);
     let simulated = Nanos(if has_hung { notes.printed_ns.min(HUNG_TEST_TIME_MAX.0) } else { simulated_ns });
@@ -315,7 +315,7 @@ impl Comparison {
         native: &NativeRun,
     ) {
         let system = &first.plan.setup;
-        let mask = Mask::of(system);
+        let mask = Mask::for_system(system);
         for failure in &native.report.failures {
             let fails_in_first_run = first.has_failure(&failure.case);
             if fails_in_first_run && suspects.contains_key(&failure.case) {
@@ -348,13 +348,13 @@ impl Comparison {
         test: &Test,
     ) {
         let first = &runs[0];
-        let notes = Notes::of(&first.result).test.unwrap_or_default();
+        let notes = RunNotes::from_result(&first.result).test.unwrap_or_default();
         // Native and simulated runs use the same hooks to collect results, and start compiled tests in the same way.
         // If a case fails in both, run the command exactly as the user typed it, to see whether that is the cause.
         let passes_as_typed = LazyCell::new(|| {
             !native.has_succeeded
                 && !native.report.has_hung()
-                && native.sandbox.line(&test.line).is_ok_and(|(status, _)| status == Some(0))
+                && native.sandbox.run_line(&test.command_line).is_ok_and(|(status, _)| status == Some(0))
         });
 
         for (case, mut finding) in suspects {
@@ -363,7 +363,7 @@ impl Comparison {
             let fingerprints =
                 failures.filter(|failure| belongs_to_case(failure, &case)).map(|failure| failure.fingerprint.clone());
             let exit_status =
-                if case.is_none() { first.result.about().and_then(|about| about.exit_status) } else { None };
+                if case.is_none() { first.result.failure_details().and_then(|about| about.exit_status) } else { None };
             let isolation_reason = causes::blame_isolation(&notes, &finding.output, exit_status);
 
             if fails_simulated && native.has_failure(&case) {
@@ -374,7 +374,7 @@ impl Comparison {
                     finding.cause = Cause::OnlySimulated;
                     finding.why = Some(causes::PASSES_AS_TYPED.to_owned());
                 } else {
-                    self.baseline.always.extend(fingerprints);
+                    self.baseline.always_failing.extend(fingerprints);
                     continue;
                 }
             } else if native.may_have_stopped_before(&case) {
@@ -393,8 +393,8 @@ impl Comparison {
     /// Tells the harness not to run any seeds if they could check nothing: either the `first` simulated run executed no
     /// case at all, or no case passed and all of its failures are ones that the seeds ignore.
     fn skip_seeds_if_pointless(&mut self, first: &UndelayedRun) {
-        if first.result.verdict.check == NO_CASE {
-            self.baseline.prevents_seeds = Some(Always::Lacks(first.result.verdict.detail.clone()));
+        if first.result.verdict.check == NO_CASE_RAN {
+            self.baseline.reason_to_skip_seeds = Some(Always::Lacks(first.result.verdict.detail.clone()));
         }
 
         let failures = &first.result.failures;
@@ -402,7 +402,7 @@ impl Comparison {
             !failures.is_empty() && failures.iter().all(|failure| self.differences.contains(&failure.fingerprint));
         if are_all_ignored && first.cases().iter().all(|case| case.outcome != CaseOutcome::Passed) {
             let blames_isolation = self.baseline.findings.iter().any(|finding| finding.cause == Cause::Isolation);
-            self.baseline.prevents_seeds = Some(if blames_isolation {
+            self.baseline.reason_to_skip_seeds = Some(if blames_isolation {
                 Always::Lacks("the test needs something that Reenact does not give it".to_owned())
             } else {
                 Always::OnlySimulated
@@ -430,8 +430,8 @@ impl Comparison {
     fn run_doctests(&mut self, native: &NativeRun, system: &SystemFile) {
         let Some(command) = &native.sandbox.commands.doctests else { return };
         // The status is `None` if the command timed out or could not be run.
-        let (status, output) = native.sandbox.line(command).unwrap_or_default();
-        let lines: Vec<String> = Mask::of(system).hide(&output).lines().map(plain).collect();
+        let (status, output) = native.sandbox.run_line(command).unwrap_or_default();
+        let lines: Vec<String> = Mask::for_system(system).hide(&output).lines().map(clean_output_line).collect();
         let line_refs: Vec<&str> = lines.iter().map(String::as_str).collect();
 
         match (status, cases_run(&line_refs)) {
@@ -443,7 +443,7 @@ impl Comparison {
             (None, _) | (_, Some(1..)) => {
                 let (rule, message) =
                     if status.is_some() { ("fails", "a doctest fails") } else { ("hangs", "the doctests hang") };
-                let fingerprint = format!("{CHECKER}/{rule}/doctests");
+                let fingerprint = format!("{TEST_CHECKER}/{rule}/doctests");
                 let mut finding = Finding::new(Cause::OnlyBaseline, Some("doctests"), &fingerprint, message.to_owned());
                 finding.output = lines.into_iter().filter(|line| !line.is_empty()).collect();
                 self.add_finding(finding, &system.known);
@@ -485,7 +485,7 @@ impl Comparison {
             text += ",\n";
         }
         text += "]\n";
-        SystemFile::parse(&text, &system.folder).map_err(|error| Refused(error.problem.to_string()))
+        SystemFile::parse(&text, &system.directory).map_err(|error| Refused(error.problem.to_string()))
     }
 }
 
@@ -515,7 +515,7 @@ impl Experiments for Comparison {
         &self.baseline
     }
 
-    fn always(&self, _: &AnyPlan, _: &RunResult) -> Option<Always> {
+    fn diagnose_constant_failure(&self, _: &AnyPlan, _: &RunResult) -> Option<Always> {
         // An undelayed run counts as a pass if the seeds ignore all of its failures.
         let is_ignored = |fingerprint: &String| self.differences.contains(fingerprint);
         if self.undelayed_failures.iter().any(|fingerprints| fingerprints.iter().all(is_ignored)) {
@@ -524,7 +524,7 @@ impl Experiments for Comparison {
         self.native_error.clone().map(Always::Unknown)
     }
 
-    fn delays(&self, fingerprints: &[&str], runs: &[(&AnyPlan, &RunResult)]) -> BTreeMap<String, Nanos> {
+    fn smallest_delays(&self, fingerprints: &[&str], runs: &[(&AnyPlan, &RunResult)]) -> BTreeMap<String, Nanos> {
         // Use only the first undelayed run, because the others have short stalls.
         let undelayed_failures = self.undelayed_failures.first().map_or(&[][..], Vec::as_slice);
         delays::find_shortest(fingerprints, runs, undelayed_failures, self.run_timeout)

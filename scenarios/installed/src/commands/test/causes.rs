@@ -9,8 +9,8 @@ use std::fs;
 use libc::{EBUSY, ECONNREFUSED, ENETUNREACH, EROFS, EXDEV};
 
 use crate::{
-    run::{test::baseline, workloads::test::state::Notes},
-    spec::test::{Surroundings, Test},
+    run::{test::baseline, workloads::test::state::TestNotes},
+    spec::test::{EnvironmentMode, Test},
 };
 
 /// The explanation for a test that fails in both the native and the simulated runs, but passes when its command runs
@@ -89,7 +89,7 @@ const COMMAND_NOT_FOUND: i32 = 127;
 ///
 /// `notes` record the errors and unreachable ports that the machine saw. The failure's `output` must mention the same
 /// problem, unless it is empty. `exit_status` is set only if the test failed as a whole, and not in one case.
-pub fn blame_isolation(notes: &Notes, output: &[String], exit_status: Option<i32>) -> Option<String> {
+pub fn blame_isolation(notes: &TestNotes, output: &[String], exit_status: Option<i32>) -> Option<String> {
     let (errors, unreachable_ports) = &notes.barriers;
     let mut candidates = Vec::new();
     for (errno, symptom) in ISOLATION_ERRORS {
@@ -131,7 +131,7 @@ fn blame_broken_overlays(output: &[String]) -> Option<&'static str> {
 
 /// Guesses why a case passes natively but not in the simulation. In order, it considers an unsupported feature that the
 /// `output` mentions, system calls that the simulated kernel lacks, and the reduced environment of an isolated test.
-pub fn blame_simulation(notes: &Notes, output: &[String], test: &Test) -> Option<String> {
+pub fn blame_simulation(notes: &TestNotes, output: &[String], test: &Test) -> Option<String> {
     if let Some(symptom) = UNSUPPORTED_FEATURES.iter().find(|symptom| mentions(output, symptom.phrases)) {
         return Some(symptom.explanation.to_owned());
     }
@@ -139,7 +139,7 @@ pub fn blame_simulation(notes: &Notes, output: &[String], test: &Test) -> Option
         let calls: Vec<String> = notes.missing.iter().map(|call| format!("`{call}`")).collect();
         return Some(format!("the machine does not have the system call {}", calls.join(", ")));
     }
-    if test.surroundings != Surroundings::Shell {
+    if test.environment_mode != EnvironmentMode::Shell {
         return Some("an isolated test lacks your user, your variables and your home".to_owned());
     }
     None

@@ -8,13 +8,13 @@ use std::{collections::BTreeMap, time::Duration};
 use harness::{
     Plan, RunOptions,
     any::AnyPlan,
-    cli::{interrupt, test::RACE_MAX},
+    cli::{interrupt, test::RACE_DELAY_MAX},
     plan::Nanos,
     result::RunResult,
 };
 
 use crate::{
-    run::{self, used::Notes},
+    run::{self, used::RunNotes},
     spec::{Installed, knobs},
 };
 
@@ -42,7 +42,7 @@ impl DelayBounds {
     /// delay of at most [`RACE_MAX`]. It then bisects, using the geometric mean of the two bounds.
     fn next_limit_ns(&self) -> u64 {
         match self.passes_ns {
-            None => RACE_MAX.0,
+            None => RACE_DELAY_MAX.0,
             // The `min` keeps the product from overflowing.
             Some(passes_ns) => (passes_ns * self.fails_ns.min(u64::MAX / passes_ns)).isqrt(),
         }
@@ -77,7 +77,7 @@ pub fn find_shortest(
     'search: for round in 0..RUNS_PER_CASE_MAX {
         for &fingerprint in fingerprints {
             let Some(bounds) = bounds_by_failure.get_mut(fingerprint) else { continue };
-            let is_race = bounds.fails_ns <= RACE_MAX.0;
+            let is_race = bounds.fails_ns <= RACE_DELAY_MAX.0;
             if is_race {
                 continue;
             }
@@ -90,7 +90,7 @@ pub fn find_shortest(
             let has_slow_syncs = bounds.plan.knobs.get(knobs::SYNC_TIME).0 > 0;
             let limit_ns = if round == 0 && has_slow_syncs { None } else { Some(bounds.next_limit_ns()) };
             let plan = with_shorter_delays(&bounds.plan, limit_ns);
-            let result = run::outside(&plan, &RunOptions::default(), Some(run_timeout));
+            let result = run::run_plan(&plan, &RunOptions::default(), Some(run_timeout));
             run_count += 1;
             system_calls += result.stats.steps;
 
@@ -126,7 +126,7 @@ fn update_upper_bounds(
     plan: &Plan<Installed>,
     result: &RunResult,
 ) {
-    let fails_ns = Notes::of(result).longest_delay_ns.max(plan.knobs.get(knobs::SYNC_TIME).0);
+    let fails_ns = RunNotes::from_result(result).longest_delay_ns.max(plan.knobs.get(knobs::SYNC_TIME).0);
     for failure in &result.failures {
         let previous = bounds_by_failure.get(&failure.fingerprint);
         if previous.is_none_or(|previous| fails_ns <= previous.fails_ns) {

@@ -6,15 +6,15 @@
 use harness::{
     Plan,
     plan::{Nanos, Step, When},
-    result::{Notes, RunResult},
+    result::{RunResult, SystemNotes},
     verdict::{Class, Verdict},
 };
 
 use crate::{
-    run::{core::Doubt, parts::servers::ADMIN_WORKS},
+    run::{core::SuspectedMistake, parts::servers::ADMIN_WORKS},
     spec::{
         Installed, knobs,
-        steps::{Action, Kind, Target},
+        steps::{Action, StepKind, Target},
     },
 };
 
@@ -36,8 +36,8 @@ const ADMIN_CONTROL_TIME: Nanos = Nanos::secs(6);
 pub fn decide(
     plan: &Plan<Installed>,
     result: RunResult,
-    possible_mistake: Doubt,
-    run_control: impl Fn(&Plan<Installed>) -> (RunResult, Option<Doubt>),
+    possible_mistake: SuspectedMistake,
+    run_control: impl Fn(&Plan<Installed>) -> (RunResult, Option<SuspectedMistake>),
 ) -> RunResult {
     let (check, controls) = match &possible_mistake.table {
         Some((name, node)) => {
@@ -74,7 +74,7 @@ fn into_setup_mistake(mut result: RunResult, check: &str, message: String) -> Ru
     let verdict = Verdict::new(Class::Harness, check, message, stats.steps, stats.simulated_ns, result.trace_hash);
     result.set_verdict(verdict);
     result.state = None;
-    result.notes = Notes::default();
+    result.notes = SystemNotes::default();
     result.timeline.clear();
     result
 }
@@ -96,7 +96,7 @@ fn admin_only_plan(plan: &Plan<Installed>, name: &str, node: Option<&String>, se
 /// replaced by a `mark` step, which does nothing, so that the steps keep their numbers and can still follow it.
 pub fn without_faults(plan: &Plan<Installed>) -> Plan<Installed> {
     let mut plan = Plan { trigger: Vec::new(), recorded: None, ..plan.clone() };
-    if plan.setup.lone_test().is_some() {
+    if plan.setup.standalone_test().is_some() {
         plan.knobs = plan.default_knobs();
     }
     for knob in knobs::USAGES.iter().filter(|knob| knob.is_fault) {
@@ -106,7 +106,7 @@ pub fn without_faults(plan: &Plan<Installed>) -> Plan<Installed> {
     let length = plan.steps.iter().rposition(stays_without_faults).map_or(0, |last| last + 1);
     plan.steps.truncate(length);
     for step in &mut plan.steps {
-        if !stays_without_faults(step) && step.action.sort() != Kind::Await {
+        if !stays_without_faults(step) && step.action.step_kind() != StepKind::Await {
             step.action = Action::Mark {};
         }
     }
@@ -115,6 +115,7 @@ pub fn without_faults(plan: &Plan<Installed>) -> Plan<Installed> {
 
 /// Whether a step does something other than inject a fault or wait, so that the fault-free control plan keeps it.
 fn stays_without_faults(step: &Step<Action>) -> bool {
-    let kind = step.action.sort();
-    matches!(kind, Kind::Admin | Kind::Upgrade | Kind::Check | Kind::Work | Kind::Idle) || kind.is_of_state()
+    let kind = step.action.step_kind();
+    matches!(kind, StepKind::Admin | StepKind::Upgrade | StepKind::Check | StepKind::Work | StepKind::Idle)
+        || kind.is_state_step()
 }

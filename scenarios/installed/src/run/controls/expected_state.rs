@@ -15,18 +15,18 @@ use harness::{Plan, RunOptions, Seed, result::RunResult};
 
 use crate::{
     check::SURVIVES,
-    facts::Change,
+    facts::LineChange,
     run::{
         CheckedRun, Job,
-        workloads::operations::{Foresight, Reading},
+        workloads::operations::{ExpectedState, StateOutputs},
     },
-    spec::{Installed, steps::Kind},
+    spec::{Installed, steps::StepKind},
 };
 
 /// Runs one control for each `begin` step in `plan`, and returns the states after their operations. The controls reuse
 /// the prepared inputs of `job`, which is the job of the plan's own run.
-pub fn find(plan: &Plan<Installed>, job: &Job) -> Foresight {
-    run_controls(plan, job, Foresight::default())
+pub fn find(plan: &Plan<Installed>, job: &Job) -> ExpectedState {
+    run_controls(plan, job, ExpectedState::default())
 }
 
 /// Runs the control for each `begin` step again, with another seed and a later start, and returns the states after the
@@ -38,10 +38,11 @@ pub fn find_reseeded(
     plan: &Plan<Installed>,
     result: &RunResult,
     new_job: &dyn Fn(&Plan<Installed>) -> Job,
-) -> Option<BTreeMap<usize, Reading>> {
+) -> Option<BTreeMap<usize, StateOutputs>> {
     let has_begin_step = begin_positions(plan).next().is_some();
     // Different random values show up as a changed line, or as an additional one. They do not explain a lost line.
-    let is_line_lost = result.about().and_then(|about| about.rule.as_deref()) == Some(Change::Lost.as_str());
+    let is_line_lost =
+        result.failure_details().and_then(|about| about.rule.as_deref()) == Some(LineChange::Lost.as_str());
     if !has_begin_step || result.verdict.check != SURVIVES || is_line_lost {
         return None;
     }
@@ -51,7 +52,8 @@ pub fn find_reseeded(
     let mut states = BTreeMap::new();
     for position in begin_positions(plan) {
         // The control expects no state after the earlier operations, so different values in those cannot make it fail.
-        let request = Foresight { wanted: Some(position), is_late: true, ..Foresight::default() };
+        let request =
+            ExpectedState { control_step: Some(position), delays_operation: true, ..ExpectedState::default() };
         if let Some(state) = run_control(&reseeded_plan, &job, request) {
             states.insert(position, state);
         }
@@ -63,11 +65,11 @@ pub fn find_reseeded(
 /// from [`find_reseeded`]. The ordinary controls are run again, with the same tolerance for earlier operations.
 pub fn job_with_reseeded(
     plan: &Plan<Installed>,
-    reseeded: &BTreeMap<usize, Reading>,
+    reseeded: &BTreeMap<usize, StateOutputs>,
     new_job: &dyn Fn(&Plan<Installed>) -> Job,
 ) -> Job {
     let job = job_without_controls(plan, new_job);
-    let known = Foresight { others: reseeded.clone(), ..Foresight::default() };
+    let known = ExpectedState { after_reseeded_operation: reseeded.clone(), ..ExpectedState::default() };
     Job { expected_state: run_controls(plan, &job, known), ..job }
 }
 
@@ -79,11 +81,11 @@ fn job_without_controls(plan: &Plan<Installed>, new_job: &dyn Fn(&Plan<Installed
 
 /// Runs one control for each `begin` step, in order, and adds the state after its operation to `known`. Each control is
 /// given the states of the earlier ones, so that it behaves like the plan's own run up to its operation.
-fn run_controls(plan: &Plan<Installed>, job: &Job, mut known: Foresight) -> Foresight {
+fn run_controls(plan: &Plan<Installed>, job: &Job, mut known: ExpectedState) -> ExpectedState {
     for position in begin_positions(plan) {
-        let request = Foresight { wanted: Some(position), ..known.clone() };
+        let request = ExpectedState { control_step: Some(position), ..known.clone() };
         if let Some(state) = run_control(plan, job, request) {
-            known.results.insert(position, state);
+            known.after_operation.insert(position, state);
         }
     }
     known
@@ -91,14 +93,14 @@ fn run_controls(plan: &Plan<Installed>, job: &Job, mut known: Foresight) -> Fore
 
 /// Returns the positions of the plan's `begin` steps. Such a step starts an operation that a fault may interrupt.
 fn begin_positions(plan: &Plan<Installed>) -> impl Iterator<Item = usize> {
-    (0..plan.steps.len()).filter(|position| plan.steps[*position].action.sort() == Kind::Begin)
+    (0..plan.steps.len()).filter(|position| plan.steps[*position].action.step_kind() == StepKind::Begin)
 }
 
 /// Runs `plan` up to the end of the operation that `request` names, and returns the state after it.
 ///
 /// Returns `None` if the control ends earlier. There is no need to report why, because the plan's own run will hit the
 /// same problem.
-fn run_control(plan: &Plan<Installed>, job: &Job, request: Foresight) -> Option<Reading> {
-    let control: CheckedRun = job.for_state_control(request).ask(plan, &RunOptions::default()).ok()?;
+fn run_control(plan: &Plan<Installed>, job: &Job, request: ExpectedState) -> Option<StateOutputs> {
+    let control: CheckedRun = job.for_state_control(request).run_isolated(plan, &RunOptions::default()).ok()?;
     control.questions.state_after_operation
 }

@@ -14,23 +14,22 @@ use harness::{
 
 use crate::spec::{
     Installed,
-    steps::{Action, Kind, Target},
-    terms::Gap,
+    steps::{Action, StepKind, Target},
+    terms::CoverageGap,
 };
 
-pub use crate::run::parts::sweep::Moment;
+pub use crate::run::parts::sweep::SweptPowerLoss;
 
 /// The name of the evidence row that counts how many disk states passed a run's sweeps.
 pub const SWEEP_STATES_ROW: &str = "sweep-states";
 
-impl Moment {
-    // RENAME ordinary -> to_ordinary_plan
+impl SweptPowerLoss {
     /// Returns `plan` with this power loss as ordinary steps, instead of its sweeps. If only one machine loses power,
     /// the other running machines are killed at the same time. The existing steps keep their numbers.
-    pub fn ordinary(&self, plan: &Plan<Installed>) -> Plan<Installed> {
+    pub fn to_ordinary_plan(&self, plan: &Plan<Installed>) -> Plan<Installed> {
         let mut plan = Plan { trigger: Vec::new(), ..plan.clone() };
         for step in &mut plan.steps {
-            if step.action.sort() == Kind::Sweep {
+            if step.action.step_kind() == StepKind::Sweep {
                 step.action = Action::Mark {};
             }
         }
@@ -56,7 +55,7 @@ impl Moment {
 /// sweep's. If the failure does not recur, the result records that the sweep was left unfinished.
 ///
 /// `run_power_loss` runs the plan with the given power loss instead of its sweeps.
-pub fn confirm_suspect(suspect: &Moment, run_power_loss: impl Fn(&Moment) -> RunResult) -> RunResult {
+pub fn confirm_suspect(suspect: &SweptPowerLoss, run_power_loss: impl Fn(&SweptPowerLoss) -> RunResult) -> RunResult {
     let mut power_loss = suspect.clone();
     let mut result = run_power_loss(&power_loss);
     if !result.verdict.class.is_violation() {
@@ -68,10 +67,10 @@ pub fn confirm_suspect(suspect: &Moment, run_power_loss: impl Fn(&Moment) -> Run
     if result.verdict.class.is_violation() {
         let machines = power_loss.only.as_deref().unwrap_or("every machine");
         let at = Nanos(power_loss.at_ns);
-        result.add_clause(&format!("the sweep has found this with a power loss of {machines} at {at}"));
+        result.append_to_message(&format!("the sweep has found this with a power loss of {machines} at {at}"));
     } else {
         result.stats.idle_steps.clear();
-        result.evidence.set(Row::Gap(Gap::UnfinishedSweep.into()), 1);
+        result.evidence.set(Row::Gap(CoverageGap::UnfinishedSweep.into()), 1);
     }
     result
 }

@@ -45,7 +45,7 @@ fn control_plan(plan: &Plan<Installed>, result: &RunResult) -> Option<Plan<Insta
         return None;
     }
     // Unlike `wildcard::find`, this accepts the pattern's parts in any order, and ignores the spaces around them.
-    let is_quoted = |pattern: &str| pattern.split('*').all(|part| result.quoted().contains(part.trim()));
+    let is_quoted = |pattern: &str| pattern.split('*').all(|part| result.quoted_output().contains(part.trim()));
 
     let mut control = plan.clone();
     let mut any_took_effect = false;

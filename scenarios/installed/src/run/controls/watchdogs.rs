@@ -7,22 +7,22 @@
 use harness::{Plan, plan::Nanos};
 
 use crate::{
-    run::parts::faults::WATCHDOG,
+    run::parts::faults::WATCHDOG_THRESHOLD,
     spec::{Installed, steps::Action},
 };
 
-pub use crate::run::parts::servers::Stall;
+pub use crate::run::parts::servers::ExitDuringHold;
 
 /// The maximum number of different exits that one run may attribute to watchdogs. Any further exit is a failure.
 pub const WATCHDOGS_MAX: usize = 4;
 
 /// Returns the control plan for an exit during a hold: the hold lasts longer, and the steps that had not taken effect
 /// before it do nothing. All steps keep their numbers, and wait for the same events.
-pub fn control_plan(plan: &Plan<Installed>, exit: &Stall) -> Plan<Installed> {
+pub fn control_plan(plan: &Plan<Installed>, exit: &ExitDuringHold) -> Plan<Installed> {
     let mut control = Plan { trigger: Vec::new(), ..plan.clone() };
     // Extend the hold, so that a watchdog that fired just after it fires during it.
     if let Action::Hold { lasting } = &mut control.steps[exit.hold].action {
-        *lasting = Nanos(lasting.0.saturating_add(2 * WATCHDOG.0));
+        *lasting = Nanos(lasting.0.saturating_add(2 * WATCHDOG_THRESHOLD.0));
     }
 
     for (position, step) in control.steps.iter_mut().enumerate() {
@@ -40,11 +40,11 @@ pub fn control_plan(plan: &Plan<Installed>, exit: &Stall) -> Plan<Installed> {
 
 /// Whether the control run shows that suspending a thread was enough to cause `exit`: the program exited in the same
 /// way during the same hold, before the thread resumed.
-pub fn is_caused_by_hold(exit: &Stall, control_exit: &Stall) -> bool {
+pub fn is_caused_by_hold(exit: &ExitDuringHold, control_exit: &ExitDuringHold) -> bool {
     control_exit.is_held && control_exit.hold == exit.hold && control_exit.site == exit.site
 }
 
 /// Whether a plan suspends a thread for long enough to trip a program's watchdog.
 pub fn may_trip(plan: &Plan<Installed>) -> bool {
-    plan.steps.iter().any(|step| matches!(step.action, Action::Hold { lasting } if lasting >= WATCHDOG))
+    plan.steps.iter().any(|step| matches!(step.action, Action::Hold { lasting } if lasting >= WATCHDOG_THRESHOLD))
 }

@@ -6,7 +6,7 @@ use harness::plan::Nanos;
 
 use crate::{
     facts::frozen::{self, FrozenText},
-    last_words,
+    log_tail,
 };
 
 /// A command that did not succeed. Faults often cause this, so it is an ordinary result and does not end the run.
@@ -44,7 +44,7 @@ pub struct OutputTail(Option<String>);
 impl OutputTail {
     /// Picks the line that names an error, or else the last lines, from everything that a command printed.
     pub fn new(output: &str) -> Self {
-        Self(last_words::of_output(output))
+        Self(log_tail::summarize_output(output))
     }
 }
 

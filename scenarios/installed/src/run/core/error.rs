@@ -67,9 +67,8 @@ impl From<SystemError> for MissingInput {
 }
 
 impl RunError {
-    // RENAME check -> check_name
     /// Returns the short name, such as `images`, under which a run's result reports this error.
-    pub fn check(&self) -> &str {
+    pub fn check_name(&self) -> &str {
         match self {
             Self::Variables(_) => "variables",
             Self::Images(_) => "images",
@@ -78,15 +77,13 @@ impl RunError {
         }
     }
 
-    // RENAME of_variables -> missing_variables
     /// Wraps the error from reading the environment variables that a plan refers to.
-    pub(in crate::run) fn of_variables(error: SystemError) -> Self {
+    pub(in crate::run) fn missing_variables(error: SystemError) -> Self {
         Self::Variables(error.into())
     }
 
-    // RENAME of_images -> missing_images
     /// Wraps the error from fetching the container images that a plan needs.
-    pub(in crate::run) fn of_images(error: SystemError) -> Self {
+    pub(in crate::run) fn missing_images(error: SystemError) -> Self {
         Self::Images(error.into())
     }
 
@@ -109,7 +106,7 @@ impl From<Stop> for RunError {
     fn from(stop: Stop) -> Self {
         match stop {
             Stop::Failed(failure) => failure.into(),
-            Stop::Violated | Stop::Doubted(_) | Stop::Observed => Self::Violated,
+            Stop::Violated | Stop::NeedsControl(_) | Stop::ObserverDone => Self::Violated,
         }
     }
 }

@@ -16,10 +16,9 @@ use crate::{
     spec::Installed,
 };
 
-// RENAME Timing -> StepTiming
 /// The time at which a plan step took effect. All times count from the start of the fault phase.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Timing {
+pub struct StepTiming {
     /// The index of the step in the plan.
     pub position: usize,
     pub at_ns: u64,
@@ -28,9 +27,8 @@ pub struct Timing {
     pub after_file: Option<(u64, String)>,
 }
 
-// RENAME Entry -> JournalEntry
 /// An event that the journal kept for the report of a failure.
-pub struct Entry {
+pub struct JournalEntry {
     /// The sequence number that the recorder gives this event, starting at 1.
     pub seq: u64,
     pub at_ns: u64,
@@ -43,7 +41,7 @@ pub struct Entry {
 #[derive(Default)]
 pub struct Journal {
     /// The client operations, log lines, checks and power losses so far. `None` unless the run produces a report.
-    entries: Option<Vec<Entry>>,
+    entries: Option<Vec<JournalEntry>>,
     /// The number of events so far, including those that are not kept.
     event_count: u64,
     has_lost_writes: bool,
@@ -70,13 +68,12 @@ impl Journal {
         let is_kept =
             matches!(body, Body::Client(_) | Body::Node(Fact::Log { .. } | Fact::Checked {} | Fact::PowerLost { .. }));
         if is_kept && let Some(entries) = &mut self.entries {
-            entries.push(Entry { seq: self.event_count, at_ns: at.time_ns, host, body: body.clone() });
+            entries.push(JournalEntry { seq: self.event_count, at_ns: at.time_ns, host, body: body.clone() });
         }
     }
 
-    // RENAME before_step -> note_last_file_operation
     /// Remembers the latest file operation on `node`. Call it just before the step at `position` acts on that node.
-    pub fn before_step(&mut self, position: usize, cluster: &mut Cluster, node: usize) {
+    pub fn note_last_file_operation(&mut self, position: usize, cluster: &mut Cluster, node: usize) {
         let Some((at_ns, operation)) = cluster.last_disk_operation(node as HostId) else { return };
         let fact = match operation {
             Operation::Write { .. } => FILE_WRITTEN,
@@ -91,17 +88,17 @@ impl Journal {
     }
 
     /// Returns the timing of a step that took effect at `at_ns`, in a run whose fault phase began at `began_ns`.
-    pub(super) fn timing(&self, position: usize, at_ns: u64, began_ns: u64) -> Timing {
+    pub(super) fn timing(&self, position: usize, at_ns: u64, began_ns: u64) -> StepTiming {
         // A file operation from before the fault phase is left out.
         let after_file = self
             .last_file_operations
             .get(&position)
             .and_then(|(operation_ns, fact)| Some((operation_ns.checked_sub(began_ns)?, (*fact).to_owned())));
-        Timing { position, at_ns: at_ns - began_ns, after_file }
+        StepTiming { position, at_ns: at_ns - began_ns, after_file }
     }
 
     /// Returns the client operations, log lines, checks and power losses. Empty unless the run produces a report.
-    pub fn entries(&self) -> &[Entry] {
+    pub fn entries(&self) -> &[JournalEntry] {
         self.entries.as_deref().unwrap_or_default()
     }
 
@@ -110,10 +107,9 @@ impl Journal {
         self.has_lost_writes
     }
 
-    // RENAME recovery -> recovery_cost
     /// Returns the number of system calls and the simulated nanoseconds between the end of the fault phase and `now`.
     /// Both are 0 if that phase has not ended.
-    pub fn recovery(&self, now: Stamp) -> (u64, u64) {
+    pub fn recovery_cost(&self, now: Stamp) -> (u64, u64) {
         self.healed.map_or((0, 0), |healed| (now.step - healed.step, now.time_ns - healed.time_ns))
     }
 }

@@ -12,21 +12,18 @@ use machine::MachineError;
 pub enum Stop {
     /// A checker reported a violation.
     Violated,
-    // RENAME Doubted -> NeedsControl
     /// A checker reported a violation, but the failing command may never have been able to work. Only a control run
     /// (another run, without faults) can show whether the system or the system file is to blame.
-    Doubted(Doubt),
-    // RENAME Observed -> ObserverDone
+    NeedsControl(SuspectedMistake),
     /// A recording run reached its observer's limit of system calls.
-    Observed,
+    ObserverDone,
     /// The run cannot reach a verdict, for example because its setup is wrong or because it tested too little.
     Failed(Failure),
 }
 
-// RENAME Doubt -> SuspectedMistake
 /// A violation that may be a mistake in the system file and not a bug. It describes the control run that decides which.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub struct Doubt {
+pub struct SuspectedMistake {
     /// The name of the admin table that the control runs on its own, and the node that the plan named for it, if any.
     /// With `None`, the control is the same plan without faults.
     pub table: Option<(String, Option<String>)>,
@@ -43,7 +40,7 @@ pub fn fail<T>(check: &'static str, detail: impl Into<String>) -> Result<T, Stop
 impl fmt::Display for Stop {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Violated | Self::Doubted(_) | Self::Observed => {
+            Self::Violated | Self::NeedsControl(_) | Self::ObserverDone => {
                 f.write_str("the run fails, although no fault occurs")
             }
             Self::Failed(failure) => f.write_str(&failure.detail),

@@ -15,28 +15,21 @@ use harness::recorder::StepRunner;
 pub enum Task {
     /// Carry out the step at this position in the plan.
     Step(usize),
-    // RENAME GiveUp -> AwaitTimeout
     /// Stop waiting in the `await` step at this position, because its event did not happen in time.
-    GiveUp(usize),
-    // RENAME End -> EndFault
+    AwaitTimeout(usize),
     /// End the fault, such as a partition, that the step at this position injected.
-    End(usize),
-    // RENAME Start -> StartServer
+    EndFault(usize),
     /// Start the server on this node.
-    Start(usize),
-    // RENAME Kill -> StopTimeout
+    StartServer(usize),
     /// Kill the server on this node if it was asked to stop and is still running. The second field is the node's start
     /// count at the time of the request, so that a server that has restarted since is left alone.
-    Kill(usize, u32),
-    // RENAME Ask -> QueryInvariant
+    StopTimeout(usize, u32),
     /// Run the periodic query of the invariant at this position in the system file.
-    Ask(usize),
-    // RENAME Resume -> ResumeClients
+    QueryInvariant(usize),
     /// Resume the clients, which were paused when an admin command began.
-    Resume,
-    // RENAME Workload -> WakeWorkload
+    ResumeClients,
     /// Call `wake` on the workload with this name.
-    Workload(&'static str),
+    WakeWorkload(&'static str),
     /// End the fault phase.
     Heal,
     /// Halt the run, so that a debugger can attach to its processes.

@@ -22,7 +22,7 @@ use serde_json::Value;
 use super::{faults::Faults, logs::Logs};
 use crate::{
     facts::Fact,
-    last_words::shown,
+    log_tail::display_line,
     run::core::{Core, Stop, fail},
     spec::settings::Variables,
 };
@@ -92,10 +92,9 @@ fn yes() -> bool {
     true
 }
 
-// RENAME make_files -> create_sdk_files
 /// Creates the files that the Antithesis SDKs use: the output file, the executable that suspends faults, and the native
 /// library for machines without a container image.
-pub fn make_files() -> io::Result<()> {
+pub fn create_sdk_files() -> io::Result<()> {
     machine::cluster::add_library(SDK_LIBRARY_NAME, SDK_LIBRARY_BYTES)?;
 
     fs::create_dir(SDK_OUTPUT_DIR)?;
@@ -106,9 +105,8 @@ pub fn make_files() -> io::Result<()> {
     fs::set_permissions(STOP_FAULTS_PATH, Permissions::from_mode(0o755))
 }
 
-// RENAME variables -> sdk_variables
 /// Returns the environment variables that tell the Antithesis SDKs where their files are. Every program gets them.
-pub fn variables() -> Variables {
+pub fn sdk_variables() -> Variables {
     let variables = [
         ("ANTITHESIS_OUTPUT_DIR", SDK_OUTPUT_DIR),
         ("ANTITHESIS_SDK_LOCAL_OUTPUT", SDK_OUTPUT_FILE),
@@ -134,10 +132,9 @@ impl Assertions {
         self.is_set_up
     }
 
-    // RENAME noted -> handle_line
     /// Handles a line of JSON that a program on `host` sent through an Antithesis SDK. Stops the run without a verdict
     /// if the line is malformed.
-    pub fn noted(
+    pub fn handle_line(
         &mut self,
         core: &mut Core<'_>,
         (logs, faults): (&Logs, &mut Faults),
@@ -165,8 +162,8 @@ impl Assertions {
                     }
                     _ => {
                         self.is_set_up |= key == "antithesis_setup";
-                        let name = Text::from(shown(&key));
-                        core.fact(host, Fact::Event { name, details: format_details(&value) });
+                        let name = Text::from(display_line(&key));
+                        core.record_fact(host, Fact::Event { name, details: format_details(&value) });
                     }
                 }
             }
@@ -194,7 +191,7 @@ impl Assertions {
             ("sometimes", _, Some(holds)) => ("sometimes", holds),
             _ => return Err(malformed_message(core, host, line, &"it needs a known `assert_type`, and a `condition`")),
         };
-        let message: String = shown(&message.or(id).unwrap_or_default()).replace(char::is_control, " ");
+        let message: String = display_line(&message.or(id).unwrap_or_default()).replace(char::is_control, " ");
 
         if self.properties.len() >= PROPERTIES_MAX {
             let problem = format!(
@@ -222,7 +219,7 @@ impl Assertions {
                 details: format_details(&details),
             }
         };
-        core.fact(host, fact);
+        core.record_fact(host, fact);
         Ok(())
     }
 }
@@ -230,8 +227,8 @@ impl Assertions {
 /// Returns the error for an SDK message that cannot be parsed. It stops the run without a verdict, because the message
 /// may have been a failed assertion.
 fn malformed_message(core: &Core<'_>, host: usize, line: &str, why: &dyn fmt::Display) -> Stop {
-    let name = core.name(host);
-    let line = shown(line);
+    let name = core.machine_name(host);
+    let line = display_line(line);
     let detail =
         format!("`{name}` sends a message that cannot be read ({why}): {line}; send one object of JSON in each line");
     Stop::Failed(Failure::harness("messages", detail))
@@ -244,7 +241,7 @@ fn format_location(location: &Value) -> Text {
         Value::Number(number) => format!("{prefix}{number}"),
         _ => String::new(),
     };
-    Text::from(shown(&[part("file", ""), part("begin_line", ":"), part("function", " in ")].concat()))
+    Text::from(display_line(&[part("file", ""), part("begin_line", ":"), part("function", " in ")].concat()))
 }
 
 /// Formats the JSON that a program attached to an SDK message, truncated for a report. `null` and `{}` become an empty

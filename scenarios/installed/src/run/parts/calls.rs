@@ -4,13 +4,13 @@
 //! The server may report that error and give up, but it must not crash by accident while handling it.
 
 use harness::{event::Text, plan::Nanos};
-use machine::cluster::{Attempt, HostId};
+use machine::cluster::{CallAttempt, HostId};
 
 use super::programs::{Owner, Programs};
 use crate::{
     facts::Fact,
     run::core::{Core, NoEffect, Phase},
-    spec::calls::{self, CALLS},
+    spec::calls::{self, CALLS_FACT},
 };
 
 /// For this long after a step made a system call fail, a log line with a matching error is attributed to that failure.
@@ -68,19 +68,19 @@ const UNINTENDED_CRASH_PHRASES: [&str; 20] = [
     "list corrupted",
 ];
 
-// RENAME Calls -> CallWatcher
 /// Stops a server just before a system call that a plan step waits for, so that the step can make the call fail.
-pub struct Calls {
+pub struct CallWatcher {
     /// For each step that waits for a system call, its position and the bit set of the kinds of calls that it awaits.
     waiting_steps: Vec<(usize, u16)>,
     /// The call that a server is about to make, with the server's node. It is valid until the machines run again.
-    pending: Option<(usize, Attempt)>,
+    pending: Option<(usize, CallAttempt)>,
 }
 
-impl Calls {
+impl CallWatcher {
     pub fn new(core: &Core<'_>) -> Self {
         let steps = core.plan.steps.iter().enumerate();
-        let waiting_steps = steps.filter_map(|(position, step)| Some((position, calls::awaited(step)?))).collect();
+        let waiting_steps =
+            steps.filter_map(|(position, step)| Some((position, calls::awaited_kinds(step)?))).collect();
         Self { waiting_steps, pending: None }
     }
 
@@ -91,49 +91,48 @@ impl Calls {
         let is_fault_phase = core.phase() == Phase::Work;
 
         let mut awaited_kinds = 0;
-        if is_fault_phase && !self.waiting_steps.is_empty() && core.recorder.is_waiting_for(CALLS, now_ns) {
+        if is_fault_phase && !self.waiting_steps.is_empty() && core.recorder.is_waiting_for(CALLS_FACT, now_ns) {
             for (position, kinds) in &self.waiting_steps {
                 if core.recorder.step_waits_until(*position).is_some_and(|until_ns| now_ns <= until_ns) {
                     awaited_kinds |= kinds;
                 }
             }
         }
-        let is_recording = is_fault_phase && core.observer.as_ref().is_some_and(|observer| observer.wants_calls);
-        let reported_kinds = if is_recording { calls::all() } else { 0 };
+        let is_recording =
+            is_fault_phase && core.observer.as_ref().is_some_and(|observer| observer.wants_failable_calls);
+        let reported_kinds = if is_recording { calls::all_kinds() } else { 0 };
 
         core.cluster.watch_calls(reported_kinds, awaited_kinds);
         self.pending = None;
     }
 
-    // RENAME take -> record_calls
     /// Records a `calls` fact for each system call of a server that the cluster reported. Other commands on a node
     /// belong to the test and not to the system, so steps never see their calls.
-    pub fn take(&mut self, core: &mut Core<'_>, programs: &Programs) {
-        for attempt in core.cluster.take_attempts() {
+    pub fn record_calls(&mut self, core: &mut Core<'_>, programs: &Programs) {
+        for attempt in core.cluster.take_call_attempts() {
             self.pending = None;
-            if let (Owner::Server(node), _) = programs.place(attempt.program) {
+            if let (Owner::Server(node), _) = programs.owner_and_host(attempt.program) {
                 let (call, subject) = kind_and_subject(&attempt);
-                core.fact(node, Fact::Calls { call, of: subject });
+                core.record_fact(node, Fact::Calls { call, of: subject });
                 self.pending = Some((node, attempt));
             }
         }
     }
 
-    // RENAME fail -> fail_pending_call
     /// Makes the system call that a server is about to make return an error. Nodes with `keep-up` are spared.
-    pub fn fail(&mut self, core: &mut Core<'_>) -> Result<(), NoEffect> {
+    pub fn fail_pending_call(&mut self, core: &mut Core<'_>) -> Result<(), NoEffect> {
         let (node, attempt) = self.pending.take().ok_or(NoEffect::NoPendingCall)?;
         if core.system.nodes[node].is_kept_up || !core.cluster.fail_call(node as HostId) {
             return Err(NoEffect::NoPendingCall);
         }
         let (call, subject) = kind_and_subject(&attempt);
-        core.fact(node, Fact::CallFailed { call, of: subject });
+        core.record_fact(node, Fact::CallFailed { call, of: subject });
         Ok(())
     }
 }
 
 /// Returns the two fields of a fact about a system call: its kind, and what it acts on, such as a file.
-fn kind_and_subject(attempt: &Attempt) -> (Text, Text) {
+fn kind_and_subject(attempt: &CallAttempt) -> (Text, Text) {
     (Text::from(attempt.kind.name()), Text::from(&attempt.subject[..]))
 }
 

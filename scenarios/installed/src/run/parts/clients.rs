@@ -24,40 +24,37 @@ use self::errors::ClientExit;
 pub use self::errors::{ClientDown, OperationError};
 use super::{
     programs::{ClientId, Owner, Programs},
-    successes::{Call, Successes},
+    successes::{FinishedCall, Successes},
 };
 use crate::{
-    client::orders::{self, Notice, Order, Request, Start},
+    client::orders::{self, Notice, Order, OrderStart, Request},
     facts::{
-        Answer, Fact,
+        Completion, Fact,
         frozen::{self, FrozenText},
     },
-    last_words::{LastWords, names_a_mistake, shown},
-    run::core::{Core, Doubt, Stop, fail},
+    log_tail::{LogTail, display_line, is_setup_mistake},
+    run::core::{Core, Stop, SuspectedMistake, fail},
     spec::obligations::Obligation,
 };
 
 /// The directory with one file per client, to which the run appends the operations that the client must perform.
 const ORDERS_DIR: &str = "/machine/orders";
 
-// RENAME ANSWER_MAX -> CLIENT_RESPONSE_TIMEOUT
 /// How long the run waits for a client to respond to one of the run's own requests, such as a final read.
-pub const ANSWER_MAX: Nanos = Nanos::secs(60);
+pub const CLIENT_RESPONSE_TIMEOUT: Nanos = Nanos::secs(60);
 
-// RENAME AHEAD -> ORDER_LEAD_TIME
 /// How far in advance the run sends a client its orders. The run sees a client's output up to a second late, and the
 /// client must not run out of work in the meantime.
-pub const AHEAD: Nanos = Nanos::millis(1500);
+pub const ORDER_LEAD_TIME: Nanos = Nanos::millis(1500);
 
-// RENAME ROUND_MAX -> ORDER_LIFETIME
 /// How long after an order's scheduled start a client keeps working on it. It then drops the remaining requests.
-pub const ROUND_MAX: Nanos = Nanos::secs(1);
+pub const ORDER_LIFETIME: Nanos = Nanos::secs(1);
 
 /// The client programs of all workloads in a run, and the counts of their operations.
 #[derive(Default)]
 pub struct Clients {
     by_id: BTreeMap<ClientId, Client>,
-    counts: BTreeMap<Function, Counts>,
+    counts: BTreeMap<ClientFunction, OperationCounts>,
     /// The sum of `begun` over all `counts`. It is cached because the run's main loop reads it in every iteration.
     begun: u64,
     /// Whether any client is known to have exchanged bytes with a node. It stays set when the network's record of
@@ -84,15 +81,14 @@ pub struct Client {
     /// The results of the client's operations since the last call of `Clients::send_requests`.
     replies: Vec<Result<Value, OperationError>>,
     /// The client's latest output lines that are not notices.
-    log_tail: LastWords,
+    log_tail: LogTail,
     /// `None` while the client is running.
     exit: Option<ClientExit>,
 }
 
-// RENAME Function -> ClientFunction
 /// A kind of client operation in any workload, such as `write` or `cas`. The run counts operations under this key.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Function {
+pub struct ClientFunction {
     pub workload: &'static str,
     /// The index among the workload's functions. It sorts them, and messages name the first one that fails.
     pub position: u8,
@@ -103,30 +99,26 @@ pub struct Function {
     pub may_refuse: bool,
 }
 
-// RENAME Counts -> OperationCounts
 /// How often the clients called one function, such as `write`, and with which results.
 #[derive(Clone, Default)]
-pub struct Counts {
+pub struct OperationCounts {
     pub begun: u64,
     pub succeeded: u64,
     /// The number of operations that definitely failed. Those with an unknown outcome are not included.
     pub failed: u64,
-    // RENAME calm -> begun_while_healthy
     /// The number of operations that began while the cluster was healthy: no fault was active, no procedure was
     /// running, and all servers were serving.
-    pub calm: u64,
-    // RENAME calm_succeeded -> succeeded_while_healthy
+    pub begun_while_healthy: u64,
     /// The number of operations that began while the cluster was healthy, and succeeded or were validly refused.
-    pub calm_succeeded: u64,
-    // RENAME error -> last_error
+    pub succeeded_while_healthy: u64,
     /// The latest error that a client reported for this function.
-    pub error: Option<String>,
+    pub last_error: Option<String>,
 }
 
-impl Function {
+impl ClientFunction {
     /// Whether this result shows that the function works: the call succeeded, or was refused in a valid way.
-    pub fn has_worked(self, answer: Answer) -> bool {
-        answer == Answer::Ok || answer == Answer::Fail && self.may_refuse
+    pub fn has_worked(self, answer: Completion) -> bool {
+        answer == Completion::Ok || answer == Completion::Fail && self.may_refuse
     }
 }
 
@@ -151,15 +143,13 @@ impl Client {
         self.takes_orders
     }
 
-    // RENAME unfinished -> unfinished_orders
     /// Returns the number of orders (batches of requests) that the client was sent and has not finished yet.
-    pub fn unfinished(&self) -> u32 {
+    pub fn unfinished_orders(&self) -> u32 {
         self.unfinished
     }
 
-    // RENAME replies -> reply_count
     /// Returns how many results, including errors, the client has reported since the last `Clients::send_requests`.
-    pub fn replies(&self) -> usize {
+    pub fn reply_count(&self) -> usize {
         self.replies.len()
     }
 
@@ -173,17 +163,19 @@ impl Client {
         self.is_gone() || self.takes_orders && self.unfinished == 0
     }
 
-    // RENAME reason -> error_line
     /// Returns the recent line of the client's log that names an error, or else its last line.
-    pub fn reason(&self) -> Option<String> {
-        self.log_tail.reason()
+    pub fn error_line(&self) -> Option<String> {
+        self.log_tail.error_or_last_line()
     }
 
-    // RENAME trouble -> down_error
     /// Returns the error for a client that gave no result: it says whether the client exited, was killed or hangs, and
     /// quotes its log.
-    pub fn trouble(&self) -> ClientDown {
-        ClientDown { is_worker: self.is_worker, exit: self.exit, log_tail: self.reason().map(|line| shown(&line)) }
+    pub fn down_error(&self) -> ClientDown {
+        ClientDown {
+            is_worker: self.is_worker,
+            exit: self.exit,
+            log_tail: self.error_line().map(|line| display_line(&line)),
+        }
     }
 }
 
@@ -214,11 +206,11 @@ impl Clients {
             .and_then(|()| File::create(&path))
             .or_else(|error| fail("files", format!("cannot create {path}: {error}")))?;
 
-        program.environment.push((orders::VARIABLE.to_owned(), path));
+        program.environment.push((orders::ORDERS_VARIABLE.to_owned(), path));
         if let Some(name) = table {
-            program.environment.push((orders::WORKLOAD.to_owned(), name.to_owned()));
+            program.environment.push((orders::WORKLOAD_VARIABLE.to_owned(), name.to_owned()));
         }
-        let program = programs.run(core, host, Owner::Client(id), &program)?;
+        let program = programs.spawn(core, host, Owner::Client(id), &program)?;
 
         let client = Client {
             is_worker,
@@ -229,16 +221,15 @@ impl Clients {
             takes_orders: false,
             unfinished: 0,
             replies: Vec::new(),
-            log_tail: LastWords::default(),
+            log_tail: LogTail::default(),
             exit: None,
         };
         self.by_id.insert(id, client);
         Ok(())
     }
 
-    // RENAME order -> send_order
     /// Appends an order (a batch of requests) to the client's file. `None` tells the client to exit.
-    pub fn order(&mut self, id: ClientId, order: Option<&Order>) -> Result<(), Stop> {
+    pub fn send_order(&mut self, id: ClientId, order: Option<&Order>) -> Result<(), Stop> {
         let client = self.get_mut(id);
         client.unfinished += 1;
         let line = serde_json::to_string(&order).expect("an order is plain data") + "\n";
@@ -248,22 +239,20 @@ impl Clients {
             .or_else(|error| fail("files", format!("cannot give an order: {error}")))
     }
 
-    // RENAME ask -> send_requests
     /// Sends a client requests whose results the run itself needs, such as final reads, and discards its earlier
     /// replies. The client starts on them without a pause, and has no deadline.
-    pub fn ask(&mut self, id: ClientId, requests: Vec<Request>) -> Result<(), Stop> {
+    pub fn send_requests(&mut self, id: ClientId, requests: Vec<Request>) -> Result<(), Stop> {
         self.get_mut(id).replies.clear();
         let order = if self.get(id).is_worker {
-            Order { start: Start::At(0.0), until: Some(f64::MAX), requests }
+            Order { start: OrderStart::At(0.0), until: Some(f64::MAX), requests }
         } else {
-            Order { start: Start::Pause(0.0), until: None, requests }
+            Order { start: OrderStart::Pause(0.0), until: None, requests }
         };
-        self.order(id, Some(&order))
+        self.send_order(id, Some(&order))
     }
 
-    // RENAME reply -> push_reply
     /// Stores the result of an operation that the run requested with `send_requests`, until `take_replies` collects it.
-    pub fn reply(&mut self, id: ClientId, reply: Result<Value, OperationError>) {
+    pub fn push_reply(&mut self, id: ClientId, reply: Result<Value, OperationError>) {
         self.get_mut(id).replies.push(reply);
     }
 
@@ -272,14 +261,13 @@ impl Clients {
         std::mem::take(&mut self.get_mut(id).replies)
     }
 
-    // RENAME hear -> handle_line
     /// Parses a line that a client printed as a protocol notice, and updates the client's state. Any other line is
     /// added to the client's log tail, and yields `None`.
-    pub fn hear(&mut self, id: ClientId, line: &str, at_ns: u64) -> Option<Notice> {
+    pub fn handle_line(&mut self, id: ClientId, line: &str, at_ns: u64) -> Option<Notice> {
         let client = self.get_mut(id);
         let notice = if line.is_empty() { None } else { serde_json::from_str(line).ok() };
         match notice {
-            None => client.log_tail.note(at_ns, line),
+            None => client.log_tail.push_line(at_ns, line),
             Some(Notice::Imported) => client.has_imported = true,
             Some(Notice::Can { .. } | Notice::Serves { .. }) => client.takes_orders = true,
             Some(Notice::Done) => client.unfinished = client.unfinished.saturating_sub(1),
@@ -288,27 +276,24 @@ impl Clients {
         notice
     }
 
-    // RENAME dismiss -> kill
     /// Kills a client's program, and remembers that the run did so.
-    pub fn dismiss(&mut self, core: &mut Core<'_>, id: ClientId) {
+    pub fn kill(&mut self, core: &mut Core<'_>, id: ClientId) {
         let client = self.get_mut(id);
         client.exit.get_or_insert(ClientExit::Killed);
         core.cluster.kill_program(client.program);
     }
 
-    // RENAME ended -> note_exit
     /// Records that a client's program exited. Returns true if it did so by itself, and false if the run killed it.
-    pub fn ended(&mut self, id: ClientId, status: ExitStatus) -> bool {
+    pub fn note_exit(&mut self, id: ClientId, status: ExitStatus) -> bool {
         let exit = self.get_mut(id).exit.get_or_insert(ClientExit::Exited(status));
         matches!(exit, ClientExit::Exited(_))
     }
 
-    // RENAME has_talked -> ever_contacted_node
     /// Whether any client has exchanged bytes with any node in this run. Traffic from the operator's machine, such as
     /// the query of a role, does not count.
-    pub fn has_talked(&mut self, core: &Core<'_>) -> bool {
+    pub fn ever_contacted_node(&mut self, core: &Core<'_>) -> bool {
         if !self.ever_contacted_node {
-            self.ever_contacted_node = core.machines.nodes().any(|node| has_asked(core, node));
+            self.ever_contacted_node = core.machines.nodes().any(|node| any_client_contacted(core, node));
         }
         self.ever_contacted_node
     }
@@ -318,38 +303,43 @@ impl Clients {
 impl Clients {
     /// Counts an operation that a client has just begun. `is_healthy` says that no fault is active, no procedure is
     /// running, and all servers are serving.
-    pub fn count_begin(&mut self, function: Function, is_healthy: bool) {
+    pub fn count_begin(&mut self, function: ClientFunction, is_healthy: bool) {
         self.begun += 1;
         let counts = self.counts.entry(function).or_default();
         counts.begun += 1;
-        counts.calm += u64::from(is_healthy);
+        counts.begun_while_healthy += u64::from(is_healthy);
     }
 
     /// Counts the result of a finished operation. `was_healthy` says whether the cluster was healthy when it began.
-    pub fn count_end(&mut self, function: Function, was_healthy: bool, answer: Answer, error: Option<String>) {
+    pub fn count_end(
+        &mut self,
+        function: ClientFunction,
+        was_healthy: bool,
+        answer: Completion,
+        error: Option<String>,
+    ) {
         let counts = self.counts.entry(function).or_default();
-        counts.succeeded += u64::from(answer == Answer::Ok);
-        counts.failed += u64::from(answer == Answer::Fail);
-        counts.calm_succeeded += u64::from(was_healthy && function.has_worked(answer));
+        counts.succeeded += u64::from(answer == Completion::Ok);
+        counts.failed += u64::from(answer == Completion::Fail);
+        counts.succeeded_while_healthy += u64::from(was_healthy && function.has_worked(answer));
         if error.is_some() {
-            counts.error = error;
+            counts.last_error = error;
         }
     }
 
     /// Counts a finished call towards the obligation `function`, which requires that function to keep succeeding after
     /// the trial.
-    pub fn count_call(&mut self, core: &Core<'_>, function: Obligation, call: &Call) {
+    pub fn count_call(&mut self, core: &Core<'_>, function: Obligation, call: &FinishedCall) {
         self.successes.add(core, function, call);
     }
 
-    // RENAME begun -> operations_begun
     /// Returns the number of operations that all clients together have begun, whatever their results.
-    pub fn begun(&self) -> u64 {
+    pub fn operations_begun(&self) -> u64 {
         self.begun
     }
 
     /// Returns the operation counts of each function that a client has called.
-    pub fn counts(&self) -> &BTreeMap<Function, Counts> {
+    pub fn counts(&self) -> &BTreeMap<ClientFunction, OperationCounts> {
         &self.counts
     }
 
@@ -359,26 +349,24 @@ impl Clients {
     }
 }
 
-// RENAME has_asked -> any_client_contacted
 /// Whether any client's machine has exchanged bytes with `node` since the network's record of contacts was last
 /// cleared.
-pub fn has_asked(core: &Core<'_>, node: usize) -> bool {
+pub fn any_client_contacted(core: &Core<'_>, node: usize) -> bool {
     let mut clients = core.machines.client(0)..core.machines.operator();
     clients.any(|client| core.cluster.wire.have_talked(client as HostId, node as HostId))
 }
 
-// RENAME judged -> record_verdict
 /// Records the result of a client's own checks, or of the `verify` command. If the error looks like a setup mistake,
 /// such as a syntax error, this stops the run so that a control run without faults can settle it.
-pub fn judged(core: &mut Core<'_>, host: usize, verdict: Result<(), impl FrozenText>) -> Result<(), Stop> {
+pub fn record_verdict(core: &mut Core<'_>, host: usize, verdict: Result<(), impl FrozenText>) -> Result<(), Stop> {
     let (objection, site) = match verdict {
         Ok(()) => (String::new(), None),
         Err(error) => (error.to_string(), Some(frozen::objection_site(&error.frozen_text()))),
     };
-    core.fact(host, Fact::Judged { objection: Text::from(&objection[..]), site });
+    core.record_fact(host, Fact::Judged { objection: Text::from(&objection[..]), site });
 
-    if names_a_mistake(&objection) && core.recorder.has_violation() {
-        return Err(Stop::Doubted(Doubt { table: None, mistake: objection }));
+    if is_setup_mistake(&objection) && core.recorder.has_violation() {
+        return Err(Stop::NeedsControl(SuspectedMistake { table: None, mistake: objection }));
     }
     Ok(())
 }

@@ -6,7 +6,7 @@ use harness::plan::Nanos;
 use machine::{DISK, HERE, Program};
 
 use crate::{
-    client::{Commands, Job, orders::Order},
+    client::{ClientCommands, ClientConfig, orders::Order},
     spec::{
         SystemFile, knobs,
         machines::Machines,
@@ -14,26 +14,23 @@ use crate::{
     },
 };
 
-// RENAME PYTHON -> PYTHON_MODULE_DIR
 /// The directory on the simulated machines that contains `reenact.py`, the module that Python clients import.
-pub const PYTHON: &str = "/machine/python";
+pub const PYTHON_MODULE_DIR: &str = "/machine/python";
 
-// RENAME PATH -> DEFAULT_PATH
 /// The value of `$PATH` on a simulated machine, unless the system file or a container image changes it.
-pub const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+pub const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// The variables that set the number of worker threads in Go and tokio. A simulated machine has one CPU, so these
 /// runtimes would use a single thread. Plans that stall threads set the variables to get more.
 const THREAD_COUNT_VARIABLES: [&str; 2] = ["GOMAXPROCS", "TOKIO_WORKER_THREADS"];
 
-// RENAME of_node -> node_program
 /// Returns the program that runs the shell command `command` on a node, with that node's environment, such as `$NODE`.
-pub fn of_node(machines: &Machines<'_>, node: usize, command: &str) -> Program {
+pub fn node_program(machines: &Machines<'_>, node: usize, command: &str) -> Program {
     let login = &machines.system.nodes[node].login;
     // Python would otherwise buffer its output, and the run would miss alarms in it.
     let mut specific = vec![("NODE", machines.name(node)), ("PYTHONUNBUFFERED", "1".to_owned())];
     specific.extend(address_variable(machines, login, "ADDRESS", vec![node]));
-    specific.extend(address_variable(machines, login, "PEER_ADDRESSES", machines.others(node)));
+    specific.extend(address_variable(machines, login, "PEER_ADDRESSES", machines.peers(node)));
 
     let has_stalls = machines.system.has_servers() && machines.plan.knobs.get(knobs::STALL) > Nanos::ZERO;
     let thread_count = machines.plan.knobs.get(knobs::TEST_THREADS);
@@ -44,15 +41,14 @@ pub fn of_node(machines: &Machines<'_>, node: usize, command: &str) -> Program {
     Program { environment: build_environment(machines, login, specific), ..Program::shell(command, "") }
 }
 
-// RENAME once -> once_program
 /// Returns the program that runs a node's `once` command, if it has one. Its environment contains only `$PATH` and the
 /// variables in the node's `env`.
-pub fn once(system: &SystemFile, node: usize) -> Option<Program> {
+pub fn once_program(system: &SystemFile, node: usize) -> Option<Program> {
     let config = &system.nodes[node];
     // The choices are present only while the values in `env`, which may refer to them, are expanded.
-    let mut environment = [&system.choices[..], &[("PATH".to_owned(), PATH.to_owned())]].concat();
-    add(&mut environment, &config.login.env);
-    put_first(&mut environment, system.paths.first.as_ref());
+    let mut environment = [&system.choices[..], &[("PATH".to_owned(), DEFAULT_PATH.to_owned())]].concat();
+    append_expanded(&mut environment, &config.login.env);
+    prepend_to_path(&mut environment, system.paths.first.as_ref());
     environment.drain(..system.choices.len());
     Some(Program { environment, ..Program::shell(config.once.as_ref()?, "") })
 }
@@ -66,26 +62,29 @@ pub fn release_program(
     extra: &Variables,
     is_upgraded: bool,
 ) -> Program {
-    let mut program = of_node(machines, node, command);
-    add(&mut program.environment, extra);
+    let mut program = node_program(machines, node, command);
+    append_expanded(&mut program.environment, extra);
     if is_upgraded {
-        put_first(&mut program.environment, machines.system.paths.upgrade.as_ref());
+        prepend_to_path(&mut program.environment, machines.system.paths.upgrade.as_ref());
     }
     program
 }
 
-// RENAME of_client -> client_shell_program
 /// Returns the program that runs the shell command `command` in the system file's directory, with the environment of
 /// the client with this `number`.
-pub fn of_client(machines: &Machines<'_>, command: &str, number: usize) -> Program {
+pub fn client_shell_program(machines: &Machines<'_>, command: &str, number: usize) -> Program {
     Program { environment: client_variables(machines, number), ..Program::shell(&format!("cd {HERE}; {command}"), "") }
 }
 
-// RENAME own_client -> builtin_client_program
 /// Returns the program for Reenact's built-in client, which performs each operation by running one of the user's shell
 /// `commands`. It carries out `orders` if they are given, and otherwise reads its orders from a file.
-pub fn own_client(machines: &Machines<'_>, number: usize, commands: Commands, orders: Option<Vec<Order>>) -> Program {
-    let job = Job { commands, timeout: machines.system.client.timeout.duration(), orders };
+pub fn builtin_client_program(
+    machines: &Machines<'_>,
+    number: usize,
+    commands: ClientCommands,
+    orders: Option<Vec<Order>>,
+) -> Program {
+    let job = ClientConfig { commands, timeout: machines.system.client.timeout.duration(), orders };
     let mut program = Program::own(serde_json::to_string(&job).expect("a job is plain data"));
     // The program inherits Reenact's own variables, but a run must be the same with and without the cache.
     program.environment.retain(|(name, _)| name != harness::cli::cache::SIZE);
@@ -98,7 +97,7 @@ pub fn client_variables(machines: &Machines<'_>, number: usize) -> Variables {
     let Machines { plan, system, .. } = machines;
     let seconds = |time: Nanos| time.duration().as_secs_f64().to_string();
     let specific = [
-        ("NODE", machines.name(machines.holders().first().copied().unwrap_or(0))),
+        ("NODE", machines.name(machines.data_nodes().first().copied().unwrap_or(0))),
         ("CLIENT", number.to_string()),
         ("SEED", plan.seed.to_string()),
         ("SECONDS_TO_RUN", seconds(system.limits.time)),
@@ -111,7 +110,7 @@ pub fn client_variables(machines: &Machines<'_>, number: usize) -> Variables {
     }
 
     let user_python_path = lookup(&environment, "PYTHONPATH").map(|dirs| format!("{dirs}:")).unwrap_or_default();
-    environment.push(("PYTHONPATH".to_owned(), user_python_path + PYTHON));
+    environment.push(("PYTHONPATH".to_owned(), user_python_path + PYTHON_MODULE_DIR));
     environment
 }
 
@@ -125,14 +124,14 @@ fn build_environment<'a>(
     let system = machines.system;
     let nodes = machines.names_of(machines.nodes().collect());
     let members = machines.names_of(machines.members());
-    let shared = [("PATH", PATH.to_owned()), ("NODES", nodes.join(" ")), ("MEMBERS", members.join(" "))];
+    let shared = [("PATH", DEFAULT_PATH.to_owned()), ("NODES", nodes.join(" ")), ("MEMBERS", members.join(" "))];
     let addresses = address_variable(machines, login, "ADDRESSES", machines.nodes().collect());
 
     let mut environment: Variables =
         shared.into_iter().chain(addresses).chain(specific).map(|(name, value)| (name.to_owned(), value)).collect();
-    add(&mut environment, &system.choices);
-    add(&mut environment, &login.env);
-    put_first(&mut environment, system.paths.first.as_ref());
+    append_expanded(&mut environment, &system.choices);
+    append_expanded(&mut environment, &login.env);
+    prepend_to_path(&mut environment, system.paths.first.as_ref());
     environment
 }
 
@@ -157,20 +156,18 @@ fn address_variable<'a>(
     Some((name, selected.join(" ")))
 }
 
-// RENAME add -> append_expanded
 /// Appends `extra` to `environment`. Each `$NAME` in a new value is replaced with the value of an earlier variable.
-pub fn add(environment: &mut Variables, extra: &Variables) {
+pub fn append_expanded(environment: &mut Variables, extra: &Variables) {
     for (name, value) in extra {
         let value = expand(value, environment);
         environment.push((name.clone(), value));
     }
 }
 
-// RENAME put_first -> prepend_to_path
 /// Puts `dir`, if there is one, at the front of `$PATH` in `environment`.
-pub fn put_first(environment: &mut Variables, dir: Option<&String>) {
+pub fn prepend_to_path(environment: &mut Variables, dir: Option<&String>) {
     if let Some(dir) = dir {
-        let path = format!("{dir}:{}", lookup(environment, "PATH").unwrap_or(PATH));
+        let path = format!("{dir}:{}", lookup(environment, "PATH").unwrap_or(DEFAULT_PATH));
         environment.push(("PATH".to_owned(), path));
     }
 }

@@ -23,9 +23,9 @@ use machine::{
     cluster::{Cluster, HostId, Root},
 };
 
-pub use self::install::Opened;
+pub use self::install::ContainerSources;
 use self::user::User;
-use super::{assertions, commands::PATH};
+use super::{assertions, commands::DEFAULT_PATH};
 use crate::{
     run::core::{Core, Stop, fail},
     spec::{
@@ -77,7 +77,7 @@ impl InstalledImage {
     fn new(container: &Container, image: &Image, root: Root, user: &User) -> Self {
         let config = &image.config;
 
-        let default_env = [("PATH", PATH), ("HOME", &user.home), ("HOSTNAME", &root.name)];
+        let default_env = [("PATH", DEFAULT_PATH), ("HOME", &user.home), ("HOSTNAME", &root.name)];
         let image_env = config.env.iter().flatten().filter_map(|variable| variable.split_once('='));
         let mut env: Variables =
             default_env.into_iter().chain(image_env).map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
@@ -89,7 +89,7 @@ impl InstalledImage {
         let overrides_entrypoint = container.entrypoint.as_ref().is_some_and(|words| !words.is_empty());
         let default_command = if overrides_entrypoint { Vec::new() } else { config.cmd.clone().unwrap_or_default() };
 
-        let stop_signal = container.stop_signal.or_else(|| container::signal(config.stop_signal.as_ref()?));
+        let stop_signal = container.stop_signal.or_else(|| container::parse_signal(config.stop_signal.as_ref()?));
         Self { root, env, entrypoint, default_command, stop_signal: stop_signal.unwrap_or(libc::SIGTERM) }
     }
 
@@ -98,9 +98,9 @@ impl InstalledImage {
     /// The program's variables normally win. The exceptions are the default directories in `$PATH`, because the image
     /// knows where its executables are, and a few generic names that the image may use for its own settings.
     fn merge_environment(&self, environment: &mut Variables, is_node: bool) {
-        let image_path = self.env.iter().rfind(|(name, _)| name == "PATH").map_or(PATH, |(_, value)| value);
+        let image_path = self.env.iter().rfind(|(name, _)| name == "PATH").map_or(DEFAULT_PATH, |(_, value)| value);
         for (_, value) in environment.iter_mut().filter(|(name, _)| name == "PATH") {
-            *value = value.replace(PATH, image_path);
+            *value = value.replace(DEFAULT_PATH, image_path);
         }
 
         // Clients need their other variables.
@@ -163,7 +163,7 @@ impl Containers {
         program: &Program,
     ) -> Result<Program, Stop> {
         let mut program = program.clone();
-        program.environment.splice(..0, assertions::variables());
+        program.environment.splice(..0, assertions::sdk_variables());
         let Some(image) = self.current_image(host) else { return Ok(program) };
 
         let mut root = image.root.clone();
@@ -177,7 +177,10 @@ impl Containers {
             words = [&image.entrypoint[..], arguments].concat();
         }
         let Some((path, arguments)) = words.split_first() else {
-            return fail("commands", format!("`{}` has no command, and neither has its image", core.name(host)));
+            return fail(
+                "commands",
+                format!("`{}` has no command, and neither has its image", core.machine_name(host)),
+            );
         };
         Ok(Program { path: path.into(), arguments: arguments.to_vec(), ..program })
     }
@@ -196,7 +199,7 @@ impl Containers {
             io::ErrorKind::PermissionDenied => "the file is not executable",
             _ => return error.into(),
         };
-        let detail = format!("`{}` cannot start {}: {remedy}", core.name(host), program.path.display());
+        let detail = format!("`{}` cannot start {}: {remedy}", core.machine_name(host), program.path.display());
         Stop::Failed(Failure::harness("commands", detail))
     }
 }

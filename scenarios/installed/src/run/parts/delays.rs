@@ -6,11 +6,11 @@ use harness::{Body, event::Text};
 
 use crate::{
     facts::Fact,
-    last_words,
+    log_tail,
     run::core::Core,
     spec::{
         knobs,
-        test::{left_out, part_of_delays},
+        test::{kept_delay_part, removed_delay_groups},
     },
 };
 
@@ -45,11 +45,10 @@ impl Delays {
         self.total_ns
     }
 
-    // RENAME take -> record_until
     /// Records a `delayed` fact for each new thread delay that began by `until_ns`, and updates the statistics.
-    pub fn take(&mut self, core: &mut Core<'_>, until_ns: u64) {
+    pub fn record_until(&mut self, core: &mut Core<'_>, until_ns: u64) {
         for delay in core.cluster.take_delays(until_ns) {
-            let thread = Text::from(last_words::shown(&delay.thread));
+            let thread = Text::from(log_tail::display_line(&delay.thread));
             let call = Text::from(delay.call);
             let fact = Fact::Delayed { thread, call, lasting_ns: delay.lasting_ns };
             core.record(delay.host as usize, delay.at_ns, Body::Node(fact));
@@ -61,17 +60,15 @@ impl Delays {
     }
 }
 
-// RENAME begin -> enable
 /// Starts delaying and stalling threads as the plan's knobs specify, except for the delays that `shrink` removed.
-pub fn begin(Core { plan, cluster, .. }: &mut Core<'_>) {
-    cluster.set_delays(plan.knobs.get(knobs::DELAY).0, plan.knobs.get(knobs::DELAY_PERCENT), part_of_delays(plan));
+pub fn enable(Core { plan, cluster, .. }: &mut Core<'_>) {
+    cluster.set_delays(plan.knobs.get(knobs::DELAY).0, plan.knobs.get(knobs::DELAY_PERCENT), kept_delay_part(plan));
     cluster.set_stalls(plan.knobs.get(knobs::STALL).0);
-    cluster.leave_out_delays(left_out(plan));
+    cluster.leave_out_delays(removed_delay_groups(plan));
 }
 
-// RENAME end -> disable
 /// Stops injecting new thread delays and stalls.
-pub fn end(core: &mut Core<'_>) {
+pub fn disable(core: &mut Core<'_>) {
     core.cluster.set_delays(0, 0, 1);
     core.cluster.set_stalls(0);
 }

@@ -13,10 +13,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::run::core::{Core, RunError, Stop, fail};
 
-// RENAME Kept -> PreparedDisk
 /// The disk that a node's `once` command left behind, from which runs start.
 #[derive(Clone, Serialize, Deserialize)]
-pub struct Kept {
+pub struct PreparedDisk {
     /// The serialized disk [`Image`]. These bytes are sent to an isolated process after the JSON of its request.
     #[serde(skip)]
     pub bytes: Arc<Vec<u8>>,
@@ -28,14 +27,16 @@ pub struct Kept {
     pub notes: Vec<String>,
 }
 
-// RENAME Disks -> PreparedDisks
 /// The result of each `once` command in a system file, keyed by the name of its node table, such as `db`.
-pub type Disks = BTreeMap<String, Result<Kept, RunError>>;
+pub type PreparedDisks = BTreeMap<String, Result<PreparedDisk, RunError>>;
 
-// RENAME copy -> install_prepared_disk
 /// Replaces a node's disk with the one that its `once` command prepared, if it has such a command. Returns the lines
 /// that the command sent through an Antithesis SDK.
-pub fn copy<'d>(core: &mut Core<'_>, disks: &'d Disks, node: usize) -> Result<&'d [String], Stop> {
+pub fn install_prepared_disk<'d>(
+    core: &mut Core<'_>,
+    disks: &'d PreparedDisks,
+    node: usize,
+) -> Result<&'d [String], Stop> {
     let kind = &core.system.nodes[node].kind;
     let prepared = match disks.get(kind) {
         Some(Ok(prepared)) => prepared,

@@ -21,16 +21,15 @@ use crate::{
     spec::{kernel, knobs},
 };
 
-// RENAME WATCHDOG -> WATCHDOG_THRESHOLD
 /// A thread that a `hold` step suspends for at least this long can trip a watchdog in its program. The watchdog may
 /// also fire up to this long after the thread resumes.
-pub const WATCHDOG: Nanos = Nanos::secs(1);
+pub const WATCHDOG_THRESHOLD: Nanos = Nanos::secs(1);
 
 /// The faults that are active in a run, and a record of those that it has injected so far.
 #[derive(Default)]
 pub struct Faults {
     /// The faults that are currently active, keyed by the position of the step that injected them.
-    active: BTreeMap<usize, Lasting>,
+    active: BTreeMap<usize, ActiveFault>,
     /// The thread suspensions that are over, keyed by the position of their `hold` step.
     past_holds: BTreeMap<usize, Hold>,
     throttle: Throttle,
@@ -52,22 +51,18 @@ pub struct Faults {
     test_worked_after_fault: bool,
 }
 
-// RENAME Lasting -> ActiveFault
 /// A fault that stays in effect for some time, such as a partition, as opposed to one that is over at once.
-pub enum Lasting {
+pub enum ActiveFault {
     /// All programs on this node are frozen.
     Pause(usize),
     /// These links carry no traffic. Each is a pair of the sending and the receiving machine.
     Cuts(Vec<(usize, usize)>),
-    // RENAME Slow -> SlowLink
     /// The link from the first machine to the second is slow or lossy.
-    Slow(usize, usize, Quality),
-    // RENAME Disk -> DiskFull
+    SlowLink(usize, usize, LinkQuality),
     /// A node's disk is full. The fields are the node, and the cluster's number for this disk fault.
-    Disk(usize, usize),
-    // RENAME Stall -> DiskStall
+    DiskFull(usize, usize),
     /// A node's disk does not respond. The cluster ends the stall by itself.
-    Stall,
+    DiskStall,
     /// One thread is suspended while the others keep running.
     Hold(Hold),
 }
@@ -86,14 +81,13 @@ impl Hold {
     /// Describes a thread suspension on `node` that begins now.
     pub fn new(core: &mut Core<'_>, node: usize, lasting_ns: u64) -> Self {
         let began_ns = core.now_ns();
-        Self { node, start_count: core.starts(node), began_ns, until_ns: began_ns + lasting_ns }
+        Self { node, start_count: core.start_count(node), began_ns, until_ns: began_ns + lasting_ns }
     }
 }
 
-// RENAME Quality -> LinkQuality
 /// How much a `slow-link` step degrades a network link.
 #[derive(Clone, Copy, Debug)]
-pub struct Quality {
+pub struct LinkQuality {
     /// The latency that is added to the link.
     pub delay: Nanos,
     /// The share of packets that are lost.
@@ -114,7 +108,7 @@ impl Faults {
     /// Counts a fault of this `kind`, such as `kill`, that has just taken effect.
     pub fn note_fault(&mut self, core: &mut Core<'_>, kind: &'static str) {
         self.first_fault_ns.get_or_insert(core.now_ns());
-        if !self.has_faulted() {
+        if !self.any_injected() {
             self.client_bytes_at_first_fault = bytes_from_clients(core);
         }
         self.injected_kinds.insert(kind);
@@ -132,95 +126,85 @@ impl Faults {
         self.process_killed_ns.get(&node).copied()
     }
 
-    // RENAME note_test -> note_test_activity
     /// Notes whether the user's own test or client is still doing work. That counts only once a fault has taken effect,
     /// and shows that the test did not finish before the faults began.
-    pub fn note_test(&mut self, is_working: bool) {
-        self.test_worked_after_fault |= is_working && self.has_faulted();
+    pub fn note_test_activity(&mut self, is_working: bool) {
+        self.test_worked_after_fault |= is_working && self.any_injected();
     }
 
-    // RENAME has_met_test -> test_worked_after_fault
     /// Whether the user's own test or client did any work after the first fault took effect.
-    pub fn has_met_test(&self) -> bool {
+    pub fn test_worked_after_fault(&self) -> bool {
         self.test_worked_after_fault
     }
 
-    // RENAME have_clients_talked -> clients_sent_since_first_fault
     /// Whether any node has received bytes from a client since the first fault, or at all if there was no fault.
-    pub fn have_clients_talked(&self, core: &Core<'_>) -> bool {
+    pub fn clients_sent_since_first_fault(&self, core: &Core<'_>) -> bool {
         bytes_from_clients(core) > self.client_bytes_at_first_fault
     }
 
-    // RENAME count -> injected_count
     /// Returns the number of faults that have taken effect in this run, including those that are over.
-    pub fn count(&self) -> u64 {
+    pub fn injected_count(&self) -> u64 {
         self.injected_count
     }
 
-    // RENAME first_ns -> first_fault_ns
     /// Returns the simulated time at which the first fault took effect, if any has.
-    pub fn first_ns(&self) -> Option<u64> {
+    pub fn first_fault_ns(&self) -> Option<u64> {
         self.first_fault_ns
     }
 
-    // RENAME has_faulted -> any_injected
     /// Whether any fault has taken effect in this run, even if it is over.
-    pub fn has_faulted(&self) -> bool {
+    pub fn any_injected(&self) -> bool {
         !self.injected_kinds.is_empty()
     }
 
-    // RENAME kinds -> injected_kinds
     /// Returns the kinds of faults that have taken effect in this run, such as `kill`, in alphabetical order.
-    pub fn kinds(&self) -> impl Iterator<Item = &'static str> {
+    pub fn injected_kinds(&self) -> impl Iterator<Item = &'static str> {
         self.injected_kinds.iter().copied()
     }
 }
 
 /// The active faults.
 impl Faults {
-    // RENAME lasts -> any_active
     /// Whether a fault with a duration, such as a partition or a pause, is active. A server that is down after a kill
     /// does not count.
-    pub fn lasts(&self) -> bool {
+    pub fn any_active(&self) -> bool {
         !self.active.is_empty()
     }
 
-    // RENAME still_lasts -> is_active
     /// Whether the fault that the step at `position` injected is still active.
-    pub fn still_lasts(&self, position: usize) -> bool {
+    pub fn is_active(&self, position: usize) -> bool {
         self.active.contains_key(&position)
     }
 
-    // RENAME lasting_steps -> active_steps
     /// Returns the positions of the steps whose faults are still active.
-    pub fn lasting_steps(&self) -> impl Iterator<Item = usize> {
+    pub fn active_steps(&self) -> impl Iterator<Item = usize> {
         self.active.keys().copied()
     }
 
     /// Whether a `disk-full` step is currently in effect on the node.
     pub fn is_disk_full(&self, node: usize) -> bool {
-        self.active.values().any(|fault| matches!(fault, Lasting::Disk(full_node, _) if *full_node == node))
+        self.active.values().any(|fault| matches!(fault, ActiveFault::DiskFull(full_node, _) if *full_node == node))
     }
 
     /// Activates the fault of the step at `position`, and schedules its end after `duration`.
-    pub fn begin(&mut self, core: &mut Core<'_>, position: usize, fault: Lasting, duration: Nanos) {
+    pub fn begin(&mut self, core: &mut Core<'_>, position: usize, fault: ActiveFault, duration: Nanos) {
         self.active.insert(position, fault);
         let now_ns = core.cluster.now_ns();
         core.recorder.fault_began(position, now_ns);
         self.apply_to_cluster(core);
-        core.at(duration, Task::End(position));
+        core.schedule(duration, Task::EndFault(position));
     }
 
     /// Ends the fault of the step at `position`, if it is still active.
     pub fn end(&mut self, core: &mut Core<'_>, position: usize) {
         let Some(fault) = self.active.remove(&position) else { return };
         match fault {
-            Lasting::Pause(node) => {
+            ActiveFault::Pause(node) => {
                 core.cluster.pause(node as HostId, false);
-                core.happened(node, SimulatorEvent::Resumed {});
+                core.record_simulator_event(node, SimulatorEvent::Resumed {});
             }
-            Lasting::Disk(_, number) => core.cluster.remove_disk_fault(number),
-            Lasting::Hold(hold) => {
+            ActiveFault::DiskFull(_, number) => core.cluster.remove_disk_fault(number),
+            ActiveFault::Hold(hold) => {
                 let until_ns = hold.until_ns.min(core.now_ns());
                 // The thread resumes by itself at the planned time, so only an early end needs the cluster.
                 if until_ns < hold.until_ns {
@@ -228,7 +212,7 @@ impl Faults {
                 }
                 self.past_holds.insert(position, Hold { until_ns, ..hold });
             }
-            Lasting::Cuts(_) | Lasting::Slow(..) | Lasting::Stall => {}
+            ActiveFault::Cuts(_) | ActiveFault::SlowLink(..) | ActiveFault::DiskStall => {}
         }
         let now_ns = core.cluster.now_ns();
         core.recorder.fault_ended(position, now_ns);
@@ -237,7 +221,7 @@ impl Faults {
 
     /// Ends all active faults, and removes any disk errors that are still pending.
     pub fn end_all(&mut self, core: &mut Core<'_>) {
-        let positions: Vec<usize> = self.lasting_steps().collect();
+        let positions: Vec<usize> = self.active_steps().collect();
         for position in positions {
             self.end(core, position);
         }
@@ -247,12 +231,12 @@ impl Faults {
     /// Keeps steps from injecting faults for `duration`, for example because a program asked for that. During the fault
     /// phase, this also ends the active faults, and restarts the servers that are down at once.
     pub fn suspend(&mut self, core: &mut Core<'_>, duration: Nanos) {
-        self.suspended_until_ns = self.suspended_until_ns.max(core.after(duration));
+        self.suspended_until_ns = self.suspended_until_ns.max(core.deadline_after(duration));
         if core.phase() == Phase::Work {
             self.end_all(core);
             for node in core.machines.nodes() {
                 if core.will_start(node) {
-                    core.at(Nanos::ZERO, Task::Start(node));
+                    core.schedule(Nanos::ZERO, Task::StartServer(node));
                 }
             }
         }
@@ -263,18 +247,16 @@ impl Faults {
         now_ns < self.suspended_until_ns
     }
 
-    // RENAME throttle -> update_throttle
     /// Slows all links down if programs are sending messages in a tight loop, and restores them later.
     /// `operations_begun` is the number of client operations so far, each of which justifies some messages.
-    pub fn throttle(&mut self, core: &mut Core<'_>, operations_begun: u64) {
+    pub fn update_throttle(&mut self, core: &mut Core<'_>, operations_begun: u64) {
         if self.throttle.update(core, operations_begun) {
             self.apply_to_cluster(core);
         }
     }
 
-    // RENAME is_alert -> throttle_needs_polling
     /// Whether programs recently sent so many messages that the run should call `update_throttle` again soon.
-    pub fn is_alert(&self) -> bool {
+    pub fn throttle_needs_polling(&self) -> bool {
         self.throttle.suspects_loop()
     }
 
@@ -292,13 +274,13 @@ impl Faults {
 
         for fault in self.active.values() {
             match fault {
-                Lasting::Pause(node) => core.cluster.pause(*node as HostId, true),
-                Lasting::Cuts(cuts) => {
+                ActiveFault::Pause(node) => core.cluster.pause(*node as HostId, true),
+                ActiveFault::Cuts(cuts) => {
                     for (from, to) in cuts {
                         core.cluster.wire.link(*from as HostId, *to as HostId).cut = true;
                     }
                 }
-                Lasting::Slow(from, to, quality) => {
+                ActiveFault::SlowLink(from, to, quality) => {
                     // If faults overlap, their delays add up, and the worst loss and the lowest rate apply.
                     let link = core.cluster.wire.link(*from as HostId, *to as HostId);
                     link.delay_ns += quality.delay.0;
@@ -309,7 +291,7 @@ impl Faults {
                         link.bytes_per_second = Some(lowest.max(1));
                     }
                 }
-                Lasting::Disk(..) | Lasting::Stall | Lasting::Hold(_) => {}
+                ActiveFault::DiskFull(..) | ActiveFault::DiskStall | ActiveFault::Hold(_) => {}
             }
         }
     }
@@ -320,36 +302,34 @@ impl Faults {
     /// Returns the thread suspensions that are active, each with the position of its `hold` step.
     fn active_holds(&self) -> impl Iterator<Item = (usize, Hold)> {
         self.active.iter().filter_map(|(position, fault)| match fault {
-            Lasting::Hold(hold) => Some((*position, *hold)),
+            ActiveFault::Hold(hold) => Some((*position, *hold)),
             _ => None,
         })
     }
 
-    // RENAME holds_of -> healable_holds
     /// Returns the positions of the `hold` steps that currently suspend a thread on `node`. The result is empty if the
     /// plan's kernel version cannot end a hold early.
-    pub fn holds_of(&self, core: &Core<'_>, node: usize) -> Vec<usize> {
+    pub fn healable_holds(&self, core: &Core<'_>, node: usize) -> Vec<usize> {
         if !kernel::has_long_holds(&core.plan.knobs) {
             return Vec::new();
         }
         self.active_holds().filter(|(_, hold)| hold.node == node).map(|(position, _)| position).collect()
     }
 
-    // RENAME end_holds_of_ended -> end_stale_holds
     /// Ends each thread suspension whose server has exited or restarted since it began, if the plan's kernel version
     /// can end a hold early. `is_running` says whether a node's server is running.
-    pub fn end_holds_of_ended(&mut self, core: &mut Core<'_>, is_running: impl Fn(usize) -> bool) {
+    pub fn end_stale_holds(&mut self, core: &mut Core<'_>, is_running: impl Fn(usize) -> bool) {
         if self.active.is_empty() {
             return;
         }
-        let is_stale = |hold: &Hold| !is_running(hold.node) || core.starts(hold.node) != hold.start_count;
+        let is_stale = |hold: &Hold| !is_running(hold.node) || core.start_count(hold.node) != hold.start_count;
         let stale: Vec<usize> =
             self.active_holds().filter(|(_, hold)| is_stale(hold)).map(|(position, _)| position).collect();
         if stale.is_empty() || !kernel::has_long_holds(&core.plan.knobs) {
             return;
         }
         for position in stale {
-            core.cancel(|task| task == Task::End(position));
+            core.cancel_tasks(|task| task == Task::EndFault(position));
             self.end(core, position);
         }
     }
@@ -361,8 +341,9 @@ impl Faults {
             return None;
         }
         let now_ns = core.now_ns();
-        let is_long = |hold: &Hold| hold.until_ns.min(now_ns) - hold.began_ns >= WATCHDOG.0;
-        let is_recent = |hold: &Hold| hold.start_count == core.starts(node) && now_ns <= hold.until_ns + WATCHDOG.0;
+        let is_long = |hold: &Hold| hold.until_ns.min(now_ns) - hold.began_ns >= WATCHDOG_THRESHOLD.0;
+        let is_recent =
+            |hold: &Hold| hold.start_count == core.start_count(node) && now_ns <= hold.until_ns + WATCHDOG_THRESHOLD.0;
 
         let past_holds = self.past_holds.iter().map(|(position, hold)| (*position, *hold));
         let mut holds = self.active_holds().chain(past_holds);

@@ -11,33 +11,30 @@ use machine::cluster::ProgramId;
 use super::{operator::Operator, programs::Programs, servers::Servers};
 use crate::{
     facts::{Fact, frozen::FrozenText as _},
-    last_words::cause_with_files,
+    log_tail::cause_with_files,
     run::core::{CommandError, Core, Stop},
     spec::{
         knobs,
         machines::Machines,
         operator::{Invariant, Property},
-        steps::Kind,
+        steps::StepKind,
     },
 };
 
-// RENAME OBJECTION -> VIOLATION_EXIT_CODE
 /// The exit code with which a user's command, such as that of an invariant, reports that it found a violation. Any
 /// other non-zero code only means that the command failed.
-pub const OBJECTION: i32 = 99;
+pub const VIOLATION_EXIT_CODE: i32 = 99;
 
-// RENAME ANSWER_MAX -> INVARIANT_TIMEOUT
 /// How long an invariant's command may run before it is killed.
-pub const ANSWER_MAX: Nanos = Nanos::secs(10);
+pub const INVARIANT_TIMEOUT: Nanos = Nanos::secs(10);
 
 /// If several nodes print the same value for an `at-most-one` invariant, they are queried again at once. This limits
 /// how often in a row one node's unchanged output causes that.
 const REQUERIES_MAX: u32 = 3;
 
-// RENAME Questions -> InvariantQueries
 /// The invariant commands that are running in the background, and the latest outputs of `at-most-one` invariants.
 #[derive(Default)]
-pub struct Questions {
+pub struct InvariantQueries {
     /// The running commands, keyed by the invariant's index and the node.
     pending: BTreeMap<(usize, usize), PendingQuery>,
     /// The latest output of each `at-most-one` invariant, keyed by the invariant's index and the node.
@@ -60,89 +57,86 @@ struct Claim {
     repeats: u32,
 }
 
-// RENAME Around -> InvariantContext
 /// The other parts of a run that are needed to start an invariant's command and to collect its result.
-pub struct Around<'w, 'a> {
+pub struct InvariantContext<'w, 'a> {
     pub core: &'w mut Core<'a>,
     pub programs: &'w mut Programs,
     pub servers: &'w Servers,
     pub operator: &'w mut Operator,
 }
 
-// RENAME Answer -> InvariantOutput
 /// The result of an invariant's command: the node, the simulated time at which the command started, and its output.
-pub type Answer = (usize, u64, String);
+pub type InvariantOutput = (usize, u64, String);
 
-impl Questions {
-    // RENAME are_open -> any_pending
+impl InvariantQueries {
     /// Whether any invariant's command is still running in the background.
-    pub fn are_open(&self) -> bool {
+    pub fn any_pending(&self) -> bool {
         !self.pending.is_empty()
     }
 
-    // RENAME pause -> set_paused
     /// Keeps new invariant commands from starting, or allows them again. Running commands are not affected.
-    pub fn pause(&mut self, are_paused: bool) {
+    pub fn set_paused(&mut self, are_paused: bool) {
         self.are_paused = are_paused;
     }
 
-    // RENAME ask -> start_queries
     /// Starts the command of the invariant at `index` for each of its nodes, or just for `only_node`, without waiting.
     /// It skips nodes whose server is down or whose previous query is still running, and invariants that are checked
     /// only at rest.
-    pub fn ask(
+    pub fn start_queries(
         &mut self,
-        Around { core, programs, servers, operator }: &mut Around<'_, '_>,
+        InvariantContext { core, programs, servers, operator }: &mut InvariantContext<'_, '_>,
         index: usize,
         only_node: Option<usize>,
     ) -> Result<(), Stop> {
         let invariant = &core.system.operator.invariants[index];
-        if invariant.holds == [Property::EqualAtRest] || self.are_paused {
+        if invariant.properties == [Property::EqualAtRest] || self.are_paused {
             return Ok(());
         }
-        for node in nodes_to_ask(&core.machines, invariant) {
+        for node in nodes_to_query(&core.machines, invariant) {
             let is_selected = only_node.is_none_or(|only| only == node);
-            if !is_selected || !servers.runs(node) || self.pending.contains_key(&(index, node)) {
+            if !is_selected || !servers.is_running(node) || self.pending.contains_key(&(index, node)) {
                 continue;
             }
             let started_ns = core.now_ns();
-            if let Ok(program) = operator.start(core, programs, servers, &invariant.command, node)? {
+            if let Ok(program) = operator.start_command(core, programs, servers, &invariant.command, node)? {
                 self.pending.insert((index, node), PendingQuery { program, started_ns });
             }
         }
         Ok(())
     }
 
-    // RENAME follow -> collect_results
     /// Collects the invariant commands that have exited or timed out, and passes their output to the checker. Stops the
     /// run if a command reports a violation through its exit code.
-    pub fn follow(&mut self, context: &mut Around<'_, '_>) -> Result<(), Stop> {
+    pub fn collect_results(&mut self, context: &mut InvariantContext<'_, '_>) -> Result<(), Stop> {
         if self.pending.is_empty() {
             return Ok(());
         }
         for ((index, node), PendingQuery { program, started_ns }) in self.pending.clone() {
-            let Some(result) = context.programs.reply(context.core, program, started_ns + ANSWER_MAX.0)? else {
+            let Some(result) = context.programs.poll_result(context.core, program, started_ns + INVARIANT_TIMEOUT.0)?
+            else {
                 continue;
             };
             self.pending.remove(&(index, node));
 
             let invariant = &context.core.system.operator.invariants[index];
-            let exit_code = context.programs.status(program);
+            let exit_code = context.programs.exit_code(program);
             let value = match result {
-                Err(error) if exit_code == Some(OBJECTION) => return objects(context.core, invariant, node, &error),
+                Err(error) if exit_code == Some(VIOLATION_EXIT_CODE) => {
+                    return report_violation(context.core, invariant, node, &error);
+                }
                 Err(_) => String::new(),
                 Ok(output) => output.trim().to_owned(),
             };
 
-            let is_at_most_one = invariant.holds.contains(&Property::AtMostOne);
+            let is_at_most_one = invariant.properties.contains(&Property::AtMostOne);
             if is_at_most_one {
                 for rival in self.note_claim(index, node, &value) {
-                    self.ask(context, index, Some(rival))?;
+                    self.start_queries(context, index, Some(rival))?;
                 }
             }
             // For `at-most-one`, a failed command counts as an empty output, which claims nothing.
             if exit_code == Some(0) || is_at_most_one {
-                answered(context.core, invariant, (node, started_ns, value), false);
+                record_output(context.core, invariant, (node, started_ns, value), false);
             }
         }
         Ok(())
@@ -177,47 +171,56 @@ impl Questions {
     }
 }
 
-// RENAME are_rare -> are_queried_rarely
 /// Whether the plan turns off the periodic queries of invariants. During the fault phase, only `ask` steps and every
 /// nth `check` step then query them, and a server's restart queries only those that are not slow.
-pub fn are_rare(core: &Core<'_>) -> bool {
+pub fn are_queried_rarely(core: &Core<'_>) -> bool {
     core.plan.knobs.get(knobs::INVARIANTS_EVERY) > 0
 }
 
-// RENAME are_due -> are_due_at_check
 /// Whether the `check` step at `position` queries the invariants. Every one does, unless the `invariants-every` knob
 /// limits that to every nth.
-pub fn are_due(core: &Core<'_>, position: usize) -> bool {
-    let checks = core.plan.steps[..=position].iter().filter(|step| step.action.sort() == Kind::Check).count() as u64;
-    !are_rare(core) || checks.is_multiple_of(core.plan.knobs.get(knobs::INVARIANTS_EVERY))
+pub fn are_due_at_check(core: &Core<'_>, position: usize) -> bool {
+    let checks =
+        core.plan.steps[..=position].iter().filter(|step| step.action.step_kind() == StepKind::Check).count() as u64;
+    !are_queried_rarely(core) || checks.is_multiple_of(core.plan.knobs.get(knobs::INVARIANTS_EVERY))
 }
 
-// RENAME nodes_to_ask -> nodes_to_query
 /// Returns the current members for which an invariant's command runs: those that its `node` key names, or else those
 /// with data, or else all of them.
-pub fn nodes_to_ask(machines: &Machines<'_>, invariant: &Invariant) -> Vec<usize> {
+pub fn nodes_to_query(machines: &Machines<'_>, invariant: &Invariant) -> Vec<usize> {
     if let Some(name) = &invariant.node {
-        return machines.called(name).into_iter().filter(|node| !machines.is_absent(*node)).collect();
+        return machines.resolve_name(name).into_iter().filter(|node| !machines.is_absent(*node)).collect();
     }
-    let data_nodes = machines.holders();
+    let data_nodes = machines.data_nodes();
     if data_nodes.is_empty() { machines.members() } else { data_nodes }
 }
 
-// RENAME answered -> record_output
 /// Records the output of an invariant's command as a fact for the checker. `is_at_rest` says that no fault was active
 /// and no client was working.
-pub fn answered(core: &mut Core<'_>, invariant: &Invariant, (node, asked_ns, value): Answer, is_at_rest: bool) {
+pub fn record_output(
+    core: &mut Core<'_>,
+    invariant: &Invariant,
+    (node, asked_ns, value): InvariantOutput,
+    is_at_rest: bool,
+) {
     let name = Text::from(&invariant.name[..]);
-    let machine = core.name(node);
-    let holds = invariant.holds.clone();
-    core.fact(node, Fact::Answered { name, value: Text::from(value), machine, holds, asked_ns, is_at_rest });
+    let machine = core.machine_name(node);
+    let holds = invariant.properties.clone();
+    core.record_fact(node, Fact::Answered { name, value: Text::from(value), machine, holds, asked_ns, is_at_rest });
 }
 
-// RENAME objects -> report_violation
 /// Records that an invariant's command reported a violation on `node`, and stops the run.
-pub fn objects<T>(core: &mut Core<'_>, invariant: &Invariant, node: usize, error: &CommandError) -> Result<T, Stop> {
+pub fn report_violation<T>(
+    core: &mut Core<'_>,
+    invariant: &Invariant,
+    node: usize,
+    error: &CommandError,
+) -> Result<T, Stop> {
     let name = Text::from(&invariant.name[..]);
     let site = format!("{}: {}", invariant.name, cause_with_files(&error.frozen_text()));
-    core.fact(node, Fact::Objected { name, why: Text::from(format!("on {}: {error}", core.name(node))), site });
+    core.record_fact(
+        node,
+        Fact::Objected { name, why: Text::from(format!("on {}: {error}", core.machine_name(node))), site },
+    );
     Err(Stop::Violated)
 }

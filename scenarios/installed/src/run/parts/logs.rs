@@ -21,17 +21,17 @@ use harness::{
 use machine::cluster::HostId;
 
 use self::files::LogFile;
-pub use self::files::matching;
+pub use self::files::expand_glob;
 use super::calls;
 use crate::{
     facts::{
         Fact,
-        excuse::{Cause, Excused},
+        excuse::{ExcuseReason, Excused},
         frozen::{self, FrozenText},
     },
-    last_words::{self, CrashReport, CrashReports, LastWords, shown},
-    run::core::{Core, LOOK, Phase, Stop, fail},
-    runners::plain,
+    log_tail::{self, CrashReport, CrashReportParser, LogTail, display_line},
+    run::core::{BACKGROUND_POLL_INTERVAL, Core, Phase, Stop, fail},
+    runners::clean_output_line,
 };
 
 /// The message for `EROFS` without its first letter, which only some programming languages capitalise.
@@ -52,9 +52,9 @@ pub struct Logs {
     /// The simulated time at which the log files of all nodes were last read.
     polled_ns: u64,
     /// The latest lines of each node's log since its server last started.
-    tails: BTreeMap<usize, LastWords>,
+    tails: BTreeMap<usize, LogTail>,
     /// The panics and uncaught exceptions in each node's log since its server last started.
-    crash_reports: BTreeMap<usize, CrashReports>,
+    crash_reports: BTreeMap<usize, CrashReportParser>,
     /// The time and the text of each machine's latest log line about a read-only file system.
     read_only_errors: BTreeMap<usize, (u64, String)>,
     /// For each node, the last time at which it logged the error of a system call that a step made fail.
@@ -88,10 +88,9 @@ impl<E: FrozenText> FrozenText for WithLogTail<E> {
 
 /// Incoming lines.
 impl Logs {
-    // RENAME line -> add_line
     /// Adds a line to a machine's log and records it as an event, or as an alarm if it contains one of the system
     /// file's forbidden texts. Stops the run if the logs exceed the `log-space` limit.
-    pub fn line(&mut self, core: &mut Core<'_>, host: usize, line: &str, at_ns: u64) -> Result<(), Stop> {
+    pub fn add_line(&mut self, core: &mut Core<'_>, host: usize, line: &str, at_ns: u64) -> Result<(), Stop> {
         *self.bytes.entry(host).or_default() += line.len() + 1;
         self.check_space(core, host, 0)?;
         if line.trim().is_empty() {
@@ -99,33 +98,36 @@ impl Logs {
         }
 
         if line.contains(READ_ONLY_ERROR) {
-            self.read_only_errors.insert(host, (at_ns, shown(line)));
+            self.read_only_errors.insert(host, (at_ns, display_line(line)));
         }
         let is_node = core.machines.nodes().contains(&host);
         if is_node {
-            self.tails.entry(host).or_default().note(at_ns, line);
-            self.crash_reports.entry(host).or_default().note(at_ns, line);
-            self.has_root_complaint |= core.phase() < Phase::Work && last_words::names_root(line);
+            self.tails.entry(host).or_default().push_line(at_ns, line);
+            self.crash_reports.entry(host).or_default().push_line(at_ns, line);
+            self.has_root_complaint |= core.phase() < Phase::Work && log_tail::suggests_root_problem(line);
         }
 
         let alarm = core.system.alarms.iter().find_map(|alarm| Some((alarm, wildcard::find(alarm, line)?)));
         if is_node && calls::reports_injected_error(core, host, line) {
             self.injected_error_logged_ns.insert(host, at_ns);
             if alarm.is_some() {
-                core.excuse(Cause::FailedCall(Excused::Alarms), &[host]);
+                core.excuse(ExcuseReason::FailedCall(Excused::Alarms), &[host]);
             }
         }
 
         if alarm.is_none() || core.is_excused(host, Excused::Alarms) {
             // A server's lines lose their tabs, because that is the form in which steps wait for them.
             let is_test_output = core.system.test.is_some() && !(core.system.has_servers() && is_node);
-            let line = if is_test_output { plain(line) } else { shown(line) };
+            let line = if is_test_output { clean_output_line(line) } else { display_line(line) };
             core.record(host, at_ns, Body::Node(Fact::Log { line: Text::from(line) }));
         }
         if let Some((alarm, offset)) = alarm {
             let excerpt = &line[line.floor_char_boundary(offset.saturating_sub(ALARM_CONTEXT_BYTES))..];
-            let site = format!("{}: {}", core.kind(host), last_words::cause_with_files(line));
-            core.fact(host, Fact::Alarm { text: Text::from(&alarm[..]), line: Text::from(shown(excerpt)), site });
+            let site = format!("{}: {}", core.machine_kind(host), log_tail::cause_with_files(line));
+            core.record_fact(
+                host,
+                Fact::Alarm { text: Text::from(&alarm[..]), line: Text::from(display_line(excerpt)), site },
+            );
         }
         Ok(())
     }
@@ -140,7 +142,7 @@ impl Logs {
         }
 
         let largest = self.bytes.iter().map(|(host, bytes)| (*bytes, *host)).chain([(pending_bytes, host)]).max();
-        let name = core.name(largest.map_or(host, |(_, host)| host));
+        let name = core.machine_name(largest.map_or(host, |(_, host)| host));
         let remedy = "let it print less, or raise `log-space` in [run]";
         fail("log-space", format!("the logs need more than {limit}: `{name}` has printed the most; {remedy}"))
     }
@@ -150,10 +152,9 @@ impl Logs {
         self.bytes.contains_key(&node)
     }
 
-    // RENAME doubts_root -> has_root_complaint
     /// Whether a node's log mentioned running as root, or a denied permission, before the fault phase. A server that
     /// does not start may then need an ordinary user.
-    pub fn doubts_root(&self) -> bool {
+    pub fn has_root_complaint(&self) -> bool {
         self.has_root_complaint
     }
 }
@@ -174,11 +175,11 @@ impl Logs {
         &mut self,
         core: &mut Core<'_>,
         node: usize,
-        pick: fn(&LastWords) -> Option<String>,
+        pick: fn(&LogTail) -> Option<String>,
     ) -> Result<Option<String>, Stop> {
         self.read_files(core, node, true)?;
         let tail = self.tails.entry(node).or_default();
-        tail.keep_if_recent(core.now_ns());
+        tail.clear_if_stale(core.now_ns());
         Ok(pick(tail))
     }
 
@@ -189,18 +190,18 @@ impl Logs {
 
     /// Returns the recent panic or uncaught exception in a node's log that explains its server's exit with `status`.
     pub fn crash_report(&self, node: usize, now_ns: u64, status: ExitStatus) -> Option<CrashReport> {
-        self.crash_reports.get(&node)?.of_end(now_ns, status).cloned()
+        self.crash_reports.get(&node)?.report_for_exit(now_ns, status).cloned()
     }
 
     /// Returns a report in a node's log that shows that a language runtime terminated one of its processes, unless that
     /// report was already handled.
     pub fn fatal_report(&self, node: usize) -> Option<&CrashReport> {
-        self.crash_reports.get(&node)?.fatal()
+        self.crash_reports.get(&node)?.fatal_report()
     }
 
     /// Marks a node's fatal crash report as handled, so that `fatal_report` does not return it again.
     pub fn mark_fatal_report_handled(&mut self, node: usize) {
-        self.crash_reports.entry(node).or_default().settle();
+        self.crash_reports.entry(node).or_default().dismiss_fatal_report();
     }
 
     /// Chooses between two explanations for a server's exit. `reason` comes from the latest log lines, and normally
@@ -223,26 +224,24 @@ impl Logs {
 
     /// Whether the node has logged a line at or after `since_ns`, during the current start of its server.
     pub fn has_printed_since(&self, node: usize, since_ns: u64) -> bool {
-        self.tails.get(&node).and_then(LastWords::last_ns).is_some_and(|at_ns| at_ns >= since_ns)
+        self.tails.get(&node).and_then(LogTail::last_line_ns).is_some_and(|at_ns| at_ns >= since_ns)
     }
 
     /// Whether the node's latest log lines contain the message of a Go or Rust panic.
     pub fn has_panic(&self, node: usize) -> bool {
-        self.tails.get(&node).is_some_and(LastWords::has_panic)
+        self.tails.get(&node).is_some_and(LogTail::has_panic)
     }
 
-    // RENAME with_last_words -> with_log_tail
     /// Attaches to `error` the line at the end of the node's log that most likely names the cause.
-    pub fn with_last_words<E>(&self, node: usize, error: E) -> WithLogTail<E> {
-        WithLogTail { error, log_tail: self.last_reason(node).map(|line| shown(&line)) }
+    pub fn with_log_tail<E>(&self, node: usize, error: E) -> WithLogTail<E> {
+        WithLogTail { error, log_tail: self.last_error_line(node).map(|line| display_line(&line)) }
     }
 
-    // RENAME last_reason -> last_error_line
     /// Returns the line at the end of a node's log that names an error, or else its last line. If that error may be
     /// harmless, a later line that names another cause is appended.
-    pub fn last_reason(&self, node: usize) -> Option<String> {
+    pub fn last_error_line(&self, node: usize) -> Option<String> {
         let tail = self.tails.get(&node)?;
-        tail.reason().map(|reason| tail.with_later_cause(reason))
+        tail.error_or_last_line().map(|reason| tail.with_later_cause(reason))
     }
 
     /// Returns the time and the text of the node's latest log line about a read-only file system, during the current
@@ -254,12 +253,11 @@ impl Logs {
 
 /// The log files that the nodes' `logs` keys name.
 impl Logs {
-    // RENAME follow_files -> poll_files
     /// Reads the new lines in the log files of all nodes, unless that was done within the poll interval. With `flush`,
     /// it reads them in any case, and also takes a last line that has no newline.
-    pub fn follow_files(&mut self, core: &mut Core<'_>, flush: bool) -> Result<(), Stop> {
+    pub fn poll_files(&mut self, core: &mut Core<'_>, flush: bool) -> Result<(), Stop> {
         let now_ns = core.cluster.now_ns();
-        if !flush && now_ns < self.polled_ns + LOOK.0 {
+        if !flush && now_ns < self.polled_ns + BACKGROUND_POLL_INTERVAL.0 {
             return Ok(());
         }
         self.polled_ns = now_ns;
@@ -282,7 +280,7 @@ impl Logs {
 
         let now_ns = core.cluster.now_ns();
         for line in &lines {
-            self.line(core, node, line, now_ns)?;
+            self.add_line(core, node, line, now_ns)?;
         }
         Ok(())
     }
@@ -302,7 +300,7 @@ impl Logs {
         for pattern in &core.system.nodes[node].logs {
             let on_machine = Path::new(pattern.trim_start_matches("~/"));
             let Some(real_pattern) = core.cluster.real_path(node as HostId, on_machine) else { continue };
-            for path in matching(&real_pattern) {
+            for path in expand_glob(&real_pattern) {
                 let Some(metadata) = path.metadata().ok().filter(fs::Metadata::is_file) else { continue };
                 self.matched_patterns.insert((node, pattern.clone()));
                 let key = (node, metadata.ino());
@@ -315,21 +313,22 @@ impl Logs {
         }
     }
 
-    // RENAME found -> matched_patterns
     /// Returns the patterns in the nodes' `logs` keys that have matched a file in this run, each with its node.
-    pub fn found(&self) -> &BTreeSet<(usize, String)> {
+    pub fn matched_patterns(&self) -> &BTreeSet<(usize, String)> {
         &self.matched_patterns
     }
 
-    // RENAME demand_files -> require_log_files
     /// Stops the run without a verdict if a pattern in a member's `logs` key never matched a file. It is probably
     /// misspelt, and then the run missed any alarms in that log.
-    pub fn demand_files(&self, core: &Core<'_>) -> Result<(), Stop> {
+    pub fn require_log_files(&self, core: &Core<'_>) -> Result<(), Stop> {
         for (node, config) in core.system.nodes.iter().enumerate().filter(|(node, _)| !core.machines.is_absent(*node)) {
             let never_matched = |pattern: &&String| !self.matched_patterns.contains(&(node, (*pattern).clone()));
             if let Some(pattern) = config.logs.iter().find(never_matched) {
                 let remedy = "correct `logs`, or create the file in `setup`; it must be below /disk, /tmp or /run";
-                return fail("log-files", format!("`{}` never had the file `{pattern}`; {remedy}", core.name(node)));
+                return fail(
+                    "log-files",
+                    format!("`{}` never had the file `{pattern}`; {remedy}", core.machine_name(node)),
+                );
             }
         }
         Ok(())

@@ -10,14 +10,14 @@ use harness::{Seed, event::Text};
 use machine::cluster::ProgramId;
 
 use super::{
-    commands::of_client,
-    invariants::OBJECTION,
+    commands::client_shell_program,
+    invariants::VIOLATION_EXIT_CODE,
     programs::{Owner, Programs},
     servers::Servers,
 };
 use crate::{
     facts::{Fact, frozen::FrozenText as _},
-    last_words::cause_with_files,
+    log_tail::cause_with_files,
     run::core::{CommandError, Core, Stop},
     spec::operator::Command,
 };
@@ -33,28 +33,26 @@ pub struct Operator {
     keeps_clients_paused: bool,
     running: Vec<RunningCommand>,
     /// The admin commands whose latest attempt failed, keyed by the table's index and the node.
-    failed: BTreeMap<(usize, usize), Errand>,
+    failed: BTreeMap<(usize, usize), AdminInvocation>,
     succeeded: BTreeSet<SucceededStep>,
     /// The number of commands that the operator has started. Each one derives its `$SEED` from this count.
     commands_started: u64,
 }
 
-// RENAME Errand -> AdminInvocation
 /// One execution of an admin table: which table runs, and for which node.
 #[derive(Clone, Copy)]
-pub struct Errand {
+pub struct AdminInvocation {
     /// The index of the admin table in the system file.
     pub admin: usize,
     pub node: usize,
-    // RENAME is_chosen -> is_node_chosen_by_table
     /// Whether the plan's step named no node, so that the admin table chose one, for example by a role.
-    pub is_chosen: bool,
+    pub is_node_chosen_by_table: bool,
 }
 
 /// An admin command that is running in the background.
 struct RunningCommand {
     program: ProgramId,
-    invocation: Errand,
+    invocation: AdminInvocation,
     /// The simulated time at which the command is killed.
     deadline_ns: u64,
 }
@@ -70,15 +68,13 @@ struct SucceededStep {
 }
 
 impl Operator {
-    // RENAME queue -> enqueue
     /// Appends the plan step at `position` to the steps that are waiting for the operator.
-    pub fn queue(&mut self, position: usize) {
+    pub fn enqueue(&mut self, position: usize) {
         self.queue.push_back(position);
     }
 
-    // RENAME next -> pop_queued
     /// Removes the plan step that has waited longest for the operator, and returns its position.
-    pub fn next(&mut self) -> Option<usize> {
+    pub fn pop_queued(&mut self) -> Option<usize> {
         self.queue.pop_front()
     }
 
@@ -87,51 +83,44 @@ impl Operator {
         self.queue.iter().copied()
     }
 
-    // RENAME dequeue -> remove_queued
     /// Removes the plan step at `position` from the queue, so that the caller can carry it out ahead of its turn.
-    pub fn dequeue(&mut self, position: usize) {
+    pub fn remove_queued(&mut self, position: usize) {
         self.queue.retain(|queued| *queued != position);
     }
 
-    // RENAME has_queue -> has_queued_steps
     /// Whether any plan step is waiting for the operator.
-    pub fn has_queue(&self) -> bool {
+    pub fn has_queued_steps(&self) -> bool {
         !self.queue.is_empty()
     }
 
-    // RENAME has_commands -> has_running_commands
     /// Whether any admin command is running in the background.
-    pub fn has_commands(&self) -> bool {
+    pub fn has_running_commands(&self) -> bool {
         !self.running.is_empty()
     }
 
-    // RENAME is_busy -> is_in_procedure
     /// Whether a procedure (an admin table with several steps) is running.
-    pub fn is_busy(&self) -> bool {
+    pub fn is_in_procedure(&self) -> bool {
         self.is_in_procedure
     }
 
-    // RENAME set_busy -> set_in_procedure
     /// Notes that a procedure (an admin table with several steps) begins or ends.
-    pub fn set_busy(&mut self, is_in_procedure: bool) {
+    pub fn set_in_procedure(&mut self, is_in_procedure: bool) {
         self.is_in_procedure = is_in_procedure;
     }
 
-    // RENAME holds_clients -> keeps_clients_paused
     /// Whether the operator's current step, such as a `check`, needs the clients to stay paused.
-    pub fn holds_clients(&self) -> bool {
+    pub fn keeps_clients_paused(&self) -> bool {
         self.keeps_clients_paused
     }
 
-    // RENAME set_holds_clients -> set_keeps_clients_paused
     /// Notes whether the operator's current step needs the clients to stay paused. This does not pause them.
-    pub fn set_holds_clients(&mut self, keeps_clients_paused: bool) {
+    pub fn set_keeps_clients_paused(&mut self, keeps_clients_paused: bool) {
         self.keeps_clients_paused = keeps_clients_paused;
     }
 
     /// Whether no step is queued, and neither a procedure nor an admin command is running.
     pub fn is_idle(&self) -> bool {
-        !(self.has_queue() || self.is_in_procedure || self.has_commands())
+        !(self.has_queued_steps() || self.is_in_procedure || self.has_running_commands())
     }
 
     /// Notes that step number `step` of the admin table at index `admin` succeeded for `node`. Steps count from 1, and
@@ -140,19 +129,22 @@ impl Operator {
         self.succeeded.insert(SucceededStep { admin, step, node });
     }
 
-    // RENAME has_worked -> has_succeeded
     /// Whether step number `step` of the admin table at index `admin` has succeeded in this run for `node`. With
     /// `None`, a success for any node counts.
-    pub fn has_worked(&self, admin: usize, step: u64, node: Option<usize>) -> bool {
+    pub fn has_succeeded(&self, admin: usize, step: u64, node: Option<usize>) -> bool {
         self.succeeded.iter().any(|success| {
             success.admin == admin && success.step == step && node.is_none_or(|node| node == success.node)
         })
     }
 
-    // RENAME watch -> track_command
     /// Tracks an admin command that was just started in the background, and may run until `deadline_ns`. If it could
     /// not start, it counts as failed and is retried later.
-    pub fn watch(&mut self, invocation: Errand, program: Result<ProgramId, CommandError>, deadline_ns: u64) {
+    pub fn track_command(
+        &mut self,
+        invocation: AdminInvocation,
+        program: Result<ProgramId, CommandError>,
+        deadline_ns: u64,
+    ) {
         match program {
             Ok(program) => self.running.push(RunningCommand { program, invocation, deadline_ns }),
             Err(_) => {
@@ -161,28 +153,27 @@ impl Operator {
         }
     }
 
-    // RENAME follow -> collect_results
     /// Collects the background admin commands that have exited or timed out, and notes whether they succeeded. Stops
     /// the run if a command reports a violation through its exit code.
-    pub fn follow(&mut self, core: &mut Core<'_>, programs: &mut Programs) -> Result<(), Stop> {
+    pub fn collect_results(&mut self, core: &mut Core<'_>, programs: &mut Programs) -> Result<(), Stop> {
         for command in std::mem::take(&mut self.running) {
-            let Some(result) = programs.reply(core, command.program, command.deadline_ns)? else {
+            let Some(result) = programs.poll_result(core, command.program, command.deadline_ns)? else {
                 self.running.push(command);
                 continue;
             };
-            let Errand { admin, node, .. } = command.invocation;
+            let AdminInvocation { admin, node, .. } = command.invocation;
             let name = Text::from(&core.system.operator.admins[admin].name[..]);
             match result {
                 Ok(_) => {
                     self.failed.remove(&(admin, node));
                     self.note_success(admin, 1, node);
-                    core.fact(node, Fact::AdminEnded { name });
+                    core.record_fact(node, Fact::AdminEnded { name });
                 }
-                Err(error) if programs.status(command.program) == Some(OBJECTION) => {
-                    return objects(core, admin, node, &error);
+                Err(error) if programs.exit_code(command.program) == Some(VIOLATION_EXIT_CODE) => {
+                    return report_violation(core, admin, node, &error);
                 }
                 Err(error) => {
-                    core.log(Some(node), || format!("<`{name}` fails> {error}"));
+                    core.print_log_line(Some(node), || format!("<`{name}` fails> {error}"));
                     self.failed.insert((admin, node), command.invocation);
                 }
             }
@@ -191,14 +182,13 @@ impl Operator {
     }
 
     /// Removes and returns the admin commands whose latest attempt failed, so that the caller can retry them.
-    pub fn take_failed(&mut self) -> Vec<Errand> {
+    pub fn take_failed(&mut self) -> Vec<AdminInvocation> {
         std::mem::take(&mut self.failed).into_values().collect()
     }
 
-    // RENAME start -> start_command
     /// Starts a command of an admin table or an invariant, with `$NODE` set to `node`. It runs on that node if it is
     /// local, and otherwise on the operator's machine. The inner error means that the node has no power.
-    pub fn start(
+    pub fn start_command(
         &mut self,
         core: &mut Core<'_>,
         programs: &mut Programs,
@@ -207,32 +197,31 @@ impl Operator {
         node: usize,
     ) -> Result<Result<ProgramId, CommandError>, Stop> {
         if command.is_local && servers.is_off(node) {
-            return Ok(Err(CommandError::NoPower { machine: core.name(node) }));
+            return Ok(Err(CommandError::NoPower { machine: core.machine_name(node) }));
         }
         let (host, mut program) = if command.is_local {
-            (node, servers.command(core, node, &command.text))
+            (node, servers.shell_program(core, node, &command.text))
         } else {
-            (core.machines.operator(), of_client(&core.machines, &command.text, 0))
+            (core.machines.operator(), client_shell_program(&core.machines, &command.text, 0))
         };
 
         self.commands_started += 1;
         // The shift leaves 31 bits, which fit a signed 32-bit integer.
         let seed = Seed::new(core.plan.seed).split("operator").split(self.commands_started).value() >> 33;
-        let others = core.machines.names_of(core.machines.others(node));
-        let variables = [("NODE", core.name(node)), ("OTHERS", others.join(" ")), ("SEED", seed.to_string())];
+        let others = core.machines.names_of(core.machines.peers(node));
+        let variables = [("NODE", core.machine_name(node)), ("OTHERS", others.join(" ")), ("SEED", seed.to_string())];
         program.environment.extend(variables.map(|(name, value)| (name.to_owned(), value)));
 
-        programs.run(core, host, Owner::Harness, &program).map(Ok)
+        programs.spawn(core, host, Owner::Harness, &program).map(Ok)
     }
 }
 
-// RENAME objects -> report_violation
 /// Records that a command of the admin table at index `admin` reported a violation through its exit code, and stops the
 /// run. The command is not retried, because another attempt might cover up what it found.
-pub fn objects<T>(core: &mut Core<'_>, admin: usize, node: usize, error: &CommandError) -> Result<T, Stop> {
+pub fn report_violation<T>(core: &mut Core<'_>, admin: usize, node: usize, error: &CommandError) -> Result<T, Stop> {
     let name = &core.system.operator.admins[admin].name;
     let site = format!("{name}: {}", cause_with_files(&error.frozen_text()));
-    let why = format!("for {}: {error}", core.name(node)).into();
-    core.fact(node, Fact::AdminFailed { name: Text::from(&name[..]), why, site, is_check: true });
+    let why = format!("for {}: {error}", core.machine_name(node)).into();
+    core.record_fact(node, Fact::AdminFailed { name: Text::from(&name[..]), why, site, is_check: true });
     Err(Stop::Violated)
 }

@@ -9,14 +9,13 @@ use harness::{evidence::Row, explored::Aim};
 use super::{faults::Faults, servers::Servers};
 use crate::{
     run::core::{Core, Phase},
-    spec::{SystemFile, faults, settings::SearchPart, steps::Kind},
+    spec::{SystemFile, faults, settings::SearchPart, steps::StepKind},
 };
 
-// RENAME Pairs -> PairCoverage
 /// The combinations of a cluster condition and an activity that occurred during a run's fault phase, such as a restart
 /// during a partition.
 #[derive(Default)]
-pub struct Pairs {
+pub struct PairCoverage {
     seen: BTreeSet<(Condition, Activity)>,
     /// The number of operations that the clients had begun at the previous call of `note_client_work`.
     operations_begun: u64,
@@ -28,7 +27,7 @@ enum Condition {
     /// None of the other conditions applies.
     Healthy,
     /// A fault of this kind, such as a partition, is active.
-    Fault(Kind),
+    Fault(StepKind),
     /// Exactly one member's server is down.
     OneDown,
     /// More than one member's server is down.
@@ -56,13 +55,12 @@ pub enum Activity {
 
 /// The kinds of faults that take a server down. For coverage they count as the conditions `OneDown` and `SeveralDown`,
 /// and not by their own kind.
-const SERVER_DOWN_FAULTS: [Kind; 3] = [Kind::Kill, Kind::PowerLoss, Kind::Restart];
+const SERVER_DOWN_FAULTS: [StepKind; 3] = [StepKind::Kill, StepKind::PowerLoss, StepKind::Restart];
 
-impl Pairs {
-    // RENAME follow_clients -> note_client_work
+impl PairCoverage {
     /// Records [`Activity::Work`] if the clients have begun any operation since the last call. `operations_begun` is
     /// their total so far.
-    pub fn follow_clients(&mut self, core: &Core<'_>, faults: &Faults, servers: &Servers, operations_begun: u64) {
+    pub fn note_client_work(&mut self, core: &Core<'_>, faults: &Faults, servers: &Servers, operations_begun: u64) {
         let has_new_operations = operations_begun > self.operations_begun;
         self.operations_begun = operations_begun;
         if has_new_operations {
@@ -80,7 +78,7 @@ impl Pairs {
         let mut upgradable = 0;
         let mut upgraded = 0;
         for node in core.machines.members() {
-            down += usize::from(!servers.runs(node) && !servers.is_done(node));
+            down += usize::from(!servers.is_running(node) && !servers.is_finished_job(node));
             upgradable += usize::from(core.system.nodes[node].upgrade.is_some());
             upgraded += usize::from(core.is_upgraded(node));
         }
@@ -101,8 +99,8 @@ impl Pairs {
         if upgraded > 0 && upgraded == upgradable {
             note_condition(Condition::Upgraded);
         }
-        for position in faults.lasting_steps() {
-            note_condition(Condition::Fault(core.plan.steps[position].action.sort()));
+        for position in faults.active_steps() {
+            note_condition(Condition::Fault(core.plan.steps[position].action.step_kind()));
         }
         if is_healthy {
             self.seen.insert((Condition::Healthy, activity));
@@ -134,7 +132,7 @@ impl Pairs {
 
 /// Returns the cluster conditions that generated plans can bring about in this system.
 fn possible_conditions(system: &SystemFile) -> Vec<Condition> {
-    let fault_kinds = faults::suitable(system);
+    let fault_kinds = faults::applicable_faults(system);
     let upgradable = system.members().filter(|node| system.nodes[*node].upgrade.is_some()).count();
 
     let mut conditions = vec![Condition::Healthy];
@@ -144,20 +142,20 @@ fn possible_conditions(system: &SystemFile) -> Vec<Condition> {
             conditions.push(Condition::SeveralDown);
         }
     }
-    if fault_kinds.contains(&Kind::Upgrade) {
+    if fault_kinds.contains(&StepKind::Upgrade) {
         if upgradable > 1 && system.is_rolling {
             conditions.push(Condition::MixedReleases);
         }
         conditions.push(Condition::Upgraded);
     }
-    let lasting_kinds = fault_kinds.iter().filter(|kind| kind.lasts() && !SERVER_DOWN_FAULTS.contains(kind));
+    let lasting_kinds = fault_kinds.iter().filter(|kind| kind.has_duration() && !SERVER_DOWN_FAULTS.contains(kind));
     conditions.extend(lasting_kinds.copied().map(Condition::Fault));
     conditions
 }
 
 /// Returns the activities, such as client work or an admin table, that generated plans can bring about in this system.
 fn possible_activities(system: &SystemFile) -> Vec<Activity> {
-    let fault_kinds = faults::suitable(system);
+    let fault_kinds = faults::applicable_faults(system);
 
     let mut activities = Vec::new();
     if system.workloads.iter().any(|workload| workload.has_clients()) {
@@ -169,10 +167,10 @@ fn possible_activities(system: &SystemFile) -> Vec<Activity> {
     if SERVER_DOWN_FAULTS.iter().any(|kind| fault_kinds.contains(kind)) {
         activities.push(Activity::Return);
     }
-    if fault_kinds.contains(&Kind::Upgrade) {
+    if fault_kinds.contains(&StepKind::Upgrade) {
         activities.push(Activity::Upgrade);
     }
-    let admins = system.operator.admins.iter().enumerate().filter(|(_, admin)| admin.is_drawn);
+    let admins = system.operator.admins.iter().enumerate().filter(|(_, admin)| admin.is_in_random_plans);
     activities.extend(admins.map(|(index, _)| Activity::Admin(index)));
     activities
 }

@@ -68,16 +68,14 @@ struct StartedProgram {
     exit_status: Option<ExitStatus>,
 }
 
-// RENAME is_not_found -> is_command_not_found
 /// Whether `status` is one with which a shell reports that a command is not executable (126) or not found (127).
-pub fn is_not_found(status: ExitStatus) -> bool {
+pub fn is_command_not_found(status: ExitStatus) -> bool {
     matches!(status.code(), Some(126 | 127))
 }
 
-// RENAME not_found -> fail_command_not_found
 /// Stops the run without a verdict, because a command in the system file cannot be started. `command` describes which
 /// one, and `output` is the error that the shell printed. The message suggests a fix.
-pub fn not_found<T>(command: &str, output: &str) -> Result<T, Stop> {
+pub fn fail_command_not_found<T>(command: &str, output: &str) -> Result<T, Stop> {
     let remedy = if output.contains("/disk/") {
         "`~` is /disk on every machine, and the folder of the system file is /here"
     } else {
@@ -106,9 +104,8 @@ impl Programs {
         self.containers.has_image(host)
     }
 
-    // RENAME run -> spawn
     /// Starts a program on the machine `host`, as the user that the system file gives that machine. It does not wait.
-    pub fn run(
+    pub fn spawn(
         &mut self,
         core: &mut Core<'_>,
         host: usize,
@@ -116,13 +113,12 @@ impl Programs {
         program: &Program,
     ) -> Result<ProgramId, Stop> {
         let login = core.system.nodes.get(host).map_or(&core.system.client.login, |node| &node.login);
-        self.run_as(core, (host, login.user), owner, program)
+        self.spawn_as(core, (host, login.user), owner, program)
     }
 
-    // RENAME run_as -> spawn_as
     /// Starts a program on the machine `host` with the user id `user`, inside the machine's container image if it has
     /// one. It does not wait.
-    pub fn run_as(
+    pub fn spawn_as(
         &mut self,
         core: &mut Core<'_>,
         (host, user): (usize, u32),
@@ -159,15 +155,13 @@ impl Programs {
         Ok(id)
     }
 
-    // RENAME all -> ids
     /// Returns the ids of all programs that the run has started, including those that have exited.
-    pub fn all(&self) -> Vec<ProgramId> {
+    pub fn ids(&self) -> Vec<ProgramId> {
         self.started.keys().copied().collect()
     }
 
-    // RENAME place -> owner_and_host
     /// Returns the role of a program, and the simulated machine on which it was started.
-    pub fn place(&self, id: ProgramId) -> (Owner, usize) {
+    pub fn owner_and_host(&self, id: ProgramId) -> (Owner, usize) {
         let started = &self.started[&id];
         (started.owner, started.host)
     }
@@ -177,18 +171,16 @@ impl Programs {
         self.started.get(&id).map(|started| started.owner)
     }
 
-    // RENAME client -> client_position
     /// Returns the index of a client program among the clients of its workload. Panics if the program is not a client.
-    pub fn client(&self, id: ProgramId) -> usize {
+    pub fn client_position(&self, id: ProgramId) -> usize {
         match self.started[&id].owner {
             Owner::Client(client) => client.position,
             _ => unreachable!("the workload starts only clients"),
         }
     }
 
-    // RENAME has_ended -> has_exited
     /// Whether the program's first process has exited or was killed.
-    pub fn has_ended(&self, id: ProgramId) -> bool {
+    pub fn has_exited(&self, id: ProgramId) -> bool {
         self.started[&id].exit_status.is_some()
     }
 
@@ -197,33 +189,30 @@ impl Programs {
         self.started[&id].exit_status
     }
 
-    // RENAME status -> exit_code
     /// Returns a program's exit code, or `None` if it is still running or a signal killed it.
-    pub fn status(&self, id: ProgramId) -> Option<i32> {
+    pub fn exit_code(&self, id: ProgramId) -> Option<i32> {
         self.started[&id].exit_status?.code()
     }
 
-    // RENAME reply -> poll_result
     /// Returns the result of a background command, as `take_result` does, if it has exited or `deadline_ns` has come.
     /// Returns `None` while it may keep running.
-    pub fn reply(
+    pub fn poll_result(
         &mut self,
         core: &mut Core<'_>,
         id: ProgramId,
         deadline_ns: u64,
     ) -> Result<Option<Result<String, CommandError>>, Stop> {
-        if !self.has_ended(id) && core.now_ns() < deadline_ns {
+        if !self.has_exited(id) && core.now_ns() < deadline_ns {
             return Ok(None);
         }
-        self.result(core, id, None).map(Some)
+        self.take_result(core, id, None).map(Some)
     }
 
-    // RENAME result -> take_result
     /// Returns the standard output of a command that the harness started, or the reason why it failed. A command that
     /// is still running is killed. `limit` is how long the caller waited, or `None` for a background command.
     ///
     /// If the shell cannot start a command that has never succeeded, the run stops without a verdict.
-    pub fn result(
+    pub fn take_result(
         &mut self,
         core: &mut Core<'_>,
         id: ProgramId,
@@ -244,8 +233,8 @@ impl Programs {
                 self.succeeded_commands.insert(started.arguments.clone());
                 Ok(Ok(stdout))
             }
-            Some(status) if is_not_found(status) && !self.succeeded_commands.contains(&started.arguments) => {
-                not_found("a command", &tail().to_string())
+            Some(status) if is_command_not_found(status) && !self.succeeded_commands.contains(&started.arguments) => {
+                fail_command_not_found("a command", &tail().to_string())
             }
             Some(_) => Ok(Err(CommandError::Failed(tail()))),
         }
@@ -257,12 +246,11 @@ impl Programs {
         std::mem::take(&mut self.started.get_mut(&id).expect("the run has started it").buffers).concat()
     }
 
-    // RENAME printed -> buffer_output
     /// Adds `text` to a program's standard output (`stream` 0) or standard error (1).
     ///
     /// Returns the lines that are now complete, without the final newline. If there are none, or if the harness keeps
     /// the program's whole output, this returns the number of buffered bytes as `Err`.
-    pub fn printed(&mut self, id: ProgramId, stream: usize, text: &str) -> Result<String, usize> {
+    pub fn buffer_output(&mut self, id: ProgramId, stream: usize, text: &str) -> Result<String, usize> {
         let started = self.started.get_mut(&id).expect("the run has started it");
         let buffer = &mut started.buffers[stream];
         if started.owner != Owner::Harness
@@ -274,24 +262,21 @@ impl Programs {
         Err(buffer.len())
     }
 
-    // RENAME is_within_line -> has_partial_line
     /// Whether a program's standard output (`stream` 0) or standard error (1) ends in a line without a newline. This is
     /// never true for the harness's commands, whose output is not split into lines.
-    pub fn is_within_line(&self, id: ProgramId, stream: usize) -> bool {
+    pub fn has_partial_line(&self, id: ProgramId, stream: usize) -> bool {
         let started = &self.started[&id];
         started.owner != Owner::Harness && !started.buffers[stream].is_empty()
     }
 
-    // RENAME ended -> note_exit
     /// Records the status with which a program's first process exited.
-    pub fn ended(&mut self, id: ProgramId, status: ExitStatus) {
+    pub fn note_exit(&mut self, id: ProgramId, status: ExitStatus) {
         self.started.get_mut(&id).expect("the run has started it").exit_status = Some(status);
     }
 
-    // RENAME misses -> note_unsupported_call
     /// Notes that a program made a system call that the simulated machine does not implement. Returns true the first
     /// time that any program makes this call.
-    pub fn misses(&mut self, call: &str) -> bool {
+    pub fn note_unsupported_call(&mut self, call: &str) -> bool {
         self.unsupported_calls.insert(call.to_owned())
     }
 }

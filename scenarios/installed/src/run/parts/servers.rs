@@ -33,9 +33,9 @@ use self::{
     crashes::{LateCrash, Termination},
 };
 pub use self::{
-    excuses::Stall,
+    excuses::ExitDuringHold,
     not_ready::NotReady,
-    termination::{Around, refuse_read_only},
+    termination::{ExitContext, check_read_only_error},
 };
 use super::{
     commands,
@@ -43,22 +43,20 @@ use super::{
     programs::{Owner, Programs},
 };
 use crate::{
-    facts::{Fact, excuse::Cause},
-    run::core::{Core, LOOK, Phase, Stop, Task, fail},
+    facts::{Fact, excuse::ExcuseReason},
+    run::core::{BACKGROUND_POLL_INTERVAL, Core, Phase, Stop, Task, fail},
     spec::settings::Variables,
 };
 
 /// The name under which a run without a verdict reports a mistake in an admin table, such as one that never succeeds.
 pub const ADMIN_WORKS: &str = "admin-works";
 
-// RENAME LABELS -> RELEASE_LABELS
 /// The label bits for servers of the initial release (index 0) and of the upgraded one (index 1). The cluster tags the
 /// files that a server uses with its label, so the run can tell which files each release used.
-pub const LABELS: [u8; 2] = [1, 2];
+pub const RELEASE_LABELS: [u8; 2] = [1, 2];
 
-// RENAME QUIET_START -> STARTUP_GRACE
 /// A server that listens on no port, and has no `ready` command, counts as ready once it has run for this long.
-pub const QUIET_START: Nanos = Nanos::secs(1);
+pub const STARTUP_GRACE: Nanos = Nanos::secs(1);
 
 /// A server that was asked to stop is killed after this time, unless its `stop-grace` key sets another.
 const STOP_TIMEOUT: Nanos = Nanos::secs(30);
@@ -83,7 +81,7 @@ pub struct Servers {
     /// watchdog causes them.
     watchdog_sites: Vec<String>,
     /// The exit that fails the run, if it happened during a long `hold` and so may be due to a watchdog.
-    exit_during_hold: Option<Stall>,
+    exit_during_hold: Option<ExitDuringHold>,
     /// The simulated time at which `poll_ports` last looked for new listening ports.
     ports_polled_ns: u64,
 }
@@ -155,15 +153,14 @@ impl Servers {
         }
     }
 
-    // RENAME runs -> is_running
     /// Whether the node's server is running. It may still be starting up, or already shutting down.
-    pub fn runs(&self, node: usize) -> bool {
+    pub fn is_running(&self, node: usize) -> bool {
         self.by_node[node].program.is_some()
     }
 
     /// Whether the node's server is running, and has not been asked to stop.
     pub fn is_up(&self, node: usize) -> bool {
-        self.runs(node) && self.by_node[node].downtime_after_stop.is_none()
+        self.is_running(node) && self.by_node[node].downtime_after_stop.is_none()
     }
 
     /// Whether the node's server is running, has not been asked to stop, and has reopened its ports if it restarted
@@ -182,34 +179,29 @@ impl Servers {
         self.by_node[node].is_off
     }
 
-    // RENAME is_held -> is_held_down
     /// Whether a procedure (an admin table with several steps) keeps the node's server from starting.
-    pub fn is_held(&self, node: usize) -> bool {
+    pub fn is_held_down(&self, node: usize) -> bool {
         self.by_node[node].is_held_down
     }
 
-    // RENAME hold -> set_held_down
     /// Keeps the node's server from starting, even when a fault ends, or allows it to start again.
-    pub fn hold(&mut self, node: usize, is_held_down: bool) {
+    pub fn set_held_down(&mut self, node: usize, is_held_down: bool) {
         self.by_node[node].is_held_down = is_held_down;
     }
 
-    // RENAME is_awaited -> is_awaited_by_procedure
     /// Whether a procedure has started the node's server, and is waiting for it to become ready.
-    pub fn is_awaited(&self, node: usize) -> bool {
+    pub fn is_awaited_by_procedure(&self, node: usize) -> bool {
         self.by_node[node].procedure_variables.is_some()
     }
 
-    // RENAME await_with -> set_awaited_start
     /// Notes that a procedure is waiting for the node's server to become ready. Until then, each start of the server
     /// gets the additional environment `variables`. `None` ends the wait.
-    pub fn await_with(&mut self, node: usize, variables: Option<Variables>) {
+    pub fn set_awaited_start(&mut self, node: usize, variables: Option<Variables>) {
         self.by_node[node].procedure_variables = variables;
     }
 
-    // RENAME is_done -> is_finished_job
     /// Whether the node's program was a one-off job, such as a migration, that exited successfully and left the system.
-    pub fn is_done(&self, node: usize) -> bool {
+    pub fn is_finished_job(&self, node: usize) -> bool {
         self.by_node[node].is_finished_job
     }
 
@@ -228,29 +220,26 @@ impl Servers {
         self.by_node[node].started_ns
     }
 
-    // RENAME crash_loop -> node_in_crash_loop
     /// Returns the first node whose server is down, and failed in the same way at each of its last few starts although
     /// the faults were over and its peers were up.
-    pub fn crash_loop(&self) -> Option<usize> {
+    pub fn node_in_crash_loop(&self) -> Option<usize> {
         self.by_node
             .iter()
             .position(|server| server.program.is_none() && server.repeated_failures >= CRASH_LOOP_FAILURES)
     }
 
-    // RENAME have_silent_work -> need_polling
     /// Whether a server's state can change without an event, so that the run must poll it. That is so if it runs in the
     /// background, or if it is starting and the caller needs to know when it listens (`awaits_ready`).
-    pub fn have_silent_work(&self, awaits_ready: bool) -> bool {
+    pub fn need_polling(&self, awaits_ready: bool) -> bool {
         self.by_node.iter().any(|server| server.first_process_status.is_some() || awaits_ready && server.is_starting)
     }
 }
 
 /// Starts and stops.
 impl Servers {
-    // RENAME command -> shell_program
     /// Returns the program that runs the shell command `command` on a node, in the environment of its server: with the
     /// selected release, the variables of a waiting procedure, and `$FIRST` set during the system's first start.
-    pub fn command(&self, core: &Core<'_>, node: usize, command: &str) -> Program {
+    pub fn shell_program(&self, core: &Core<'_>, node: usize, command: &str) -> Program {
         let server = &self.by_node[node];
         let first = if core.phase() == Phase::Start { "yes" } else { "" };
         let mut variables = vec![("FIRST".to_owned(), first.to_owned())];
@@ -288,16 +277,16 @@ impl Servers {
         let was_upgraded = core.is_upgraded(node);
         let upgrade_command = if server.wants_upgrade { config.upgrade.as_ref() } else { None };
         let is_upgraded = upgrade_command.is_some();
-        let program = self.command(core, node, upgrade_command.unwrap_or(&config.command));
+        let program = self.shell_program(core, node, upgrade_command.unwrap_or(&config.command));
         let release = Text::from(if is_upgraded { "the other release" } else { "" });
-        core.happened(node, SimulatorEvent::ProcessStarted { release });
+        core.record_simulator_event(node, SimulatorEvent::ProcessStarted { release });
         if was_upgraded != is_upgraded {
-            core.fact(node, if was_upgraded { Fact::RolledBack {} } else { Fact::Upgraded {} });
+            core.record_fact(node, if was_upgraded { Fact::RolledBack {} } else { Fact::Upgraded {} });
         }
 
-        core.cluster.label_next_program(LABELS[usize::from(is_upgraded)]);
+        core.cluster.label_next_program(RELEASE_LABELS[usize::from(is_upgraded)]);
         programs.containers().select_image(node, is_upgraded);
-        self.by_node[node].program = Some(programs.run(core, node, Owner::Server(node), &program)?);
+        self.by_node[node].program = Some(programs.spawn(core, node, Owner::Server(node), &program)?);
         Ok(())
     }
 
@@ -315,17 +304,16 @@ impl Servers {
         let signal = programs.containers().stop_signal(node);
         let grace = core.system.nodes[node].stop_grace;
         let signalled_first = grace.is_some()
-            && self.by_node[node].program.is_some_and(|program| core.cluster.signal_first(program, signal));
+            && self.by_node[node].program.is_some_and(|program| core.cluster.signal_first_process(program, signal));
         if !signalled_first {
             core.cluster.signal(node as HostId, signal);
         }
-        core.at(grace.unwrap_or(STOP_TIMEOUT), Task::Kill(node, core.starts(node)));
+        core.schedule(grace.unwrap_or(STOP_TIMEOUT), Task::StopTimeout(node, core.start_count(node)));
         true
     }
 
-    // RENAME shorten_stops -> cancel_downtimes
     /// Makes each server that is currently shutting down restart as soon as it has exited.
-    pub fn shorten_stops(&mut self) {
+    pub fn cancel_downtimes(&mut self) {
         for server in &mut self.by_node {
             if let Some(downtime) = &mut server.downtime_after_stop {
                 *downtime = Nanos::ZERO;
@@ -339,7 +327,7 @@ impl Servers {
         self.note_ports(core, node);
         // Even after the server's own exit, leftover processes would keep its ports and files open.
         core.cluster.kill(node as HostId);
-        core.happened(node, SimulatorEvent::ProcessExited { cause });
+        core.record_simulator_event(node, SimulatorEvent::ProcessExited { cause });
 
         let server = &mut self.by_node[node];
         server.program = None;
@@ -366,26 +354,24 @@ impl Servers {
         Ok(core.cluster.lose_power_with(node as HostId, model, draw)?)
     }
 
-    // RENAME lose -> lose_node
     /// Takes a node and its data out of the system: kills its server, switches it off, and records it as lost.
-    pub fn lose(&mut self, core: &mut Core<'_>, node: usize) -> Result<(), Stop> {
-        if self.runs(node) {
+    pub fn lose_node(&mut self, core: &mut Core<'_>, node: usize) -> Result<(), Stop> {
+        if self.is_running(node) {
             self.kill(core, node, Exit::Killed);
         }
         self.cut_power(core, node, (DiskModel::Kill, 0))?;
         core.machines.set_absent(node, true);
-        core.excuse(Cause::EmptyDisk, &[node]);
-        core.fact(node, Fact::Lost {});
+        core.excuse(ExcuseReason::EmptyDisk, &[node]);
+        core.record_fact(node, Fact::Lost {});
         Ok(())
     }
 
-    // RENAME abandon -> abandon_damaged_node
     /// Takes a node out of the system because it no longer works after a `damage` step. No procedure replaces it, so
     /// the run stops without a verdict if it was the last node with data.
-    pub fn abandon(&mut self, core: &mut Core<'_>, node: usize) -> Result<(), Stop> {
-        let had_data = core.machines.holders().contains(&node);
-        self.lose(core, node)?;
-        if had_data { demand_data(core, node) } else { Ok(()) }
+    pub fn abandon_damaged_node(&mut self, core: &mut Core<'_>, node: usize) -> Result<(), Stop> {
+        let had_data = core.machines.data_nodes().contains(&node);
+        self.lose_node(core, node)?;
+        if had_data { require_data_node(core, node) } else { Ok(()) }
     }
 }
 
@@ -396,16 +382,15 @@ impl Servers {
     pub fn note_ports(&mut self, core: &mut Core<'_>, node: usize) {
         let listening = core.cluster.listens(node as HostId);
         if !listening.is_empty() {
-            core.witness.serves(node);
+            core.obligations.note_serving(node);
         }
         if !self.has_ports(node) {
             self.by_node[node].ports = listening;
         }
     }
 
-    // RENAME note_more_ports -> note_new_ports
     /// Replaces a server's known ports with the current ones, if it now listens on more. Returns whether it does.
-    pub fn note_more_ports(&mut self, core: &mut Core<'_>, node: usize) -> bool {
+    pub fn note_new_ports(&mut self, core: &mut Core<'_>, node: usize) -> bool {
         let listening = core.cluster.listens(node as HostId);
         let has_more = listening.len() > self.by_node[node].ports.len();
         if has_more {
@@ -419,12 +404,11 @@ impl Servers {
         !self.by_node[node].ports.is_empty()
     }
 
-    // RENAME watch_ports -> poll_ports
     /// Checks, at most once per poll interval, whether a server without known ports has begun to listen. Its exit can
     /// then no longer be mistaken for the end of a one-off job.
-    pub fn watch_ports(&mut self, core: &mut Core<'_>) {
+    pub fn poll_ports(&mut self, core: &mut Core<'_>) {
         let now_ns = core.now_ns();
-        if now_ns < self.ports_polled_ns + LOOK.0 {
+        if now_ns < self.ports_polled_ns + BACKGROUND_POLL_INTERVAL.0 {
             return;
         }
         self.ports_polled_ns = now_ns;
@@ -440,27 +424,25 @@ impl Servers {
         !self.has_ports(node) && !self.by_node[node].has_listened
     }
 
-    // RENAME has_worked -> kind_has_been_ready
     /// Whether any server from the same node table, and with the same release as this node, has been ready in this run.
-    pub fn has_worked(&self, core: &Core<'_>, node: usize) -> bool {
-        self.ready_kinds.contains(&core.kind(node))
+    pub fn kind_has_been_ready(&self, core: &Core<'_>, node: usize) -> bool {
+        self.ready_kinds.contains(&core.machine_kind(node))
     }
 
     /// Records the `ready` fact for a node whose server can be used.
     pub fn note_ready(&mut self, core: &mut Core<'_>, node: usize) {
-        self.ready_kinds.insert(core.kind(node));
+        self.ready_kinds.insert(core.machine_kind(node));
         if !self.has_ports(node) {
-            core.witness.serves(node);
+            core.obligations.note_serving(node);
         }
-        core.fact(node, Fact::Ready {});
+        core.record_fact(node, Fact::Ready {});
     }
 
-    // RENAME notice_start -> poll_ready
     /// Records the `ready` fact if the node's server restarted during the fault phase and has just reopened its ports.
     /// Returns whether it did.
-    pub fn notice_start(&mut self, core: &mut Core<'_>, node: usize) -> bool {
+    pub fn poll_ready(&mut self, core: &mut Core<'_>, node: usize) -> bool {
         let became_ready =
-            self.by_node[node].is_starting && core.phase() == Phase::Work && self.is_listening(core, node).is_ok();
+            self.by_node[node].is_starting && core.phase() == Phase::Work && self.check_listening(core, node).is_ok();
         if became_ready {
             self.by_node[node].is_starting = false;
             self.note_ready(core, node);
@@ -468,12 +450,11 @@ impl Servers {
         became_ready
     }
 
-    // RENAME is_listening -> check_listening
     /// Checks that a node's server is running and listens on all its known ports.
     ///
     /// If it has no known ports, or has a `ready` command, then any port is enough, and so is having run for
     /// `STARTUP_GRACE`. A finished job always passes.
-    pub fn is_listening(&self, core: &mut Core<'_>, node: usize) -> Result<(), NotReady> {
+    pub fn check_listening(&self, core: &mut Core<'_>, node: usize) -> Result<(), NotReady> {
         let server = &self.by_node[node];
         let listening = core.cluster.listens(node as HostId);
         if server.is_finished_job {
@@ -487,19 +468,18 @@ impl Servers {
         {
             return Err(NotReady::MissingPort(port));
         }
-        if listening.is_empty() && core.cluster.now_ns() < server.started_ns + QUIET_START.0 {
+        if listening.is_empty() && core.cluster.now_ns() < server.started_ns + STARTUP_GRACE.0 {
             return Err(NotReady::NoPort);
         }
         Ok(())
     }
 }
 
-// RENAME demand_data -> require_data_node
 /// Stops the run without a verdict if no member with data is left. `lost` is the node that left last, for the message.
-pub fn demand_data(core: &Core<'_>, lost: usize) -> Result<(), Stop> {
-    if !core.machines.holders().is_empty() {
+pub fn require_data_node(core: &Core<'_>, lost: usize) -> Result<(), Stop> {
+    if !core.machines.data_nodes().is_empty() {
         return Ok(());
     }
     let remedy = "let the procedure `start` a machine, or use `machines` for a larger system";
-    fail(ADMIN_WORKS, format!("`{}` is lost, and was the last machine with data; {remedy}", core.name(lost)))
+    fail(ADMIN_WORKS, format!("`{}` is lost, and was the last machine with data; {remedy}", core.machine_name(lost)))
 }

@@ -9,32 +9,28 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    check::evidence::Evidence::{self, Against, Lacking, Met},
+    check::evidence::ObligationStatus::{self, Against, Lacking, Met},
     run::core::{Core, Phase},
-    spec::{obligations::Obligation, terms::Why},
+    spec::{obligations::Obligation, terms::UnmetReason},
 };
 
-// RENAME CALM_SHARE -> CALLS_PER_SUCCESS_MAX
 /// A client function counts as working only if at least one in this many of its calls succeeds.
-pub const CALM_SHARE: u64 = 10;
+pub const CALLS_PER_SUCCESS_MAX: u64 = 10;
 
-// RENAME CALM_MIN -> HEALTHY_CALLS_MIN
 /// The number of calls to a healthy cluster that are needed before their failures show that a client function is
 /// broken. Fewer prove nothing, because a system needs some time to recover after each fault.
-pub const CALM_MIN: u64 = 5;
+pub const HEALTHY_CALLS_MIN: u64 = 5;
 
 /// How often each client function succeeded after the trial, keyed by the obligation that it must keep working.
 #[derive(Default)]
 pub struct Successes(BTreeMap<Obligation, FunctionStats>);
 
-// RENAME Call -> FinishedCall
 /// A call of a client function, such as `write`, that has returned.
-pub struct Call {
+pub struct FinishedCall {
     pub began_ns: u64,
-    // RENAME is_calm -> was_healthy
     /// Whether the cluster was healthy when the call began: no fault was active, no procedure was running, and all
     /// servers were serving.
-    pub is_calm: bool,
+    pub was_healthy: bool,
     /// Whether the call succeeded, or was refused in a valid way, as a `cas` may be.
     pub has_worked: bool,
 }
@@ -67,30 +63,34 @@ impl SuccessRate {
 
     /// Whether fewer than one in `CALLS_PER_SUCCESS_MAX` calls worked. This is false if there were no calls.
     fn is_too_low(&self) -> bool {
-        self.worked * CALM_SHARE < self.calls
+        self.worked * CALLS_PER_SUCCESS_MAX < self.calls
     }
 }
 
 impl FunctionStats {
     /// Says whether the function met its obligation to keep working. A low success rate during the fault phase counts
     /// against the function only if its calls to a healthy cluster also failed. Otherwise it is merely inconclusive.
-    fn evidence(&self) -> Evidence {
+    fn evidence(&self) -> ObligationStatus {
         if self.during_faults.is_too_low() {
-            let fails_when_healthy = self.while_healthy.calls >= CALM_MIN && self.while_healthy.is_too_low();
-            if fails_when_healthy { Against(Why::FailsAfterTrial.into()) } else { Lacking(Why::FewSuccesses.into()) }
+            let fails_when_healthy = self.while_healthy.calls >= HEALTHY_CALLS_MIN && self.while_healthy.is_too_low();
+            if fails_when_healthy {
+                Against(UnmetReason::FailsAfterTrial.into())
+            } else {
+                Lacking(UnmetReason::FewSuccesses.into())
+            }
         } else if self.during_faults.worked + self.after_faults.worked > 0 {
             Met
         } else {
-            Lacking(Why::NoLaterSuccess.into())
+            Lacking(UnmetReason::NoLaterSuccess.into())
         }
     }
 }
 
 impl Successes {
     /// Counts a finished call of `function`. A call that began before the fault phase only registers the function.
-    pub fn add(&mut self, core: &Core<'_>, function: Obligation, call: &Call) {
+    pub fn add(&mut self, core: &Core<'_>, function: Obligation, call: &FinishedCall) {
         let stats = self.0.entry(function).or_default();
-        if core.phase() < Phase::Work || call.began_ns < core.began_ns() {
+        if core.phase() < Phase::Work || call.began_ns < core.faults_began_ns() {
             return;
         }
 
@@ -99,25 +99,27 @@ impl Successes {
         } else {
             stats.during_faults.add(call.has_worked);
         }
-        if call.is_calm {
+        if call.was_healthy {
             stats.while_healthy.add(call.has_worked);
         }
 
         if call.has_worked {
             stats.healthy_failure_streak = 0;
-        } else if call.is_calm {
+        } else if call.was_healthy {
             stats.healthy_failure_streak += 1;
         }
     }
 
     /// Returns, for each client function that was called, whether it met its obligation to keep working.
-    pub fn evidence(&self) -> impl Iterator<Item = (Obligation, Evidence)> {
+    pub fn evidence(&self) -> impl Iterator<Item = (Obligation, ObligationStatus)> {
         self.0.iter().map(|(function, stats)| (function.clone(), stats.evidence()))
     }
 
-    // RENAME stuck -> stuck_functions
     /// Returns the client functions that have failed several times on a healthy cluster, and never worked again.
-    pub fn stuck(&self) -> impl Iterator<Item = &Obligation> {
-        self.0.iter().filter(|(_, stats)| stats.healthy_failure_streak >= CALM_MIN).map(|(function, _)| function)
+    pub fn stuck_functions(&self) -> impl Iterator<Item = &Obligation> {
+        self.0
+            .iter()
+            .filter(|(_, stats)| stats.healthy_failure_streak >= HEALTHY_CALLS_MIN)
+            .map(|(function, _)| function)
     }
 }

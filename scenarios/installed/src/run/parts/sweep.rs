@@ -15,44 +15,38 @@ use serde::{Deserialize, Serialize};
 use super::servers::Servers;
 use crate::{
     run::core::{Core, NoEffect},
-    spec::steps::Kind,
+    spec::steps::StepKind,
 };
 
 /// The disk histories that a run's `sweep` steps saved, from which power losses at earlier times are tried later.
 #[derive(Default)]
 pub struct Sweep {
-    snapshots: Vec<Kept>,
+    snapshots: Vec<SweepSnapshot>,
     /// The number of tried power losses from which the system recovered correctly.
     passed_states: u64,
 }
 
-// RENAME Kept -> SweepSnapshot
 /// Everything that one `sweep` step saved: the history of each member's disk, and the power losses to try.
-pub struct Kept {
-    pub members: Vec<Member>,
-    // RENAME only -> only_node
+pub struct SweepSnapshot {
+    pub members: Vec<MemberSnapshot>,
     /// The only node that loses power, while the others are just killed. With `None`, all of them lose power.
-    pub only: Option<usize>,
-    // RENAME moments -> power_losses_ns
+    pub only_node: Option<usize>,
     /// The simulated times of the power losses to try, in ascending order.
-    pub moments: Vec<u64>,
+    pub power_losses_ns: Vec<u64>,
 }
 
-// RENAME Member -> MemberSnapshot
 /// A node as it was at a `sweep` step.
-pub struct Member {
+pub struct MemberSnapshot {
     pub node: usize,
     /// Whether the node was running the release from its `upgrade` key.
     pub is_upgraded: bool,
-    // RENAME past -> disk_history
     /// The file operations on the node's disk, with which it can be rewound to an earlier time.
-    pub past: Past,
+    pub disk_history: Past,
 }
 
-// RENAME Moment -> SweptPowerLoss
 /// One power loss that a sweep tried, described so that a control run can repeat it with ordinary steps.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Moment {
+pub struct SweptPowerLoss {
     /// The time of the power loss, counted from the start of the fault phase.
     pub at_ns: u64,
     /// The number that selects which unsynced writes survive.
@@ -67,17 +61,16 @@ impl Sweep {
     /// If the plan has a `sweep` step, makes the record of acknowledged writes keep its history, so that it can be
     /// rewound along with the disks.
     pub fn new(core: &Core<'_>) -> Self {
-        if core.plan.steps.iter().any(|step| step.action.sort() == Kind::Sweep) {
+        if core.plan.steps.iter().any(|step| step.action.step_kind() == StepKind::Sweep) {
             core.recorder.with_state(|ledger| ledger.keep_history());
         }
         Self::default()
     }
 
-    // RENAME keep -> save_snapshot
     /// Carries out a `sweep` step: saves the history of every member's disk, and picks up to `states_max` earlier times
     /// for a power loss. These lie within the fault phase, and after the latest start of any server. With `only_node`,
     /// just that node will lose power.
-    pub fn keep(
+    pub fn save_snapshot(
         &mut self,
         core: &mut Core<'_>,
         servers: &Servers,
@@ -85,25 +78,25 @@ impl Sweep {
         only_node: Option<usize>,
     ) -> Result<(), NoEffect> {
         let mut members = Vec::new();
-        let mut earliest_ns = core.began_ns();
+        let mut earliest_ns = core.faults_began_ns();
         for node in core.machines.members() {
             if !servers.is_up(node) {
-                return Err(NoEffect::MachineDown { machine: core.name(node) });
+                return Err(NoEffect::MachineDown { machine: core.machine_name(node) });
             }
             let history = core.cluster.past(node as HostId).ok_or(NoEffect::SharedVolume)?;
             earliest_ns = earliest_ns.max(servers.started_ns(node));
-            members.push(Member { node, is_upgraded: core.is_upgraded(node), past: history });
+            members.push(MemberSnapshot { node, is_upgraded: core.is_upgraded(node), disk_history: history });
         }
 
         let losing_power = members.iter().filter(|member| only_node.is_none_or(|node| node == member.node));
         let operations =
-            losing_power.flat_map(|member| member.past.operations()).filter(|(at_ns, _)| *at_ns > earliest_ns);
+            losing_power.flat_map(|member| member.disk_history.operations()).filter(|(at_ns, _)| *at_ns > earliest_ns);
         let stream = &mut Seed::new(core.plan.seed).split("sweep").split(self.snapshots.len() as u64).stream();
         let times_ns = pick_power_loss_times(operations, states_max, stream);
         if times_ns.is_empty() {
             return Err(NoEffect::NoFileOperations);
         }
-        self.snapshots.push(Kept { members, only: only_node, moments: times_ns });
+        self.snapshots.push(SweepSnapshot { members, only_node, power_losses_ns: times_ns });
         Ok(())
     }
 
@@ -112,15 +105,13 @@ impl Sweep {
         self.passed_states += 1;
     }
 
-    // RENAME passed -> passed_states
     /// Returns the number of power losses that sweeps tried, and from which the system recovered correctly.
-    pub fn passed(&self) -> u64 {
+    pub fn passed_states(&self) -> u64 {
         self.passed_states
     }
 
-    // RENAME take -> take_snapshots
     /// Removes and returns the disk histories that the `sweep` steps saved.
-    pub fn take(&mut self) -> Vec<Kept> {
+    pub fn take_snapshots(&mut self) -> Vec<SweepSnapshot> {
         std::mem::take(&mut self.snapshots)
     }
 }

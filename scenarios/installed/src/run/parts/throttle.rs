@@ -80,7 +80,7 @@ impl Throttle {
 
         let has_switched = self.is_on() != was_on;
         if has_switched {
-            core.log(None, || format!("the throttle is {}", if self.is_on() { "on" } else { "off" }));
+            core.print_log_line(None, || format!("the throttle is {}", if self.is_on() { "on" } else { "off" }));
         }
         has_switched
     }

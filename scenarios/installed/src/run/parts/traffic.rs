@@ -24,9 +24,8 @@ pub struct Traffic {
 }
 
 impl Traffic {
-    // RENAME follow -> advance_window
     /// Starts a new window for counting the nodes' traffic, if the current one is over.
-    pub fn follow(&mut self, core: &mut Core<'_>) {
+    pub fn advance_window(&mut self, core: &mut Core<'_>) {
         let now_ns = core.now_ns();
         if now_ns >= self.window_began_ns + WINDOW.0 {
             self.sent_before_previous_window =
@@ -35,22 +34,20 @@ impl Traffic {
         }
     }
 
-    // RENAME ranked -> busiest_first
     /// Returns `nodes` sorted by the bytes that they recently sent to other nodes, the busiest first.
-    pub fn ranked(&self, core: &Core<'_>, mut nodes: Vec<usize>) -> Vec<usize> {
+    pub fn busiest_first(&self, core: &Core<'_>, mut nodes: Vec<usize>) -> Vec<usize> {
         let sent = bytes_sent_to_nodes(core);
         nodes.sort_by_key(|node| Reverse(sent[*node] - self.sent_before_previous_window.get(*node).unwrap_or(&0)));
         nodes
     }
 }
 
-// RENAME reached -> reachable_data_nodes
 /// Returns the nodes with data to which the link from the machine `client` is not cut. If every such link is cut, this
 /// returns all nodes with data.
-pub fn reached(core: &mut Core<'_>, client: usize) -> Vec<usize> {
-    let mut nodes = core.machines.holders();
+pub fn reachable_data_nodes(core: &mut Core<'_>, client: usize) -> Vec<usize> {
+    let mut nodes = core.machines.data_nodes();
     nodes.retain(|node| !core.cluster.wire.link(client as HostId, *node as HostId).cut);
-    if nodes.is_empty() { core.machines.holders() } else { nodes }
+    if nodes.is_empty() { core.machines.data_nodes() } else { nodes }
 }
 
 /// Returns, for each node, the total number of bytes that the network has delivered from it to any node.

@@ -6,7 +6,7 @@
 use harness::plan::Nanos;
 
 use crate::{
-    facts::excuse::Cause,
+    facts::excuse::ExcuseReason,
     run::{core::Task, world::World},
     spec::{kernel, knobs},
 };
@@ -14,10 +14,9 @@ use crate::{
 /// The time between two checks of whether the plan has anything left to do.
 const POLL_INTERVAL: Nanos = Nanos::millis(500);
 
-// RENAME finale -> closing_steps_start
 /// Returns the offset at which the last 1% of a fault phase with this `duration` begins, in whole milliseconds. Steps
 /// from then on are *closing steps*: if the phase ends early, they move along with its end.
-pub fn finale(duration: Nanos) -> Nanos {
+pub fn closing_steps_start(duration: Nanos) -> Nanos {
     let duration_ms = duration.0 / 1_000_000;
     Nanos::millis(duration_ms * 99 / 100)
 }
@@ -37,8 +36,8 @@ pub fn steps_outlast_clients(world: &World<'_>) -> bool {
     plan.knobs.get(knobs::OVERTIME) > Nanos::ZERO
         && kernel::states_have_overtime(&plan.knobs)
         && !world.clients_take_orders()
-        && world.statuses().all(|status| status.unpausable.is_none())
-        && plan.steps.iter().any(|step| step.action.sort().is_of_state())
+        && world.statuses().all(|status| status.unpausable_programs.is_none())
+        && plan.steps.iter().any(|step| step.action.step_kind().is_state_step())
 }
 
 /// Moves the end of the fault phase earlier if the plan has nothing else left to do. The phase then continues only for
@@ -48,7 +47,7 @@ pub fn steps_outlast_clients(world: &World<'_>) -> bool {
 pub fn skip_idle_time(world: &mut World<'_>) -> u64 {
     let outlasts_clients = steps_outlast_clients(world);
     let may_end_early = world.clients_take_orders() || world.core().observer.is_some() || outlasts_clients;
-    let duration_with_overtime = world.core().time();
+    let duration_with_overtime = world.core().fault_phase_length();
     let regular_duration = world.system().limits.time;
     // Clients that keep their own schedule work for the entire regular duration.
     let rest = if outlasts_clients { regular_duration } else { world.plan().knobs.get(knobs::REST) };
@@ -58,14 +57,14 @@ pub fn skip_idle_time(world: &mut World<'_>) -> u64 {
     }
 
     let now_ns = world.now_ns();
-    let began_ns = world.core().began_ns();
-    let closing_ns = began_ns + finale(duration_with_overtime).0;
+    let began_ns = world.core().faults_began_ns();
+    let closing_ns = began_ns + closing_steps_start(duration_with_overtime).0;
     if !is_only_closing_left(world, now_ns, closing_ns) {
-        return world.after(POLL_INTERVAL);
+        return world.deadline_after(POLL_INTERVAL);
     }
 
     // The `rest` knob never extends a run into its overtime.
-    let regular_closing_ns = began_ns + finale(regular_duration).0;
+    let regular_closing_ns = began_ns + closing_steps_start(regular_duration).0;
     let new_closing_ns = (now_ns + rest.0).min(regular_closing_ns.max(now_ns));
     let skipped_ns = closing_ns.saturating_sub(new_closing_ns);
     let has_scheduled_steps = world.core().tasks().any(|(_, task)| matches!(task, Task::Step(_)));
@@ -73,11 +72,11 @@ pub fn skip_idle_time(world: &mut World<'_>) -> u64 {
         world.end_fault_phase_early();
     } else if skipped_ns > 0 {
         if new_closing_ns < regular_closing_ns {
-            world.excuse(Cause::EarlyEnd, &world.machines().members());
+            world.excuse(ExcuseReason::EarlyEnd, &world.machines().members());
         }
         world.move_tasks_earlier(skipped_ns, |at_ns, task| is_closing_task(task, at_ns, closing_ns));
     }
-    world.after(POLL_INTERVAL)
+    world.deadline_after(POLL_INTERVAL)
 }
 
 /// Whether the plan has nothing left to do before `closing_ns`, the start of the last 1% of the fault phase. The
@@ -86,10 +85,10 @@ fn is_only_closing_left(world: &World<'_>, now_ns: u64, closing_ns: u64) -> bool
     let core = world.core();
     let has_state_invariants = !core.system.operator.states.is_empty();
     let is_skippable = |task: Task| match task {
-        Task::Ask(_) | Task::Halt => true,
+        Task::QueryInvariant(_) | Task::Halt => true,
         // Saved plans with clients waited for the timeout of each clean stop, even though the server had already
         // exited. They must keep that timing.
-        Task::Kill(..) => has_state_invariants,
+        Task::StopTimeout(..) => has_state_invariants,
         _ => false,
     };
     world.operator().is_idle()

@@ -7,12 +7,12 @@ use harness::evidence::Row;
 use machine::cluster::HostId;
 
 use crate::{
-    check::evidence::Evidence::{Against, Lacking, Met},
+    check::evidence::ObligationStatus::{Against, Lacking, Met},
     run::{
         core::Phase,
         world::{World, damage},
     },
-    spec::{faults, obligations::Sort, steps, terms::Why},
+    spec::{faults, obligations::ObligationKind, steps, terms::UnmetReason},
 };
 
 pub use super::releases::Releases;
@@ -28,7 +28,7 @@ pub fn rows(world: &mut World<'_>, releases: &Releases, is_complete: bool) -> Ve
 
     let mut rows: Vec<_> = world.workloads().flat_map(|workload| workload.evidence(world, is_complete)).collect();
     if has_reached_faults {
-        rows.extend(world.witness().rows());
+        rows.extend(world.obligations().rows());
     }
     rows
 }
@@ -40,13 +40,13 @@ pub fn rows(world: &mut World<'_>, releases: &Releases, is_complete: bool) -> Ve
 fn record_from_final_state(world: &mut World<'_>, releases: &Releases, is_complete: bool) {
     let system = world.system();
     for (table_index, table) in system.operator.admins.iter().enumerate() {
-        let last_step = table.moves.len() as u64;
-        if world.operator().has_worked(table_index, last_step, None) {
-            world.witness().meet(Sort::Admin.named(&table.name));
+        let last_step = table.steps.len() as u64;
+        if world.operator().has_succeeded(table_index, last_step, None) {
+            world.obligations().meet(ObligationKind::Admin.named(&table.name));
         }
     }
-    for (node, pattern) in world.logs().found().clone() {
-        world.witness().meet(Sort::Logs.of(&pattern, &system.nodes[node].kind));
+    for (node, pattern) in world.logs().matched_patterns().clone() {
+        world.obligations().meet(ObligationKind::Logs.qualified(&pattern, &system.nodes[node].kind));
     }
 
     releases.record_evidence(world, is_complete);
@@ -57,26 +57,24 @@ fn record_from_final_state(world: &mut World<'_>, releases: &Releases, is_comple
     }
 }
 
-// RENAME functions -> record_client_functions
 /// Records, for each client function of the named workload, whether it kept working after the initial trial.
-pub fn functions(world: &mut World<'_>, workload: &str, is_complete: bool) {
+pub fn record_client_functions(world: &mut World<'_>, workload: &str, is_complete: bool) {
     let results: Vec<_> = world.clients().successes().evidence().collect();
     for (function, evidence) in results {
         // In an incomplete run, the failure that ended it may also have broken the operations, so only successes count.
-        if function.of == workload && (is_complete || evidence == Met) {
-            world.witness().show(function, evidence);
+        if function.qualifier == workload && (is_complete || evidence == Met) {
+            world.obligations().set_status(function, evidence);
         }
     }
 }
 
-// RENAME own_test -> record_test_under_faults
 /// Records whether the user's own checks were still active after the first fault. This is required only if a fault
 /// occurred, and no workload records a history. If they were not active, the summary shows `reason_if_unmet`.
-pub fn own_test(world: &mut World<'_>, reason_if_unmet: Why) {
-    if world.faults().has_faulted() && !world.statuses().any(|status| status.has_history) {
-        let evidence = if world.faults().has_met_test() { Met } else { Against(reason_if_unmet.into()) };
-        world.witness().declare(Sort::Test.named(""));
-        world.witness().show(Sort::Test.named(""), evidence);
+pub fn record_test_under_faults(world: &mut World<'_>, reason_if_unmet: UnmetReason) {
+    if world.faults().any_injected() && !world.statuses().any(|status| status.has_history) {
+        let evidence = if world.faults().test_worked_after_fault() { Met } else { Against(reason_if_unmet.into()) };
+        world.obligations().declare(ObligationKind::CheckUnderFaults.named(""));
+        world.obligations().set_status(ObligationKind::CheckUnderFaults.named(""), evidence);
     }
 }
 
@@ -84,27 +82,27 @@ pub fn own_test(world: &mut World<'_>, reason_if_unmet: Why) {
 /// system file, or there are too few machines.
 fn record_inapplicable_faults(world: &mut World<'_>) {
     let system = world.system();
-    let applicable = faults::suitable(system);
+    let applicable = faults::applicable_faults(system);
     let has_damage_patterns = system.nodes.iter().any(|node| !node.damage.is_empty());
-    for kind in steps::Kind::ALL.iter().filter(|kind| !applicable.contains(kind)) {
+    for kind in steps::StepKind::ALL.iter().filter(|kind| !applicable.contains(kind)) {
         let evidence = match kind {
-            steps::Kind::Upgrade => Against(Why::NoKey.with(&["upgrade"])),
-            steps::Kind::Damage if !has_damage_patterns => Against(Why::NoKey.with(&["damage"])),
+            steps::StepKind::Upgrade => Against(UnmetReason::NoKey.with(&["upgrade"])),
+            steps::StepKind::Damage if !has_damage_patterns => Against(UnmetReason::NoKey.with(&["damage"])),
             // Another run may pick a larger cluster.
-            _ => Lacking(Why::FewMachines.into()),
+            _ => Lacking(UnmetReason::FewMachines.into()),
         };
-        world.witness().show(Sort::Fault.named(kind.as_str()), evidence);
+        world.obligations().set_status(ObligationKind::Fault.named(kind.as_str()), evidence);
     }
 }
 
 /// Records each kind of fault that took effect as tested. A disk fault counts only if a disk call really failed.
 fn record_injected_faults(world: &mut World<'_>) {
-    let injected: Vec<_> = world.faults().kinds().collect();
+    let injected: Vec<_> = world.faults().injected_kinds().collect();
     let has_disk_error = world.machines().nodes().any(|node| world.cluster().disk_error_ns(node as HostId).is_some());
     for kind in injected {
-        let is_disk_fault = kind == steps::Kind::DiskFault.as_str() || kind == steps::Kind::DiskFull.as_str();
-        let evidence = if is_disk_fault && !has_disk_error { Lacking(Why::NoFailedCall.into()) } else { Met };
-        world.witness().show(Sort::Fault.named(kind), evidence);
+        let is_disk_fault = kind == steps::StepKind::DiskFault.as_str() || kind == steps::StepKind::DiskFull.as_str();
+        let evidence = if is_disk_fault && !has_disk_error { Lacking(UnmetReason::NoFailedCall.into()) } else { Met };
+        world.obligations().set_status(ObligationKind::Fault.named(kind), evidence);
     }
 }
 
@@ -115,12 +113,15 @@ fn record_damage_patterns(world: &mut World<'_>) {
         let config = &world.system().nodes[node];
         for pattern in &config.damage {
             let has_match = !damage::matching_files(world.core(), node, pattern).is_empty();
-            let evidence = if has_match { Met } else { Against(Why::NoMatch.into()) };
-            world.witness().show(Sort::Pattern.of(pattern, &config.kind), evidence);
+            let evidence = if has_match { Met } else { Against(UnmetReason::NoMatch.into()) };
+            world.obligations().set_status(ObligationKind::DamagePattern.qualified(pattern, &config.kind), evidence);
 
             // Random plans corrupt files only if at least three nodes store data.
-            if world.system().holders().len() <= 2 {
-                world.witness().show(Sort::Damage.of(pattern, &config.kind), Lacking(Why::FewCopies.into()));
+            if world.system().data_nodes().len() <= 2 {
+                world.obligations().set_status(
+                    ObligationKind::Damage.qualified(pattern, &config.kind),
+                    Lacking(UnmetReason::FewCopies.into()),
+                );
             }
         }
     }

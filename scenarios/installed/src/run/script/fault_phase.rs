@@ -14,17 +14,17 @@ use crate::{
     facts::Fact,
     run::{
         core::{Core, NoEffect, Phase, Stop},
-        parts::{disks::Disks, operator::Errand, pairs::Activity},
+        parts::{disks::PreparedDisks, operator::AdminInvocation, pairs::Activity},
         world::{
             World,
             steps::begin_step,
-            targets::target,
-            workload::{Happening, Stage},
+            targets::resolve_target,
+            workload::{Notification, Stage},
         },
     },
     spec::{
         knobs,
-        operator::{Admin, Command, Do},
+        operator::{Admin, Command, ProcedureAction},
         steps::{Action, Target},
     },
 };
@@ -43,18 +43,20 @@ pub fn begin(world: &mut World<'_>, halt_at: Option<Nanos>) -> Result<(), Stop> 
         world.extend_fault_phase(overtime);
     }
     world.begin_fault_phase(halt_at);
-    world.play(Stage::Work)
+    world.run_stage(Stage::Work)
 }
 
 /// Runs the simulation until the fault phase is over and all admin commands have exited. Meanwhile, it executes the
 /// steps in the operator's queue one at a time.
-pub fn run_to_end(world: &mut World<'_>, disks: &Disks) -> Result<(), Stop> {
+pub fn run_to_end(world: &mut World<'_>, disks: &PreparedDisks) -> Result<(), Stop> {
     while world.phase() == Phase::Work {
-        match world.operator_mut().next() {
+        match world.operator_mut().pop_queued() {
             Some(position) => execute_queued_step(world, disks, position)?,
             None => {
                 let until_ns = skip_idle_time(world);
-                world.go_on(until_ns, &|world| world.phase() != Phase::Work || world.operator().has_queue())?;
+                world.run_until(until_ns, &|world| {
+                    world.phase() != Phase::Work || world.operator().has_queued_steps()
+                })?;
             }
         }
     }
@@ -63,13 +65,13 @@ pub fn run_to_end(world: &mut World<'_>, disks: &Disks) -> Result<(), Stop> {
 
 /// Waits until all admin commands that run in the background have exited or timed out.
 fn wait_for_admin_commands(world: &mut World<'_>) -> Result<(), Stop> {
-    world.go_on(u64::MAX, &|world| !world.operator().has_commands())
+    world.run_until(u64::MAX, &|world| !world.operator().has_running_commands())
 }
 
 /// Executes a plan step from the operator's queue: `admin`, `check`, `work`, `idle`, or a step that a workload owns.
-fn execute_queued_step(world: &mut World<'_>, disks: &Disks, position: usize) -> Result<(), Stop> {
+fn execute_queued_step(world: &mut World<'_>, disks: &PreparedDisks, position: usize) -> Result<(), Stop> {
     for workload in world.workloads() {
-        if workload.carry_out(world, position)? {
+        if workload.execute_step(world, position)? {
             return Ok(());
         }
     }
@@ -90,7 +92,7 @@ fn execute_queued_step(world: &mut World<'_>, disks: &Disks, position: usize) ->
 /// The target is `step_target` if the step names one, or else the table's own `node`, or else the first data node.
 fn execute_admin_step(
     world: &mut World<'_>,
-    disks: &Disks,
+    disks: &PreparedDisks,
     position: usize,
     table_name: &str,
     step_target: Option<&Target>,
@@ -101,11 +103,11 @@ fn execute_admin_step(
     // A procedure does not overlap with other admin commands.
     if !table.is_command {
         wait_for_admin_commands(world)?;
-        world.hold_clients(false);
+        world.set_clients_paused(false);
     }
 
     let resolved_node = match step_target.map(Target::as_str).or(table.node.as_deref()) {
-        Some(name) => target(world, position, name)?,
+        Some(name) => resolve_target(world, position, name)?,
         None => Ok(default_target(world)),
     };
     let resolved_node = resolved_node.and_then(|node| check_preconditions(world.core(), table, node).map(|()| node));
@@ -117,12 +119,14 @@ fn execute_admin_step(
     begin_step(world, position);
     world.end_step(position, resolved_node.clone().map(Some));
     let Ok(node) = resolved_node else { return Ok(()) };
-    world.fact(node, Fact::AdminBegan { name: Text::from(table_name) });
+    world.record_fact(node, Fact::AdminBegan { name: Text::from(table_name) });
     world.note_activity(Activity::Admin(table_index));
 
-    let invocation = Errand { admin: table_index, node, is_chosen: step_target.is_none() };
-    match &table.moves[0].action {
-        Do::Run(command) if table.is_command => start_background_command(world, table, command, invocation),
+    let invocation = AdminInvocation { admin: table_index, node, is_node_chosen_by_table: step_target.is_none() };
+    match &table.steps[0].action {
+        ProcedureAction::Run(command) if table.is_command => {
+            start_background_command(world, table, command, invocation)
+        }
         _ => procedures::execute(world, disks, invocation),
     }
 }
@@ -131,7 +135,7 @@ fn execute_admin_step(
 /// or else the first member.
 fn default_target(world: &World<'_>) -> usize {
     let machines = world.machines();
-    machines.holders().into_iter().chain(machines.members()).next().unwrap_or(0)
+    machines.data_nodes().into_iter().chain(machines.members()).next().unwrap_or(0)
 }
 
 /// Starts the single command of an admin table, and leaves it to the operator to collect the result.
@@ -139,18 +143,18 @@ fn start_background_command(
     world: &mut World<'_>,
     table: &Admin,
     command: &Command,
-    invocation: Errand,
+    invocation: AdminInvocation,
 ) -> Result<(), Stop> {
-    let deadline_ns = world.after(table.timeout);
+    let deadline_ns = world.deadline_after(table.timeout);
     // Pause the clients, because their next write could mask the state that the command leaves behind.
     let client_pause = world.plan().knobs.get(knobs::QUIET);
     if client_pause > Nanos::ZERO {
         world.pause_clients_for(client_pause);
     }
 
-    world.notify_workloads(Happening::Admin(table));
-    let program = world.start_command(command, invocation.node)?;
-    world.operator_mut().watch(invocation, program, deadline_ns);
+    world.notify_workloads(Notification::Admin(table));
+    let program = world.start_operator_command(command, invocation.node)?;
+    world.operator_mut().track_command(invocation, program, deadline_ns);
     Ok(())
 }
 
@@ -158,17 +162,17 @@ fn start_background_command(
 /// members as the table requires.
 fn check_preconditions(core: &Core<'_>, table: &Admin, node: usize) -> Result<(), NoEffect> {
     if core.machines.is_absent(node) && !core.system.nodes[node].is_spare {
-        return Err(NoEffect::MachineLost { machine: core.name(node) });
+        return Err(NoEffect::MachineLost { machine: core.machine_name(node) });
     }
-    if (core.machines.members().len() as u64) < table.machines {
-        return Err(NoEffect::TooFewMembers { admin: table.name.clone(), needed: table.machines });
+    if (core.machines.members().len() as u64) < table.machines_min {
+        return Err(NoEffect::TooFewMembers { admin: table.name.clone(), needed: table.machines_min });
     }
     Ok(())
 }
 
 /// Retries each admin command that failed in the background, until it succeeds or the run fails. It skips a command
 /// whose node was lost, or for which too few members remain. Returns whether any command had failed.
-pub fn retry_failed_commands(world: &mut World<'_>, disks: &Disks) -> Result<bool, Stop> {
+pub fn retry_failed_commands(world: &mut World<'_>, disks: &PreparedDisks) -> Result<bool, Stop> {
     let failed = world.operator_mut().take_failed();
     for &invocation in &failed {
         let table = &world.system().operator.admins[invocation.admin];

@@ -5,13 +5,13 @@
 
 use harness::plan::Nanos;
 
-use super::{recovery::lose_if_damaged, requests::QueryError};
+use super::{recovery::remove_if_damaged, requests::QueryError};
 use crate::{
-    check::number,
-    last_words::shown,
+    check::parse_number,
+    log_tail::display_line,
     run::{
         core::{CommandError, Core, Phase, Stop, fail},
-        parts::invariants::{ANSWER_MAX, Answer, OBJECTION, nodes_to_ask},
+        parts::invariants::{INVARIANT_TIMEOUT, InvariantOutput, VIOLATION_EXIT_CODE, nodes_to_query},
         world::World,
     },
     spec::operator::{Invariant, Property},
@@ -19,16 +19,16 @@ use crate::{
 
 /// The result of running an invariant's command once for each node: all outputs, or the first node whose command
 /// failed.
-type QueryResult = Result<Vec<Answer>, QueryError<CommandError>>;
+type QueryResult = Result<Vec<InvariantOutput>, QueryError<CommandError>>;
 
 /// Checks every invariant on all nodes while the system is idle, either before the first fault or after the recovery.
 pub fn check_at_rest(world: &mut World<'_>) -> Result<(), Stop> {
     // Let the background queries finish first.
-    world.go_on(u64::MAX, &|world| !world.questions().are_open())?;
+    world.run_until(u64::MAX, &|world| !world.invariant_queries().any_pending())?;
     for invariant in &world.system().operator.invariants {
         check_with_retries(world, invariant)?;
     }
-    world.pause(Nanos::ZERO)
+    world.run_for(Nanos::ZERO)
 }
 
 /// Queries one invariant until all nodes respond, and agree if it is `equal-at-rest`, or until the `recovery` timeout
@@ -36,7 +36,7 @@ pub fn check_at_rest(world: &mut World<'_>) -> Result<(), Stop> {
 ///
 /// A failure before the first fault is a mistake in the system file, so it stops the run without a verdict.
 fn check_with_retries(world: &mut World<'_>, invariant: &Invariant) -> Result<(), Stop> {
-    let last_attempt = world.persist(|world, _| {
+    let last_attempt = world.retry(|world, _| {
         let result = query_all_nodes(world, invariant)?;
         let is_settled = result.as_ref().is_ok_and(|outputs| agree_if_required(invariant, outputs));
         Ok(if is_settled { Ok(result) } else { Err(result) })
@@ -51,14 +51,14 @@ fn check_with_retries(world: &mut World<'_>, invariant: &Invariant) -> Result<()
             if is_before_faults {
                 return reject_invariant(world.core(), invariant, node, &format!("fails: {error}"));
             }
-            if lose_if_damaged(world, node)? {
+            if remove_if_damaged(world, node)? {
                 return check_with_retries(world, invariant);
             }
             return world.fail_invariant(invariant, node, &error);
         }
     };
     if is_before_faults && !is_settled {
-        let values: Vec<String> = outputs.iter().map(|(_, _, value)| format!("`{}`", shown(value))).collect();
+        let values: Vec<String> = outputs.iter().map(|(_, _, value)| format!("`{}`", display_line(value))).collect();
         let (first_node, _, _) = outputs[0];
         return reject_invariant(world.core(), invariant, first_node, &format!("differs: {}", values.join(", ")));
     }
@@ -71,7 +71,7 @@ fn check_with_retries(world: &mut World<'_>, invariant: &Invariant) -> Result<()
     }
 
     // Only repeated outputs can show that one node kept its claim while another one made the same claim.
-    if invariant.holds.contains(&Property::AtMostOne) && !is_before_faults {
+    if invariant.properties.contains(&Property::AtMostOne) && !is_before_faults {
         for output in query_all_nodes(world, invariant)?.unwrap_or_default() {
             world.record_invariant_output(invariant, output, false);
         }
@@ -91,24 +91,26 @@ pub fn check_once(world: &mut World<'_>, invariant: &Invariant) -> Result<bool, 
 }
 
 /// Whether all nodes printed the same text, or the invariant does not require that because it is not `equal-at-rest`.
-fn agree_if_required(invariant: &Invariant, outputs: &[Answer]) -> bool {
+fn agree_if_required(invariant: &Invariant, outputs: &[InvariantOutput]) -> bool {
     let [(_, _, first_value), others @ ..] = outputs else { return true };
-    !invariant.holds.contains(&Property::EqualAtRest) || others.iter().all(|(_, _, value)| value == first_value)
+    !invariant.properties.contains(&Property::EqualAtRest) || others.iter().all(|(_, _, value)| value == first_value)
 }
 
 /// Runs an invariant's command for each of its nodes in turn, up to the first failure. From the fault phase on, a
 /// command that exits with status 99 reports a violation, which stops the run.
 fn query_all_nodes(world: &mut World<'_>, invariant: &Invariant) -> Result<QueryResult, Stop> {
     let mut outputs = Vec::new();
-    for node in nodes_to_ask(world.machines(), invariant) {
+    for node in nodes_to_query(world.machines(), invariant) {
         let queried_ns = world.now_ns();
-        let program = match world.start_command(&invariant.command, node)? {
+        let program = match world.start_operator_command(&invariant.command, node)? {
             Ok(program) => program,
             Err(error) => return Ok(Err(QueryError { node, error })),
         };
-        match world.wait_for(program, ANSWER_MAX)? {
+        match world.wait_for_command(program, INVARIANT_TIMEOUT)? {
             Ok(output) => outputs.push((node, queried_ns, output.trim().to_owned())),
-            Err(error) if world.programs().status(program) == Some(OBJECTION) && world.phase() >= Phase::Work => {
+            Err(error)
+                if world.programs().exit_code(program) == Some(VIOLATION_EXIT_CODE) && world.phase() >= Phase::Work =>
+            {
                 return world.fail_invariant(invariant, node, &error);
             }
             Err(error) => return Ok(Err(QueryError { node, error })),
@@ -119,12 +121,17 @@ fn query_all_nodes(world: &mut World<'_>, invariant: &Invariant) -> Result<Query
 
 /// Rejects an invariant whose first output would let it pass vacuously: text that is not a number for `never-falls`, or
 /// empty text for `equal-at-rest`.
-fn require_checkable_output(core: &Core<'_>, invariant: &Invariant, output: &Answer) -> Result<(), Stop> {
+fn require_checkable_output(core: &Core<'_>, invariant: &Invariant, output: &InvariantOutput) -> Result<(), Stop> {
     let (node, _, value) = output;
-    if invariant.holds.contains(&Property::NeverFalls) && number(value).is_none() {
-        return reject_invariant(core, invariant, *node, &format!("prints `{}`, which is no number", shown(value)));
+    if invariant.properties.contains(&Property::NeverFalls) && parse_number(value).is_none() {
+        return reject_invariant(
+            core,
+            invariant,
+            *node,
+            &format!("prints `{}`, which is no number", display_line(value)),
+        );
     }
-    if invariant.holds.contains(&Property::EqualAtRest) && value.is_empty() {
+    if invariant.properties.contains(&Property::EqualAtRest) && value.is_empty() {
         return reject_invariant(core, invariant, *node, "prints nothing that could be compared");
     }
     Ok(())
@@ -134,6 +141,6 @@ fn require_checkable_output(core: &Core<'_>, invariant: &Invariant, output: &Ans
 /// the error message.
 fn reject_invariant(core: &Core<'_>, invariant: &Invariant, node: usize, problem: &str) -> Result<(), Stop> {
     let name = &invariant.name;
-    let machine = core.name(node);
+    let machine = core.machine_name(node);
     fail("invariant-works", format!("before any fault, the invariant `{name}` of `{machine}` {problem}"))
 }

@@ -5,43 +5,39 @@
 
 use harness::plan::Nanos;
 
-use super::recovery::silent;
+use super::recovery::report_no_recovery;
 use crate::{
     facts::frozen::{FrozenText, NoRecovery},
     run::{core::Stop, world::World},
-    spec::terms::Gap,
+    spec::terms::CoverageGap,
 };
 
-// RENAME Failed -> CallFailure
 /// The point at which an attempt to call a client function after the faults failed.
-pub enum Failed<E> {
-    // RENAME Before -> Preparation
+pub enum CallFailure<E> {
     /// The function was never called, because the client or a preceding write failed.
-    Before,
-    // RENAME Itself -> Function
+    Preparation,
     /// The function was called, and failed with this error.
-    Itself(E),
+    Function(E),
 }
 
-// RENAME demand -> require_function
 /// Retries `attempt`, which calls the client function `name`, for up to the `recovery` timeout plus `extra_time`. The
 /// second argument of `attempt` says whether half of that time has passed.
 ///
 /// If no attempt succeeds, and the function itself failed at least once, this reports a violation. If no attempt got as
 /// far as calling the function, it only records that the function was not checked.
-pub fn demand<E: FrozenText>(
+pub fn require_function<E: FrozenText>(
     world: &mut World<'_>,
     name: &str,
     extra_time: Nanos,
-    mut attempt: impl FnMut(&mut World<'_>, bool) -> Result<Result<(), Failed<E>>, Stop>,
+    mut attempt: impl FnMut(&mut World<'_>, bool) -> Result<Result<(), CallFailure<E>>, Stop>,
 ) -> Result<(), Stop> {
     let timeout = Nanos(world.system().limits.recovery.0.saturating_add(extra_time.0));
     let mut last_function_error = None;
-    let outcome = world.persist_for(timeout, |world, is_late| {
+    let outcome = world.retry_for(timeout, |world, is_late| {
         Ok(match attempt(world, is_late)? {
             Ok(()) => Ok(()),
-            Err(Failed::Before) => Err(()),
-            Err(Failed::Itself(error)) => {
+            Err(CallFailure::Preparation) => Err(()),
+            Err(CallFailure::Function(error)) => {
                 last_function_error = Some(error);
                 Err(())
             }
@@ -52,10 +48,15 @@ pub fn demand<E: FrozenText>(
     }
 
     let Some(error) = last_function_error else {
-        world.gap(Gap::LastCalls.with(&[name]));
+        world.record_gap(CoverageGap::LastCalls.with(&[name]));
         return Ok(());
     };
-    let first_data_node = world.machines().holders()[0];
+    let first_data_node = world.machines().data_nodes()[0];
     let frozen = NoRecovery::function_fails(name, error.frozen_text());
-    silent(world, first_data_node, format!("no `{name}` works although all faults have ended: {error}"), &frozen)
+    report_no_recovery(
+        world,
+        first_data_node,
+        format!("no `{name}` works although all faults have ended: {error}"),
+        &frozen,
+    )
 }

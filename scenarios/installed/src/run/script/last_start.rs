@@ -6,14 +6,14 @@
 use harness::plan::Nanos;
 
 use super::{
-    comeback::{UPTIME_MARGIN, report_crash_loop},
-    recovery::silent,
+    recovery::report_no_recovery,
+    server_recovery::{UPTIME_MARGIN, report_crash_loop},
     start::wait_until_ready,
 };
 use crate::{
     facts::frozen::NoRecovery,
     run::{core::Stop, world::World},
-    spec::terms::Gap,
+    spec::terms::CoverageGap,
 };
 
 /// The minimum time for which every server must run after its last start.
@@ -42,13 +42,13 @@ const CRASH_LOOP_EXITS: u32 = 2;
 pub fn watch_servers(world: &mut World<'_>) -> Result<(), Stop> {
     let recovery = world.system().limits.recovery;
     let calls_so_far = world.stamp().step;
-    let deadline_ns = world.after(recovery);
+    let deadline_ns = world.deadline_after(recovery);
     let calls_max = calls_so_far + CALL_BUDGET_MIN.max(calls_so_far / CALL_BUDGET_DIVISOR);
     let exits_before: Vec<u32> = world.machines().nodes().map(|node| exit_count(world, node)).collect();
 
     loop {
         world.report_late_crash();
-        world.pause(Nanos::ZERO)?;
+        world.run_for(Nanos::ZERO)?;
 
         let now_ns = world.now_ns();
         let is_within_budget = world.stamp().step < calls_max;
@@ -60,26 +60,26 @@ pub fn watch_servers(world: &mut World<'_>) -> Result<(), Stop> {
 
         // Report a crash loop only while the server is down. It has just exited then, so its log ends with the reason.
         let crashing = watched.into_iter().find(|&node| {
-            exit_count(world, node) >= exits_before[node] + CRASH_LOOP_EXITS && !world.servers().runs(node)
+            exit_count(world, node) >= exits_before[node] + CRASH_LOOP_EXITS && !world.servers().is_running(node)
         });
         if let Some(node) = crashing
             && now_ns > deadline_ns
         {
             return report_crash_loop(world, node);
         }
-        world.pause(POLL_INTERVAL)?;
+        world.run_for(POLL_INTERVAL)?;
     }
 
     for node in world.machines().members() {
         require_still_ready(world, node)?;
     }
     world.report_late_crash();
-    world.end_all_lines()
+    world.flush_partial_lines()
 }
 
 /// How often a node's server has exited by itself, as its `restart` key allows.
 fn exit_count(world: &World<'_>, node: usize) -> u32 {
-    let (count, _) = world.servers().exits(node);
+    let (count, _) = world.servers().allowed_exits(node);
     count
 }
 
@@ -89,13 +89,13 @@ fn needs_more_uptime(world: &World<'_>, node: usize, now_ns: u64, is_within_budg
     if world.servers().is_repeated_job(node) {
         return false;
     }
-    if !world.servers().runs(node) {
+    if !world.servers().is_running(node) {
         return world.core().will_start(node);
     }
 
-    let (exits, longest_uptime) = world.servers().exits(node);
+    let (exits, longest_uptime) = world.servers().allowed_exits(node);
     let after_exit = if exits > 0 { Nanos(longest_uptime.0 + UPTIME_MARGIN.0) } else { Nanos::ZERO };
-    let was_restarted = world.core().starts(node) > 1;
+    let was_restarted = world.core().start_count(node) > 1;
     let after_restart = if is_within_budget && was_restarted { UPTIME_AFTER_RESTART } else { Nanos::ZERO };
     let required_uptime = after_exit.max(after_restart).min(world.system().limits.recovery).max(UPTIME_MIN);
     now_ns < world.servers().started_ns(node) + required_uptime.0
@@ -105,15 +105,15 @@ fn needs_more_uptime(world: &World<'_>, node: usize, now_ns: u64, is_within_budg
 /// running process is not enough, because a wrapper script can outlive its server.
 fn require_still_ready(world: &mut World<'_>, node: usize) -> Result<(), Stop> {
     if world.servers().is_repeated_job(node) {
-        world.gap(Gap::RepeatedJob.with(&[&world.name(node)]));
+        world.record_gap(CoverageGap::RepeatedJob.with(&[&world.machine_name(node)]));
         return Ok(());
     }
-    if world.core().starts(node) == 1 {
+    if world.core().start_count(node) == 1 {
         return Ok(());
     }
 
-    let deadline_ns = world.after(world.system().limits.recovery);
+    let deadline_ns = world.deadline_after(world.system().limits.recovery);
     let Err(reason) = wait_until_ready(world, node, deadline_ns)? else { return Ok(()) };
     let frozen = NoRecovery::not_ready_after_last_start(reason.error.frozen_summary());
-    silent(world, node, format!("soon after its last start: {reason}"), &frozen)
+    report_no_recovery(world, node, format!("soon after its last start: {reason}"), &frozen)
 }

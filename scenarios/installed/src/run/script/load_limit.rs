@@ -7,7 +7,7 @@ use harness::plan::When;
 
 use crate::{
     run::{core::Core, world::World},
-    spec::{knobs, steps::Kind},
+    spec::{knobs, steps::StepKind},
 };
 
 /// Pauses the clients during one `work` step once they have begun as many operations as the plan's `load` knob allows.
@@ -22,8 +22,8 @@ pub struct LoadLimiter {
 impl LoadLimiter {
     pub fn new(world: &World<'_>) -> Self {
         Self {
-            operations_at_reset: world.clients().begun(),
-            seen_faults: world.faults().count(),
+            operations_at_reset: world.clients().operations_begun(),
+            seen_faults: world.faults().injected_count(),
             has_paused_clients: false,
         }
     }
@@ -39,17 +39,17 @@ impl LoadLimiter {
         }
 
         let now_ns = world.now_ns();
-        let has_new_fault = world.faults().count() != self.seen_faults;
-        self.seen_faults = world.faults().count();
-        let is_new_hold = has_new_fault && is_fault_active(world, Kind::Hold);
+        let has_new_fault = world.faults().injected_count() != self.seen_faults;
+        self.seen_faults = world.faults().injected_count();
+        let is_new_hold = has_new_fault && is_fault_active(world, StepKind::Hold);
         // An isolation is only useful if the isolated node misses writes.
-        if is_new_hold || is_fault_active(world, Kind::Isolate) || awaits_workload_event(world.core(), now_ns) {
-            self.operations_at_reset = world.clients().begun();
+        if is_new_hold || is_fault_active(world, StepKind::Isolate) || awaits_workload_event(world.core(), now_ns) {
+            self.operations_at_reset = world.clients().operations_begun();
         }
 
-        if world.clients().begun() >= self.operations_at_reset + allowance {
+        if world.clients().operations_begun() >= self.operations_at_reset + allowance {
             self.has_paused_clients = true;
-            world.hold_clients(true);
+            world.set_clients_paused(true);
         } else {
             self.resume_clients(world);
         }
@@ -59,14 +59,14 @@ impl LoadLimiter {
     pub fn resume_clients(&mut self, world: &mut World<'_>) {
         if self.has_paused_clients {
             self.has_paused_clients = false;
-            world.hold_clients(false);
+            world.set_clients_paused(false);
         }
     }
 }
 
 /// Whether a fault that a step of this kind injected is still in effect.
-fn is_fault_active(world: &World<'_>, kind: Kind) -> bool {
-    world.faults().lasting_steps().any(|position| world.plan().steps[position].action.sort() == kind)
+fn is_fault_active(world: &World<'_>, kind: StepKind) -> bool {
+    world.faults().active_steps().any(|position| world.plan().steps[position].action.step_kind() == kind)
 }
 
 /// Whether a plan step is waiting for an event that ordinary client operations must cause, because the step does not
@@ -75,8 +75,8 @@ fn awaits_workload_event(core: &Core<'_>, now_ns: u64) -> bool {
     let steps = &core.plan.steps;
     (0..steps.len()).any(|position| {
         matches!(steps[position].when, When::On(_))
-            && core.earlier(position).is_none_or(|earlier| steps[earlier].action.sort().is_passive())
+            && core.preceding_step(position).is_none_or(|earlier| steps[earlier].action.step_kind().is_passive())
             && core.recorder.step_waits_until(position).is_some_and(|until_ns| now_ns <= until_ns)
-            && !core.has_had_effect(position)
+            && !core.took_effect(position)
     })
 }

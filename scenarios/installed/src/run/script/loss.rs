@@ -8,16 +8,16 @@ use std::collections::BTreeSet;
 use crate::{
     facts::{
         Fact,
-        excuse::{Cause, Kept},
+        excuse::{ExcuseReason, RetainedData},
     },
     run::{
         core::{Phase, Stop},
         world::{
             World,
-            workload::{Happening, Stage},
+            workload::{Notification, Stage},
         },
     },
-    spec::{machines::Machines, settings::Holds},
+    spec::{machines::Machines, settings::StoredData},
 };
 
 /// Tracks which data a running procedure must preserve, and which losses it was allowed so far. Nested procedures share
@@ -25,7 +25,7 @@ use crate::{
 #[derive(Default)]
 pub struct LossTracker {
     /// The data that the last `remember` step read. It must survive any later loss.
-    pub remembered: Option<Kept>,
+    pub remembered: Option<RetainedData>,
     /// Whether the last `remember` step covered every node that stores data.
     pub has_full_backup: bool,
     /// The nodes that the procedure wiped and has not started since. They do not count as replicas.
@@ -35,7 +35,7 @@ pub struct LossTracker {
     /// The reads that were made on the expected survivor before a failover.
     pub failover_reads: Vec<FailoverRead>,
     /// The data that had to survive the procedure's previous loss. `None` if it has not lost any yet.
-    previously_kept: Option<Kept>,
+    previously_kept: Option<RetainedData>,
 }
 
 /// A group of reads that showed a node's data just before a failover to it. If this node survives the loss that
@@ -57,11 +57,11 @@ impl LossTracker {
         lost: &[usize],
         may_lose: Option<bool>,
     ) -> Option<Vec<usize>> {
-        let replicas = machines.holders().into_iter().filter(|node| !self.wiped_nodes.contains(node));
+        let replicas = machines.data_nodes().into_iter().filter(|node| !self.wiped_nodes.contains(node));
         let (lost_replicas, survivors): (Vec<usize>, Vec<usize>) = replicas.partition(|node| lost.contains(node));
 
         // The other shards do not replicate a lost shard, but a full backup does.
-        let loses_shard = lost_replicas.iter().any(|node| machines.system.nodes[*node].holds == Holds::Part);
+        let loses_shard = lost_replicas.iter().any(|node| machines.system.nodes[*node].stores == StoredData::Part);
         let loses_majority = !lost_replicas.is_empty() && survivors.len() <= lost_replicas.len();
         let may_lose_by_default = if loses_shard { self.has_full_backup } else { loses_majority };
         may_lose.unwrap_or(may_lose_by_default).then_some(survivors)
@@ -71,7 +71,7 @@ impl LossTracker {
     /// writes yet would otherwise show them to the clients.
     pub fn await_stale_replicas(&self, world: &mut World<'_>, table: &str) -> Result<(), Stop> {
         for data in world.readable_data() {
-            data.await_copies(world, table, &self.stale_nodes)?;
+            data.await_replicas(world, table, &self.stale_nodes)?;
         }
         Ok(())
     }
@@ -93,7 +93,7 @@ impl LossTracker {
         world: &mut World<'_>,
         table: &str,
         target: usize,
-        mut must_keep: Kept,
+        mut must_keep: RetainedData,
         survivor: Option<usize>,
     ) -> Result<(), Stop> {
         // Data that had to survive the previous loss must survive this one too, even if the new survivor lacks it.
@@ -110,26 +110,25 @@ impl LossTracker {
             must_keep.reads.dedup();
         }
 
-        world.play(Stage::Interrupt)?;
+        world.run_stage(Stage::Interrupt)?;
         for data in world.readable_data() {
             data.excuse_loss(world, table, &must_keep)?;
         }
         // A surviving shard does not replicate the lost one.
-        let has_replica = survivor.is_some_and(|node| world.system().nodes[node].holds != Holds::Part);
-        world.notify_workloads(Happening::Loss { has_copy: has_replica || self.remembered.is_some() });
+        let has_replica = survivor.is_some_and(|node| world.system().nodes[node].stores != StoredData::Part);
+        world.notify_workloads(Notification::Loss { has_copy: has_replica || self.remembered.is_some() });
         self.previously_kept = Some(must_keep.clone());
 
         let other_nodes: Vec<usize> = world.machines().nodes().filter(|node| Some(*node) != survivor).collect();
-        world.fact(target, Fact::MayLose { kept: None, has_excuse: true });
-        world.excuse(Cause::Loss(table, must_keep), &other_nodes);
+        world.record_fact(target, Fact::MayLose { kept: None, has_excuse: true });
+        world.excuse(ExcuseReason::Loss(table, must_keep), &other_nodes);
         if world.recorder().has_violation() { Err(Stop::Violated) } else { Ok(()) }
     }
 }
 
-// RENAME has_time -> has_time_left
 /// Whether a procedure may continue a wait that started at `began_ns`. There is no limit during the fault phase. After
 /// it, the `recovery` timeout applies, counted from `began_ns` or from the end of the faults, whichever is later.
-pub fn has_time(world: &mut World<'_>, began_ns: u64) -> bool {
+pub fn has_time_left(world: &mut World<'_>, began_ns: u64) -> bool {
     let deadline_ns = began_ns.max(world.core().healed_ns()).saturating_add(world.system().limits.recovery.0);
     world.phase() != Phase::Healed || world.now_ns() < deadline_ns
 }

@@ -22,18 +22,21 @@ use super::{
 };
 use crate::{
     check::ledger,
-    facts::{Entries, Fact, excuse::Kept, frozen::FrozenText},
+    facts::{Entries, Fact, excuse::RetainedData, frozen::FrozenText},
     run::{
         core::{CommandError, Phase, RoleError, Stop},
-        parts::{disks::Disks, invariants::OBJECTION, operator::Errand, servers::demand_data},
+        parts::{
+            disks::PreparedDisks, invariants::VIOLATION_EXIT_CODE, operator::AdminInvocation,
+            servers::require_data_node,
+        },
         world::{
             World,
             targets::resolve_role,
-            workload::{Happening, Stage},
+            workload::{Notification, Stage},
         },
     },
     spec::{
-        operator::{Admin, Command, Do, Move, SAME},
+        operator::{Admin, Command, ProcedureAction, ProcedureStep, SAME},
         settings::Variables,
     },
 };
@@ -60,9 +63,9 @@ impl FrozenText for RoleCommandError {
 /// The state of one admin table that is being executed. A table that another one calls has its own `Procedure`.
 struct Procedure<'a> {
     /// The disks that the nodes' `once` commands prepared, for setting up a wiped or replaced node.
-    disks: &'a Disks,
+    disks: &'a PreparedDisks,
     /// The admin table and the node that the plan's step started. For a nested table, this describes the outermost one.
-    invocation: Errand,
+    invocation: AdminInvocation,
     table: &'a Admin,
     /// The position of `table` among the system file's admin tables.
     table_index: usize,
@@ -90,8 +93,8 @@ struct CallerState {
 }
 
 impl<'a> Procedure<'a> {
-    fn current_step(&self) -> &'a Move {
-        &self.table.moves[self.step_number as usize - 1]
+    fn current_step(&self) -> &'a ProcedureStep {
+        &self.table.steps[self.step_number as usize - 1]
     }
 
     /// Returns the node among `survivors` from which the procedure is certain to recover the data: the only survivor,
@@ -108,8 +111,9 @@ impl<'a> Procedure<'a> {
     /// attempt, because it can move to another node.
     fn current_role(&self, world: &World<'_>) -> Option<&'a str> {
         // A single command that is being retried uses its table's `node` key, unless the plan's step named a node.
-        let uses_table_target =
-            self.table.is_command && self.table_index == self.invocation.admin && self.invocation.is_chosen;
+        let uses_table_target = self.table.is_command
+            && self.table_index == self.invocation.admin
+            && self.invocation.is_node_chosen_by_table;
         let name = if uses_table_target { self.table.node.as_deref()? } else { &self.current_step().node };
         let is_role = world.system().operator.roles.iter().any(|(role, _)| role == name);
         is_role.then_some(name)
@@ -118,35 +122,35 @@ impl<'a> Procedure<'a> {
 
 /// Executes the admin table that `invocation` names to its end, including nested tables. Afterwards, it restarts any
 /// server that the table left down, waits for stale replicas, and resumes the clients.
-pub fn execute(world: &mut World<'_>, disks: &Disks, invocation: Errand) -> Result<(), Stop> {
-    world.operator_mut().set_busy(true);
-    let last_data_node = world.machines().holders().pop();
+pub fn execute(world: &mut World<'_>, disks: &PreparedDisks, invocation: AdminInvocation) -> Result<(), Stop> {
+    world.operator_mut().set_in_procedure(true);
+    let last_data_node = world.machines().data_nodes().pop();
     let losses = execute_table(world, disks, invocation, invocation.admin, invocation.node, CallerState::default())?;
 
     for node in world.machines().nodes() {
-        if world.servers().is_held(node) {
+        if world.servers().is_held_down(node) {
             world.set_held_down(node, false);
             world.start_server(node)?;
         }
     }
     // If the system had data nodes before, the procedure must leave at least one.
     if let Some(node) = last_data_node {
-        demand_data(world.core(), node)?;
+        require_data_node(world.core(), node)?;
     }
     let table_name = world.system().operator.admins[invocation.admin].name.as_str();
     losses.await_stale_replicas(world, table_name)?;
 
-    world.operator_mut().set_busy(false);
-    world.fact(invocation.node, Fact::AdminEnded { name: Text::from(table_name) });
-    world.play(Stage::Resume)
+    world.operator_mut().set_in_procedure(false);
+    world.record_fact(invocation.node, Fact::AdminEnded { name: Text::from(table_name) });
+    world.run_stage(Stage::Resume)
 }
 
 /// Executes the steps of one admin table for the node `target`. Returns the caller's loss tracker, updated with this
 /// table's steps.
 fn execute_table(
     world: &mut World<'_>,
-    disks: &Disks,
-    invocation: Errand,
+    disks: &PreparedDisks,
+    invocation: AdminInvocation,
     table_index: usize,
     target: usize,
     caller: CallerState,
@@ -158,20 +162,20 @@ fn execute_table(
         table,
         table_index,
         target,
-        peers: world.machines().others(target),
+        peers: world.machines().peers(target),
         step_number: 0,
         has_earlier_success: caller.has_earlier_success,
         losses: caller.losses,
         next_change_in_callers: caller.next_change,
     };
-    world.notify_workloads(Happening::Admin(table));
+    world.notify_workloads(Notification::Admin(table));
 
-    for step in &table.moves {
+    for step in &table.steps {
         procedure.step_number += 1;
         if !table.is_command {
             let name = Text::from(table.name.as_str());
-            let does = Text::from(step.action.word());
-            world.fact(target, Fact::AdminStep { name, step: procedure.step_number, does });
+            let does = Text::from(step.action.name());
+            world.record_fact(target, Fact::AdminStep { name, step: procedure.step_number, does });
         }
         execute_step(world, &mut procedure, step)?;
         world.operator_mut().note_success(table_index, procedure.step_number, target);
@@ -182,8 +186,8 @@ fn execute_table(
 
 /// Resolves the nodes that a procedure step names, and applies its action to them. If the step stops servers at the
 /// beginning of a failover, this also records the data that the failover must preserve.
-fn execute_step(world: &mut World<'_>, procedure: &mut Procedure<'_>, step: &Move) -> Result<(), Stop> {
-    if let Do::Run(command) | Do::Check(command) = &step.action
+fn execute_step(world: &mut World<'_>, procedure: &mut Procedure<'_>, step: &ProcedureStep) -> Result<(), Stop> {
+    if let ProcedureAction::Run(command) | ProcedureAction::Check(command) = &step.action
         && let Some(role) = procedure.current_role(world)
     {
         return retry_command_on_role(world, procedure, command, role);
@@ -193,19 +197,19 @@ fn execute_step(world: &mut World<'_>, procedure: &mut Procedure<'_>, step: &Mov
         Some(nodes) => nodes,
         None => vec![retry_step(world, procedure, procedure.target, |world| resolve_role(world, &step.node))?],
     };
-    if matches!(step.action, Do::Start(_) | Do::Restart(_)) {
+    if matches!(step.action, ProcedureAction::Start(_) | ProcedureAction::Restart(_)) {
         procedure.losses.wiped_nodes.retain(|node| !nodes.contains(node));
     }
 
     let failover_survivors = match step.action {
-        Do::Stop | Do::Kill => lookahead::failover_survivors(world, procedure, &nodes),
+        ProcedureAction::Stop | ProcedureAction::Kill => lookahead::failover_survivors(world, procedure, &nodes),
         _ => None,
     };
     let Some(survivors) = failover_survivors else { return apply_action(world, procedure, step, &nodes) };
 
     // The system may fail over as soon as these servers stop. Clients would then see lost writes before the later
     // `lose` or `wipe` step excuses them.
-    world.play(Stage::Interrupt)?;
+    world.run_stage(Stage::Interrupt)?;
     apply_action(world, procedure, step, &nodes)?;
 
     // The failover itself must not destroy the data that the survivor holds at this point.
@@ -224,7 +228,7 @@ fn execute_step(world: &mut World<'_>, procedure: &mut Procedure<'_>, step: &Mov
 /// `same` means `target`, and `others` means `peers`. A kind of node means its current members, or all nodes of that
 /// kind if none of them is a member.
 fn resolve_nodes(world: &World<'_>, name: &str, target: usize, peers: &[usize]) -> Option<Vec<usize>> {
-    let matching = world.machines().called(name);
+    let matching = world.machines().resolve_name(name);
     let members = world.machines().members();
     if !matching.is_empty() {
         let matching_members: Vec<usize> = members.into_iter().filter(|node| matching.contains(node)).collect();
@@ -242,32 +246,32 @@ fn resolve_nodes(world: &World<'_>, name: &str, target: usize, peers: &[usize]) 
 fn apply_action(
     world: &mut World<'_>,
     procedure: &mut Procedure<'_>,
-    step: &Move,
+    step: &ProcedureStep,
     nodes: &[usize],
 ) -> Result<(), Stop> {
     match &step.action {
-        Do::Run(command) | Do::Check(command) => {
+        ProcedureAction::Run(command) | ProcedureAction::Check(command) => {
             for &node in nodes {
                 retry_step(world, procedure, node, |world| run_command_once(world, procedure, command, node))?;
             }
         }
-        Do::Stop => stop_and_keep_down(world, nodes)?,
-        Do::Kill => kill_and_keep_down(world, nodes),
-        Do::Start(variables) => start_and_await(world, procedure, nodes, variables)?,
-        Do::Restart(variables) => {
+        ProcedureAction::Stop => stop_and_keep_down(world, nodes)?,
+        ProcedureAction::Kill => kill_and_keep_down(world, nodes),
+        ProcedureAction::Start(variables) => start_and_await(world, procedure, nodes, variables)?,
+        ProcedureAction::Restart(variables) => {
             for &node in nodes {
                 stop_and_keep_down(world, &[node])?;
                 start_and_await(world, procedure, &[node], variables)?;
             }
         }
-        Do::Lose { may_lose } => {
+        ProcedureAction::Lose { may_lose } => {
             prepare_for_loss(world, procedure, nodes, *may_lose)?;
             procedure.losses.stale_nodes.retain(|node| !nodes.contains(node));
             for &node in nodes {
                 world.lose_node(node)?;
             }
         }
-        Do::Wipe { may_lose } => {
+        ProcedureAction::Wipe { may_lose } => {
             prepare_for_loss(world, procedure, nodes, *may_lose)?;
             procedure.losses.wiped_nodes.extend(nodes);
             procedure.losses.stale_nodes.retain(|node| !nodes.contains(node));
@@ -276,14 +280,14 @@ fn apply_action(
                 reprovision(world, procedure, node)?;
             }
         }
-        Do::Remember => {
+        ProcedureAction::Remember => {
             let keys = dump_keys(world, procedure, nodes)?;
             let reads = loss::read_data_to_keep(world, &procedure.table.name, nodes)?;
-            procedure.losses.has_full_backup = world.machines().holders().iter().all(|node| nodes.contains(node));
-            procedure.losses.remembered = Some(Kept { keys, reads, adds_keys: false });
+            procedure.losses.has_full_backup = world.machines().data_nodes().iter().all(|node| nodes.contains(node));
+            procedure.losses.remembered = Some(RetainedData { keys, reads, adds_keys: false });
         }
-        Do::Wait(duration) => world.pause(*duration)?,
-        Do::Admin(table_index) => call_nested_table(world, procedure, *table_index, nodes)?,
+        ProcedureAction::Wait(duration) => world.run_for(*duration)?,
+        ProcedureAction::Admin(table_index) => call_nested_table(world, procedure, *table_index, nodes)?,
     }
     Ok(())
 }
@@ -338,19 +342,19 @@ fn run_command_once(
         world.forget_contacts();
     }
 
-    let program = match world.start_command(command, node)? {
+    let program = match world.start_operator_command(command, node)? {
         Ok(program) => program,
         Err(error) => return Ok(Err(error)),
     };
-    if let Err(error) = world.wait_for(program, procedure.table.timeout)? {
-        if world.programs().status(program) == Some(OBJECTION) {
+    if let Err(error) = world.wait_for_command(program, procedure.table.timeout)? {
+        if world.programs().exit_code(program) == Some(VIOLATION_EXIT_CODE) {
             return world.fail_admin_check(procedure.table_index, node, &error);
         }
         return Ok(Err(error));
     }
 
     // An operator who edits the files of a stopped server waits until they have reached the disk.
-    if command.is_local && world.servers().is_held(node) {
+    if command.is_local && world.servers().is_held_down(node) {
         world.cluster().sync_disk(node as HostId);
     }
     Ok(Ok(()))
@@ -363,14 +367,14 @@ fn stop_and_keep_down(world: &mut World<'_>, nodes: &[usize]) -> Result<(), Stop
         world.set_held_down(node, true);
         world.stop_server(node, Nanos::ZERO);
     }
-    world.go_on(u64::MAX, &|world| nodes.iter().all(|node| !world.servers().runs(*node)))
+    world.run_until(u64::MAX, &|world| nodes.iter().all(|node| !world.servers().is_running(*node)))
 }
 
 /// Kills the servers of `nodes`. They stay down until the procedure starts them or ends.
 fn kill_and_keep_down(world: &mut World<'_>, nodes: &[usize]) {
     for &node in nodes {
         world.set_held_down(node, true);
-        if world.servers().runs(node) {
+        if world.servers().is_running(node) {
             world.kill_server(node);
         }
     }
@@ -397,7 +401,7 @@ fn start_and_await(
     }
     for &node in nodes {
         retry_step(world, procedure, node, |world| {
-            Ok(check_ready(world, node)?.map_err(|reason| world.logs().with_last_words(node, reason)))
+            Ok(check_ready(world, node)?.map_err(|reason| world.logs().with_log_tail(node, reason)))
         })?;
         world.set_awaited_start(node, None);
     }
@@ -445,9 +449,9 @@ fn prepare_for_loss(
             } else {
                 Vec::new()
             };
-            (Kept { keys, reads, adds_keys: false }, Some(survivor))
+            (RetainedData { keys, reads, adds_keys: false }, Some(survivor))
         }
-        (None, None) => (Kept::default(), None),
+        (None, None) => (RetainedData::default(), None),
     };
 
     procedure.losses.stale_nodes.extend(survivors.iter().filter(|node| Some(**node) != source_node));
@@ -464,12 +468,12 @@ fn read_survivor_alone(
     survivor: usize,
     lost: &[usize],
 ) -> Result<Vec<u64>, Stop> {
-    world.play(Stage::Interrupt)?;
+    world.run_stage(Stage::Interrupt)?;
     // The remaining clients must not see a failover before the loss is excused.
-    world.hold_clients(true);
+    world.set_clients_paused(true);
     kill_and_keep_down(world, lost);
     let read_ids = loss::read_data_to_keep(world, &procedure.table.name, &[survivor])?;
-    world.hold_clients(false);
+    world.set_clients_paused(false);
     Ok(read_ids)
 }
 
@@ -481,5 +485,5 @@ fn dump_keys(world: &mut World<'_>, procedure: &Procedure<'_>, nodes: &[usize]) 
     for &node in nodes {
         contents.extend(retry_step(world, procedure, node, |world| data.dump(world, node))?);
     }
-    Ok(Some(ledger::entries(&contents)))
+    Ok(Some(ledger::encode_entries(&contents)))
 }

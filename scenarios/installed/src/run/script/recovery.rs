@@ -2,63 +2,65 @@
 
 use harness::event::Text;
 
-use super::{comeback::await_programs, fault_phase::retry_failed_commands, invariants, start::check_ready};
+use super::{fault_phase::retry_failed_commands, invariants, server_recovery::await_servers, start::check_ready};
 use crate::{
     facts::{Fact, excuse::Excused, frozen::NoRecovery},
-    last_words::{cause, clauses, files},
+    log_tail::{file_clause, fingerprint_clauses, stable_cause},
     run::{
         core::Stop,
-        parts::{disks::Disks, missing},
+        parts::{disks::PreparedDisks, missing_files},
         world::{World, workload::Stage},
     },
-    spec::terms::Gap,
+    spec::terms::CoverageGap,
 };
 
 /// Runs the phase after the faults: waits for the servers, retries failed admin commands, and takes the workloads
 /// through their final reads and checks.
-pub fn verify_recovery(world: &mut World<'_>, disks: &Disks) -> Result<(), Stop> {
+pub fn verify_recovery(world: &mut World<'_>, disks: &PreparedDisks) -> Result<(), Stop> {
     // This needs no deadline, because a scheduled task kills any server that takes too long to stop.
-    world.go_on(u64::MAX, &|world| !world.servers().is_any_stopping())?;
-    lose_damaged(world, serves_data)?;
-    world.play(Stage::Healed)?;
-    await_programs(world)?;
-    world.play(Stage::Ready)?;
+    world.run_until(u64::MAX, &|world| !world.servers().is_any_stopping())?;
+    remove_unresponsive_damaged_nodes(world, serves_data)?;
+    world.run_stage(Stage::Healed)?;
+    await_servers(world)?;
+    world.run_stage(Stage::Ready)?;
 
     // Remember whether the clients reached a server, before the script sends requests of its own.
     world.have_clients_talked();
-    world.play(Stage::Look)?;
+    world.run_stage(Stage::InspectData)?;
     // An admin command that did not succeed until now may also not have destroyed data until now.
     if retry_failed_commands(world, disks)? {
-        world.play(Stage::Look)?;
+        world.run_stage(Stage::InspectData)?;
     }
-    world.play(Stage::FinalReads)?;
-    world.play(Stage::Finish)?;
+    world.run_stage(Stage::FinalReads)?;
+    world.run_stage(Stage::Finish)?;
 
     invariants::check_at_rest(world)?;
-    world.play(Stage::AtRest)?;
-    world.end_all_lines()?;
+    world.run_stage(Stage::AtRest)?;
+    world.flush_partial_lines()?;
     world.record_at_rest();
 
     if !world.recorder().has_violation() {
         world.have_clients_talked();
-        world.play(Stage::LastCalls)?;
+        world.run_stage(Stage::LastCalls)?;
         // The script's own requests must not count as the clients having reached a server.
         world.cluster().wire.forget_contacts();
     }
     Ok(())
 }
 
-// RENAME lose_damaged -> remove_unresponsive_damaged_nodes
 /// Retries `probe` on each node on which a `damage` step corrupted a file. A node for which it does not return true
 /// within the `recovery` timeout is removed from the system.
-pub fn lose_damaged(world: &mut World<'_>, probe: fn(&mut World<'_>, usize) -> Result<bool, Stop>) -> Result<(), Stop> {
+pub fn remove_unresponsive_damaged_nodes(
+    world: &mut World<'_>,
+    probe: fn(&mut World<'_>, usize) -> Result<bool, Stop>,
+) -> Result<(), Stop> {
     for node in world.machines().members() {
         if !world.core().is_excused(node, Excused::Silence) {
             continue;
         }
-        let outcome = world.persist(|world, _| Ok(if probe(world, node)? { Ok(()) } else { Err(()) }))?;
+        let outcome = world.retry(|world, _| Ok(if probe(world, node)? { Ok(()) } else { Err(()) }))?;
         if outcome.is_err() {
-            lose_if_damaged(world, node)?;
+            remove_if_damaged(world, node)?;
         }
     }
     Ok(())
@@ -76,32 +78,35 @@ fn serves_data(world: &mut World<'_>, node: usize) -> Result<bool, Stop> {
     Ok(responds || world.machines().is_absent(node))
 }
 
-// RENAME lose_if_damaged -> remove_if_damaged
 /// Removes an unresponsive node from the system if a `damage` step corrupted one of its files, because it is then
 /// allowed to refuse requests. Returns whether it removed the node.
-pub fn lose_if_damaged(world: &mut World<'_>, node: usize) -> Result<bool, Stop> {
+pub fn remove_if_damaged(world: &mut World<'_>, node: usize) -> Result<bool, Stop> {
     let is_damaged_member = world.core().is_excused(node, Excused::Silence) && !world.machines().is_absent(node);
     if is_damaged_member {
-        let name = world.name(node);
-        world.gap(Gap::DamagedCopy.with(&[&name]));
+        let name = world.machine_name(node);
+        world.record_gap(CoverageGap::DamagedCopy.with(&[&name]));
         world.abandon_damaged_node(node)?;
     }
     Ok(is_damaged_member)
 }
 
-// RENAME silent -> report_no_recovery
 /// Reports a liveness violation because a node did not recover, and stops the run. `message` is for the report, and
 /// `frozen` describes the same failure in the fixed wording that fingerprints use.
-pub fn silent<T>(world: &mut World<'_>, node: usize, mut message: String, frozen: &NoRecovery) -> Result<T, Stop> {
+pub fn report_no_recovery<T>(
+    world: &mut World<'_>,
+    node: usize,
+    mut message: String,
+    frozen: &NoRecovery,
+) -> Result<T, Stop> {
     // If the server has exited, its log tail tells this failure apart from others.
-    let site_details = match world.logs().last_reason(node) {
-        Some(log_tail) if !world.servers().runs(node) => clauses(&log_tail),
-        _ => files(&frozen.reason),
+    let site_details = match world.logs().last_error_line(node) {
+        Some(log_tail) if !world.servers().is_running(node) => fingerprint_clauses(&log_tail),
+        _ => file_clause(&frozen.reason),
     };
-    let site = format!("{}: {}{site_details}", world.core().kind(node), cause(&frozen.reason));
+    let site = format!("{}: {}{site_details}", world.core().machine_kind(node), stable_cause(&frozen.reason));
 
-    let explanation = missing::explanation(world.core(), world.programs(), node, &message);
-    let missing_file = missing::removal(world.core(), node, &message).map(|removal| removal.path);
+    let explanation = missing_files::explanation(world.core(), world.programs(), node, &message);
+    let missing_file = missing_files::find_removal(world.core(), node, &message).map(|removal| removal.path);
     // Earlier releases derived the headline from the message, so they omitted an explanation that would have changed
     // the headline. This keeps their messages.
     if frozen.headline_ignores(&explanation) {
@@ -109,6 +114,6 @@ pub fn silent<T>(world: &mut World<'_>, node: usize, mut message: String, frozen
     }
 
     let headline = Some(frozen.headline());
-    world.fact(node, Fact::Silent { why: Text::from(message), site, missing_file, headline });
+    world.record_fact(node, Fact::Silent { why: Text::from(message), site, missing_file, headline });
     Err(Stop::Violated)
 }

@@ -15,16 +15,16 @@ use std::{
 use machine::cluster::Lineage;
 
 use crate::{
-    check::evidence::Evidence::{self, Against, Lacking, Met},
+    check::evidence::ObligationStatus::{self, Against, Lacking, Met},
     run::{
         core::Core,
-        parts::{commands::PATH, servers::LABELS},
+        parts::{commands::DEFAULT_PATH, servers::RELEASE_LABELS},
         world::World,
     },
     spec::{
-        obligations::Sort,
+        obligations::ObligationKind,
         paths::Paths,
-        terms::{Gap, Why},
+        terms::{CoverageGap, UnmetReason},
     },
 };
 
@@ -93,15 +93,15 @@ impl Releases {
         if let Some(path) = &system.paths.first
             && let Some(evidence) = self.first.evaluate(world, &first_usage, true, is_complete)
         {
-            world.witness().show(Sort::Folder.named(path), evidence);
+            world.obligations().set_status(ObligationKind::ReleaseDirectory.named(path), evidence);
         }
         if let Some(path) = &system.paths.upgrade
             && let Some(mut evidence) = self.upgrade.evaluate(world, &upgrade_usage, false, is_complete)
         {
             if evidence == Met && has_same_files && changed_command_nodes.is_empty() {
-                evidence = Against(Why::SameRelease.into());
+                evidence = Against(UnmetReason::SameRelease.into());
             }
-            world.witness().show(Sort::Folder.named(path), evidence);
+            world.obligations().set_status(ObligationKind::ReleaseDirectory.named(path), evidence);
         }
 
         // With `--upgrade-path`, all nodes restart, although the new release may change only some kinds of them. So
@@ -110,7 +110,9 @@ impl Releases {
             for node in same_command_nodes {
                 let config = &system.nodes[node];
                 if has_same_files || config.upgrade.as_ref() == Some(&config.command) {
-                    world.witness().refute(Sort::Upgrade.named(&config.kind), Why::SameRelease.into());
+                    world
+                        .obligations()
+                        .refute(ObligationKind::Upgrade.named(&config.kind), UnmetReason::SameRelease.into());
                 }
             }
         }
@@ -159,7 +161,7 @@ impl ReleaseDirectory {
         usage: &ReleaseUsage,
         is_first_release: bool,
         is_complete: bool,
-    ) -> Option<Evidence> {
+    ) -> Option<ObligationStatus> {
         // A file that was only opened counts too, because it may be a server's script that an interpreter read.
         let may_be_server =
             |file: &UsedFile| is_in_lineage(&usage.server_lineages, file) || !is_in_lineage(&usage.live_lineages, file);
@@ -176,10 +178,10 @@ impl ReleaseDirectory {
             }
             let path = path.to_string_lossy();
             if server_files.iter().all(|(file_id, _)| *file_id != bypassed_id) {
-                return Some(Against(Why::ServerElsewhere.with(&[&path])));
+                return Some(Against(UnmetReason::ServerElsewhere.with(&[&path])));
             }
             if !self.contains_any(&lineage.files) {
-                world.gap(Gap::ServerElsewhere.with(&[&path]));
+                world.record_gap(CoverageGap::ServerElsewhere.with(&[&path]));
             }
         }
 
@@ -189,24 +191,24 @@ impl ReleaseDirectory {
         if self.contains_any(&usage.files) {
             // If no server became ready, what looks like a tool may have been this directory's server.
             let is_conclusive = is_complete && !usage.server_lineages.is_empty();
-            return is_conclusive.then(|| Against(Why::OnlyTools.into()));
+            return is_conclusive.then(|| Against(UnmetReason::OnlyTools.into()));
         }
         let is_bypassed = usage.files.iter().any(|file| self.bypassed_entry(file).is_some());
         if is_first_release && !is_bypassed && self.contains_any(&world.cluster().files_with_labels(ANY_LABEL)) {
-            return Some(Lacking(Why::OnlyClients.into()));
+            return Some(Lacking(UnmetReason::OnlyClients.into()));
         }
         let is_conclusive = is_complete && !usage.files.is_empty();
-        is_conclusive.then(|| Against(Why::NeverRun.into()))
+        is_conclusive.then(|| Against(UnmetReason::NeverRun.into()))
     }
 }
 
 impl ReleaseUsage {
     /// Collects what the nodes used while they ran the upgraded release, or the first one if `is_upgraded` is false.
     fn collect(world: &mut World<'_>, is_upgraded: bool) -> Self {
-        let files = world.cluster().files_with_labels(LABELS[usize::from(is_upgraded)]);
+        let files = world.cluster().files_with_labels(RELEASE_LABELS[usize::from(is_upgraded)]);
         let executed: BTreeSet<FileId> = world.cluster().started_files().into_iter().collect();
 
-        let lineages = world.core().lineages(is_upgraded);
+        let lineages = world.core().ready_lineages(is_upgraded);
         let mut live_lineages = Vec::new();
         let mut server_lineages = Vec::new();
         for (node, lineage) in lineages {
@@ -288,7 +290,7 @@ fn name_identical_programs(paths: &Paths, first_word: &str, second_word: &str) -
 
 /// Looks up a word of a command in the release directories, and then in the machines' default `PATH`.
 fn find_program(paths: &Paths, word: &str) -> Option<PathBuf> {
-    let directories = paths.all().map(String::as_str).chain(PATH.split(':'));
+    let directories = paths.directories().map(String::as_str).chain(DEFAULT_PATH.split(':'));
     // If the word is an absolute path, `join` ignores the directory.
     directories.map(|directory| Path::new(directory).join(word)).find(|path| path.is_file())
 }

@@ -4,11 +4,11 @@ use harness::plan::Nanos;
 use serde_json::Value;
 
 use crate::{
-    client::orders::{Request, What},
+    client::orders::{Request, RequestAction},
     run::{
         core::Stop,
         parts::{
-            clients::{ANSWER_MAX, OperationError},
+            clients::{CLIENT_RESPONSE_TIMEOUT, OperationError},
             programs::ClientId,
         },
         world::World,
@@ -22,29 +22,28 @@ pub struct QueryError<E> {
     pub error: E,
 }
 
-// RENAME request -> request_batch
 /// Sends `requests` to a client, which executes them until one fails, and returns their results.
 ///
 /// A client that exits, hangs or skips requests is killed. The last result is then an error.
-pub fn request(
+pub fn request_batch(
     world: &mut World<'_>,
     id: ClientId,
     requests: Vec<Request>,
 ) -> Result<Vec<Result<Value, OperationError>>, Stop> {
     // The client of a `[workload.KIND]` table may skip requests: it performs no operation on a lease that it lacks.
     let replies_min = if world.clients().get(id).is_worker() { 0 } else { requests.len() };
-    world.around().clients.ask(id, requests)?;
+    world.workload_context().clients.send_requests(id, requests)?;
     wait_while_progressing(world, id)?;
 
-    let mut replies = world.around().clients.take_replies(id);
+    let mut replies = world.workload_context().clients.take_replies(id);
     let client = world.clients().get(id);
     let ends_with_error = replies.last().is_some_and(Result::is_err);
     let has_stopped_early = replies.len() < replies_min && !ends_with_error;
     if has_stopped_early || client.is_gone() || !client.is_idle() {
         if !ends_with_error {
-            replies.push(Err(client.trouble().into()));
+            replies.push(Err(client.down_error().into()));
         }
-        dismiss(world, id);
+        kill_client(world, id);
     }
     Ok(replies)
 }
@@ -52,23 +51,22 @@ pub fn request(
 /// Waits until a client has finished its requests or exited. It gives up when a whole timeout period passes without a
 /// new reply.
 fn wait_while_progressing(world: &mut World<'_>, id: ClientId) -> Result<(), Stop> {
-    let timeout = Nanos(ANSWER_MAX.0.saturating_add(world.system().client.timeout.0));
+    let timeout = Nanos(CLIENT_RESPONSE_TIMEOUT.0.saturating_add(world.system().client.timeout.0));
     loop {
-        let deadline_ns = world.after(timeout);
-        let replies_before = world.clients().get(id).replies();
-        world.go_on(deadline_ns, &|world| world.clients().get(id).is_idle())?;
+        let deadline_ns = world.deadline_after(timeout);
+        let replies_before = world.clients().get(id).reply_count();
+        world.run_until(deadline_ns, &|world| world.clients().get(id).is_idle())?;
 
         let client = world.clients().get(id);
-        if client.is_idle() || client.replies() == replies_before {
+        if client.is_idle() || client.reply_count() == replies_before {
             return Ok(());
         }
     }
 }
 
-// RENAME dismiss -> kill_client
 /// Kills a client through its workload, so that the workload can update its own state.
-pub fn dismiss(world: &mut World<'_>, id: ClientId) {
-    world.workload(id.workload).dismiss(world, id);
+pub fn kill_client(world: &mut World<'_>, id: ClientId) {
+    world.workload(id.workload).kill_client(world, id);
 }
 
 /// Has a client execute one request against `node`. A request can result in several operations. Returns the first
@@ -76,10 +74,10 @@ pub fn dismiss(world: &mut World<'_>, id: ClientId) {
 pub fn request_one(
     world: &mut World<'_>,
     id: ClientId,
-    operation: What,
+    operation: RequestAction,
     node: usize,
 ) -> Result<Result<Value, OperationError>, Stop> {
-    let replies = request(world, id, vec![Request { what: operation, node: world.name(node) }])?;
+    let replies = request_batch(world, id, vec![Request { what: operation, node: world.machine_name(node) }])?;
     let values: Result<Vec<Value>, OperationError> = replies.into_iter().collect();
     Ok(values.map(|values| values.into_iter().next().unwrap_or_default()))
 }

@@ -10,29 +10,27 @@ use machine::{Program, cluster::HostId};
 
 use crate::{
     facts::frozen::{self, FrozenText},
-    last_words::shown,
+    log_tail::display_line,
     run::{
         core::{CommandError, Stop, fail},
         parts::{
             assertions,
-            commands::{PYTHON, of_client},
-            disks::Disks,
+            commands::{PYTHON_MODULE_DIR, client_shell_program},
+            disks::PreparedDisks,
             logs::WithLogTail,
             programs::Owner,
-            servers::{NotReady, QUIET_START},
+            servers::{NotReady, STARTUP_GRACE},
         },
         world::{World, targets::resolve_role},
     },
-    spec::container::State,
+    spec::container::StartCondition,
 };
 
-// RENAME MODULE -> PYTHON_MODULE
 /// The source code of `reenact.py`, the module that Python clients import.
-pub const MODULE: &str = include_str!("../../reenact.py");
+pub const PYTHON_MODULE: &str = include_str!("../../reenact.py");
 
-// RENAME SETUP_MAX -> SETUP_TIMEOUT
 /// The timeout, in simulated time, for each command that prepares a run, such as `setup` or `once`.
-pub const SETUP_MAX: Nanos = Nanos::secs(600);
+pub const SETUP_TIMEOUT: Nanos = Nanos::secs(600);
 
 /// The time between two checks of whether a server is ready.
 const READY_POLL_INTERVAL: Nanos = Nanos::millis(250);
@@ -91,7 +89,7 @@ enum DependencyError {
 
 /// Starts all servers for the first time, waits until they are ready, and sets up the client machines. The run is then
 /// in its trial phase.
-pub fn start_all(world: &mut World<'_>, disks: &Disks) -> Result<(), Stop> {
+pub fn start_all(world: &mut World<'_>, disks: &PreparedDisks) -> Result<(), Stop> {
     write_support_files()?;
     let members: Vec<usize> = world.machines().members();
     for spare in world.machines().nodes().filter(|node| !members.contains(node)) {
@@ -100,13 +98,13 @@ pub fn start_all(world: &mut World<'_>, disks: &Disks) -> Result<(), Stop> {
     require_release_directories(world, members[0])?;
     start_in_dependency_order(world, disks)?;
 
-    let deadline_ns = world.after(world.system().limits.recovery);
+    let deadline_ns = world.deadline_after(world.system().limits.recovery);
     for &node in &members {
         require_initial_readiness(world, node, deadline_ns)?;
         world.note_first_readiness(node);
     }
     // A component of a server may fail a moment later, for example because its port is in use. So check again.
-    world.pause(QUIET_START)?;
+    world.run_for(STARTUP_GRACE)?;
     for &node in &members {
         require_initial_readiness(world, node, deadline_ns)?;
         world.complete_first_start(node);
@@ -130,11 +128,11 @@ pub fn start_all(world: &mut World<'_>, disks: &Disks) -> Result<(), Stop> {
 
 /// Writes the files that Reenact provides to all machines: the Python client module, and those for the assertion SDKs.
 fn write_support_files() -> Result<(), Stop> {
-    let module_path = Path::new(PYTHON).join("reenact.py");
-    if let Err(error) = fs::create_dir(PYTHON).and_then(|()| fs::write(module_path, MODULE)) {
+    let module_path = Path::new(PYTHON_MODULE_DIR).join("reenact.py");
+    if let Err(error) = fs::create_dir(PYTHON_MODULE_DIR).and_then(|()| fs::write(module_path, PYTHON_MODULE)) {
         return fail("files", format!("cannot write the module for Python: {error}"));
     }
-    if let Err(error) = assertions::make_files() {
+    if let Err(error) = assertions::create_sdk_files() {
         return fail("files", format!("cannot make the files for assertions: {error}"));
     }
     Ok(())
@@ -144,11 +142,11 @@ fn write_support_files() -> Result<(), Stop> {
 /// retries as long as servers keep opening new ports, because they were then not really ready.
 fn run_client_setup(world: &mut World<'_>) -> Result<(), Stop> {
     let Some(setup) = &world.system().client.setup else { return Ok(()) };
-    let program = of_client(world.machines(), setup, 0);
+    let program = client_shell_program(world.machines(), setup, 0);
     let host = world.machines().client(0);
-    let mut result = world.ask(host, &program, SETUP_MAX)?;
+    let mut result = world.run_command(host, &program, SETUP_TIMEOUT)?;
     while result.is_err() && wait_for_new_ports(world)? {
-        result = world.ask(host, &program, SETUP_MAX)?;
+        result = world.run_command(host, &program, SETUP_TIMEOUT)?;
     }
     let Err(error) = result else { return Ok(()) };
 
@@ -156,7 +154,10 @@ fn run_client_setup(world: &mut World<'_>) -> Result<(), Stop> {
         |node: &usize| world.system().nodes[*node].ready.is_none() && !world.servers().has_ports(*node);
     let hint = match world.machines().nodes().find(was_assumed_ready) {
         Some(node) => {
-            format!("; `{}` listened on no port when it counted as ready; give it the key `ready`", world.name(node))
+            format!(
+                "; `{}` listened on no port when it counted as ready; give it the key `ready`",
+                world.machine_name(node)
+            )
         }
         None => String::new(),
     };
@@ -166,27 +167,27 @@ fn run_client_setup(world: &mut World<'_>) -> Result<(), Stop> {
 /// Prepares and starts each node as soon as the nodes in its `after` key have reached their required states.
 ///
 /// The run stops if no node can start for a whole `recovery` timeout, or if a dependency has exited for good.
-fn start_in_dependency_order(world: &mut World<'_>, disks: &Disks) -> Result<(), Stop> {
+fn start_in_dependency_order(world: &mut World<'_>, disks: &PreparedDisks) -> Result<(), Stop> {
     let recovery = world.system().limits.recovery;
     let mut waiting: Vec<usize> = world.machines().members();
-    let mut deadline_ns = world.after(recovery);
+    let mut deadline_ns = world.deadline_after(recovery);
     while !waiting.is_empty() {
         let waiting_before = waiting.len();
         let root_cause = start_unblocked_nodes(world, disks, &mut waiting)?;
         let has_progressed = waiting.len() < waiting_before;
         let Some(BlockedNode { node, dependency, reason }) = root_cause.filter(|_| !has_progressed) else {
-            deadline_ns = world.after(recovery);
+            deadline_ns = world.deadline_after(recovery);
             continue;
         };
 
         if world.now_ns() >= deadline_ns || has_exited_for_good(world, dependency) {
             report_crash_after_ready(world)?;
-            let reason = world.logs().with_last_words(dependency, reason);
-            let node = world.name(node);
-            let dependency = world.name(dependency);
+            let reason = world.logs().with_log_tail(dependency, reason);
+            let node = world.machine_name(node);
+            let dependency = world.machine_name(dependency);
             return fail("system-starts", format!("`{node}` waits in vain for `{dependency}`: {reason}"));
         }
-        world.pause(READY_POLL_INTERVAL)?;
+        world.run_for(READY_POLL_INTERVAL)?;
     }
     Ok(())
 }
@@ -197,7 +198,7 @@ fn start_in_dependency_order(world: &mut World<'_>, disks: &Disks) -> Result<(),
 /// not itself waiting.
 fn start_unblocked_nodes(
     world: &mut World<'_>,
-    disks: &Disks,
+    disks: &PreparedDisks,
     waiting: &mut Vec<usize>,
 ) -> Result<Option<BlockedNode>, Stop> {
     let mut root_cause: Option<BlockedNode> = None;
@@ -221,18 +222,18 @@ fn start_unblocked_nodes(
 /// Finds the first node in the `after` key of `node` that has not reached its required state. Nodes that are not part
 /// of the system, such as completed jobs, never block.
 fn find_unmet_dependency(world: &mut World<'_>, node: usize) -> Result<Option<BlockedNode>, Stop> {
-    for (dependency, required_state) in world.system().after[node].clone() {
+    for (dependency, required_state) in world.system().start_dependencies[node].clone() {
         if world.machines().is_absent(dependency) {
             continue;
         }
         let reason = match required_state {
-            _ if world.core().starts(dependency) == 0 => DependencyError::Waiting,
-            State::Started => continue,
-            State::Ready => match check_ready(world, dependency)? {
+            _ if world.core().start_count(dependency) == 0 => DependencyError::Waiting,
+            StartCondition::Started => continue,
+            StartCondition::Ready => match check_ready(world, dependency)? {
                 Ok(()) => continue,
                 Err(reason) => DependencyError::NotReady(reason),
             },
-            State::Done => DependencyError::Unfinished,
+            StartCondition::Done => DependencyError::Unfinished,
         };
         // `check_ready` can advance time, so the dependency may have left the system in the meantime.
         if !world.machines().is_absent(dependency) {
@@ -244,17 +245,17 @@ fn find_unmet_dependency(world: &mut World<'_>, node: usize) -> Result<Option<Bl
 
 /// Whether a node's server is not running, and no start is scheduled for it.
 fn has_exited_for_good(world: &World<'_>, node: usize) -> bool {
-    !world.servers().runs(node) && !world.core().will_start(node)
+    !world.servers().is_running(node) && !world.core().will_start(node)
 }
 
 /// Waits a while for servers without a `ready` command to open additional ports. Returns whether any did, which shows
 /// that it was not ready before. For example, RabbitMQ listens for its peers long before it listens for clients.
 fn wait_for_new_ports(world: &mut World<'_>) -> Result<bool, Stop> {
     let system = world.system();
-    let deadline_ns = world.after(system.limits.recovery.min(NEW_PORTS_TIMEOUT));
+    let deadline_ns = world.deadline_after(system.limits.recovery.min(NEW_PORTS_TIMEOUT));
     let mut has_found_ports = false;
     while world.now_ns() < deadline_ns {
-        world.pause(QUIET_START)?;
+        world.run_for(STARTUP_GRACE)?;
 
         let mut has_new_ports = false;
         for node in world.machines().nodes().filter(|node| system.nodes[*node].ready.is_none()) {
@@ -272,10 +273,10 @@ fn wait_for_new_ports(world: &mut World<'_>) -> Result<bool, Stop> {
 /// Stops the run unless `node` can access the directories of `--path` and `--upgrade-path`. The machines would
 /// otherwise silently run programs from other directories in their `PATH`.
 fn require_release_directories(world: &mut World<'_>, node: usize) -> Result<(), Stop> {
-    for directory in world.system().paths.all() {
+    for directory in world.system().paths.directories() {
         let environment = vec![("FOLDER".to_owned(), directory.clone())];
         let program = Program { environment, ..Program::shell(r#"test -x "$FOLDER""#, "") };
-        if world.ask(node, &program, SETUP_MAX)?.is_err() {
+        if world.run_command(node, &program, SETUP_TIMEOUT)?.is_err() {
             let remedy = "install the release there, in a place that all users can read, such as /opt";
             return fail("commands", format!("the machines do not see the folder {directory}; {remedy}"));
         }
@@ -290,7 +291,7 @@ fn require_initial_readiness(world: &mut World<'_>, node: usize, deadline_ns: u6
     report_crash_after_ready(world)?;
 
     let name = &world.system().nodes[node].name;
-    let crash = world.servers().early_crash(node).map(|crash| format!("; {crash}")).unwrap_or_default();
+    let crash = world.servers().early_crash_message(node).map(|crash| format!("; {crash}")).unwrap_or_default();
     // Programs print both "Permission denied" and "permission denied".
     let remedy = if world.programs().has_image(node) && reason.to_string().contains("ermission denied") {
         "; large folders of an image belong to root here, so make a volume of the one that it writes in"
@@ -306,7 +307,7 @@ fn report_crash_after_ready(world: &mut World<'_>) -> Result<(), Stop> {
     let crashed = world.machines().nodes().find(|node| world.servers().has_crashed_when_ready(*node));
     let Some(node) = crashed else { return Ok(()) };
     // The server may be refusing to run as root. Reenact then repeats the run as an ordinary user, and that decides.
-    if world.logs().doubts_root() {
+    if world.logs().has_root_complaint() {
         return Ok(());
     }
     world.report_early_crash(node);
@@ -315,7 +316,7 @@ fn report_crash_after_ready(world: &mut World<'_>) -> Result<(), Stop> {
 
 /// Prepares a node's disk for its server: installs the result of `once`, writes the `files` table, runs the `setup`
 /// command, and makes all of that durable.
-pub fn prepare_node(world: &mut World<'_>, disks: &Disks, node: usize) -> Result<Result<(), SetupError>, Stop> {
+pub fn prepare_node(world: &mut World<'_>, disks: &PreparedDisks, node: usize) -> Result<Result<(), SetupError>, Stop> {
     let config = &world.system().nodes[node];
     world.copy_prepared_disk(disks, node)?;
     if let Err(error) = chown_disk(world, node, config.login.user)? {
@@ -326,14 +327,14 @@ pub fn prepare_node(world: &mut World<'_>, disks: &Disks, node: usize) -> Result
         let script = r#"mkdir -p "$(dirname "$FILE")" && cat > "$FILE""#;
         let environment = vec![("FILE".to_owned(), path.clone())];
         let program = Program { environment, ..Program::shell(script, contents) };
-        if let Err(source) = world.ask(node, &program, SETUP_MAX)? {
+        if let Err(source) = world.run_command(node, &program, SETUP_TIMEOUT)? {
             return Ok(Err(SetupError::WriteFile { path: path.clone(), source }));
         }
     }
 
     if let Some(setup) = &config.setup {
-        let program = world.servers().command(world.core(), node, setup);
-        if let Err(source) = world.ask(node, &program, SETUP_MAX)? {
+        let program = world.servers().shell_program(world.core(), node, setup);
+        if let Err(source) = world.run_command(node, &program, SETUP_TIMEOUT)? {
             return Ok(Err(SetupError::SetupCommand { machine: config.name.clone(), source }));
         }
     }
@@ -347,8 +348,8 @@ fn chown_disk(world: &mut World<'_>, host: usize, user: u32) -> Result<Result<()
         return Ok(Ok(()));
     }
     let program = Program::shell(&format!("chown {user}:{user} ."), "");
-    let id = world.run_as(host, ROOT_UID, Owner::Harness, &program)?;
-    let result = world.wait_for(id, SETUP_MAX)?;
+    let id = world.spawn_as(host, ROOT_UID, Owner::Harness, &program)?;
+    let result = world.wait_for_command(id, SETUP_TIMEOUT)?;
     Ok(result.map(drop).map_err(SetupError::ChownDisk))
 }
 
@@ -374,9 +375,9 @@ pub fn wait_until_ready_or_abort(
         let Err(reason) = check_ready(world, node)? else { return Ok(Ok(())) };
         let remaining_ns = deadline_ns.saturating_sub(world.now_ns());
         if remaining_ns == 0 || should_abort(world) || has_exited_for_good(world, node) {
-            return Ok(Err(world.logs().with_last_words(node, reason)));
+            return Ok(Err(world.logs().with_log_tail(node, reason)));
         }
-        world.pause(Nanos(remaining_ns.min(READY_POLL_INTERVAL.0)))?;
+        world.run_for(Nanos(remaining_ns.min(READY_POLL_INTERVAL.0)))?;
     }
 }
 
@@ -384,12 +385,12 @@ pub fn wait_until_ready_or_abort(
 /// running, which advances simulated time. Otherwise, it checks the server's ports.
 pub fn check_ready(world: &mut World<'_>, node: usize) -> Result<Result<(), NotReady>, Stop> {
     let command = match &world.system().nodes[node].ready {
-        Some(command) if world.servers().runs(node) => command,
+        Some(command) if world.servers().is_running(node) => command,
         _ => return Ok(world.is_listening(node)),
     };
-    let program = world.servers().command(world.core(), node, command);
-    let result = world.ask(node, &program, READY_COMMAND_TIMEOUT)?;
-    Ok(result.map(drop).map_err(|source| NotReady::CommandFailed { command: shown(command), source }))
+    let program = world.servers().shell_program(world.core(), node, command);
+    let result = world.run_command(node, &program, READY_COMMAND_TIMEOUT)?;
+    Ok(result.map(drop).map_err(|source| NotReady::CommandFailed { command: display_line(command), source }))
 }
 
 /// Checks once whether the server of every node in the system is ready. It stops at the first one that is not.
@@ -406,7 +407,7 @@ pub fn are_all_ready(world: &mut World<'_>) -> Result<bool, Stop> {
 /// role would otherwise test nothing.
 pub fn require_roles(world: &mut World<'_>) -> Result<(), Stop> {
     for (name, _) in &world.system().operator.roles {
-        if let Err(error) = world.persist(|world, _| resolve_role(world, name))? {
+        if let Err(error) = world.retry(|world, _| resolve_role(world, name))? {
             return fail("role-works", format!("although no fault occurred, {error}"));
         }
     }

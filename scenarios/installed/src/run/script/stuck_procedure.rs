@@ -22,14 +22,14 @@ pub struct StuckDetector {
 
 impl StuckDetector {
     pub fn new(world: &mut World<'_>) -> Self {
-        Self { seen_faults: world.faults().count(), calm_since_ns: world.now_ns() }
+        Self { seen_faults: world.faults().injected_count(), calm_since_ns: world.now_ns() }
     }
 
     /// Handles a failed attempt of the step. The timer restarts if a fault is active or new, or if a server is waiting
     /// for a restart. If the timer has expired, the fault phase ends.
     pub fn on_failed_attempt(&mut self, world: &mut World<'_>) {
-        let has_pending_restart = world.core().tasks().any(|(_, task)| matches!(task, Task::Start(_)));
-        if has_pending_restart || world.faults().lasts() || world.faults().count() != self.seen_faults {
+        let has_pending_restart = world.core().tasks().any(|(_, task)| matches!(task, Task::StartServer(_)));
+        if has_pending_restart || world.faults().any_active() || world.faults().injected_count() != self.seen_faults {
             *self = Self::new(world);
         }
 

@@ -13,13 +13,13 @@ use super::start::are_all_ready;
 use crate::{
     run::{
         core::Stop,
-        parts::sweep::{Kept, Moment},
+        parts::sweep::{SweepSnapshot, SweptPowerLoss},
         world::{
             World,
-            data::{Agreement, Occasion, PendingComparisons},
+            data::{Agreement, ComparisonPurpose, PendingComparisons},
         },
     },
-    spec::terms::Gap,
+    spec::terms::CoverageGap,
 };
 
 /// The delay between restarting the servers at a crash point and the first check of their data.
@@ -30,11 +30,11 @@ const CHECK_DELAY_MAX: Nanos = Nanos::secs(2);
 
 /// Tests a power loss at every crash point that the plan's `sweep` steps chose. Returns the first one from which the
 /// system does not recover. Call this only after the run's other checks have passed, because it replaces the disks.
-pub fn check_all(world: &mut World<'_>) -> Result<Option<Moment>, Stop> {
+pub fn check_all(world: &mut World<'_>) -> Result<Option<SweptPowerLoss>, Stop> {
     let sweeps = world.take_sweeps();
     if !sweeps.is_empty() {
         // Stop here if the run itself has a violation, so that it is not attributed to the first crash point.
-        world.pause(Nanos::ZERO)?;
+        world.run_for(Nanos::ZERO)?;
     }
 
     // Each crash point has a different number, which selects the unsynced writes that survive.
@@ -42,20 +42,20 @@ pub fn check_all(world: &mut World<'_>) -> Result<Option<Moment>, Stop> {
     for sweep in sweeps {
         let has_same_members = sweep.members.iter().map(|member| member.node).eq(world.machines().members());
         if !has_same_members {
-            world.gap(Gap::SweepAfterChange);
+            world.record_gap(CoverageGap::SweepAfterChange);
             continue;
         }
 
-        for &at_ns in &sweep.moments {
+        for &at_ns in &sweep.power_losses_ns {
             survivor_choice += 1;
             match survives_power_loss(world, &sweep, at_ns, survivor_choice) {
                 Ok(true) => world.count_passed_crash_point(),
-                Ok(false) | Err(Stop::Violated | Stop::Doubted(_)) => {
-                    return Ok(Some(Moment {
-                        at_ns: at_ns - world.core().began_ns(),
+                Ok(false) | Err(Stop::Violated | Stop::NeedsControl(_)) => {
+                    return Ok(Some(SweptPowerLoss {
+                        at_ns: at_ns - world.core().faults_began_ns(),
                         draw: survivor_choice,
-                        members: sweep.members.iter().map(|member| world.name(member.node)).collect(),
-                        only: sweep.only.map(|node| world.name(node)),
+                        members: sweep.members.iter().map(|member| world.machine_name(member.node)).collect(),
+                        only: sweep.only_node.map(|node| world.machine_name(node)),
                     }));
                 }
                 Err(stop) => return Err(stop),
@@ -67,15 +67,20 @@ pub fn check_all(world: &mut World<'_>) -> Result<Option<Moment>, Stop> {
 
 /// Rewinds all disks to what a power loss at `at_ns` could have left, and restarts the servers. Returns whether they
 /// recover with all the writes that were acknowledged by then. `survivor_choice` selects the surviving unsynced writes.
-fn survives_power_loss(world: &mut World<'_>, sweep: &Kept, at_ns: u64, survivor_choice: u64) -> Result<bool, Stop> {
+fn survives_power_loss(
+    world: &mut World<'_>,
+    sweep: &SweepSnapshot,
+    at_ns: u64,
+    survivor_choice: u64,
+) -> Result<bool, Stop> {
     world.cancel_all_starts();
     for member in &sweep.members {
         // If the sweep names one node, the others are only killed, and keep their unsynced writes.
-        let loses_power = sweep.only.is_none_or(|node| node == member.node);
+        let loses_power = sweep.only_node.is_none_or(|node| node == member.node);
         let disk_model = if loses_power { world.system().limits.disk } else { DiskModel::Kill };
         world.kill_server(member.node);
         world.replace_disk(member.node, |cluster| {
-            cluster.rewind(member.node as HostId, (&member.past, at_ns), disk_model, survivor_choice)
+            cluster.rewind(member.node as HostId, (&member.disk_history, at_ns), disk_model, survivor_choice)
         })?;
         world.choose_release(member.node, member.is_upgraded);
     }
@@ -85,7 +90,7 @@ fn survives_power_loss(world: &mut World<'_>, sweep: &Kept, at_ns: u64, survivor
 
     // Rewind the ledger of acknowledged writes too, and restore it afterwards, even if the check stops the run.
     let current_ledger = world.recorder().with_state(|ledger| {
-        let earlier_ledger = ledger.at(at_ns);
+        let earlier_ledger = ledger.as_of(at_ns);
         std::mem::replace(ledger, earlier_ledger)
     });
     let result = recovers_in_time(world);
@@ -95,11 +100,11 @@ fn survives_power_loss(world: &mut World<'_>, sweep: &Kept, at_ns: u64, survivor
 
 /// Whether all servers become ready and return the acknowledged writes within the `recovery` timeout.
 fn recovers_in_time(world: &mut World<'_>) -> Result<bool, Stop> {
-    let deadline_ns = world.after(world.system().limits.recovery);
+    let deadline_ns = world.deadline_after(world.system().limits.recovery);
     let mut delay = FIRST_CHECK_DELAY;
-    let mut comparisons = PendingComparisons::begin(world, Occasion::Sweep);
+    let mut comparisons = PendingComparisons::begin(world, ComparisonPurpose::Sweep);
     while world.now_ns() < deadline_ns {
-        world.pause(delay)?;
+        world.run_for(delay)?;
         delay = CHECK_DELAY_MAX.min(Nanos(2 * delay.0));
         if !are_all_ready(world)? || !comparisons.query(world)? {
             continue;

@@ -12,10 +12,10 @@ use crate::{
     facts::{Fact, excuse::Excused},
     run::{
         core::{Core, NoEffect, Phase, Stop, Task},
-        parts::{invariants::are_due, pairs::Activity},
+        parts::{invariants::are_due_at_check, pairs::Activity},
         world::{
             World,
-            data::{Agreement, Occasion, PendingComparisons},
+            data::{Agreement, ComparisonPurpose, PendingComparisons},
             steps::begin_step,
             workload::Stage,
         },
@@ -23,8 +23,8 @@ use crate::{
     spec::{
         knobs,
         operator::Invariant,
-        steps::{Action, Kind},
-        terms::Gap,
+        steps::{Action, StepKind},
+        terms::CoverageGap,
     },
 };
 
@@ -59,7 +59,7 @@ pub fn execute(world: &mut World<'_>, position: usize, admin: &AdminCallbacks<'_
     begin_step(world, position);
     let outcome = match world.plan().steps[position].action {
         Action::Check { lasting } => {
-            let outcome = execute_check(world, lasting, are_due(world.core(), position))?;
+            let outcome = execute_check(world, lasting, are_due_at_check(world.core(), position))?;
             // Retry now, because the next restart may clean up whatever the failed system call left behind.
             if outcome.is_ok() && has_failed_call_since_last_check(world.core()) {
                 (admin.retry_failed)(world)?;
@@ -83,14 +83,16 @@ pub fn execute(world: &mut World<'_>, position: usize, admin: &AdminCallbacks<'_
 
 /// Whether a `failed-call` step has made a system call fail since the last successful `check` step.
 fn has_failed_call_since_last_check(core: &Core<'_>) -> bool {
-    let effective_kinds = core.effective_until(u64::MAX).map(|position| core.plan.steps[position].action.sort());
-    effective_kinds.filter(|kind| matches!(kind, Kind::FailedCall | Kind::Check)).last() == Some(Kind::FailedCall)
+    let effective_kinds =
+        core.effective_steps_until(u64::MAX).map(|position| core.plan.steps[position].action.step_kind());
+    effective_kinds.filter(|kind| matches!(kind, StepKind::FailedCall | StepKind::Check)).last()
+        == Some(StepKind::FailedCall)
 }
 
 /// Runs the simulation until `is_done` returns true, `deadline_ns` passes, or the fault phase ends.
 fn poll_until(world: &mut World<'_>, deadline_ns: u64, is_done: &dyn Fn(&mut World<'_>) -> bool) -> Result<(), Stop> {
     while world.phase() == Phase::Work && world.now_ns() < deadline_ns && !is_done(world) {
-        world.pause(POLL_INTERVAL)?;
+        world.run_for(POLL_INTERVAL)?;
     }
     Ok(())
 }
@@ -112,15 +114,15 @@ fn execute_work(
 
     // In a generated plan, which has overtime, one step must not use up the time of all the others.
     if world.plan().knobs.get(knobs::OVERTIME) > Nanos::ZERO {
-        timeout = timeout.min(Nanos(world.core().time().0 / WORK_TIMEOUT_DIVISOR));
+        timeout = timeout.min(Nanos(world.core().fault_phase_length().0 / WORK_TIMEOUT_DIVISOR));
     }
     let writes_before = successful_writes(world);
     if writes_before == 0 {
         timeout = timeout.min(WORK_TIMEOUT_WITHOUT_WRITES);
     }
-    let mut deadline_ns = world.after(timeout);
+    let mut deadline_ns = world.deadline_after(timeout);
     if steps_outlast_clients(world) {
-        let clients_exit_ns = world.core().began_ns() + world.system().limits.time.0;
+        let clients_exit_ns = world.core().faults_began_ns() + world.system().limits.time.0;
         deadline_ns = deadline_ns.min(clients_exit_ns);
     }
     poll_with_admin_steps(world, deadline_ns, execute_admin_step, &mut |world| {
@@ -136,7 +138,7 @@ fn has_steps_in_progress(world: &mut World<'_>) -> bool {
         Task::Step(position) => matches!(core.plan.steps[position].when, When::After { .. }),
         _ => false,
     };
-    world.operator().has_commands()
+    world.operator().has_running_commands()
         || core.recorder.is_waiting(now_ns)
         || core.tasks().any(|(_, task)| is_delayed_step(task))
 }
@@ -151,13 +153,13 @@ fn poll_with_admin_steps(
 ) -> Result<(), Stop> {
     while world.phase() == Phase::Work && world.now_ns() < deadline_ns {
         if let Some(position) = first_queued_admin_step(world) {
-            world.operator_mut().dequeue(position);
+            world.operator_mut().remove_queued(position);
             execute_admin_step(world, position)?;
         } else if is_done(world) {
             break;
         } else {
-            let next_poll_ns = world.after(POLL_INTERVAL);
-            world.go_on(next_poll_ns, &|world| first_queued_admin_step(world).is_some())?;
+            let next_poll_ns = world.deadline_after(POLL_INTERVAL);
+            world.run_until(next_poll_ns, &|world| first_queued_admin_step(world).is_some())?;
         }
     }
     Ok(())
@@ -179,23 +181,23 @@ fn successful_writes(world: &World<'_>) -> u64 {
 /// far as the run controls them.
 fn execute_idle(world: &mut World<'_>, duration: Nanos) -> Result<(), Stop> {
     world.note_activity(Activity::Idle);
-    world.play(Stage::Interrupt)?;
+    world.run_stage(Stage::Interrupt)?;
     keep_clients_paused(world, world.clients_take_orders());
     world.set_invariant_queries_paused(true);
 
-    let until_ns = world.after(duration);
-    world.go_on(until_ns, &|world| world.phase() != Phase::Work)?;
+    let until_ns = world.deadline_after(duration);
+    world.run_until(until_ns, &|world| world.phase() != Phase::Work)?;
 
     world.set_invariant_queries_paused(false);
     keep_clients_paused(world, false);
-    world.play(Stage::Resume)
+    world.run_stage(Stage::Resume)
 }
 
 /// Pauses or resumes the client machines for the current step. The operator remembers this, so that the end of a timed
 /// pause does not resume them too early.
 fn keep_clients_paused(world: &mut World<'_>, are_paused: bool) {
-    world.operator_mut().set_holds_clients(are_paused);
-    world.hold_clients(are_paused);
+    world.operator_mut().set_keeps_clients_paused(are_paused);
+    world.set_clients_paused(are_paused);
 }
 
 /// Executes a `check` step: pauses the clients until all nodes return the correct data, and satisfy the invariants if
@@ -205,7 +207,7 @@ fn execute_check(
     timeout: Option<Nanos>,
     include_invariants: bool,
 ) -> Result<Result<(), NoEffect>, Stop> {
-    poll_until(world, u64::MAX, &|world| !world.operator().has_commands())?;
+    poll_until(world, u64::MAX, &|world| !world.operator().has_running_commands())?;
     if let Some(reason) = reason_to_skip_check(world) {
         return Ok(Err(reason));
     }
@@ -213,7 +215,7 @@ fn execute_check(
     keep_clients_paused(world, true);
     // As in the final checks, syncs take no time.
     world.cluster().set_sync_time(0);
-    let deadline_ns = timeout.map_or(u64::MAX, |timeout| world.after(timeout));
+    let deadline_ns = timeout.map_or(u64::MAX, |timeout| world.deadline_after(timeout));
     let outcome = retry_until_consistent(world, deadline_ns, include_invariants)?;
 
     if world.phase() == Phase::Work {
@@ -222,14 +224,14 @@ fn execute_check(
     }
     keep_clients_paused(world, false);
     if outcome.is_err() {
-        world.gap(Gap::UnfinishedCheck);
+        world.record_gap(CoverageGap::UnfinishedCheck);
     }
     Ok(outcome)
 }
 
 /// Returns the reason why a `check` step cannot expect the nodes to agree right now, such as an active fault.
 fn reason_to_skip_check(world: &mut World<'_>) -> Option<NoEffect> {
-    let restart_deadline_ns = world.after(RESTART_WAIT_MAX);
+    let restart_deadline_ns = world.deadline_after(RESTART_WAIT_MAX);
     let core = world.core();
     if core.phase() != Phase::Work {
         return Some(NoEffect::FaultPhaseOver);
@@ -239,8 +241,8 @@ fn reason_to_skip_check(world: &mut World<'_>) -> Option<NoEffect> {
     }
 
     let has_late_restart =
-        core.tasks().any(|(at_ns, task)| matches!(task, Task::Start(_)) && at_ns > restart_deadline_ns);
-    if world.faults().lasts() || has_late_restart {
+        core.tasks().any(|(at_ns, task)| matches!(task, Task::StartServer(_)) && at_ns > restart_deadline_ns);
+    if world.faults().any_active() || has_late_restart {
         return Some(NoEffect::FaultActive);
     }
     if core.machines.members().into_iter().any(|node| core.is_excused(node, Excused::Silence)) {
@@ -278,19 +280,20 @@ fn retry_until_consistent(
     include_invariants: bool,
 ) -> Result<Result<(), NoEffect>, Stop> {
     let invariants = if include_invariants { &world.system().operator.invariants[..] } else { &[] };
-    let faults_before = world.faults().count();
-    let is_undisturbed = |world: &World<'_>| world.faults().count() == faults_before && world.phase() == Phase::Work;
+    let faults_before = world.faults().injected_count();
+    let is_undisturbed =
+        |world: &World<'_>| world.faults().injected_count() == faults_before && world.phase() == Phase::Work;
     poll_until(world, deadline_ns, &|world| !is_undisturbed(world) || are_all_listening(world))?;
 
-    let overdue_ns = world.after(Nanos(world.system().limits.recovery.0 / 2));
-    let mut comparisons = PendingComparisons::begin(world, Occasion::Check);
+    let overdue_ns = world.deadline_after(Nanos(world.system().limits.recovery.0 / 2));
+    let mut comparisons = PendingComparisons::begin(world, ComparisonPurpose::Check);
     let has_anything_to_check = !comparisons.is_empty() || !invariants.is_empty();
     let mut delay = POLL_INTERVAL;
     while is_undisturbed(world) && world.now_ns() < deadline_ns {
         match attempt_check(world, &mut comparisons, invariants, &is_undisturbed)? {
             CheckAttempt::Consistent if is_undisturbed(world) => {
                 if has_anything_to_check {
-                    world.fact(0, Fact::Checked {});
+                    world.record_fact(0, Fact::Checked {});
                 }
                 return Ok(Ok(()));
             }
@@ -303,8 +306,8 @@ fn retry_until_consistent(
             CheckAttempt::Consistent | CheckAttempt::Inconsistent | CheckAttempt::NoData => {}
         }
 
-        let next_attempt_ns = world.after(delay);
-        world.go_on(next_attempt_ns, &|world| !is_undisturbed(world))?;
+        let next_attempt_ns = world.deadline_after(delay);
+        world.run_until(next_attempt_ns, &|world| !is_undisturbed(world))?;
         delay = CHECK_DELAY_MAX.min(Nanos(delay.0 * 2));
     }
     Ok(Err(NoEffect::NoAgreement))
@@ -312,17 +315,15 @@ fn retry_until_consistent(
 
 /// Whether every member's server is up and listening on its ports, or is a job that has completed.
 fn are_all_listening(world: &mut World<'_>) -> bool {
-    world
-        .machines()
-        .members()
-        .into_iter()
-        .all(|node| world.servers().is_done(node) || (world.servers().is_up(node) && world.is_listening(node).is_ok()))
+    world.machines().members().into_iter().all(|node| {
+        world.servers().is_finished_job(node) || (world.servers().is_up(node) && world.is_listening(node).is_ok())
+    })
 }
 
 /// Ends the fault phase now if it was extended beyond the system file's `time`. A `check` step that cannot succeed
 /// would otherwise wait through minutes of overtime.
 fn end_extended_fault_phase(world: &mut World<'_>) {
-    if world.core().time() > world.system().limits.time && world.phase() == Phase::Work {
+    if world.core().fault_phase_length() > world.system().limits.time && world.phase() == Phase::Work {
         world.end_fault_phase_early();
     }
 }
@@ -350,7 +351,7 @@ fn attempt_check(
 
     // Drain the background queries, so that the checker does not see a newer output before an older one.
     world.set_invariant_queries_paused(true);
-    world.go_on(u64::MAX, &|world| !world.questions().are_open())?;
+    world.run_until(u64::MAX, &|world| !world.invariant_queries().any_pending())?;
     let mut result = CheckAttempt::Consistent;
     for invariant in invariants {
         if !is_undisturbed(world) || !invariants::check_once(world, invariant)? {
@@ -364,5 +365,5 @@ fn attempt_check(
 
 /// The number of server starts in this run, summed over all nodes.
 fn total_server_starts(world: &World<'_>) -> u32 {
-    world.machines().nodes().map(|node| world.core().starts(node)).sum()
+    world.machines().nodes().map(|node| world.core().start_count(node)).sum()
 }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use harness::{
     Body,
     check::Violation,
-    failure::{Failure, SubjectKind},
+    failure::{ReportedFailure, SubjectKind},
 };
 use histories::workload::Kind;
 use serde_json::Value;
@@ -14,8 +14,8 @@ use serde_json::Value;
 use super::StoryLine;
 use crate::{
     check::{ACKNOWLEDGED, ledger},
-    facts::{self, Answer, Fact, Operation},
-    run::core::{Core, Entry},
+    facts::{self, Completion, Fact, Operation},
+    run::core::{Core, JournalEntry},
     spec::workloads::{self, Function},
 };
 
@@ -75,17 +75,17 @@ struct PairedOperation<'j> {
 impl Item {
     /// Returns the item that a failure is about. Returns `None` unless the failure is the loss or duplication of a
     /// single item that a client wrote.
-    pub fn from_failure(core: &Core<'_>, failure: &Failure, violation: &Violation) -> Option<Self> {
-        let subject = failure.about.subject.as_ref()?;
+    pub fn from_failure(core: &Core<'_>, failure: &ReportedFailure, violation: &Violation) -> Option<Self> {
+        let subject = failure.details.subject.as_ref()?;
         let operations = pair_operations(core.journal.entries());
         match subject.kind {
             SubjectKind::Key if failure.check == ACKNOWLEDGED => {
                 Self::from_key_write(core, &operations, violation.contradicts.first()?.seq)
             }
             SubjectKind::Element => {
-                let kind = workloads::drawn(core.plan)?.kind;
+                let kind = workloads::selected_table(core.plan)?.kind;
                 // Other violations, such as a wrong order, involve several items.
-                let is_about_one_item = match failure.about.rule.as_deref()? {
+                let is_about_one_item = match failure.details.rule.as_deref()? {
                     "lost" => true,
                     "doubled" => matches!(kind, Kind::Set | Kind::Jobs),
                     _ => false,
@@ -100,12 +100,14 @@ impl Item {
     /// acknowledged the write.
     fn from_key_write(core: &Core<'_>, operations: &[PairedOperation<'_>], response_seq: u64) -> Option<Self> {
         let write = operations.iter().find(|operation| operation.response_seq == response_seq)?;
-        let Operation::Begins { function: facts::Function::Write, key, value, .. } = write.request else { return None };
+        let Operation::Begins { function: facts::KeyFunction::Write, key, value, .. } = write.request else {
+            return None;
+        };
         let written = normalize(value);
 
         let mut reads = Vec::new();
         for operation in operations {
-            if let Operation::Begins { function: facts::Function::Read, key: read_key, .. } = operation.request
+            if let Operation::Begins { function: facts::KeyFunction::Read, key: read_key, .. } = operation.request
                 && read_key == key
                 && let Some(result) = operation.result
             {
@@ -126,7 +128,7 @@ impl Item {
         let name = if written.is_empty() {
             format!("the removal of {key}")
         } else {
-            format!("the value {} of {key}", ledger::short(&written))
+            format!("the value {} of {key}", ledger::abbreviated(&written))
         };
         Some(Self {
             name,
@@ -151,8 +153,8 @@ impl Item {
         let number: i64 = element.parse().ok()?;
 
         // Each of these workloads lists the function that adds an element first, and the one that reads second.
-        let add_function = Function::of(kind)[0];
-        let read_function = Function::of(kind)[1];
+        let add_function = Function::for_workload(kind)[0];
+        let read_function = Function::for_workload(kind)[1];
         let mut writes = BTreeMap::new();
         let mut read_results = Vec::new();
         for PairedOperation { call, request, result, .. } in operations {
@@ -228,7 +230,7 @@ impl Item {
     /// Returns the story's lines about what the clients saw: the write, its acknowledgement, and the reads before and
     /// after the item went wrong. `failed_ns` is the time of the run's violation.
     pub fn client_lines(&self, core: &Core<'_>, failed_ns: u64) -> Vec<StoryLine> {
-        let client = core.name(self.write.client);
+        let client = core.machine_name(self.write.client);
         let sent = StoryLine { at_ns: self.write.began_ns, text: format!("{client} sends it") };
         let response = match self.write.succeeded_ns {
             Some(at_ns) => StoryLine { at_ns, text: format!("{client} gets the acknowledgement") },
@@ -257,16 +259,16 @@ impl Item {
 
 /// Converts a key's value from JSON to the plain text form in which the checker compares values.
 fn normalize(json: &str) -> String {
-    ledger::plain(&facts::text(&json.parse().unwrap_or_default()))
+    ledger::normalize_value(&facts::json_to_text(&json.parse().unwrap_or_default()))
 }
 
 /// Pairs each client request in the journal with its response, if it succeeded. The operations are returned in the
 /// order in which they began.
-fn pair_operations(entries: &[Entry]) -> Vec<PairedOperation<'_>> {
+fn pair_operations(entries: &[JournalEntry]) -> Vec<PairedOperation<'_>> {
     let mut operations = Vec::<PairedOperation<'_>>::new();
     // Maps the number of each operation that awaits its response to its index in `operations`.
     let mut pending = BTreeMap::new();
-    for Entry { seq, at_ns, host, body } in entries {
+    for JournalEntry { seq, at_ns, host, body } in entries {
         let Body::Client(event) = body else { continue };
         match event {
             Operation::Begins { number, .. } | Operation::Calls { number, .. } => {
@@ -276,7 +278,7 @@ fn pair_operations(entries: &[Entry]) -> Vec<PairedOperation<'_>> {
             }
             Operation::Ends { number, answer, value, .. } | Operation::Returns { number, answer, value, .. } => {
                 let Some(index) = pending.remove(number) else { continue };
-                if *answer == Answer::Ok {
+                if *answer == Completion::Ok {
                     let operation = &mut operations[index];
                     operation.call.succeeded_ns = Some(*at_ns);
                     operation.result = Some(&value[..]);

@@ -62,7 +62,9 @@ pub fn follow(core: &Core<'_>, mask: &Mask, item: &Item) -> Trail {
             continue;
         }
         let (source, verb, object) = match &location {
-            Location::Channel(Channel::From(peer)) => (*peer as usize, "receives it from", core.name(*peer as usize)),
+            Location::Channel(Channel::From(peer)) => {
+                (*peer as usize, "receives it from", core.machine_name(*peer as usize))
+            }
             Location::Channel(Channel::File(path)) => (host, "writes it to", format!("`{path}`")),
             Location::Log => (host, "logs", format!("`{log_excerpt}`")),
         };
@@ -73,7 +75,7 @@ pub fn follow(core: &Core<'_>, mask: &Mask, item: &Item) -> Trail {
 
         holders.insert(host);
         if reported.insert((host, verb)) {
-            lines.push(StoryLine { at_ns, text: format!("{} {verb} {object}", core.name(host)) });
+            lines.push(StoryLine { at_ns, text: format!("{} {verb} {object}", core.machine_name(host)) });
         }
     }
 

@@ -17,9 +17,9 @@ use machine::native::Confined;
 
 use super::compile;
 use crate::{
-    facts::Status,
-    run::{commands::add, workloads::test::surroundings},
-    runners::{self, Commands, DIRECTORY, Files, Report, Results},
+    facts::ProcessStatus,
+    run::{commands::append_expanded, workloads::test::environment},
+    runners::{self, RESULTS_VARIABLE, ResultCollector, ResultFiles, TestCommands, TestReport},
     spec::{
         SystemFile, secrets,
         settings::Variables,
@@ -41,12 +41,11 @@ pub const OVERLAY_REMEDY: &str =
 const RUN_PART_SCRIPT: &str =
     "trap : INT TERM HUP\nsh \"$1/$2.sh\" >\"$1/$2.out\" 2>&1 </dev/null\necho $? >\"$1/$2.status\"\n";
 
-// RENAME Native -> NativeTest
 /// The user's test, compiled and ready to run in a sandbox on the real kernel instead of in the simulation.
-pub struct Native {
+pub struct NativeTest {
     test: Test,
     /// The shell commands that run the test.
-    pub commands: Commands,
+    pub commands: TestCommands,
     /// The sandbox's scratch directories and time limit.
     sandbox: Confined,
     /// The canonical path of the project directory, in which the test runs.
@@ -59,50 +58,51 @@ pub struct Native {
 /// not finish within the time limit.
 pub type StatusAndOutput = (Option<i32>, String);
 
-impl Native {
+impl NativeTest {
     /// Compiles `test` if necessary, and prepares its environment and sandbox. Each run may take up to `time_max`.
     pub fn new(system: &SystemFile, test: &Test, time_max: Duration) -> io::Result<Self> {
-        let project = Path::new(&system.folder).canonicalize()?;
+        let project = Path::new(&system.directory).canonicalize()?;
         // Outside the simulation, the project is only available at its real path.
         let directory = test.directory.as_ref().map(|_| project.display().to_string());
         let test = Test { directory, ..test.clone() };
         let commands = compile::commands(system, &test).map_err(io::Error::other)?;
 
-        let mut variables: Variables = secrets::environment().into_iter().collect();
+        let mut variables: Variables = secrets::process_environment().into_iter().collect();
         let inherited_count = variables.len();
         if std::env::var_os(PROJECT).is_none() {
             variables.push((PROJECT.to_owned(), project.display().to_string()));
         }
         variables.extend(system.choices.iter().cloned());
-        add(&mut variables, &test.env);
+        append_expanded(&mut variables, &test.env);
 
         // The test may write to the same directories as in the simulation, and those writes are discarded.
         let mut shell = machine::Shell::default();
         shell.project.clone_from(&project);
-        shell.named = surroundings::named_paths(variables.iter().map(|(_, value)| value.as_str()).chain([&*test.line]));
+        shell.mentioned_paths = environment::absolute_paths_in(
+            variables.iter().map(|(_, value)| value.as_str()).chain([&*test.command_line]),
+        );
         let mut sandbox = Confined::default();
-        sandbox.scratch = shell.writable().into_iter().collect();
+        sandbox.scratch = shell.writable_directories().into_iter().collect();
         sandbox.time_max = Some(time_max);
 
         Ok(Self { test, commands, sandbox, project, added_variables: variables.split_off(inherited_count) })
     }
 
-    // RENAME report -> run_and_report
     /// Runs the test, and returns the results that its test runner reported. The flag says whether every part of the
     /// test that started exited with status 0.
-    pub fn report(&self) -> io::Result<(Report, bool)> {
+    pub fn run_and_report(&self) -> io::Result<(TestReport, bool)> {
         let directory = tempfile::tempdir()?;
-        runners::prepare(directory.path())?;
+        runners::prepare_results_directory(directory.path())?;
         let lines: Vec<String> =
             self.commands.parts.iter().map(|part| format!("export PYTHONUNBUFFERED=1; {}", part.line)).collect();
-        let mut results = Results::new(&self.test, &self.commands);
+        let mut results = ResultCollector::new(&self.test, &self.commands);
         let (outcomes, files) = self.run_lines(&lines, directory.path())?;
 
         for (part, outcome) in outcomes.iter().enumerate() {
             let Some((shell_status, output)) = outcome else { continue };
             results.start(part);
             for line in output.lines() {
-                _ = results.printed(part, line);
+                _ = results.push_line(part, line);
             }
             if let Some(shell_status) = shell_status {
                 results.end(part, decode_shell_status(*shell_status));
@@ -115,9 +115,8 @@ impl Native {
         Ok((report, all_succeeded))
     }
 
-    // RENAME line -> run_line
     /// Runs one shell command in the test's sandbox and environment, without collecting results from a test runner.
-    pub fn line(&self, line: &str) -> io::Result<StatusAndOutput> {
+    pub fn run_line(&self, line: &str) -> io::Result<StatusAndOutput> {
         let directory = tempfile::tempdir()?;
         let (mut outcomes, _) = self.run_lines(&[line.to_owned()], directory.path())?;
         Ok(outcomes.pop().flatten().unwrap_or_default())
@@ -127,13 +126,13 @@ impl Native {
     /// directory starts as a copy of `directory`.
     ///
     /// Returns the outcome of each command, or `None` if it never started, and the files in the results directory.
-    fn run_lines(&self, lines: &[String], directory: &Path) -> io::Result<(Vec<Option<StatusAndOutput>>, Files)> {
+    fn run_lines(&self, lines: &[String], directory: &Path) -> io::Result<(Vec<Option<StatusAndOutput>>, ResultFiles)> {
         let directory = directory.canonicalize()?;
         let main_script = self.write_scripts(lines, &directory)?;
 
         let mut command = Command::new("/bin/sh");
         command.arg(main_script).arg(Confined::MEMORY).current_dir(&self.project);
-        command.envs(self.added_variables.iter().cloned()).env(DIRECTORY, Confined::MEMORY);
+        command.envs(self.added_variables.iter().cloned()).env(RESULTS_VARIABLE, Confined::MEMORY);
         let mut sandbox = self.sandbox.clone();
         sandbox.writable.push(directory);
         let mut files = sandbox.run(&command).map_err(io::Error::other)?.files;
@@ -179,11 +178,11 @@ fn part_file(part: usize, extension: &str) -> PathBuf {
 }
 
 /// Converts a shell's `$?` into either an exit code or the signal that killed the program.
-fn decode_shell_status(shell_status: i32) -> Status {
+fn decode_shell_status(shell_status: i32) -> ProcessStatus {
     if shell_status > SIGNAL_STATUS_OFFSET {
-        Status { code: None, signal: Some(shell_status - SIGNAL_STATUS_OFFSET) }
+        ProcessStatus { code: None, signal: Some(shell_status - SIGNAL_STATUS_OFFSET) }
     } else {
-        Status { code: Some(shell_status), signal: None }
+        ProcessStatus { code: Some(shell_status), signal: None }
     }
 }
 

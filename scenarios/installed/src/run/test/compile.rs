@@ -40,10 +40,10 @@ use crate::{
         core::{IoError, WithPath as _},
         workloads::test::compile_error::{BuildError, CompileError},
     },
-    runners::{Commands, Part, Runner, Tool},
+    runners::{BuildTool, Runner, TestCommands, TestPart},
     spec::{
-        SystemFile, files,
-        test::{self, PROJECT, Surroundings, Test},
+        SystemFile, project_files,
+        test::{self, EnvironmentMode, PROJECT, Test},
     },
 };
 
@@ -66,13 +66,13 @@ const ERROR_TAIL_LINES: usize = 30;
 
 /// Returns the shell commands that run `test`. For a Go or Rust test, it first compiles the test programs on the host,
 /// unless another run of the same Reenact command already did.
-pub fn commands(system: &SystemFile, test: &Test) -> Result<Commands, CompileError> {
-    let (runner, subcommand_index) = Runner::of(test);
+pub fn commands(system: &SystemFile, test: &Test) -> Result<TestCommands, CompileError> {
+    let (runner, subcommand_index) = Runner::detect(test);
     let Some(tool) = runner.tool.filter(|_| may_compile_on_host(test, subcommand_index)) else {
-        return Ok(Commands::of_line(Runner::asking(test)));
+        return Ok(TestCommands::single(Runner::instrumented_command(test)));
     };
     let commands = Build::new(system, test, tool, subcommand_index).and_then(|build| build.load_or_compile());
-    commands.map_err(|source| CompileError { command: test.line.clone(), source })
+    commands.map_err(|source| CompileError { command: test.command_line.clone(), source })
 }
 
 /// Whether a Go or Rust test may be compiled on the host, instead of by the tool inside the simulation.
@@ -80,16 +80,17 @@ pub fn commands(system: &SystemFile, test: &Test) -> Result<Commands, CompileErr
 /// That is always so, except for a `[test]` table in the format of release 0.5.0. Its saved plans must replay exactly,
 /// so only the forms that were already compiled on the host qualify: `go test`, and `cargo [+toolchain] test`.
 fn may_compile_on_host(test: &Test, subcommand_index: usize) -> bool {
-    if test.surroundings != Surroundings::Released {
+    if test.environment_mode != EnvironmentMode::Released {
         return true;
     }
-    test.words[subcommand_index] == "test" && test.words[1..subcommand_index].iter().all(|word| word.starts_with('+'))
+    test.command_words[subcommand_index] == "test"
+        && test.command_words[1..subcommand_index].iter().all(|word| word.starts_with('+'))
 }
 
 /// The compilation of one Go or Rust test on the host: the user's command, and the directories that it uses.
 struct Build<'a> {
     test: &'a Test,
-    tool: Tool,
+    tool: BuildTool,
     /// The index, in the words of the user's command, of the subcommand that runs the tests: `test`, or nextest's
     /// `run`.
     subcommand_index: usize,
@@ -101,21 +102,21 @@ struct Build<'a> {
 
 impl<'a> Build<'a> {
     /// Prepares a build, and creates its output directory.
-    fn new(system: &SystemFile, test: &'a Test, tool: Tool, subcommand_index: usize) -> Result<Self, BuildError> {
-        let project = Path::new(&system.folder).canonicalize().with_path(&system.folder)?;
-        let output_directory = project.join(files::OUTPUT).join(OUTPUT_SUBDIRECTORY);
+    fn new(system: &SystemFile, test: &'a Test, tool: BuildTool, subcommand_index: usize) -> Result<Self, BuildError> {
+        let project = Path::new(&system.directory).canonicalize().with_path(&system.directory)?;
+        let output_directory = project.join(project_files::OUTPUT_DIRECTORY).join(OUTPUT_SUBDIRECTORY);
         fs::create_dir_all(&output_directory).with_path(&output_directory)?;
         Ok(Self { test, tool, subcommand_index, project, output_directory })
     }
 
     /// Returns the commands that another run of the same Reenact command stored for this test. If there are none, it
     /// compiles the test and stores them. A file lock lets only one process per project build at a time.
-    fn load_or_compile(&self) -> Result<Commands, BuildError> {
+    fn load_or_compile(&self) -> Result<TestCommands, BuildError> {
         let lock_path = self.output_directory.join("lock");
         let lock = File::create(&lock_path).with_path(&lock_path)?;
         lock.lock().with_path(&lock_path)?;
 
-        let Test { words, env, directory, surroundings, .. } = self.test;
+        let Test { command_words: words, env, directory, environment_mode: surroundings, .. } = self.test;
         let key = format!("{:?}", (invocation_id()?, words, env, directory, surroundings, self.tool_variables()));
         let stored = self.output_directory.join(format!("{:032x}.json", xxh3_128(key.as_bytes())));
         if let Ok(json) = fs::read_to_string(&stored) {
@@ -133,7 +134,7 @@ impl<'a> Build<'a> {
 
     /// Runs the user's command with the recorder in place of the test programs, and turns the recorded calls into shell
     /// commands for the runs.
-    fn compile(&self) -> Result<Commands, BuildError> {
+    fn compile(&self) -> Result<TestCommands, BuildError> {
         let is_unsupported = |word: &&str| UNSUPPORTED_OPTIONS.contains(&word.split('=').next().unwrap_or(word));
         if let Some(option) = self.tool_words().find(is_unsupported) {
             return Err(BuildError::UnsupportedOption { option: option.to_owned() });
@@ -149,8 +150,8 @@ impl<'a> Build<'a> {
 
         let command = self.recording_command(temporary.path());
         let (finished, cargo_metadata) = self.run_in_sandbox(&command, &calls_directory)?;
-        if self.tool == Tool::Nextest {
-            return Ok(Commands::of_line(Runner::asking(self.test)));
+        if self.tool == BuildTool::Nextest {
+            return Ok(TestCommands::single(Runner::instrumented_command(self.test)));
         }
 
         let mut calls = Vec::new();
@@ -158,17 +159,17 @@ impl<'a> Build<'a> {
             let record = entry.with_path(&calls_directory)?.path();
             calls.push(RecordedCall::read(self, record, &command, &finished.files)?);
         }
-        if self.test.surroundings == Surroundings::Released {
-            return self.single_script(&calls).map(Commands::of_line);
+        if self.test.environment_mode == EnvironmentMode::Released {
+            return self.single_script(&calls).map(TestCommands::single);
         }
 
         let mut commands = match cargo_metadata {
-            None => Commands {
+            None => TestCommands {
                 parts: go::test_parts(self, calls, &finished.output),
                 parallel_max: go::parallel_max(self),
                 doctests: None,
             },
-            Some(metadata) => Commands {
+            Some(metadata) => TestCommands {
                 parts: cargo::test_parts(self, calls),
                 parallel_max: 1,
                 doctests: metadata.doctest_line(self),
@@ -205,13 +206,13 @@ impl<'a> Build<'a> {
 
         let env_arguments: Vec<String> = call.variables.iter().chain(&call.words).map(relocate).collect();
         let directory = relocate(&call.working_directory);
-        format!("cd {} && exec env {}", word(Path::new(&directory)), test::line(&env_arguments))
+        format!("cd {} && exec env {}", word(Path::new(&directory)), test::shell_join(&env_arguments))
     }
 
     /// Returns the part of the test that repeats `call`. `has_cases` says whether the program reports its test cases
     /// individually. Otherwise, the whole program counts as one case.
-    fn test_part(&self, name: String, call: &RecordedCall, has_cases: bool) -> Part {
-        Part { name, line: self.shell_line(call), has_cases }
+    fn test_part(&self, name: String, call: &RecordedCall, has_cases: bool) -> TestPart {
+        TestPart { name, line: self.shell_line(call), has_cases }
     }
 
     /// Runs the build `command` in a sandbox without a network. If it fails, downloads the dependencies and tries once
@@ -227,13 +228,13 @@ impl<'a> Build<'a> {
         sandbox.scratch.push(self.project.clone());
         sandbox.writable.push(self.output_directory.canonicalize().with_path(&self.output_directory)?);
         let (download_command, cargo_metadata) = match self.tool {
-            Tool::Go => {
+            BuildTool::Go => {
                 go::allow_cache_writes(self, &mut sandbox)?;
                 let mut download_command = self.tool_command();
                 download_command.args(["mod", "download"]);
                 (download_command, None)
             }
-            Tool::Cargo | Tool::Nextest => {
+            BuildTool::Cargo | BuildTool::Nextest => {
                 let download_command = cargo::workspace_command(self, &["fetch"]);
                 (download_command, Some(cargo::Metadata::query(self, &mut sandbox)?))
             }
@@ -273,16 +274,16 @@ impl<'a> Build<'a> {
         // Put temporary files on disk, because the sandbox would keep them in memory until it discards them.
         command.envs(["TMPDIR", "GOTMPDIR"].map(|name| (name, temporary_directory.join("tmp"))));
 
-        let words = &self.test.words;
+        let words = &self.test.command_words;
         let user_arguments = &words[self.subcommand_index + 1..];
         match self.tool {
-            Tool::Go => go::add_test_arguments(self, &mut command),
-            Tool::Cargo => {
+            BuildTool::Go => go::add_test_arguments(self, &mut command),
+            BuildTool::Cargo => {
                 command.arg("test");
                 cargo::add_recorder(self, &mut command);
                 command.args(user_arguments);
             }
-            Tool::Nextest => {
+            BuildTool::Nextest => {
                 command.args(&words[self.first_subcommand_index()..=self.subcommand_index]);
                 command.arg("--no-run").env("CARGO_NET_OFFLINE", "true");
                 command.args(user_arguments);
@@ -294,7 +295,7 @@ impl<'a> Build<'a> {
     /// Returns the index of the first subcommand in the user's command, which is `nextest` or else `test`. The words
     /// before it are the tool and its global options.
     fn first_subcommand_index(&self) -> usize {
-        let leading_words = &self.test.words[..self.subcommand_index];
+        let leading_words = &self.test.command_words[..self.subcommand_index];
         leading_words.iter().position(|word| word == "nextest").unwrap_or(self.subcommand_index)
     }
 
@@ -309,14 +310,14 @@ impl<'a> Build<'a> {
     /// Returns a command for `go` or `cargo` that has no subcommand yet. It has the user's global options, runs in the
     /// project directory, and sets the test's variables.
     fn tool_command(&self) -> Command {
-        let mut command = Command::new(&self.test.words[0]);
-        command.args(&self.test.words[1..self.first_subcommand_index()]);
+        let mut command = Command::new(&self.test.command_words[0]);
+        command.args(&self.test.command_words[1..self.first_subcommand_index()]);
         command.current_dir(&self.project).envs(self.tool_variables());
         // A copy of the project needs its own target directory. In a shared one, the two builds that `confirm` compares
         // would overwrite each other.
         let is_copy = self.test.directory.as_ref().is_some_and(|directory| self.project != Path::new(directory));
-        if self.tool != Tool::Go && is_copy {
-            command.env("CARGO_TARGET_DIR", self.project.join(files::OUTPUT));
+        if self.tool != BuildTool::Go && is_copy {
+            command.env("CARGO_TARGET_DIR", self.project.join(project_files::OUTPUT_DIRECTORY));
         }
         command
     }
@@ -338,7 +339,7 @@ impl<'a> Build<'a> {
     /// Returns the words of the user's command up to `--` or `-args`. The words after those are meant for the test
     /// programs, and not for the build tool.
     fn tool_words(&self) -> impl Iterator<Item = &'a str> + use<'a> {
-        self.test.words.iter().map(String::as_str).take_while(|word| !["--", "-args"].contains(word))
+        self.test.command_words.iter().map(String::as_str).take_while(|word| !["--", "-args"].contains(word))
     }
 
     /// Returns every value that the user's command gives to an option of the build tool, either as `OPTION VALUE` or as

@@ -13,7 +13,7 @@ use std::{
 };
 
 use harness::{Plan, RunOptions, plan::Nanos};
-use machine::cluster::PrivatePlaces;
+use machine::cluster::PrivateStallPoints;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -45,7 +45,7 @@ pub enum RecordingError {
 
 thread_local! {
     /// The private stall points of the tests that this thread has recorded, by the system file's directory and text.
-    static RECORDED: RefCell<BTreeMap<(String, String), PrivatePlaces>> = RefCell::default();
+    static RECORDED: RefCell<BTreeMap<(String, String), PrivateStallPoints>> = RefCell::default();
 }
 
 /// Returns the stall points that a run of `plan` skips because they access only private memory, and performs the
@@ -56,13 +56,13 @@ pub(in crate::run) fn private_stall_points(
     plan: &Plan<Installed>,
     as_ordinary_user: bool,
     limit: Option<Duration>,
-) -> Result<PrivatePlaces, RecordingError> {
+) -> Result<PrivateStallPoints, RecordingError> {
     let skips_private_points =
         plan.knobs.get(knobs::STALL) > Nanos::ZERO && !plan.seed.is_multiple_of(UNFILTERED_SEED_INTERVAL);
-    if !skips_private_points || plan.setup.lone_test().is_none() {
-        return Ok(PrivatePlaces::default());
+    if !skips_private_points || plan.setup.standalone_test().is_none() {
+        return Ok(PrivateStallPoints::default());
     }
-    let key = (plan.setup.folder.clone(), plan.setup.text.clone());
+    let key = (plan.setup.directory.clone(), plan.setup.text.clone());
     if let Some(points) = RECORDED.with_borrow(|recorded| recorded.get(&key).cloned()) {
         return Ok(points);
     }
@@ -71,24 +71,23 @@ pub(in crate::run) fn private_stall_points(
     recording.knobs.set(knobs::STALL, RECORDING_STALL);
     recording.knobs.set(knobs::TEST_THREADS, RECORDING_TEST_THREADS);
     let job = Job::new(&recording, Purpose::RecordingPlaces, as_ordinary_user, limit);
-    let response = job.ask::<Option<PrivatePlaces>>(&recording, &RunOptions::default())?;
+    let response = job.run_isolated::<Option<PrivateStallPoints>>(&recording, &RunOptions::default())?;
     let points = response.ok_or(RecordingError::TimedOut)?;
 
     RECORDED.with_borrow_mut(|recorded| recorded.insert(key, points.clone()));
     Ok(points)
 }
 
-// RENAME inside -> record_inside
 /// Runs the test in this isolated process, and returns the stall points that accessed only private memory. Returns
 /// `None` if the run reached its real-time limit.
-pub fn inside(plan: &Plan<Installed>, job: &Job) -> Option<PrivatePlaces> {
+pub fn record_inside(plan: &Plan<Installed>, job: &Job) -> Option<PrivateStallPoints> {
     let options = RunOptions::default();
     // If the machine cannot be created, the plan's own run fails in the same way, and reports the reason.
-    let Ok(mut world) = job.create_world(plan, &options) else { return Some(PrivatePlaces::default()) };
-    world.cluster().record_sharing();
+    let Ok(mut world) = job.create_world(plan, &options) else { return Some(PrivateStallPoints::default()) };
+    world.cluster().record_memory_sharing();
     // The outcome does not matter: the test may fail, and a long one is stopped once enough has been recorded.
-    let _ = script::play(&mut world, job.script_inputs(&options));
+    let _ = script::run_all_phases(&mut world, job.script_inputs(&options));
 
     let has_timed_out = world.cluster().limits.deadline.is_some_and(|deadline| Instant::now() >= deadline);
-    if has_timed_out { None } else { Some(world.cluster().private_places()) }
+    if has_timed_out { None } else { Some(world.cluster().private_stall_points()) }
 }

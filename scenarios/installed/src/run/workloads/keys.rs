@@ -44,22 +44,22 @@ use machine::cluster::ProgramId;
 use self::state::KeyClients;
 use super::{WorkloadKind, include_if};
 use crate::{
-    check::{evidence::KEYS, ledger::Contents},
-    facts::{Fact, excuse::Kept},
+    check::{evidence::KEY_WORKLOAD, ledger::Contents},
+    facts::{Fact, excuse::RetainedData},
     run::{
         core::{CommandError, Stop},
         parts::programs::ClientId,
         world::{
             World,
-            data::{Comparison, Data, Occasion},
-            workload::{Happening, Printed, Stage, States, Status, Workload},
+            data::{Comparison, ComparisonPurpose, DataAccess},
+            workload::{Notification, OutputLine, Stage, Status, Workload, WorkloadStates},
         },
     },
     spec::{
-        Installed, Parsed,
+        Installed, ParsedSystem,
         declared::Declared,
-        obligations::{Obligation, Sort},
-        terms::Gap,
+        obligations::{Obligation, ObligationKind},
+        terms::CoverageGap,
     },
 };
 
@@ -78,48 +78,48 @@ struct KeysWorkload {
 
 impl Declared for KeysWorkload {
     fn name(&self) -> &'static str {
-        KEYS
+        KEY_WORKLOAD
     }
 
     fn has_clients(&self) -> bool {
         self.has_program
     }
 
-    fn obligations(&self, Parsed { client, .. }: &Parsed) -> Vec<Obligation> {
+    fn obligations(&self, ParsedSystem { client, .. }: &ParsedSystem) -> Vec<Obligation> {
         let mut obligations = Vec::new();
         if client.dump.is_some() {
-            obligations.push(Sort::Dump.named(""));
+            obligations.push(ObligationKind::Dump.named(""));
         }
-        if client.copies > 0 {
-            obligations.push(Sort::Copies.named(&client.copies.to_string()));
+        if client.replicas_min > 0 {
+            obligations.push(ObligationKind::ReplicaCount.named(&client.replicas_min.to_string()));
         }
         if client.verify.is_some() {
-            obligations.push(Sort::Verify.named(""));
+            obligations.push(ObligationKind::Verify.named(""));
         }
         if client.cas.is_some() {
-            obligations.push(Sort::Comparison.named(""));
+            obligations.push(ObligationKind::Comparison.named(""));
         }
         obligations
     }
 }
 
 impl Workload for KeysWorkload {
-    fn prepare(&self, plan: &Plan<Installed>, states: &mut States) -> Result<(), Stop> {
+    fn prepare(&self, plan: &Plan<Installed>, states: &mut WorkloadStates) -> Result<(), Stop> {
         states.add(KeyClients::new(plan));
         Ok(())
     }
 
-    fn play(&self, world: &mut World<'_>, stage: Stage) -> Result<(), Stop> {
+    fn run_stage(&self, world: &mut World<'_>, stage: Stage) -> Result<(), Stop> {
         match stage {
             Stage::Trial if self.has_program => trial::run_trial(world)?,
             Stage::Work => {
-                let (state, context) = world.lend::<KeyClients>();
+                let (state, context) = world.state_with_context::<KeyClients>();
                 for client in state.indices() {
                     state.send_orders(context.core, context.clients, client)?;
                 }
             }
             Stage::Ready => recovery::wait_for_clients(world)?,
-            Stage::Look => recovery::check_final_contents(world)?,
+            Stage::InspectData => recovery::check_final_contents(world)?,
             Stage::FinalReads => last_write::check_final_write(world)?,
             Stage::Finish => recovery::shut_down_clients(world)?,
             Stage::AtRest => recovery::verify(world)?,
@@ -127,7 +127,7 @@ impl Workload for KeysWorkload {
                 read_back::check_sharded_reads(world)?;
                 last_calls::check_remaining_operations(world)?;
             }
-            Stage::Proof => {
+            Stage::Sufficiency => {
                 sufficiency::check_sufficient(world)?;
                 sufficiency::record_gaps(world);
             }
@@ -147,30 +147,30 @@ impl Workload for KeysWorkload {
         }
     }
 
-    fn printed(&self, world: &mut World<'_>, printed: &Printed<'_>) -> Result<bool, Stop> {
-        let (state, context) = world.lend::<KeyClients>();
-        let client = context.programs.client(printed.program);
+    fn on_output_line(&self, world: &mut World<'_>, printed: &OutputLine<'_>) -> Result<bool, Stop> {
+        let (state, context) = world.state_with_context::<KeyClients>();
+        let client = context.programs.client_position(printed.program);
         state.handle_line(context.core, context.clients, client, printed)
     }
 
-    fn ended(&self, world: &mut World<'_>, program: ProgramId, status: ExitStatus) -> Result<(), Stop> {
-        let has_talked_since_first_fault = world.faults().have_clients_talked(world.core());
-        world.note_test(has_talked_since_first_fault);
-        let (state, context) = world.lend::<KeyClients>();
-        state.handle_exit(context.core, context.clients, context.programs.client(program), status)
+    fn on_exit(&self, world: &mut World<'_>, program: ProgramId, status: ExitStatus) -> Result<(), Stop> {
+        let has_talked_since_first_fault = world.faults().clients_sent_since_first_fault(world.core());
+        world.note_test_activity(has_talked_since_first_fault);
+        let (state, context) = world.state_with_context::<KeyClients>();
+        state.handle_exit(context.core, context.clients, context.programs.client_position(program), status)
     }
 
-    fn note(&self, world: &mut World<'_>, happening: Happening<'_>) {
+    fn on_notification(&self, world: &mut World<'_>, happening: Notification<'_>) {
         // A client that does its own checks may exit before the first step. It then cannot see the effect of any fault.
-        if matches!(happening, Happening::FirstStep)
+        if matches!(happening, Notification::FirstStep)
             && key_clients(world).have_all_exited_without_operations(world.clients())
             && world.system().client.verify.is_none()
         {
-            world.gap(Gap::ClientEndedEarly);
+            world.record_gap(CoverageGap::ClientEndedEarly);
         }
     }
 
-    fn data(&self) -> Option<&dyn Data> {
+    fn data(&self) -> Option<&dyn DataAccess> {
         Some(self)
     }
 
@@ -180,12 +180,12 @@ impl Workload for KeysWorkload {
     }
 }
 
-impl Data for KeysWorkload {
+impl DataAccess for KeysWorkload {
     fn probe(&self, world: &mut World<'_>, node: usize) -> Result<bool, Stop> {
         Ok(!self.has_dump(world) || contents::run_dump(world, node)?.is_ok())
     }
 
-    fn comparison(&self, world: &World<'_>, occasion: Occasion) -> Option<Box<dyn Comparison>> {
+    fn comparison(&self, world: &World<'_>, occasion: ComparisonPurpose) -> Option<Box<dyn Comparison>> {
         comparison::begin(world, occasion)
     }
 
@@ -200,15 +200,15 @@ impl Data for KeysWorkload {
         }
     }
 
-    fn excuse_loss(&self, world: &mut World<'_>, table: &str, kept: &Kept) -> Result<(), Stop> {
+    fn excuse_loss(&self, world: &mut World<'_>, table: &str, kept: &RetainedData) -> Result<(), Stop> {
         if kept.keys.is_none() && self.has_program {
-            world.gap(Gap::KeptWithoutDump.with(&[table]));
+            world.record_gap(CoverageGap::KeptWithoutDump.with(&[table]));
         }
         if kept.keys.as_ref().is_some_and(Vec::is_empty) && sufficiency::has_acknowledged_write(world) {
-            world.gap(Gap::KeptNothing.with(&[table]));
+            world.record_gap(CoverageGap::KeptNothing.with(&[table]));
         }
         if world.system().client.is_linearizable {
-            world.fact(0, Fact::HistoryEnded {});
+            world.record_fact(0, Fact::HistoryEnded {});
         }
         Ok(())
     }
@@ -226,5 +226,5 @@ fn key_clients_mut<'w>(world: &'w mut World<'_>) -> &'w mut KeyClients {
 
 /// Converts an index into [`KeyClients`] to the id under which the run tracks that client process.
 const fn client_id(index: usize) -> ClientId {
-    ClientId { workload: KEYS, position: index }
+    ClientId { workload: KEY_WORKLOAD, position: index }
 }

@@ -27,19 +27,19 @@ use crate::{
         core::Stop,
         world::{
             World,
-            workload::{Happening, Stage, States, Status, Workload},
+            workload::{Notification, Stage, Status, Workload, WorkloadStates},
         },
     },
     spec::{
-        Installed, Parsed,
+        Installed, ParsedSystem,
         declared::Declared,
-        obligations::{Obligation, Sort},
+        obligations::{Obligation, ObligationKind},
         operations::NAME,
-        settings::Holds,
+        settings::StoredData,
     },
 };
 
-pub use self::state::{Foresight, Reading};
+pub use self::state::{ExpectedState, StateOutputs};
 
 /// Registers the `operations` workload for every system file that has an invariant with `property = "survives"`.
 pub(super) const KIND: WorkloadKind = WorkloadKind {
@@ -62,31 +62,31 @@ impl Declared for OperationsWorkload {
         false
     }
 
-    fn obligations(&self, system: &Parsed) -> Vec<Obligation> {
-        if system.operator.operations.is_some() { vec![Sort::Workload.named(NAME)] } else { Vec::new() }
+    fn obligations(&self, system: &ParsedSystem) -> Vec<Obligation> {
+        if system.operator.operations.is_some() { vec![ObligationKind::Workload.named(NAME)] } else { Vec::new() }
     }
 }
 
 impl Workload for OperationsWorkload {
-    fn prepare(&self, _: &Plan<Installed>, states: &mut States) -> Result<(), Stop> {
-        let expected_state = states.find::<Foresight>().cloned().unwrap_or_default();
+    fn prepare(&self, _: &Plan<Installed>, states: &mut WorkloadStates) -> Result<(), Stop> {
+        let expected_state = states.find::<ExpectedState>().cloned().unwrap_or_default();
         states.add(StateTracker::new(expected_state));
         Ok(())
     }
 
-    fn play(&self, world: &mut World<'_>, stage: Stage) -> Result<(), Stop> {
+    fn run_stage(&self, world: &mut World<'_>, stage: Stage) -> Result<(), Stop> {
         match stage {
             Stage::BeforeFaults => readings::read_initial_states(world),
             Stage::Healed => steps::compare_after_faults(world),
             Stage::AtRest => steps::check_at_rest(world),
-            Stage::LastLook => steps::check_at_end(world),
-            Stage::Proof => steps::check_sufficient(world),
+            Stage::AfterLastStart => steps::check_at_end(world),
+            Stage::Sufficiency => steps::check_sufficient(world),
             _ => Ok(()),
         }
     }
 
-    fn carry_out(&self, world: &mut World<'_>, position: usize) -> Result<bool, Stop> {
-        let is_state_step = world.plan().steps[position].action.sort().is_of_state();
+    fn execute_step(&self, world: &mut World<'_>, position: usize) -> Result<bool, Stop> {
+        let is_state_step = world.plan().steps[position].action.step_kind().is_state_step();
         if is_state_step {
             steps::execute_step(world, position)?;
         }
@@ -97,21 +97,21 @@ impl Workload for OperationsWorkload {
         let tracker = tracker(world);
         Status {
             has_checks: true,
-            holds_clients: tracker.are_clients_paused(),
+            needs_paused_clients: tracker.are_clients_paused(),
             unrecorded_operations: tracker.applied_operations(),
             ..Status::default()
         }
     }
 
-    fn note(&self, world: &mut World<'_>, happening: Happening<'_>) {
-        let (tracker, context) = world.lend::<StateTracker>();
+    fn on_notification(&self, world: &mut World<'_>, happening: Notification<'_>) {
+        let (tracker, context) = world.state_with_context::<StateTracker>();
         match happening {
-            Happening::Admin(admin) => tracker.record_admin_start(context.core, admin),
+            Notification::Admin(admin) => tracker.record_admin_start(context.core, admin),
             // Shards are compared as a whole, which must keep its lines whichever shard loses its disk.
-            Happening::EmptyDisk(node) if context.core.system.nodes[node].holds != Holds::Part => {
+            Notification::EmptyDisk(node) if context.core.system.nodes[node].stores != StoredData::Part => {
                 tracker.record_wiped_disk(node)
             }
-            Happening::Loss { has_copy } => tracker.allow_loss(has_copy),
+            Notification::Loss { has_copy } => tracker.allow_loss(has_copy),
             _ => {}
         }
     }
@@ -121,20 +121,18 @@ impl Workload for OperationsWorkload {
     }
 }
 
-// RENAME foreseen -> take_control_result
 /// Takes the result of a control run that executed the operation of a `begin` step without faults: the output of the
 /// `survives` invariants after that operation. Returns `None` for any other run, or if the control did not get that
 /// far.
-pub fn foreseen(world: &mut World<'_>) -> Option<Reading> {
+pub fn take_control_result(world: &mut World<'_>) -> Option<StateOutputs> {
     world.find_state::<StateTracker>()?;
     let expected_state = tracker_mut(world).expected_state();
-    expected_state.results.remove(&expected_state.wanted?)
+    expected_state.after_operation.remove(&expected_state.control_step?)
 }
 
-// RENAME compared_lines -> compared_line_kinds
 /// Lists the kinds of state lines that the run compared across a fault or between replicas, as pairs of an invariant's
 /// name and a kind. The kind of a line is its first word.
-pub fn compared_lines(world: &World<'_>) -> Vec<(String, String)> {
+pub fn compared_line_kinds(world: &World<'_>) -> Vec<(String, String)> {
     let Some(tracker) = world.find_state::<StateTracker>() else { return Vec::new() };
     let states = &world.system().operator.states;
     tracker.compared_kinds().iter().map(|(index, kind)| (states[*index].invariant.name.clone(), kind.clone())).collect()

@@ -35,18 +35,18 @@ use crate::{
     run::{
         core::Stop,
         parts::programs::ClientId,
-        script::recovery::lose_damaged,
+        script::recovery::remove_unresponsive_damaged_nodes,
         world::{
             World,
-            data::Data,
-            workload::{Printed, Stage, States, Status, Workload},
+            data::DataAccess,
+            workload::{OutputLine, Stage, Status, Workload, WorkloadStates},
         },
     },
     spec::{
-        Installed, Parsed,
+        Installed, ParsedSystem,
         declared::Declared,
-        obligations::{Obligation, Sort},
-        terms::Gap,
+        obligations::{Obligation, ObligationKind},
+        terms::CoverageGap,
     },
 };
 
@@ -67,45 +67,45 @@ impl Declared for TableWorkload {
         NAME
     }
 
-    fn obligations(&self, system: &Parsed) -> Vec<Obligation> {
-        system.workload_tables.iter().map(|table| Sort::Workload.named(table.kind.as_str())).collect()
+    fn obligations(&self, system: &ParsedSystem) -> Vec<Obligation> {
+        system.workload_tables.iter().map(|table| ObligationKind::Workload.named(table.kind.as_str())).collect()
     }
 }
 
 impl Workload for TableWorkload {
-    fn prepare(&self, plan: &Plan<Installed>, states: &mut States) -> Result<(), Stop> {
+    fn prepare(&self, plan: &Plan<Installed>, states: &mut WorkloadStates) -> Result<(), Stop> {
         if let Some(pool) = WorkerPool::for_plan(plan) {
             states.add(pool);
         }
         Ok(())
     }
 
-    fn play(&self, world: &mut World<'_>, stage: Stage) -> Result<(), Stop> {
+    fn run_stage(&self, world: &mut World<'_>, stage: Stage) -> Result<(), Stop> {
         let Some(table) = world.find_state::<WorkerPool>().map(WorkerPool::table) else {
-            if stage == Stage::Proof {
-                world.gap(Gap::OnlyKeys);
+            if stage == Stage::Sufficiency {
+                world.record_gap(CoverageGap::OnlyKeys);
             }
             return Ok(());
         };
         match stage {
             Stage::Trial => trial::run_trial(world)?,
-            Stage::Work | Stage::Resume if !world.must_hold_clients() => {
-                let (pool, mut context) = world.lend::<WorkerPool>();
+            Stage::Work | Stage::Resume if !world.must_pause_clients() => {
+                let (pool, mut context) = world.state_with_context::<WorkerPool>();
                 pool.resume(&mut context)?;
             }
             // The workers are killed, because a paused one would break the rules of its lease or its queue.
             Stage::Interrupt => requests::kill_all_workers(world),
             Stage::Healed => final_reads::finish_random_operations(world)?,
             Stage::FinalReads => {
-                lose_damaged(world, final_reads::can_read_whole_log)?;
+                remove_unresponsive_damaged_nodes(world, final_reads::can_read_whole_log)?;
                 let inconclusive = final_reads::complete_and_check_history(world)?;
                 pool(world).set_inconclusive(inconclusive);
             }
             // For all other kinds, the final write and the final reads already used every function.
             Stage::LastCalls if table.kind == Kind::Lease => {
-                lease::check_renew_and_release(world, Nanos(table.promise.ttl_ns))?
+                lease::check_renew_and_release(world, Nanos(table.guarantees.ttl_ns))?
             }
-            Stage::Proof => sufficiency::check_sufficient(world)?,
+            Stage::Sufficiency => sufficiency::check_sufficient(world)?,
             _ => {}
         }
         Ok(())
@@ -116,29 +116,29 @@ impl Workload for TableWorkload {
         Status { changes_data: has_table, has_checks: has_table, has_history: has_table, ..Status::default() }
     }
 
-    fn printed(&self, world: &mut World<'_>, printed: &Printed<'_>) -> Result<bool, Stop> {
-        let (pool, mut context) = world.lend::<WorkerPool>();
-        let worker = context.programs.client(printed.program);
+    fn on_output_line(&self, world: &mut World<'_>, printed: &OutputLine<'_>) -> Result<bool, Stop> {
+        let (pool, mut context) = world.state_with_context::<WorkerPool>();
+        let worker = context.programs.client_position(printed.program);
         pool.handle_line(&mut context, worker, printed)
     }
 
-    fn ended(&self, world: &mut World<'_>, program: ProgramId, status: ExitStatus) -> Result<(), Stop> {
-        let (pool, mut context) = world.lend::<WorkerPool>();
-        let worker = context.programs.client(program);
+    fn on_exit(&self, world: &mut World<'_>, program: ProgramId, status: ExitStatus) -> Result<(), Stop> {
+        let (pool, mut context) = world.state_with_context::<WorkerPool>();
+        let worker = context.programs.client_position(program);
         pool.handle_exit(&mut context, worker, status)
     }
 
     fn wake(&self, world: &mut World<'_>) -> Result<(), Stop> {
-        let (pool, mut context) = world.lend::<WorkerPool>();
+        let (pool, mut context) = world.state_with_context::<WorkerPool>();
         pool.start_missing_clients(&mut context)
     }
 
-    fn dismiss(&self, world: &mut World<'_>, client: ClientId) {
-        let (pool, mut context) = world.lend::<WorkerPool>();
+    fn kill_client(&self, world: &mut World<'_>, client: ClientId) {
+        let (pool, mut context) = world.state_with_context::<WorkerPool>();
         pool.kill(&mut context, client.position);
     }
 
-    fn data(&self) -> Option<&dyn Data> {
+    fn data(&self) -> Option<&dyn DataAccess> {
         Some(self)
     }
 

@@ -26,20 +26,20 @@ use self::{
 };
 use super::{WorkloadKind, include_if};
 use crate::{
-    check::evidence::Evidence::Against,
+    check::evidence::ObligationStatus::Against,
     run::{
         core::Stop,
         script::evidence,
         world::{
             World,
-            workload::{Happening, Printed, Stage, Status, Workload},
+            workload::{Notification, OutputLine, Stage, Status, Workload},
         },
     },
     spec::{
-        Parsed,
+        ParsedSystem,
         declared::Declared,
-        obligations::{Obligation, Sort},
-        terms::{Gap, Why},
+        obligations::{Obligation, ObligationKind},
+        terms::{CoverageGap, UnmetReason},
     },
 };
 
@@ -70,13 +70,13 @@ impl Declared for TemplateWorkload {
         false
     }
 
-    fn obligations(&self, _: &Parsed) -> Vec<Obligation> {
+    fn obligations(&self, _: &ParsedSystem) -> Vec<Obligation> {
         Vec::new()
     }
 }
 
 impl Workload for TemplateWorkload {
-    fn play(&self, world: &mut World<'_>, stage: Stage) -> Result<(), Stop> {
+    fn run_stage(&self, world: &mut World<'_>, stage: Stage) -> Result<(), Stop> {
         let has_template = world.find_state::<TemplateRunner>().is_some();
         match stage {
             Stage::SetUp => set_up_template(world)?,
@@ -95,31 +95,31 @@ impl Workload for TemplateWorkload {
             changes_data: true,
             has_checks: true,
             ignores_orders: true,
-            unpausable: Some("the commands of a test template"),
+            unpausable_programs: Some("the commands of a test template"),
             ..Status::default()
         }
     }
 
-    fn printed(&self, world: &mut World<'_>, printed: &Printed<'_>) -> Result<bool, Stop> {
+    fn on_output_line(&self, world: &mut World<'_>, printed: &OutputLine<'_>) -> Result<bool, Stop> {
         runner(world).record_output(printed.program, printed.line, printed.at_ns);
         Ok(false)
     }
 
-    fn ended(&self, world: &mut World<'_>, program: ProgramId, status: ExitStatus) -> Result<(), Stop> {
-        let (runner, mut context) = world.lend::<TemplateRunner>();
+    fn on_exit(&self, world: &mut World<'_>, program: ProgramId, status: ExitStatus) -> Result<(), Stop> {
+        let (runner, mut context) = world.state_with_context::<TemplateRunner>();
         runner.handle_exit(&mut context, program, status)
     }
 
     fn wake(&self, world: &mut World<'_>) -> Result<(), Stop> {
-        let (runner, mut context) = world.lend::<TemplateRunner>();
+        let (runner, mut context) = world.state_with_context::<TemplateRunner>();
         runner.start_next_batch(&mut context)
     }
 
-    fn note(&self, world: &mut World<'_>, happening: Happening<'_>) {
-        if matches!(happening, Happening::Fault) {
+    fn on_notification(&self, world: &mut World<'_>, happening: Notification<'_>) {
+        if matches!(happening, Notification::Fault) {
             let is_testing =
                 world.find_state::<TemplateRunner>().is_some_and(|runner| !runner.has_single_test_finished());
-            world.note_test(is_testing);
+            world.note_test_activity(is_testing);
         }
     }
 
@@ -127,9 +127,11 @@ impl Workload for TemplateWorkload {
         if is_complete_run && let Some(runner) = world.find_state::<TemplateRunner>() {
             let is_single_test = runner.is_single_test();
             // This has no effect if some command finished after the steps began, because that met the obligation.
-            world.witness().show(Sort::Template.named(""), Against(Why::NoEndInTime.into()));
+            world
+                .obligations()
+                .set_status(ObligationKind::Template.named(""), Against(UnmetReason::NoEndInTime.into()));
             if is_single_test {
-                evidence::own_test(world, Why::DriverEndsEarly);
+                evidence::record_test_under_faults(world, UnmetReason::DriverEndsEarly);
             }
         }
         Vec::new()
@@ -139,14 +141,14 @@ impl Workload for TemplateWorkload {
 /// Chooses one of the machines' templates, if there are any. It then waits at most the recovery time for a program to
 /// send `antithesis_setup`, and runs one of the template's `first_` commands.
 fn set_up_template(world: &mut World<'_>) -> Result<(), Stop> {
-    let Some(chosen) = TemplateRunner::for_random_template(&mut world.around())? else { return Ok(()) };
+    let Some(chosen) = TemplateRunner::for_random_template(&mut world.workload_context())? else { return Ok(()) };
     world.add_state(chosen);
     let first_command = runner(world).pick_command(&[CommandKind::First]);
 
-    let until_ns = world.after(world.system().limits.recovery);
-    world.go_on(until_ns, &|world| world.assertions().is_set_up())?;
+    let until_ns = world.deadline_after(world.system().limits.recovery);
+    world.run_until(until_ns, &|world| world.assertions().is_set_up())?;
     if !world.assertions().is_set_up() {
-        world.gap(Gap::NoSetup);
+        world.record_gap(CoverageGap::NoSetup);
     }
 
     if let Some(command) = first_command {
@@ -164,22 +166,22 @@ fn set_up_template(world: &mut World<'_>) -> Result<(), Stop> {
 fn finish_template(world: &mut World<'_>) -> Result<(), Stop> {
     // A singleton driver is a whole test, which has no result until it exits.
     if runner(world).is_singleton_running() {
-        let until_ns = world.after(COMMAND_TIMEOUT);
-        world.go_on(until_ns, &|world| !world.state::<TemplateRunner>().is_singleton_running())?;
+        let until_ns = world.deadline_after(COMMAND_TIMEOUT);
+        world.run_until(until_ns, &|world| !world.state::<TemplateRunner>().is_singleton_running())?;
     }
 
     // An `eventually_` command interrupts the running commands. In any other case, they have time to finish.
     let mut last_command = runner(world).pick_command(&[CommandKind::Eventually, CommandKind::Finally]);
     let last_kind = last_command.as_ref().map(|command| command.kind);
     if last_kind != Some(CommandKind::Eventually) {
-        let until_ns = world.after(world.system().limits.recovery);
-        world.go_on(until_ns, &have_all_commands_exited)?;
+        let until_ns = world.deadline_after(world.system().limits.recovery);
+        world.run_until(until_ns, &have_all_commands_exited)?;
     }
     if last_kind == Some(CommandKind::Finally) && !have_all_commands_exited(world) {
         last_command = runner(world).pick_command(&[CommandKind::Eventually]);
     }
 
-    let (runner, context) = world.lend::<TemplateRunner>();
+    let (runner, context) = world.state_with_context::<TemplateRunner>();
     runner.kill_all(context.core);
     if let Some(command) = last_command {
         run_to_completion(world, command)?;
@@ -200,17 +202,21 @@ fn have_all_commands_exited(world: &World<'_>) -> bool {
 /// Runs a template command while no other one is running, and waits for it. If it fails or exceeds
 /// [`COMMAND_TIMEOUT`], that is a violation.
 fn run_to_completion(world: &mut World<'_>, command: TemplateCommand) -> Result<(), Stop> {
-    if !world.servers().runs(command.node) {
+    if !world.servers().is_running(command.node) {
         return fail_exited_machine(world.core(), command.node, &command.name);
     }
-    let (runner, mut context) = world.lend::<TemplateRunner>();
+    let (runner, mut context) = world.state_with_context::<TemplateRunner>();
     runner.start(&mut context, command.clone())?;
 
-    let until_ns = world.after(COMMAND_TIMEOUT);
-    world.go_on(until_ns, &have_all_commands_exited)?;
+    let until_ns = world.deadline_after(COMMAND_TIMEOUT);
+    world.run_until(until_ns, &have_all_commands_exited)?;
     if !have_all_commands_exited(world) {
-        state::record_result(&mut world.around(), &command, Err(TemplateCommandError::TimedOut(COMMAND_TIMEOUT)));
+        state::record_result(
+            &mut world.workload_context(),
+            &command,
+            Err(TemplateCommandError::TimedOut(COMMAND_TIMEOUT)),
+        );
     }
     // This stops the run if a checker reported a violation.
-    world.pause(Nanos::ZERO)
+    world.run_for(Nanos::ZERO)
 }

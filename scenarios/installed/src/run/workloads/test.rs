@@ -12,10 +12,10 @@
 //! | `compile_error` | describes why a test does not compile |
 
 pub mod compile_error;
+pub mod environment;
 mod released;
 mod stacks;
 pub mod state;
-pub mod surroundings;
 
 use harness::{Plan, cases::TestCase, evidence::Row, plan::Nanos};
 use machine::{
@@ -29,19 +29,19 @@ use crate::{
     check::TEST_CASES,
     run::{
         core::{Stop, fail},
-        parts::{clients::has_asked, programs::Owner},
+        parts::{clients::any_client_contacted, programs::Owner},
         world::{
             World,
-            workload::{Happening, Printed, Stage, States, Status, Workload},
+            workload::{Notification, OutputLine, Stage, Status, Workload, WorkloadStates},
         },
     },
-    runners::Commands,
+    runners::TestCommands,
     spec::{
-        Installed, Parsed, SystemFile,
+        Installed, ParsedSystem, SystemFile,
         declared::Declared,
         knobs,
-        obligations::{Obligation, Sort},
-        terms::{Gap, Relaxed},
+        obligations::{Obligation, ObligationKind},
+        terms::{CoverageGap, ExcuseTerm},
     },
 };
 
@@ -52,10 +52,9 @@ pub(super) const KIND: WorkloadKind =
 /// The name under which the run routes the output of the test's programs to this workload.
 const NAME: &str = "test";
 
-// RENAME Compiled -> CompiledTest
 /// The result of preparing the user's test on the host, before the run: the commands that run it, or the reason why it
 /// does not compile. The run's job passes it to this workload among the initial states.
-pub struct Compiled(pub Result<Commands, CompileError>);
+pub struct CompiledTest(pub Result<TestCommands, CompileError>);
 
 /// The workload that runs the user's own test command from `[test]`. Its state during a run is a [`TestRun`].
 #[derive(Debug)]
@@ -71,21 +70,21 @@ impl Declared for TestWorkload {
         false
     }
 
-    fn obligations(&self, _: &Parsed) -> Vec<Obligation> {
-        vec![Sort::OwnTest.named("")]
+    fn obligations(&self, _: &ParsedSystem) -> Vec<Obligation> {
+        vec![ObligationKind::OwnTest.named("")]
     }
 }
 
 impl Workload for TestWorkload {
-    fn prepare(&self, plan: &Plan<Installed>, states: &mut States) -> Result<(), Stop> {
-        let commands = states.find::<Compiled>().and_then(|compiled| compiled.0.as_ref().ok());
+    fn prepare(&self, plan: &Plan<Installed>, states: &mut WorkloadStates) -> Result<(), Stop> {
+        let commands = states.find::<CompiledTest>().and_then(|compiled| compiled.0.as_ref().ok());
         let test_run = TestRun::new(&plan.setup, commands)
             .or_else(|error| fail("folder", format!("cannot open the project: {error}")))?;
         states.add(test_run);
         Ok(())
     }
 
-    fn tune(&self, system: &SystemFile, cluster: &mut Cluster) {
+    fn configure_cluster(&self, system: &SystemFile, cluster: &mut Cluster) {
         // Tests get this fix of the simulated kernel whichever kernel version their plan asks for.
         cluster.wake_at_epoll_ctl();
         // Otherwise a connection reset may overtake the last bytes. That is acceptable among faults, but it would make
@@ -96,9 +95,9 @@ impl Workload for TestWorkload {
         }
     }
 
-    fn play(&self, world: &mut World<'_>, stage: Stage) -> Result<(), Stop> {
+    fn run_stage(&self, world: &mut World<'_>, stage: Stage) -> Result<(), Stop> {
         match stage {
-            Stage::Alone => run_test(world, 0),
+            Stage::StandaloneTest => run_test(world, 0),
             Stage::AtRest => run_test_after_faults(world),
             _ => Ok(()),
         }
@@ -108,17 +107,17 @@ impl Workload for TestWorkload {
         Status { changes_data_at_rest: true, has_checks: true, ..Status::default() }
     }
 
-    fn printed(&self, world: &mut World<'_>, printed: &Printed<'_>) -> Result<bool, Stop> {
-        let (_, host) = world.programs().place(printed.program);
+    fn on_output_line(&self, world: &mut World<'_>, printed: &OutputLine<'_>) -> Result<bool, Stop> {
+        let (_, host) = world.programs().owner_and_host(printed.program);
         let log_lines = world.state_mut::<TestRun>().handle_line(printed.program, printed.line, printed.at_ns);
         for line in &log_lines {
-            world.log(host, line, printed.at_ns)?;
+            world.append_to_log(host, line, printed.at_ns)?;
         }
         Ok(true)
     }
 
-    fn note(&self, world: &mut World<'_>, happening: Happening<'_>) {
-        if let Happening::MissingCall { host, call } = happening {
+    fn on_notification(&self, world: &mut World<'_>, happening: Notification<'_>) {
+        if let Notification::MissingCall { host, call } = happening {
             world.state_mut::<TestRun>().record_unsupported_call(host, call);
         }
     }
@@ -138,18 +137,18 @@ impl Workload for TestWorkload {
     /// Lists the project files that the test depends on. A machine does not track the files on its own disk, which is
     /// where the test's copy of the project is.
     fn used_files(&self, world: &mut World<'_>) -> Vec<String> {
-        let (test_run, context) = world.lend::<TestRun>();
+        let (test_run, context) = world.state_with_context::<TestRun>();
         test_run.environment().used_files(context.core)
     }
 
-    fn shell(&self, world: &World<'_>, host: usize, line: &str) -> Option<(Program, u32)> {
+    fn enter_command(&self, world: &World<'_>, host: usize, line: &str) -> Option<(Program, u32)> {
         world.state::<TestRun>().environment().shell_command(world.machines(), host, line)
     }
 }
 
 /// Returns the details about the user's test that reports and later commands need, such as its output and its thread
 /// stacks. Returns `None` if the run has no test, or did not get as far as starting it.
-pub fn notes(world: &World<'_>) -> Option<state::Notes> {
+pub fn notes(world: &World<'_>) -> Option<state::TestNotes> {
     world.find_state::<TestRun>()?.notes()
 }
 
@@ -167,11 +166,11 @@ fn run_test_after_faults(world: &mut World<'_>) -> Result<(), Stop> {
     world.forget_contacts();
     run_test(world, host)?;
 
-    if !world.machines().nodes().any(|node| has_asked(world.core(), node)) {
+    if !world.machines().nodes().any(|node| any_client_contacted(world.core(), node)) {
         let remedy = "give it the names of the machines in place of `localhost`, for example with `--env`";
         return fail("client-works", format!("the test never talked to a machine, so it proves nothing; {remedy}"));
     }
-    world.note_test(true);
+    world.note_test_activity(true);
     Ok(())
 }
 
@@ -179,19 +178,19 @@ fn run_test_after_faults(world: &mut World<'_>) -> Result<(), Stop> {
 /// checkers. Stops the run if the test failed.
 fn run_test(world: &mut World<'_>, host: usize) -> Result<(), Stop> {
     let config = world.system().test.as_ref().expect("the system file has a test");
-    let commands = match world.find_state::<Compiled>() {
-        Some(Compiled(Ok(commands))) => commands.clone(),
-        Some(Compiled(Err(error))) => return fail("test-compiles", error.to_string()),
-        None => Commands::of_line(config.line.clone()),
+    let commands = match world.find_state::<CompiledTest>() {
+        Some(CompiledTest(Ok(commands))) => commands.clone(),
+        Some(CompiledTest(Err(error))) => return fail("test-compiles", error.to_string()),
+        None => TestCommands::single(config.command_line.clone()),
     };
     let progress = format!("seed {} is in the test", world.plan().seed);
     world.cluster().set_phase(&progress);
-    let (test_run, context) = world.lend::<TestRun>();
+    let (test_run, context) = world.state_with_context::<TestRun>();
     test_run.prepare_machine(context.core, host, &commands)?;
 
     let has_finished = run_programs(world, host, &commands, config.timeout)?;
-    world.end_all_lines()?;
-    let (test_run, context) = world.lend::<TestRun>();
+    world.flush_partial_lines()?;
+    let (test_run, context) = world.state_with_context::<TestRun>();
     test_run.collect_results(context.core, context.programs, host);
     if !has_finished && test_run.uses_runner_results() {
         stacks::collect_stacks(world, host)?;
@@ -200,20 +199,20 @@ fn run_test(world: &mut World<'_>, host: usize) -> Result<(), Stop> {
     let known = &world.system().known;
     let verdict = world.state_mut::<TestRun>().verdict(config, known)?;
     if world.state::<TestRun>().case_count().is_none() {
-        world.gap(Gap::NoCases);
+        world.record_gap(CoverageGap::NoCases);
     }
     for name in world.state::<TestRun>().retried_cases() {
-        world.count_excuse(Relaxed::RetriedCase.with(&[&name]));
+        world.count_excuse(ExcuseTerm::RetriedCase.with(&[&name]));
     }
-    world.witness().meet(Sort::OwnTest.named(""));
-    world.fact(host, verdict);
+    world.obligations().meet(ObligationKind::OwnTest.named(""));
+    world.record_fact(host, verdict);
     // This stops the run if a checker reported a violation.
-    world.pause(Nanos::ZERO)
+    world.run_for(Nanos::ZERO)
 }
 
 /// Runs the programs that make up the test, such as one binary per Go package, on the simulated machine `host`. The
 /// `test-threads` knob limits how many run at once. Returns whether all of them exited within the timeout.
-fn run_programs(world: &mut World<'_>, host: usize, commands: &Commands, timeout: Nanos) -> Result<bool, Stop> {
+fn run_programs(world: &mut World<'_>, host: usize, commands: &TestCommands, timeout: Nanos) -> Result<bool, Stop> {
     let parallel_max = commands.parallel_max.min(world.plan().knobs.get(knobs::TEST_THREADS)) as usize;
     let mut not_started = commands.parts.iter();
     let mut running: Vec<ProgramId> = Vec::new();
@@ -223,7 +222,7 @@ fn run_programs(world: &mut World<'_>, host: usize, commands: &Commands, timeout
     let mut may_extend_deadline = world.state::<TestRun>().uses_runner_results() && !world.system().has_servers();
 
     loop {
-        running.retain(|program| !world.programs().has_ended(*program));
+        running.retain(|program| !world.programs().has_exited(*program));
         if deadline_ns.is_some_and(|deadline_ns| world.now_ns() >= deadline_ns) {
             let extension = total_injected_delay(world).min(timeout);
             if !may_extend_deadline || extension == Nanos::ZERO {
@@ -232,7 +231,7 @@ fn run_programs(world: &mut World<'_>, host: usize, commands: &Commands, timeout
             // Injected delays can use up the timeout of a correct test. So stop them, and give their time back once.
             may_extend_deadline = false;
             world.end_delays();
-            deadline_ns = Some(world.after(extension));
+            deadline_ns = Some(world.deadline_after(extension));
         }
 
         for part in not_started.by_ref().take(parallel_max - running.len()) {
@@ -241,8 +240,8 @@ fn run_programs(world: &mut World<'_>, host: usize, commands: &Commands, timeout
         if running.is_empty() {
             return Ok(true);
         }
-        let until_ns = *deadline_ns.get_or_insert_with(|| world.after(timeout));
-        world.go_on(until_ns, &|world| running.iter().any(|program| world.programs().has_ended(*program)))?;
+        let until_ns = *deadline_ns.get_or_insert_with(|| world.deadline_after(timeout));
+        world.run_until(until_ns, &|world| running.iter().any(|program| world.programs().has_exited(*program)))?;
     }
 }
 
@@ -257,7 +256,7 @@ fn total_injected_delay(world: &mut World<'_>) -> Nanos {
 fn start_program(world: &mut World<'_>, host: usize, line: &str) -> Result<ProgramId, Stop> {
     let command = world.state::<TestRun>().environment().shell_command(world.machines(), host, line);
     let (program, user) = command.expect("the machine has the copy");
-    let id = world.run_as(host, user, Owner::Workload(NAME), &program)?;
+    let id = world.spawn_as(host, user, Owner::Workload(NAME), &program)?;
     world.state_mut::<TestRun>().record_start(id);
     Ok(id)
 }

@@ -14,13 +14,13 @@ use machine::cluster::Cluster;
 
 use super::World;
 use crate::{
-    check::evidence::Witness,
+    check::evidence::ObligationTracker,
     facts::Fact,
     run::{
         core::{Core, Phase},
         parts::{
-            assertions::Assertions, clients::Clients, delays::Delays, faults::Faults, invariants::Questions,
-            logs::Logs, operator::Operator, pairs::Pairs, programs::Programs, servers::Servers, sweep::Sweep,
+            assertions::Assertions, clients::Clients, delays::Delays, faults::Faults, invariants::InvariantQueries,
+            logs::Logs, operator::Operator, pairs::PairCoverage, programs::Programs, servers::Servers, sweep::Sweep,
         },
     },
     spec::{Installed, SystemFile, machines::Machines},
@@ -54,11 +54,10 @@ impl<'a> World<'a> {
         &mut self.core.cluster
     }
 
-    // RENAME witness -> obligations
     /// Tracks which obligations this run has met. An obligation is something in the system file, such as an admin
     /// table, that at least one run must exercise.
-    pub fn witness(&mut self) -> &mut Witness {
-        &mut self.core.witness
+    pub fn obligations(&mut self) -> &mut ObligationTracker {
+        &mut self.core.obligations
     }
 
     pub fn phase(&self) -> Phase {
@@ -75,27 +74,23 @@ impl<'a> World<'a> {
         self.core.stamp()
     }
 
-    // RENAME after -> deadline_after
     /// Returns the current simulated time plus `duration`, in nanoseconds.
-    pub fn after(&mut self, duration: Nanos) -> u64 {
-        self.core.after(duration)
+    pub fn deadline_after(&mut self, duration: Nanos) -> u64 {
+        self.core.deadline_after(duration)
     }
 
-    // RENAME name -> machine_name
-    pub fn name(&self, host: usize) -> String {
-        self.core.name(host)
+    pub fn machine_name(&self, host: usize) -> String {
+        self.core.machine_name(host)
     }
 
-    // RENAME fact -> record_fact
     /// Records an event about a machine, for the checkers and for the plan steps that wait for it.
-    pub fn fact(&mut self, host: usize, fact: Fact) {
-        self.core.fact(host, fact);
+    pub fn record_fact(&mut self, host: usize, fact: Fact) {
+        self.core.record_fact(host, fact);
     }
 
-    // RENAME gap -> record_gap
     /// Records something that this run could not check. The summary lists it under `not checked`.
-    pub fn gap(&mut self, gap: impl Into<Term>) {
-        self.core.gap(gap);
+    pub fn record_gap(&mut self, gap: impl Into<Term>) {
+        self.core.record_gap(gap);
     }
 }
 
@@ -114,7 +109,7 @@ impl World<'_> {
     }
 
     /// The combinations of cluster condition and activity that occurred, such as an upgrade during a partition.
-    pub fn pairs(&self) -> &Pairs {
+    pub fn pairs(&self) -> &PairCoverage {
         &self.pairs
     }
 
@@ -136,9 +131,8 @@ impl World<'_> {
         &self.clients
     }
 
-    // RENAME questions -> invariant_queries
     /// The invariant commands that run in the background during the fault phase.
-    pub fn questions(&self) -> &Questions {
+    pub fn invariant_queries(&self) -> &InvariantQueries {
         &self.invariant_queries
     }
 
@@ -156,9 +150,8 @@ impl World<'_> {
         &mut self.operator
     }
 
-    // RENAME has_visit -> has_enter_session
     /// Whether this run is a replay for `reenact enter`, in which a user runs commands on the machines.
-    pub fn has_visit(&self) -> bool {
+    pub fn has_enter_session(&self) -> bool {
         self.enter_session.is_some()
     }
 }

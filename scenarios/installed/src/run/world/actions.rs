@@ -14,22 +14,22 @@ use machine::{
     disk::DiskModel,
 };
 
-use super::{World, visit::Visit, workload::Happening};
+use super::{World, enter::EnterSession, workload::Notification};
 use crate::{
-    facts::excuse::Cause,
+    facts::excuse::ExcuseReason,
     run::{
-        core::{CommandError, LOOK, Observer, Stop, Task},
+        core::{BACKGROUND_POLL_INTERVAL, CommandError, Observer, Stop, Task},
         parts::{
             delays,
-            disks::{self, Disks},
+            disks::{self, PreparedDisks},
             pairs::Activity,
             programs::Owner,
             servers::NotReady,
-            sweep::Kept,
+            sweep::SweepSnapshot,
         },
     },
     spec::{
-        operator::{Command, USUAL_PERIOD},
+        operator::{Command, DEFAULT_QUERY_INTERVAL},
         settings::Variables,
     },
 };
@@ -43,9 +43,10 @@ impl World<'_> {
     pub fn start_server(&mut self, node: usize) -> Result<(), Stop> {
         let core = &self.core;
         let servers = &self.servers;
-        let is_outdated = |other: usize| servers.runs(other) && core.is_upgraded(other) != servers.wants_upgrade(other);
-        if !core.system.is_rolling && !servers.runs(node) && core.machines.nodes().any(is_outdated) {
-            self.core.at(LOOK, Task::Start(node));
+        let is_outdated =
+            |other: usize| servers.is_running(other) && core.is_upgraded(other) != servers.wants_upgrade(other);
+        if !core.system.is_rolling && !servers.is_running(node) && core.machines.nodes().any(is_outdated) {
+            self.core.schedule(BACKGROUND_POLL_INTERVAL, Task::StartServer(node));
             return Ok(());
         }
         self.servers.start(&mut self.core, &mut self.programs, &mut self.logs, node)
@@ -65,7 +66,7 @@ impl World<'_> {
     /// Sets whether a procedure keeps a node's server down. While it does, nothing starts that server, not even the end
     /// of a fault.
     pub fn set_held_down(&mut self, node: usize, is_held: bool) {
-        self.servers.hold(node, is_held);
+        self.servers.set_held_down(node, is_held);
     }
 
     /// Chooses whether a node's server runs the upgraded or the original release from its next start on.
@@ -76,7 +77,7 @@ impl World<'_> {
     /// Marks that a procedure is waiting for a node's server to become ready. Each start during that wait receives
     /// `variables` in its environment. `None` ends the wait.
     pub fn set_awaited_start(&mut self, node: usize, variables: Option<Variables>) {
-        self.servers.await_with(node, variables);
+        self.servers.set_awaited_start(node, variables);
     }
 
     /// Powers off a spare machine. It stays off until a procedure starts it.
@@ -87,12 +88,12 @@ impl World<'_> {
 
     /// Removes a node and its disk from the system, for a procedure's `lose` step.
     pub fn lose_node(&mut self, node: usize) -> Result<(), Stop> {
-        self.servers.lose(&mut self.core, node)
+        self.servers.lose_node(&mut self.core, node)
     }
 
     /// Removes a node with a corrupted file from the system. Stops the run if it was the last node that stored data.
     pub fn abandon_damaged_node(&mut self, node: usize) -> Result<(), Stop> {
-        self.servers.abandon(&mut self.core, node)
+        self.servers.abandon_damaged_node(&mut self.core, node)
     }
 
     /// Calls `replace` to swap the disk of a stopped node. It first reads the node's log files to their end, and
@@ -111,16 +112,16 @@ impl World<'_> {
     /// Erases the disk of a stopped node, and tells the checkers and the workloads that its data is gone.
     pub fn wipe_disk(&mut self, node: usize) -> Result<(), Stop> {
         self.replace_disk(node, |cluster| cluster.wipe(node as HostId))?;
-        self.core.excuse(Cause::EmptyDisk, &[node]);
-        self.notify_workloads(Happening::EmptyDisk(node));
-        self.core.happened(node, SimulatorEvent::DiskWiped {});
+        self.core.excuse(ExcuseReason::EmptyDisk, &[node]);
+        self.notify_workloads(Notification::EmptyDisk(node));
+        self.core.record_simulator_event(node, SimulatorEvent::DiskWiped {});
         Ok(())
     }
 
     /// Installs the disk that a node's `once` command prepared, and replays the lines that the command sent through an
     /// assertion SDK. Does nothing for a node without `once`.
-    pub fn copy_prepared_disk(&mut self, disks: &Disks, node: usize) -> Result<(), Stop> {
-        for line in disks::copy(&mut self.core, disks, node)? {
+    pub fn copy_prepared_disk(&mut self, disks: &PreparedDisks, node: usize) -> Result<(), Stop> {
+        for line in disks::install_prepared_disk(&mut self.core, disks, node)? {
             self.handle_sdk_line(node, line)?;
         }
         Ok(())
@@ -133,13 +134,13 @@ impl World<'_> {
 
     /// Checks that a node's server is running, and listens on the ports that it opened after its first start.
     pub fn is_listening(&mut self, node: usize) -> Result<(), NotReady> {
-        self.servers.is_listening(&mut self.core, node)
+        self.servers.check_listening(&mut self.core, node)
     }
 
     /// Notes that a server passed its first readiness check. If it crashes from now on, that can count as a bug even if
     /// the system never finishes starting.
     pub fn note_first_readiness(&mut self, node: usize) {
-        self.servers.note_first_answer(node);
+        self.servers.note_first_readiness(node);
     }
 
     /// Records that a server's first start is complete. Its current ports become those that it must reopen after a
@@ -152,7 +153,7 @@ impl World<'_> {
     /// Updates the ports that a server must reopen after a restart, if it listens on more than were known. Returns
     /// whether it does.
     pub fn note_new_ports(&mut self, node: usize) -> bool {
-        self.servers.note_more_ports(&mut self.core, node)
+        self.servers.note_new_ports(&mut self.core, node)
     }
 
     /// Reports a crash during a server's first start to the checkers, if there was one. Such a crash is withheld at
@@ -170,35 +171,38 @@ impl World<'_> {
 
 /// Clients, commands and other programs.
 impl World<'_> {
-    // RENAME run -> spawn
     /// Starts a program as the user that is configured for its machine. Does not wait for it.
-    pub fn run(&mut self, host: usize, owner: Owner, program: &Program) -> Result<ProgramId, Stop> {
-        self.programs.run(&mut self.core, host, owner, program)
+    pub fn spawn(&mut self, host: usize, owner: Owner, program: &Program) -> Result<ProgramId, Stop> {
+        self.programs.spawn(&mut self.core, host, owner, program)
     }
 
-    // RENAME run_as -> spawn_as
     /// Starts a program with the user ID `user`. Does not wait for it.
-    pub fn run_as(&mut self, host: usize, user: u32, owner: Owner, program: &Program) -> Result<ProgramId, Stop> {
-        self.programs.run_as(&mut self.core, (host, user), owner, program)
+    pub fn spawn_as(&mut self, host: usize, user: u32, owner: Owner, program: &Program) -> Result<ProgramId, Stop> {
+        self.programs.spawn_as(&mut self.core, (host, user), owner, program)
     }
 
-    // RENAME log -> append_to_log
     /// Appends a line to a machine's log, where it is checked for alarms like any other output.
-    pub fn log(&mut self, host: usize, line: &str, at_ns: u64) -> Result<(), Stop> {
-        self.logs.line(&mut self.core, host, line, at_ns)
+    pub fn append_to_log(&mut self, host: usize, line: &str, at_ns: u64) -> Result<(), Stop> {
+        self.logs.add_line(&mut self.core, host, line, at_ns)
     }
 
-    // RENAME result -> take_command_result
     /// Returns the standard output or the error of a command that was started with [`Owner::Harness`], without waiting.
     /// A command that is still running is killed, and its error says that it exceeded `timeout`.
-    pub fn result(&mut self, program: ProgramId, timeout: Nanos) -> Result<Result<String, CommandError>, Stop> {
-        self.programs.result(&mut self.core, program, Some(timeout))
+    pub fn take_command_result(
+        &mut self,
+        program: ProgramId,
+        timeout: Nanos,
+    ) -> Result<Result<String, CommandError>, Stop> {
+        self.programs.take_result(&mut self.core, program, Some(timeout))
     }
 
-    // RENAME start_command -> start_operator_command
     /// Starts a command of the operator, such as an admin command or an invariant, with `$NODE` set to `node`.
-    pub fn start_command(&mut self, command: &Command, node: usize) -> Result<Result<ProgramId, CommandError>, Stop> {
-        self.operator.start(&mut self.core, &mut self.programs, &self.servers, command, node)
+    pub fn start_operator_command(
+        &mut self,
+        command: &Command,
+        node: usize,
+    ) -> Result<Result<ProgramId, CommandError>, Stop> {
+        self.operator.start_command(&mut self.core, &mut self.programs, &self.servers, command, node)
     }
 
     /// Notes that an activity, such as an upgrade, begins in the current cluster condition. The summary counts these
@@ -219,17 +223,16 @@ impl World<'_> {
         let invariants = &self.core.system.operator.invariants;
         let (queries, mut context) = self.queries_with_context();
         for (index, invariant) in invariants.iter().enumerate() {
-            if include_slow || invariant.every <= USUAL_PERIOD {
-                queries.ask(&mut context, index, Some(node))?;
+            if include_slow || invariant.every <= DEFAULT_QUERY_INTERVAL {
+                queries.start_queries(&mut context, index, Some(node))?;
             }
         }
         Ok(())
     }
 
-    // RENAME hold_clients -> set_clients_paused
     /// Pauses or resumes all client machines. They stay paused regardless while a workload requires that.
-    pub fn hold_clients(&mut self, are_paused: bool) {
-        let are_paused = are_paused || self.must_hold_clients();
+    pub fn set_clients_paused(&mut self, are_paused: bool) {
+        let are_paused = are_paused || self.must_pause_clients();
         for host in self.core.machines.client(0)..self.core.machines.operator() {
             self.core.cluster.pause(host as HostId, are_paused);
         }
@@ -237,13 +240,13 @@ impl World<'_> {
 
     /// Suspends or resumes the background queries of invariants. Queries that are already running continue.
     pub fn set_invariant_queries_paused(&mut self, are_paused: bool) {
-        self.invariant_queries.pause(are_paused);
+        self.invariant_queries.set_paused(are_paused);
     }
 
     /// Whether any client has ever exchanged bytes with a node. Once this returns true, it keeps doing so, even after
     /// the network's record of contacts is cleared.
     pub fn have_clients_talked(&mut self) -> bool {
-        self.clients.has_talked(&self.core)
+        self.clients.ever_contacted_node(&self.core)
     }
 
     /// Clears the network's record of which machines have exchanged bytes, so that the caller can see which nodes its
@@ -259,9 +262,8 @@ impl World<'_> {
         [cluster.used_files(), self.programs.containers().used_files(cluster)].concat()
     }
 
-    // RENAME admit -> set_enter_session
     /// Attaches the user of `reenact enter`, if there is one, so that the event loop runs their commands.
-    pub fn admit(&mut self, session: Option<Visit>) {
+    pub fn set_enter_session(&mut self, session: Option<EnterSession>) {
         self.enter_session = session;
     }
 }
@@ -275,19 +277,18 @@ impl World<'_> {
 
     /// Stops injecting new thread delays and stalls.
     pub fn end_delays(&mut self) {
-        delays::end(&mut self.core);
+        delays::disable(&mut self.core);
     }
 
-    // RENAME note_test -> note_test_activity
     /// Notes whether the user's own checks, such as `verify`, have exercised the system. Only activity after the first
     /// fault counts as a test under faults.
-    pub fn note_test(&mut self, was_active: bool) {
-        self.faults.note_test(was_active);
+    pub fn note_test_activity(&mut self, was_active: bool) {
+        self.faults.note_test_activity(was_active);
     }
 
     /// Removes and returns the disk histories and crash points that the plan's `sweep` steps saved.
-    pub fn take_sweeps(&mut self) -> Vec<Kept> {
-        self.sweep.take()
+    pub fn take_sweeps(&mut self) -> Vec<SweepSnapshot> {
+        self.sweep.take_snapshots()
     }
 
     /// Counts one crash point of a sweep from which the system recovered correctly.
@@ -295,19 +296,18 @@ impl World<'_> {
         self.sweep.note_pass();
     }
 
-    // RENAME count_entries -> count_function_entries
     /// Sets breakpoints that count how often each function is entered, in the system's own code and in `extra_files`.
     /// Call this before the first server starts.
     ///
     /// `limits` holds the highest count per function. If its second value is set, the counts restart with that limit
     /// when the fault phase begins.
-    pub fn count_entries(&mut self, extra_files: Vec<String>, limits: (u8, Option<u8>)) {
-        self.function_entries.count(&mut self.core, extra_files, limits);
+    pub fn count_function_entries(&mut self, extra_files: Vec<String>, limits: (u8, Option<u8>)) {
+        self.function_entries.enable_counting(&mut self.core, extra_files, limits);
     }
 
     /// Stops the run without a verdict if a plan step waits for a function that none of the programs contains.
     pub fn require_awaited_functions(&mut self) -> Result<(), Stop> {
-        self.function_entries.demand_functions(&mut self.core)
+        self.function_entries.require_awaited_functions(&mut self.core)
     }
 }
 

@@ -19,13 +19,13 @@ use super::World;
 use crate::{
     facts::{
         Fact,
-        excuse::{Cause, Excused},
+        excuse::{ExcuseReason, Excused},
     },
     run::{
         core::{Core, NoEffect, Stop, Task},
-        parts::logs::matching,
+        parts::logs::expand_glob,
     },
-    spec::{obligations::Sort, steps::Damage},
+    spec::{obligations::ObligationKind, steps::Damage},
 };
 
 /// The size of the aligned block that [`Damage::Zeros`] and [`Damage::Garbage`] overwrite.
@@ -53,9 +53,9 @@ pub fn corrupt_file(
     position: Ratio,
     kind: Damage,
 ) -> Result<Result<(), NoEffect>, Stop> {
-    let data_nodes = world.core.machines.holders();
+    let data_nodes = world.core.machines.data_nodes();
     let intact_replicas = data_nodes.iter().filter(|other| !world.core.is_excused(**other, Excused::Silence)).count();
-    if intact_replicas < 2 || world.operator.is_busy() {
+    if intact_replicas < 2 || world.operator.is_in_procedure() {
         return Ok(Err(NoEffect::NoSafeReplica));
     }
 
@@ -72,19 +72,19 @@ pub fn corrupt_file(
         Damage::Garbage => (block_start, block.map(|_| stream.below(256) as u8).collect()),
     };
 
-    if world.servers.runs(node) {
+    if world.servers.is_running(node) {
         world.kill_server(node);
-        world.core.at(DOWNTIME, Task::Start(node));
+        world.core.schedule(DOWNTIME, Task::StartServer(node));
     }
     world.core.cluster.overwrite(node as HostId, path, offset as u64, &corrupted)?;
 
-    world.core.excuse(Cause::Damage, &[node]);
+    world.core.excuse(ExcuseReason::Damage, &[node]);
     let node_kind = &world.core.system.nodes[node].kind;
-    world.core.witness.meet(Sort::Damage.of(pattern, node_kind));
-    world.core.witness.meet(Sort::Pattern.of(pattern, node_kind));
+    world.core.obligations.meet(ObligationKind::Damage.qualified(pattern, node_kind));
+    world.core.obligations.meet(ObligationKind::DamagePattern.qualified(pattern, node_kind));
     let disk_root = world.core.cluster.real_path(node as HostId, Path::new("")).expect("a machine has a disk");
     let path = Text::from(&*path.strip_prefix(&disk_root).unwrap_or(path).to_string_lossy());
-    world.core.fact(node, Fact::Damaged { path, offset: offset as u64 });
+    world.core.record_fact(node, Fact::Damaged { path, offset: offset as u64 });
     Ok(Ok(()))
 }
 
@@ -109,7 +109,7 @@ pub fn matching_files(core: &Core<'_>, node: usize, pattern: &str) -> Vec<DataFi
     let Some(pattern) = host_path(pattern) else { return Vec::new() };
 
     let is_on_disk = |path: &Path| fs::canonicalize(path).is_ok_and(|path| path.starts_with(&disk_root));
-    matching(&pattern).into_iter().filter(|path| is_on_disk(path) && path.is_file()).filter_map(read_data).collect()
+    expand_glob(&pattern).into_iter().filter(|path| is_on_disk(path) && path.is_file()).filter_map(read_data).collect()
 }
 
 /// Reads a file without its trailing zeros, because many programs preallocate their files. Returns `None` if the file

@@ -8,21 +8,20 @@ use std::collections::BTreeSet;
 use super::World;
 use crate::{
     check::ledger::Contents,
-    facts::excuse::Kept,
+    facts::excuse::RetainedData,
     run::core::{CommandError, Stop},
 };
 
-// RENAME Data -> DataAccess
 /// Lets the script read the data that a workload has stored in the system. Every method has a default that reads
 /// nothing.
-pub trait Data {
+pub trait DataAccess {
     /// Checks whether a node with a corrupted file still responds to a read of this workload's data.
     fn probe(&self, _world: &mut World<'_>, _node: usize) -> Result<bool, Stop> {
         Ok(true)
     }
 
     /// Starts a comparison of the replicas with the acknowledged writes. Returns `None` if there is nothing to compare.
-    fn comparison(&self, _world: &World<'_>, _purpose: Occasion) -> Option<Box<dyn Comparison>> {
+    fn comparison(&self, _world: &World<'_>, _purpose: ComparisonPurpose) -> Option<Box<dyn Comparison>> {
         None
     }
 
@@ -50,7 +49,7 @@ pub trait Data {
 
     /// Allows the procedure `table` to lose all earlier writes except those in `must_keep`. The script runs
     /// [`Stage::Interrupt`](super::workload::Stage::Interrupt) first.
-    fn excuse_loss(&self, _world: &mut World<'_>, _table: &str, _must_keep: &Kept) -> Result<(), Stop> {
+    fn excuse_loss(&self, _world: &mut World<'_>, _table: &str, _must_keep: &RetainedData) -> Result<(), Stop> {
         Ok(())
     }
 
@@ -58,17 +57,15 @@ pub trait Data {
     /// must not lose any.
     fn forbid_later_loss(&self, _world: &mut World<'_>, _table: &str) {}
 
-    // RENAME await_copies -> await_replicas
     /// Waits until the `stale` nodes have discarded the writes that the procedure `table` lost.
-    fn await_copies(&self, _world: &mut World<'_>, _table: &str, _stale: &BTreeSet<usize>) -> Result<(), Stop> {
+    fn await_replicas(&self, _world: &mut World<'_>, _table: &str, _stale: &BTreeSet<usize>) -> Result<(), Stop> {
         Ok(())
     }
 }
 
-// RENAME Occasion -> ComparisonPurpose
 /// Why the replicas are being compared. This decides whether wrong data is reported.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Occasion {
+pub enum ComparisonPurpose {
     /// For a `check` step. The clients are paused, and wrong data is a violation.
     Check,
     /// For a crash point of a sweep. Wrong data only makes it a suspect, which a separate run must confirm.
@@ -78,9 +75,8 @@ pub enum Occasion {
 /// An ongoing comparison of one workload's replicas with each other and with the acknowledged writes. The caller
 /// repeats `query` and `compare` while a replica lags.
 pub trait Comparison {
-    // RENAME ask -> query
     /// Fetches the data from the nodes. Returns whether all of them responded.
-    fn ask(&mut self, world: &mut World<'_>) -> Result<bool, Stop>;
+    fn query(&mut self, world: &mut World<'_>) -> Result<bool, Stop>;
 
     /// Compares the responses to the last query with each other, and with the acknowledged writes.
     fn compare(&mut self, world: &mut World<'_>) -> Result<Agreement, Stop>;
@@ -102,7 +98,7 @@ pub struct PendingComparisons(Vec<Box<dyn Comparison>>);
 
 impl PendingComparisons {
     /// Starts a comparison for each workload that has something to compare.
-    pub fn begin(world: &World<'_>, purpose: Occasion) -> Self {
+    pub fn begin(world: &World<'_>, purpose: ComparisonPurpose) -> Self {
         Self(world.readable_data().filter_map(|data| data.comparison(world, purpose)).collect())
     }
 
@@ -113,7 +109,7 @@ impl PendingComparisons {
     /// Fetches the data for every pending comparison. Returns false as soon as a node does not respond.
     pub fn query(&mut self, world: &mut World<'_>) -> Result<bool, Stop> {
         for comparison in &mut self.0 {
-            if !comparison.ask(world)? {
+            if !comparison.query(world)? {
                 return Ok(false);
             }
         }

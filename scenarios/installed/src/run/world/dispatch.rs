@@ -16,7 +16,7 @@ use machine::{
 
 use super::{
     World,
-    workload::{Happening, Printed},
+    workload::{Notification, OutputLine},
 };
 use crate::{
     facts::{FILE_WRITTEN, Fact, MESSAGE_RECEIVED, MESSAGE_SENT},
@@ -63,37 +63,37 @@ pub fn subscribe(core: &mut Core<'_>) {
 /// calls this each time the programs have run.
 pub fn dispatch_all(world: &mut World<'_>) -> Result<(), Stop> {
     // Update the parts that poll counters and ports.
-    let operations_begun = world.clients.begun();
-    world.faults.throttle(&mut world.core, operations_begun);
-    world.pairs.follow_clients(&world.core, &world.faults, &world.servers, operations_begun);
-    world.traffic.follow(&mut world.core);
-    world.servers.watch_ports(&mut world.core);
+    let operations_begun = world.clients.operations_begun();
+    world.faults.update_throttle(&mut world.core, operations_begun);
+    world.pairs.note_client_work(&world.core, &world.faults, &world.servers, operations_begun);
+    world.traffic.advance_window(&mut world.core);
+    world.servers.poll_ports(&mut world.core);
 
     // Record what the programs did.
     record_traffic_for_report(world);
-    world.calls.take(&mut world.core, &world.programs);
+    world.calls.record_calls(&mut world.core, &world.programs);
     record_file_operations(&mut world.core);
     record_watched_messages(&mut world.core);
     dispatch_program_events(world)?;
-    world.function_entries.take(&mut world.core);
-    world.logs.follow_files(&mut world.core, false)?;
+    world.function_entries.record_hit(&mut world.core);
+    world.logs.poll_files(&mut world.core, false)?;
 
     // React to servers that crashed, exited or became ready.
     let (servers, mut context) = world.servers_with_context();
-    servers.watch_reports(&mut context);
-    servers.watch_background(&mut context)?;
-    world.faults.end_holds_of_ended(&mut world.core, |node| world.servers.runs(node));
+    servers.poll_crash_reports(&mut context);
+    servers.poll_background_processes(&mut context)?;
+    world.faults.end_stale_holds(&mut world.core, |node| world.servers.is_running(node));
     for node in world.core.machines.nodes() {
-        if world.servers.notice_start(&mut world.core, node) {
-            let include_slow = !invariants::are_rare(&world.core);
+        if world.servers.poll_ready(&mut world.core, node) {
+            let include_slow = !invariants::are_queried_rarely(&world.core);
             world.query_invariants(node, include_slow)?;
         }
     }
 
     // Collect the results of the admin commands and invariants that run in the background.
-    world.operator.follow(&mut world.core, &mut world.programs)?;
+    world.operator.collect_results(&mut world.core, &mut world.programs)?;
     let (queries, mut context) = world.queries_with_context();
-    queries.follow(&mut context)
+    queries.collect_results(&mut context)
 }
 
 /// Passes all messages between different machines to the recorder, for the failure report. Does nothing in other runs,
@@ -134,12 +134,12 @@ fn record_file_operations(core: &mut Core<'_>) {
             FileChange::Renamed(from, to) => SimulatorEvent::FileRenamed { from: from.into(), to: to.into() },
             FileChange::Removed(path) => SimulatorEvent::FileRemoved { path: path.into() },
             FileChange::Written(path) => {
-                core.fact(node, Fact::FileWritten { path: path.into() });
+                core.record_fact(node, Fact::FileWritten { path: path.into() });
                 continue;
             }
             _ => continue,
         };
-        core.happened(node, event);
+        core.record_simulator_event(node, event);
     }
 }
 
@@ -151,7 +151,7 @@ fn record_watched_messages(core: &mut Core<'_>) {
         let Some(peer_name) = core.machines.names().get(message.peer as usize) else { continue };
         let peer = Text::from(peer_name.as_str());
         let fact = if message.is_sent { Fact::MessageSent { to: peer } } else { Fact::MessageReceived { from: peer } };
-        core.fact(message.host as usize, fact);
+        core.record_fact(message.host as usize, fact);
     }
 }
 
@@ -160,7 +160,7 @@ fn record_watched_messages(core: &mut Core<'_>) {
 fn dispatch_program_events(world: &mut World<'_>) -> Result<(), Stop> {
     let mut exits = Vec::new();
     for Event { at_ns, program, what } in world.core.cluster.take_events() {
-        world.delays.take(&mut world.core, at_ns);
+        world.delays.record_until(&mut world.core, at_ns);
         match what {
             Happened::Printed(text) => handle_output(world, program, STDOUT, &text, at_ns)?,
             Happened::Complained(text) => handle_output(world, program, STDERR, &text, at_ns)?,
@@ -168,17 +168,17 @@ fn dispatch_program_events(world: &mut World<'_>) -> Result<(), Stop> {
             Happened::Ended(status) => exits.push((program, status)),
         }
     }
-    world.delays.take(&mut world.core, u64::MAX);
+    world.delays.record_until(&mut world.core, u64::MAX);
 
     for note in world.core.cluster.take_notes() {
-        let (_, host) = world.programs.place(note.program);
+        let (_, host) = world.programs.owner_and_host(note.program);
         world.handle_sdk_line(host, &note.line)?;
     }
     for death in world.core.cluster.take_deaths() {
-        if let (Owner::Server(node), _) = world.programs.place(death.program) {
+        if let (Owner::Server(node), _) = world.programs.owner_and_host(death.program) {
             flush_output(world, death.program)?;
             let (servers, mut context) = world.servers_with_context();
-            servers.died(&mut context, node, &death)?;
+            servers.handle_fatal_signal(&mut context, node, &death)?;
         }
     }
     for (program, status) in exits {
@@ -190,41 +190,41 @@ fn dispatch_program_events(world: &mut World<'_>) -> Result<(), Stop> {
 /// Reports a system call that the simulator does not implement to the workloads, and in the machine's log. Each call is
 /// reported only once per run.
 fn handle_unsupported_call(world: &mut World<'_>, program: ProgramId, call: &str, at_ns: u64) -> Result<(), Stop> {
-    let is_first_use = world.programs.misses(call);
+    let is_first_use = world.programs.note_unsupported_call(call);
     if !is_first_use {
         return Ok(());
     }
-    let (_, host) = world.programs.place(program);
-    world.notify_workloads(Happening::MissingCall { host, call });
+    let (_, host) = world.programs.owner_and_host(program);
+    world.notify_workloads(Notification::MissingCall { host, call });
     let line = format!("(the simulated machine does not know the call `{call}`)");
-    world.logs.line(&mut world.core, host, &line, at_ns)
+    world.logs.add_line(&mut world.core, host, &line, at_ns)
 }
 
 /// Forwards the exit of a program's main process to its owner: the servers or a workload.
 fn handle_exit(world: &mut World<'_>, program: ProgramId, status: ExitStatus) -> Result<(), Stop> {
     flush_output(world, program)?;
-    world.programs.ended(program, status);
+    world.programs.note_exit(program, status);
 
-    let (owner, _) = world.programs.place(program);
+    let (owner, _) = world.programs.owner_and_host(program);
     match owner {
         Owner::Harness => Ok(()),
         Owner::Server(node) => {
             let (servers, mut context) = world.servers_with_context();
-            servers.ended(&mut context, node, program, status)
+            servers.handle_first_process_exit(&mut context, node, program, status)
         }
         Owner::Client(client) => {
-            let exited_by_itself = world.clients.ended(client, status);
-            if exited_by_itself { world.workload(client.workload).ended(world, program, status) } else { Ok(()) }
+            let exited_by_itself = world.clients.note_exit(client, status);
+            if exited_by_itself { world.workload(client.workload).on_exit(world, program, status) } else { Ok(()) }
         }
-        Owner::Workload(workload) => world.workload(workload).ended(world, program, status),
+        Owner::Workload(workload) => world.workload(workload).on_exit(world, program, status),
     }
 }
 
 /// Handles text that a program wrote to [`STDOUT`] or [`STDERR`]. Each complete line goes to the workload that owns the
 /// program. If no workload consumes it, it goes to the machine's log.
 fn handle_output(world: &mut World<'_>, program: ProgramId, stream: usize, text: &str, at_ns: u64) -> Result<(), Stop> {
-    let (owner, host) = world.programs.place(program);
-    let lines = match world.programs.printed(program, stream, text) {
+    let (owner, host) = world.programs.owner_and_host(program);
+    let lines = match world.programs.buffer_output(program, stream, text) {
         Ok(lines) => lines,
         Err(buffered_bytes) => return world.logs.check_space(&world.core, host, buffered_bytes),
     };
@@ -233,12 +233,12 @@ fn handle_output(world: &mut World<'_>, program: ProgramId, stream: usize, text:
     for line in lines.split('\n').map(|line| line.trim_end_matches('\r')) {
         let is_consumed = match owner {
             Owner::Client(ClientId { workload, .. }) | Owner::Workload(workload) => {
-                world.workload(workload).printed(world, &Printed { program, line, at_ns, is_calm })?
+                world.workload(workload).on_output_line(world, &OutputLine { program, line, at_ns, is_calm })?
             }
             Owner::Server(_) | Owner::Harness => false,
         };
         if !is_consumed {
-            world.logs.line(&mut world.core, host, line, at_ns)?;
+            world.logs.add_line(&mut world.core, host, line, at_ns)?;
         }
     }
     Ok(())
@@ -247,7 +247,7 @@ fn handle_output(world: &mut World<'_>, program: ProgramId, stream: usize, text:
 /// Processes any incomplete last line of a program's standard output and standard error, as if a newline had followed.
 pub fn flush_output(world: &mut World<'_>, program: ProgramId) -> Result<(), Stop> {
     for stream in [STDOUT, STDERR] {
-        if world.programs.is_within_line(program, stream) {
+        if world.programs.has_partial_line(program, stream) {
             let now_ns = world.core.now_ns();
             handle_output(world, program, stream, "\n", now_ns)?;
         }

@@ -21,12 +21,12 @@ use crate::{
 impl World<'_> {
     /// Ends the startup phase, and begins the trial, in which each client operation must succeed once without faults.
     pub fn begin_trial(&mut self) {
-        self.core.enter(Phase::Trial);
+        self.core.enter_phase(Phase::Trial);
     }
 
     /// Extends the fault phase by `overtime`. Call this before the phase begins.
     pub fn extend_fault_phase(&mut self, overtime: Nanos) {
-        self.core.extend(overtime);
+        self.core.extend_fault_phase(overtime);
     }
 
     /// Begins the fault phase of a system with servers. It applies the plan's network and disk settings, and schedules
@@ -45,17 +45,17 @@ impl World<'_> {
         }
 
         for (position, step) in core.plan.steps.iter().enumerate() {
-            if matches!(step.action, Action::Admin { .. }) || step.action.sort().is_passive() {
+            if matches!(step.action, Action::Admin { .. }) || step.action.step_kind().is_passive() {
                 core.recorder.step_is_command(position);
             }
             if let When::At(at) = step.when {
-                core.at(at, Task::Step(position));
+                core.schedule(at, Task::Step(position));
             }
         }
-        core.at(core.time(), Task::Heal);
-        if !invariants::are_rare(core) {
+        core.schedule(core.fault_phase_length(), Task::Heal);
+        if !invariants::are_queried_rarely(core) {
             for (index, invariant) in core.system.operator.invariants.iter().enumerate() {
-                core.at(invariant.every, Task::Ask(index));
+                core.schedule(invariant.every, Task::QueryInvariant(index));
             }
         }
         self.schedule_halt(halt_at);
@@ -70,26 +70,26 @@ impl World<'_> {
 
     /// Enters [`Phase::Work`], and enables the plan's sync latency and thread delays.
     fn enter_work_phase(&mut self) {
-        self.core.enter(Phase::Work);
+        self.core.enter_phase(Phase::Work);
         self.core.cluster.set_sync_time(self.core.plan.knobs.get(knobs::SYNC_TIME).0);
-        delays::begin(&mut self.core);
+        delays::enable(&mut self.core);
     }
 
     /// Schedules the task that freezes the run for a debugger, if the user asked for that.
     fn schedule_halt(&mut self, halt_at: Option<Nanos>) {
         if let Some(delay) = halt_at {
-            self.core.at(delay, Task::Halt);
+            self.core.schedule(delay, Task::Halt);
         }
     }
 
     /// Reschedules the end of the fault phase to the current time. It takes effect when the event loop next runs.
     pub fn end_fault_phase_early(&mut self) {
-        self.core.finish();
+        self.core.end_fault_phase_early();
     }
 
     /// Records that the system is at rest: the faults are over, and no client works.
     pub fn record_at_rest(&mut self) {
-        self.core.happened(0, SimulatorEvent::AtRest {});
+        self.core.record_simulator_event(0, SimulatorEvent::AtRest {});
     }
 }
 
@@ -97,23 +97,23 @@ impl World<'_> {
 impl World<'_> {
     /// Schedules a call to the named workload's `wake` method for the next iteration of the event loop.
     pub fn wake_workload(&mut self, name: &'static str) {
-        self.core.at(Nanos::ZERO, Task::Workload(name));
+        self.core.schedule(Nanos::ZERO, Task::WakeWorkload(name));
     }
 
     /// Pauses the client machines, and schedules their resumption after `duration`.
     pub fn pause_clients_for(&mut self, duration: Nanos) {
-        self.hold_clients(true);
-        self.core.at(duration, Task::Resume);
+        self.set_clients_paused(true);
+        self.core.schedule(duration, Task::ResumeClients);
     }
 
     /// Cancels the scheduled starts of one node's server.
     pub fn cancel_start(&mut self, node: usize) {
-        self.core.cancel(|task| task == Task::Start(node));
+        self.core.cancel_tasks(|task| task == Task::StartServer(node));
     }
 
     /// Cancels the scheduled starts of all servers.
     pub fn cancel_all_starts(&mut self) {
-        self.core.cancel(|task| matches!(task, Task::Start(_)));
+        self.core.cancel_tasks(|task| matches!(task, Task::StartServer(_)));
     }
 
     /// Moves the scheduled tasks that `is_selected` accepts `by_ns` earlier. The predicate also receives the time at

@@ -4,7 +4,7 @@ use harness::evidence::Term;
 
 use super::World;
 use crate::{
-    facts::{excuse::Cause, frozen::FrozenText},
+    facts::{excuse::ExcuseReason, frozen::FrozenText},
     run::{
         core::{CommandError, NoEffect, Stop},
         parts::{clients, invariants, operator},
@@ -20,40 +20,45 @@ impl World<'_> {
     }
 
     /// Tells the checkers to tolerate the failures that `cause` explains on `nodes`.
-    pub fn excuse(&mut self, cause: Cause<'_>, nodes: &[usize]) {
+    pub fn excuse(&mut self, cause: ExcuseReason<'_>, nodes: &[usize]) {
         self.core.excuse(cause, nodes);
     }
 
     /// Counts a failure that the run tolerated, so that the summary mentions it. The checkers are not told.
     pub fn count_excuse(&mut self, excuse: Term) {
-        self.core.relax(excuse);
+        self.core.count_excuse(excuse);
     }
 
     /// Passes the output of an invariant's command for one node to the checker. `is_at_rest` is true for the final
     /// query, after the system has recovered.
-    pub fn record_invariant_output(&mut self, invariant: &Invariant, answer: invariants::Answer, is_at_rest: bool) {
-        invariants::answered(&mut self.core, invariant, answer, is_at_rest);
+    pub fn record_invariant_output(
+        &mut self,
+        invariant: &Invariant,
+        answer: invariants::InvariantOutput,
+        is_at_rest: bool,
+    ) {
+        invariants::record_output(&mut self.core, invariant, answer, is_at_rest);
     }
 
     /// Records the result of a client's own checks, or of `verify`. Stops the run if a failure looks like a mistake in
     /// the setup, because a control run (the same plan without faults) must then decide.
     pub fn record_verdict(&mut self, host: usize, verdict: Result<(), impl FrozenText>) -> Result<(), Stop> {
-        clients::judged(&mut self.core, host, verdict)
+        clients::record_verdict(&mut self.core, host, verdict)
     }
 
     /// Records the failure of an invariant's command as a violation, and stops the run.
     pub fn fail_invariant<T>(&mut self, invariant: &Invariant, node: usize, error: &CommandError) -> Result<T, Stop> {
-        invariants::objects(&mut self.core, invariant, node, error)
+        invariants::report_violation(&mut self.core, invariant, node, error)
     }
 
     /// Records that a command of an admin table reported a violation by exiting with status 99, and stops the run.
     pub fn fail_admin_check<T>(&mut self, table_index: usize, node: usize, error: &CommandError) -> Result<T, Stop> {
-        operator::objects(&mut self.core, table_index, node, error)
+        operator::report_violation(&mut self.core, table_index, node, error)
     }
 
     /// Prints a line about a machine to standard error, if the user asked for a log. Unlike [`World::append_to_log`],
     /// it records no event.
     pub fn print_log_line(&mut self, host: usize, text: impl FnOnce() -> String) {
-        self.core.log(Some(host), text);
+        self.core.print_log_line(Some(host), text);
     }
 }

@@ -14,20 +14,20 @@ use machine::{
     kernel::fault::{Effect, Fault},
 };
 
-use super::{World, damage::corrupt_file, targets::target, workload::Happening};
+use super::{World, damage::corrupt_file, targets::resolve_target, workload::Notification};
 use crate::{
     facts::Fact,
     run::{
         core::{Core, NoEffect, Phase, Stop, Task},
         parts::{
             delays,
-            faults::{Hold, Lasting, Quality},
+            faults::{ActiveFault, Hold, LinkQuality},
             pairs::Activity,
         },
     },
     spec::{
-        faults::disk_of,
-        steps::{Action, DiskFault, Isolation, Kind},
+        faults::effective_disk_model,
+        steps::{Action, DiskFault, Isolation, StepKind},
     },
 };
 
@@ -45,16 +45,16 @@ pub fn execute(world: &mut World<'_>, position: usize) -> Result<(), Stop> {
     if world.core.phase() != Phase::Work {
         return Ok(());
     }
-    let kind = action.sort();
-    if matches!(kind, Kind::Admin | Kind::Check | Kind::Work | Kind::Idle) || kind.is_of_state() {
-        world.operator.queue(position);
+    let kind = action.step_kind();
+    if matches!(kind, StepKind::Admin | StepKind::Check | StepKind::Work | StepKind::Idle) || kind.is_state_step() {
+        world.operator.enqueue(position);
         return Ok(());
     }
 
     let resolved_node = match action.target() {
-        Some(name) => target(world, position, name.as_str())?.map(Some),
-        None if kind == Kind::Await => Ok(complete_await(&mut world.core, position)),
-        None => Ok(world.core.subject(position)),
+        Some(name) => resolve_target(world, position, name.as_str())?.map(Some),
+        None if kind == StepKind::Await => Ok(complete_await(&mut world.core, position)),
+        None => Ok(world.core.implied_node(position)),
     };
     // Resolving a role runs a command, so the fault phase may have ended in the meantime.
     if world.core.phase() != Phase::Work {
@@ -62,13 +62,13 @@ pub fn execute(world: &mut World<'_>, position: usize) -> Result<(), Stop> {
     }
 
     if let Ok(Some(node)) = resolved_node {
-        world.core.journal.before_step(position, &mut world.core.cluster, node);
+        world.core.journal.note_last_file_operation(position, &mut world.core.cluster, node);
     }
     begin_step(world, position);
     let outcome = match resolved_node {
         _ if world.faults.are_suspended(world.core.now_ns()) => Err(NoEffect::FaultsSuspended),
         Ok(Some(node)) if action.target().is_some() && world.core.machines.is_absent(node) => {
-            Err(NoEffect::MachineAbsent { machine: world.core.name(node) })
+            Err(NoEffect::MachineAbsent { machine: world.core.machine_name(node) })
         }
         Ok(node) => apply_action(world, position, action, node.unwrap_or(0))?.map(|()| node),
         Err(reason) => Err(reason),
@@ -76,10 +76,10 @@ pub fn execute(world: &mut World<'_>, position: usize) -> Result<(), Stop> {
 
     if outcome.is_ok() && !kind.is_passive() {
         world.faults.note_fault(&mut world.core, action.kind());
-        world.notify_workloads(Happening::Fault);
+        world.notify_workloads(Notification::Fault);
     }
     // Steps that only wait, count or query would clutter the timeline.
-    let is_timed_mark = kind == Kind::Mark && !matches!(step.when, When::On(_));
+    let is_timed_mark = kind == StepKind::Mark && !matches!(step.when, When::On(_));
     if is_timed_mark || matches!(action, Action::Count { .. } | Action::Ask { .. } | Action::Await {}) {
         world.core.recorder.hide_step(position);
     }
@@ -103,16 +103,16 @@ pub fn time_out_await(core: &Core<'_>, position: usize) {
 /// This is the node of the awaited event, or else the node that the step names, or else an arbitrary one. Only members
 /// that random plans may inject faults into qualify.
 fn complete_await(core: &mut Core<'_>, position: usize) -> Option<usize> {
-    core.cancel(|task| task == Task::GiveUp(position));
+    core.cancel_tasks(|task| task == Task::AwaitTimeout(position));
 
     let mut eligible = core.machines.members();
     eligible.retain(|node| !core.system.nodes[*node].is_kept_up);
     let named = match &core.plan.steps[position].when {
-        When::On(On { node: Some(name), .. }) => core.machines.called(name.as_str()).first().copied(),
+        When::On(On { node: Some(name), .. }) => core.machines.resolve_name(name.as_str()).first().copied(),
         _ => None,
     };
     let arbitrary = position.checked_rem(eligible.len()).map(|index| eligible[index]);
-    [core.subject(position), named, arbitrary].into_iter().flatten().find(|node| eligible.contains(node))
+    [core.implied_node(position), named, arbitrary].into_iter().flatten().find(|node| eligible.contains(node))
 }
 
 /// Records in the timeline and the log that the plan step at `position` is starting. If no step ran before it, this
@@ -120,24 +120,24 @@ fn complete_await(core: &mut Core<'_>, position: usize) -> Option<usize> {
 pub fn begin_step(world: &mut World<'_>, position: usize) {
     let is_first_step = world.faults.note_step();
     if is_first_step {
-        world.notify_workloads(Happening::FirstStep);
+        world.notify_workloads(Notification::FirstStep);
     }
 
     let core = &mut world.core;
     let action = &core.plan.steps[position].action;
     let now_ns = core.now_ns();
     core.recorder.step_done(position, action, now_ns);
-    core.log(None, || format!("step {}: {}", position + 1, action.kind()));
+    core.print_log_line(None, || format!("step {}: {}", position + 1, action.kind()));
 }
 
 /// Ends the fault phase: removes all faults and delays, resumes the clients, and starts the servers that are down.
 pub fn end_fault_phase(world: &mut World<'_>) -> Result<(), Stop> {
-    world.core.enter(Phase::Healed);
+    world.core.enter_phase(Phase::Healed);
     world.core.cluster.set_sync_time(0);
-    delays::end(&mut world.core);
+    delays::disable(&mut world.core);
     world.core.cluster.wire.set_segment_bytes(0);
     world.core.cluster.wire.set_duplicate_ppm(0);
-    world.hold_clients(false);
+    world.set_clients_paused(false);
     world.faults.end_all(&mut world.core);
 
     // Releases that cannot be rolled back need not work together indefinitely, so complete a partial upgrade.
@@ -154,7 +154,7 @@ pub fn end_fault_phase(world: &mut World<'_>) -> Result<(), Stop> {
     for node in world.core.machines.nodes() {
         world.start_server(node)?;
     }
-    world.core.happened(0, SimulatorEvent::Healed {});
+    world.core.record_simulator_event(0, SimulatorEvent::Healed {});
     Ok(())
 }
 
@@ -162,8 +162,8 @@ pub fn end_fault_phase(world: &mut World<'_>) -> Result<(), Stop> {
 /// restart. The fault phase continues.
 fn heal_all(world: &mut World<'_>) -> Result<(), Stop> {
     let down_nodes: Vec<usize> = world.core.machines.nodes().filter(|node| world.core.will_start(*node)).collect();
-    world.core.cancel(|task| matches!(task, Task::End(_) | Task::Start(_)));
-    world.servers.shorten_stops();
+    world.core.cancel_tasks(|task| matches!(task, Task::EndFault(_) | Task::StartServer(_)));
+    world.servers.cancel_downtimes();
     world.faults.end_all(&mut world.core);
 
     for node in down_nodes {
@@ -178,17 +178,17 @@ fn heal_all(world: &mut World<'_>) -> Result<(), Stop> {
 fn heal_node(world: &mut World<'_>, node: usize) -> Result<(), Stop> {
     let World { core, faults, .. } = world;
     let mut positions: Vec<usize> =
-        (0..core.plan.steps.len()).filter(|position| core.target(*position) == Some(node)).collect();
-    positions.extend(faults.holds_of(core, node));
+        (0..core.plan.steps.len()).filter(|position| core.target_node(*position) == Some(node)).collect();
+    positions.extend(faults.healable_holds(core, node));
     for position in positions {
-        core.cancel(|task| task == Task::End(position));
+        core.cancel_tasks(|task| task == Task::EndFault(position));
         faults.end(core, position);
     }
 
     if !core.will_start(node) {
         return Ok(());
     }
-    core.cancel(|task| task == Task::Start(node));
+    core.cancel_tasks(|task| task == Task::StartServer(node));
     world.start_server(node)
 }
 
@@ -206,21 +206,21 @@ fn apply_action(
 
     match action {
         Action::Kill { down, .. } => {
-            if !world.servers.runs(node) {
+            if !world.servers.is_running(node) {
                 return machine_down();
             }
             world.kill_server(node);
-            world.core.at(*down, Task::Start(node));
+            world.core.schedule(*down, Task::StartServer(node));
         }
         Action::KillProcess { younger, .. } => {
-            if !world.servers.runs(node) {
+            if !world.servers.is_running(node) {
                 return machine_down();
             }
             if world.servers.kill_process(&mut world.core, node, *younger) {
                 world.faults.note_killed_process(node, world.core.cluster.now_ns());
             } else {
                 world.kill_server(node);
-                world.core.at(KILL_PROCESS_DOWNTIME, Task::Start(node));
+                world.core.schedule(KILL_PROCESS_DOWNTIME, Task::StartServer(node));
             }
         }
         Action::PowerLoss { down, disk, draw, .. } => {
@@ -228,7 +228,7 @@ fn apply_action(
                 return machine_down();
             }
             cut_power(world, node, *disk, *draw)?;
-            world.core.at(*down, Task::Start(node));
+            world.core.schedule(*down, Task::StartServer(node));
         }
         Action::Restart { down, .. } => {
             if !world.stop_server(node, *down) {
@@ -237,15 +237,15 @@ fn apply_action(
         }
         Action::Upgrade { back, .. } => return Ok(switch_release(world, node, !back)),
         Action::Pause { lasting, .. } => {
-            if !world.servers.runs(node) {
+            if !world.servers.is_running(node) {
                 return machine_down();
             }
-            world.core.happened(node, SimulatorEvent::Paused {});
-            world.faults.begin(&mut world.core, position, Lasting::Pause(node), *lasting);
+            world.core.record_simulator_event(node, SimulatorEvent::Paused {});
+            world.faults.begin(&mut world.core, position, ActiveFault::Pause(node), *lasting);
         }
         Action::Partition { sides, lasting } => {
             let links = partition_links(&machine_names, sides);
-            world.faults.begin(&mut world.core, position, Lasting::Cuts(links), *lasting);
+            world.faults.begin(&mut world.core, position, ActiveFault::Cuts(links), *lasting);
         }
         Action::Cut { from, to, lasting } => {
             let from = machine_index(from);
@@ -253,11 +253,11 @@ fn apply_action(
             if from == to {
                 return Ok(Err(NoEffect::LinkToItself));
             }
-            world.faults.begin(&mut world.core, position, Lasting::Cuts(vec![(from, to)]), *lasting);
+            world.faults.begin(&mut world.core, position, ActiveFault::Cuts(vec![(from, to)]), *lasting);
         }
         Action::SlowLink { from, to, delay, loss, rate, lasting } => {
-            let quality = Quality { delay: *delay, loss: *loss, rate: *rate };
-            let fault = Lasting::Slow(machine_index(from), machine_index(to), quality);
+            let quality = LinkQuality { delay: *delay, loss: *loss, rate: *rate };
+            let fault = ActiveFault::SlowLink(machine_index(from), machine_index(to), quality);
             world.faults.begin(&mut world.core, position, fault, *lasting);
         }
         Action::Reset { from, to } => {
@@ -287,7 +287,9 @@ fn apply_action(
         }
         Action::DiskFull { lasting, .. } => {
             match inject_disk_fault(&mut world.core, node, Effect::DiskIsFull, 0, u64::MAX) {
-                Ok(fault_id) => world.faults.begin(&mut world.core, position, Lasting::Disk(node, fault_id), *lasting),
+                Ok(fault_id) => {
+                    world.faults.begin(&mut world.core, position, ActiveFault::DiskFull(node, fault_id), *lasting)
+                }
                 Err(reason) => return Ok(Err(reason)),
             }
         }
@@ -296,28 +298,28 @@ fn apply_action(
             if links.is_empty() {
                 return Ok(Err(NoEffect::NoOtherMachine));
             }
-            world.faults.begin(&mut world.core, position, Lasting::Cuts(links), *lasting);
+            world.faults.begin(&mut world.core, position, ActiveFault::Cuts(links), *lasting);
         }
         Action::Stall { lasting, .. } => {
             let until_ns = fault_end_ns(&mut world.core, *lasting);
             world.core.cluster.stall(node as HostId, until_ns);
-            world.faults.begin(&mut world.core, position, Lasting::Stall, *lasting);
+            world.faults.begin(&mut world.core, position, ActiveFault::DiskStall, *lasting);
         }
         Action::Hold { lasting } => return Ok(hold_thread(world, position, node, *lasting)),
         Action::FailedCall {} => {
             if !runs_at_event(&world.core, position) {
                 return Ok(Err(NoEffect::NotWaitingForCall));
             }
-            return Ok(world.calls.fail(&mut world.core));
+            return Ok(world.calls.fail_pending_call(&mut world.core));
         }
         Action::Damage { path, place, kind, .. } => return corrupt_file(world, node, path, *place, *kind),
         Action::Ask { .. } => world.query_invariants(node, true)?,
         Action::Heal { node: None } => heal_all(world)?,
         Action::Heal { node: Some(_) } => heal_node(world, node)?,
-        Action::Finish {} => world.core.finish(),
+        Action::Finish {} => world.core.end_fault_phase_early(),
         Action::Sweep { states, node: named_node } => {
             let only_node = named_node.is_some().then_some(node);
-            return Ok(world.sweep.keep(&mut world.core, &world.servers, *states, only_node));
+            return Ok(world.sweep.save_snapshot(&mut world.core, &world.servers, *states, only_node));
         }
         Action::Count { is_pair: true, .. } if follows_expired_hold(world, position) => {
             return Ok(Err(NoEffect::HoldAlreadyOver));
@@ -349,15 +351,15 @@ fn cut_power(
     survivor_choice: u64,
 ) -> Result<(), Stop> {
     // The power loss matters even if the server was already killed, because its writes may still be unsynced.
-    if world.servers.runs(node) {
+    if world.servers.is_running(node) {
         world.kill_server(node);
     }
 
     world.logs.read_files(&mut world.core, node, true)?;
-    let disk_model = disk_of(world.core.system, disk_model);
+    let disk_model = effective_disk_model(world.core.system, disk_model);
     let (unsynced, lost) = world.servers.cut_power(&mut world.core, node, (disk_model, survivor_choice))?;
     world.logs.reopen_files(&world.core, node);
-    world.core.fact(node, Fact::PowerLost { changes: unsynced as u64, lost: lost as u64 });
+    world.core.record_fact(node, Fact::PowerLost { changes: unsynced as u64, lost: lost as u64 });
     Ok(())
 }
 
@@ -366,10 +368,10 @@ fn cut_power(
 fn switch_release(world: &mut World<'_>, node: usize, is_upgrade: bool) -> Result<(), NoEffect> {
     let system = world.core.system;
     if system.nodes[node].upgrade.is_none() {
-        return Err(NoEffect::NoOtherRelease { machine: world.core.name(node) });
+        return Err(NoEffect::NoOtherRelease { machine: world.core.machine_name(node) });
     }
     if world.servers.wants_upgrade(node) == is_upgrade {
-        return Err(NoEffect::SameRelease { machine: world.core.name(node) });
+        return Err(NoEffect::SameRelease { machine: world.core.machine_name(node) });
     }
 
     world.note_activity(Activity::Upgrade);
@@ -407,7 +409,7 @@ fn isolation_links(world: &World<'_>, node: usize, isolation: Isolation) -> Vec<
     let machines = &world.core.machines;
     let mut outside: Vec<usize> = machines.nodes().filter(|other| *other != node).collect();
     if isolation == Isolation::OneLink {
-        outside = world.traffic.ranked(&world.core, outside);
+        outside = world.traffic.busiest_first(&world.core, outside);
         outside.truncate(1);
     }
     let mut inside = Vec::new();
@@ -439,16 +441,16 @@ fn hold_thread(world: &mut World<'_>, position: usize, node: usize, duration: Na
 
     world.function_entries.note_hold(&mut world.core, position, duration_ns);
     let hold = Hold::new(&mut world.core, node, duration_ns);
-    world.faults.begin(&mut world.core, position, Lasting::Hold(hold), duration);
+    world.faults.begin(&mut world.core, position, ActiveFault::Hold(hold), duration);
     Ok(())
 }
 
 /// Whether the `count` step at `position` comes two steps after a `hold` step that is not active. The admin step
 /// between them then began too late to overlap with the suspended thread.
 fn follows_expired_hold(world: &World<'_>, position: usize) -> bool {
-    let Some(admin_step) = world.core.earlier(position) else { return false };
-    let Some(hold_step) = world.core.earlier(admin_step) else { return false };
-    world.core.plan.steps[hold_step].action.sort() == Kind::Hold && !world.faults.still_lasts(hold_step)
+    let Some(admin_step) = world.core.preceding_step(position) else { return false };
+    let Some(hold_step) = world.core.preceding_step(admin_step) else { return false };
+    world.core.plan.steps[hold_step].action.step_kind() == StepKind::Hold && !world.faults.is_active(hold_step)
 }
 
 /// Whether the plan step at `position` executes while the thread that caused an awaited event is still stopped there.
@@ -457,7 +459,7 @@ fn runs_at_event(core: &Core<'_>, position: usize) -> bool {
     match &core.plan.steps[position].when {
         When::On(_) => true,
         When::After { step, wait } => {
-            *wait == Nanos::ZERO && core.plan.steps[*step as usize - 1].action.sort() == Kind::Await
+            *wait == Nanos::ZERO && core.plan.steps[*step as usize - 1].action.step_kind() == StepKind::Await
         }
         When::At(_) => false,
     }
@@ -467,8 +469,8 @@ fn runs_at_event(core: &Core<'_>, position: usize) -> bool {
 /// the planned end of the fault phase. The limit is applied up front, because nothing can cut a stall short once a
 /// thread is waiting for it.
 fn fault_end_ns(core: &mut Core<'_>, duration: Nanos) -> u64 {
-    let phase_end_ns = core.began_ns().saturating_add(core.time().0);
-    core.after(duration).min(phase_end_ns).max(core.cluster.now_ns())
+    let phase_end_ns = core.faults_began_ns().saturating_add(core.fault_phase_length().0);
+    core.deadline_after(duration).min(phase_end_ns).max(core.cluster.now_ns())
 }
 
 /// Applies `effect` to `count` matching disk calls on a node, after letting `skip` of them pass. Returns the ID with

@@ -7,40 +7,39 @@ use harness::plan::Nanos;
 
 use super::World;
 use crate::{
-    last_words::shown,
+    log_tail::display_line,
     run::{
         core::{Core, NoEffect, Phase, RoleError, Stop},
-        parts::commands::of_client,
+        parts::commands::client_shell_program,
     },
     spec::{
-        obligations::Sort,
-        operator::{BY_TRAFFIC, SAME},
-        steps::Kind,
+        obligations::ObligationKind,
+        operator::{BUSIEST_TARGETS, SAME},
+        steps::StepKind,
     },
 };
 
 /// The timeout for the command that prints which node has a role, such as `leader`.
 const ROLE_COMMAND_TIMEOUT: Nanos = Nanos::secs(5);
 
-// RENAME target -> resolve_target
 /// Resolves `name`, the `node` field of the plan step at `position`, to a node. For a role, this runs a command, and so
 /// advances simulated time.
-pub fn target(world: &mut World<'_>, position: usize, name: &str) -> Result<Result<usize, NoEffect>, Stop> {
-    if let Some(&node) = world.core.machines.called(name).first() {
+pub fn resolve_target(world: &mut World<'_>, position: usize, name: &str) -> Result<Result<usize, NoEffect>, Stop> {
+    if let Some(&node) = world.core.machines.resolve_name(name).first() {
         return Ok(Ok(replacement_node(&world.core, position, node).unwrap_or(node)));
     }
 
     // A role in the system file takes precedence over `busiest` and `second-busiest`.
     let is_role = world.core.system.operator.roles.iter().any(|(role, _)| role == name);
-    if !is_role && let Some(rank) = BY_TRAFFIC.iter().position(|keyword| *keyword == name) {
+    if !is_role && let Some(rank) = BUSIEST_TARGETS.iter().position(|keyword| *keyword == name) {
         let mut candidates = world.core.machines.members();
-        candidates.retain(|node| world.servers.runs(*node) && !world.core.system.nodes[*node].is_kept_up);
-        let busiest_first = world.traffic.ranked(&world.core, candidates);
+        candidates.retain(|node| world.servers.is_running(*node) && !world.core.system.nodes[*node].is_kept_up);
+        let busiest_first = world.traffic.busiest_first(&world.core, candidates);
         return Ok(busiest_first.get(rank).copied().ok_or(NoEffect::TooFewMachinesUp));
     }
 
     if name == SAME {
-        let earlier_node = world.core.subject(position).filter(|node| !world.core.system.nodes[*node].is_kept_up);
+        let earlier_node = world.core.implied_node(position).filter(|node| !world.core.system.nodes[*node].is_kept_up);
         return Ok(earlier_node.ok_or(NoEffect::NoEarlierMachine));
     }
     Ok(resolve_role(world, name)?.map_err(NoEffect::Role))
@@ -51,25 +50,25 @@ pub fn target(world: &mut World<'_>, position: usize, name: &str) -> Result<Resu
 ///
 /// Random plans name only the original nodes. Without this redirection, no fault would test the data after a restore.
 fn replacement_node(core: &Core<'_>, position: usize, node: usize) -> Option<usize> {
-    let kind = core.plan.steps[position].action.sort();
+    let kind = core.plan.steps[position].action.step_kind();
     let nodes = &core.system.nodes;
     // Passive steps are not faults. The other three depend on the named node's admin table, release or files.
-    let needs_named_node = kind.is_passive() || [Kind::Admin, Kind::Upgrade, Kind::Damage].contains(&kind);
-    let mut data_nodes = core.machines.holders();
+    let needs_named_node = kind.is_passive() || [StepKind::Admin, StepKind::Upgrade, StepKind::Damage].contains(&kind);
+    let mut data_nodes = core.machines.data_nodes();
     if needs_named_node || data_nodes.iter().any(|data_node| !nodes[*data_node].is_spare) {
         return None;
     }
 
     data_nodes.retain(|data_node| !nodes[*data_node].is_kept_up);
-    let original_rank = core.system.holders().iter().position(|original| *original == node)?;
+    let original_rank = core.system.data_nodes().iter().position(|original| *original == node)?;
     data_nodes.into_iter().cycle().nth(original_rank)
 }
 
 /// Runs the command of a role, such as `leader`, on the operator's machine, and returns the node whose name it prints.
 pub fn resolve_role(world: &mut World<'_>, name: &str) -> Result<Result<usize, RoleError>, Stop> {
     let (_, command) = world.core.system.operator.roles.iter().find(|(role, _)| role == name).expect("a role");
-    let program = of_client(&world.core.machines, command, 0);
-    let output = match world.ask(world.core.machines.operator(), &program, ROLE_COMMAND_TIMEOUT)? {
+    let program = client_shell_program(&world.core.machines, command, 0);
+    let output = match world.run_command(world.core.machines.operator(), &program, ROLE_COMMAND_TIMEOUT)? {
         Ok(output) => output,
         Err(source) => return Ok(Err(RoleError::CommandFailed { role: name.to_owned(), source })),
     };
@@ -78,11 +77,11 @@ pub fn resolve_role(world: &mut World<'_>, name: &str) -> Result<Result<usize, R
         let role = name.to_owned();
         return Ok(Err(match output.trim() {
             "" => RoleError::Vacant { role },
-            other => RoleError::UnknownMachine { role, printed: shown(other) },
+            other => RoleError::UnknownMachine { role, printed: display_line(other) },
         }));
     };
     if world.core.phase() >= Phase::Work {
-        world.core.witness.meet(Sort::Role.named(name));
+        world.core.obligations.meet(ObligationKind::Role.named(name));
     }
     Ok(Ok(node))
 }

@@ -12,7 +12,7 @@ use machine::{
     cluster::{Cluster, ProgramId},
 };
 
-use super::{World, data::Data};
+use super::{World, data::DataAccess};
 use crate::{
     run::{
         core::{Core, Stop},
@@ -31,21 +31,18 @@ use crate::{
 pub trait Workload: Declared {
     /// Registers this workload's state. It is called before the simulated machines exist, so the host's files are still
     /// visible.
-    fn prepare(&self, _plan: &Plan<Installed>, _states: &mut States) -> Result<(), Stop> {
+    fn prepare(&self, _plan: &Plan<Installed>, _states: &mut WorkloadStates) -> Result<(), Stop> {
         Ok(())
     }
 
-    // RENAME tune -> configure_cluster
     /// Adjusts the simulator's settings for this workload, before any machine is added to the cluster.
-    fn tune(&self, _system: &SystemFile, _cluster: &mut Cluster) {}
+    fn configure_cluster(&self, _system: &SystemFile, _cluster: &mut Cluster) {}
 
-    // RENAME play -> run_stage
     /// Does this workload's share of one stage of the run. It may advance simulated time.
-    fn play(&self, world: &mut World<'_>, stage: Stage) -> Result<(), Stop>;
+    fn run_stage(&self, world: &mut World<'_>, stage: Stage) -> Result<(), Stop>;
 
-    // RENAME carry_out -> execute_step
     /// Executes the plan step at `position` if it belongs to this workload. Returns whether it did.
-    fn carry_out(&self, _world: &mut World<'_>, _position: usize) -> Result<bool, Stop> {
+    fn execute_step(&self, _world: &mut World<'_>, _position: usize) -> Result<bool, Stop> {
         Ok(false)
     }
 
@@ -54,16 +51,14 @@ pub trait Workload: Declared {
         Status { changes_data: self.has_clients(), has_checks: true, ..Status::default() }
     }
 
-    // RENAME printed -> on_output_line
     /// Handles a line that one of this workload's programs printed. Returns true if it consumed the line. Otherwise,
     /// the line goes to the machine's log.
-    fn printed(&self, _world: &mut World<'_>, _line: &Printed<'_>) -> Result<bool, Stop> {
+    fn on_output_line(&self, _world: &mut World<'_>, _line: &OutputLine<'_>) -> Result<bool, Stop> {
         Ok(false)
     }
 
-    // RENAME ended -> on_exit
     /// Handles the exit of one of this workload's programs. It is not called for a client that the run killed.
-    fn ended(&self, _world: &mut World<'_>, _program: ProgramId, _status: ExitStatus) -> Result<(), Stop> {
+    fn on_exit(&self, _world: &mut World<'_>, _program: ProgramId, _status: ExitStatus) -> Result<(), Stop> {
         Ok(())
     }
 
@@ -72,18 +67,16 @@ pub trait Workload: Declared {
         Ok(())
     }
 
-    // RENAME dismiss -> kill_client
     /// Kills one of this workload's clients.
-    fn dismiss(&self, world: &mut World<'_>, client: ClientId) {
-        world.clients.dismiss(&mut world.core, client);
+    fn kill_client(&self, world: &mut World<'_>, client: ClientId) {
+        world.clients.kill(&mut world.core, client);
     }
 
-    // RENAME note -> on_notification
     /// Reacts to something that happened elsewhere in the run, such as a fault or a wiped disk.
-    fn note(&self, _world: &mut World<'_>, _notification: Happening<'_>) {}
+    fn on_notification(&self, _world: &mut World<'_>, _notification: Notification<'_>) {}
 
     /// Returns the interface for reading this workload's data before the final reads, if the workload supports that.
-    fn data(&self) -> Option<&dyn Data> {
+    fn data(&self) -> Option<&dyn DataAccess> {
         None
     }
 
@@ -98,10 +91,9 @@ pub trait Workload: Declared {
         Vec::new()
     }
 
-    // RENAME shell -> enter_command
     /// Returns the program and the user ID with which `reenact enter` should run the command `line` on a machine.
     /// Returns `None` unless this workload has its own environment there.
-    fn shell(&self, _world: &World<'_>, _host: usize, _line: &str) -> Option<(Program, u32)> {
+    fn enter_command(&self, _world: &World<'_>, _host: usize, _line: &str) -> Option<(Program, u32)> {
         None
     }
 }
@@ -110,9 +102,8 @@ pub trait Workload: Declared {
 /// stage, the workloads take turns in the order of the `KINDS` list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
-    // RENAME Alone -> StandaloneTest
     /// Run the user's test. This is the only stage if the system file has no servers.
-    Alone,
+    StandaloneTest,
     /// The servers have started, but no client has.
     SetUp,
     /// Start the clients, and return once each of their operations has succeeded without faults.
@@ -130,9 +121,8 @@ pub enum Stage {
     Healed,
     /// The servers are ready again. Wait for the clients that finish their work by themselves.
     Ready,
-    // RENAME Look -> InspectData
     /// After the recovery, read the data without changing it. This stage repeats if a failed admin command is retried.
-    Look,
+    InspectData,
     /// Write once more, and perform the final reads.
     FinalReads,
     /// Shut down the remaining clients.
@@ -142,12 +132,10 @@ pub enum Stage {
     /// Require one success of each client function that the final reads did not use, such as `cas`. These calls follow
     /// the other checks and are not part of the history, so they do not affect the trace of a plan that fails earlier.
     LastCalls,
-    // RENAME LastLook -> AfterLastStart
     /// Each server has stayed up long enough since its last start. This is the last chance to check the data.
-    LastLook,
-    // RENAME Proof -> Sufficiency
+    AfterLastStart,
     /// Stop the run without a pass if this workload tested too little, and record what it could not check.
-    Proof,
+    Sufficiency,
 }
 
 /// A summary of what one workload's programs are doing. It lets the script and the other workloads adapt to that
@@ -165,19 +153,16 @@ pub struct Status {
     /// Whether the programs work for a duration that is fixed when they start, instead of taking their operations from
     /// the run. The run then cannot extend their work.
     pub ignores_orders: bool,
-    // RENAME unpausable -> unpausable_programs
     /// Set if the programs keep running while the client machines are paused. The text describes them in messages.
-    pub unpausable: Option<&'static str>,
-    // RENAME holds_clients -> needs_paused_clients
+    pub unpausable_programs: Option<&'static str>,
     /// Whether this workload currently needs the clients of all workloads to be paused.
-    pub holds_clients: bool,
+    pub needs_paused_clients: bool,
     /// The number of this workload's successful operations that are not part of any history.
     pub unrecorded_operations: u64,
 }
 
-// RENAME Printed -> OutputLine
 /// One complete line that a workload's program wrote to standard output or standard error.
-pub struct Printed<'l> {
+pub struct OutputLine<'l> {
     pub program: ProgramId,
     /// The text, without its line ending.
     pub line: &'l str,
@@ -188,10 +173,9 @@ pub struct Printed<'l> {
     pub is_calm: bool,
 }
 
-// RENAME Happening -> Notification
 /// An occurrence in the run that the world broadcasts to all workloads.
 #[derive(Clone, Copy)]
-pub enum Happening<'h> {
+pub enum Notification<'h> {
     /// The plan's first step is beginning.
     FirstStep,
     /// A fault took effect.
@@ -207,12 +191,11 @@ pub enum Happening<'h> {
     MissingCall { host: usize, call: &'h str },
 }
 
-// RENAME States -> WorkloadStates
 /// The mutable states of a run's workloads. Each workload finds its own state by type.
 #[derive(Default)]
-pub struct States(Vec<Box<dyn Any>>);
+pub struct WorkloadStates(Vec<Box<dyn Any>>);
 
-impl States {
+impl WorkloadStates {
     /// Stores a state. Its type must be unique, because a lookup finds only the first state of each type.
     pub fn add<T: Any>(&mut self, state: T) {
         self.0.push(Box::new(state));
@@ -229,9 +212,8 @@ impl States {
     }
 }
 
-// RENAME Around -> WorkloadContext
 /// The parts of the world that a workload can use while it also borrows its own state mutably.
-pub struct Around<'w, 'a> {
+pub struct WorkloadContext<'w, 'a> {
     pub core: &'w mut Core<'a>,
     pub programs: &'w mut Programs,
     pub clients: &'w mut Clients,
@@ -253,19 +235,18 @@ impl<'a> World<'a> {
         self.workloads().find(|workload| workload.name() == name).expect("only a workload of the run has programs")
     }
 
-    // RENAME play -> run_stage
     /// Runs one stage for each workload in turn.
-    pub fn play(&mut self, stage: Stage) -> Result<(), Stop> {
+    pub fn run_stage(&mut self, stage: Stage) -> Result<(), Stop> {
         for workload in self.workloads() {
-            workload.play(self, stage)?;
+            workload.run_stage(self, stage)?;
         }
         Ok(())
     }
 
     /// Sends a notification, for example about a fault, to every workload.
-    pub fn notify_workloads(&mut self, notification: Happening<'_>) {
+    pub fn notify_workloads(&mut self, notification: Notification<'_>) {
         for workload in self.workloads() {
-            workload.note(self, notification);
+            workload.on_notification(self, notification);
         }
     }
 
@@ -285,10 +266,9 @@ impl<'a> World<'a> {
         self.statuses().any(|status| status.changes_data)
     }
 
-    // RENAME must_hold_clients -> must_pause_clients
     /// Whether any workload currently needs all clients to be paused.
-    pub fn must_hold_clients(&self) -> bool {
-        self.statuses().any(|status| status.holds_clients)
+    pub fn must_pause_clients(&self) -> bool {
+        self.statuses().any(|status| status.needs_paused_clients)
     }
 
     /// The number of successful operations, over all workloads, that are not part of any history.
@@ -297,7 +277,7 @@ impl<'a> World<'a> {
     }
 
     /// The data access of each workload whose data can be read before the final reads.
-    pub fn readable_data(&self) -> impl Iterator<Item = &'a dyn Data> + use<'a> {
+    pub fn readable_data(&self) -> impl Iterator<Item = &'a dyn DataAccess> + use<'a> {
         self.workloads().filter_map(Workload::data)
     }
 
@@ -321,18 +301,16 @@ impl<'a> World<'a> {
         self.states.find_mut().expect(EXPECT_STATE_ADDED)
     }
 
-    // RENAME lend -> state_with_context
     /// Borrows the workload state of type `T` together with the parts of the world that its methods need. Panics if the
     /// state was not registered.
-    pub fn lend<T: Any>(&mut self) -> (&mut T, Around<'_, 'a>) {
+    pub fn state_with_context<T: Any>(&mut self) -> (&mut T, WorkloadContext<'_, 'a>) {
         let Self { core, programs, clients, assertions, servers, states, .. } = self;
-        (states.find_mut().expect(EXPECT_STATE_ADDED), Around { core, programs, clients, assertions, servers })
+        (states.find_mut().expect(EXPECT_STATE_ADDED), WorkloadContext { core, programs, clients, assertions, servers })
     }
 
-    // RENAME around -> workload_context
     /// Borrows the parts of the world that workloads use directly, without any workload's state.
-    pub fn around(&mut self) -> Around<'_, 'a> {
+    pub fn workload_context(&mut self) -> WorkloadContext<'_, 'a> {
         let Self { core, programs, clients, assertions, servers, .. } = self;
-        Around { core, programs, clients, assertions, servers }
+        WorkloadContext { core, programs, clients, assertions, servers }
     }
 }

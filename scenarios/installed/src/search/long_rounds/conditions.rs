@@ -9,7 +9,7 @@ use crate::{
         round_options::{Aftermath, Condition},
     },
     spec::{
-        faults::OF_LINKS,
+        faults::LINK_FAULTS,
         steps::{Action, Target},
     },
 };
@@ -34,7 +34,7 @@ impl LongRounds<'_, '_> {
             Condition::Isolated(how) => {
                 self.chain.then(Action::Isolate { node, lasting, how });
             }
-            Condition::Fault(kind) if OF_LINKS.contains(&kind) => {
+            Condition::Fault(kind) if LINK_FAULTS.contains(&kind) => {
                 let actions = self.chain.builder.faults_on_all_links(kind, &round.main_node, lasting);
                 let link_count = self.chain.builder.stream.range(1..=actions.len() as u64) as usize;
                 for action in actions.into_iter().take(link_count) {

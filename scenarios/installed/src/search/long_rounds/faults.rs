@@ -16,12 +16,12 @@ use crate::{
         situation::Situation,
     },
     spec::{
-        calls::{CALL, CALLS},
-        entries::{ENTERS, FUNCTION},
-        faults::OF_LINKS,
+        calls::{CALL_FIELD, CALLS_FACT},
+        faults::LINK_FAULTS,
+        function_steps::{ENTERS, FUNCTION},
         operator::SAME,
         settings::SearchPart,
-        steps::{Action, Kind, Target},
+        steps::{Action, StepKind, Target},
     },
 };
 
@@ -69,10 +69,10 @@ impl LongRounds<'_, '_> {
         let steps: Vec<u64> = actions.into_iter().map(|action| self.chain.branch_after(wait_step, action)).collect();
         self.keep_round_open(steps[0], lasting);
 
-        if kind == Kind::Hold && round.options.fault_scope == FaultScope::All {
+        if kind == StepKind::Hold && round.options.fault_scope == FaultScope::All {
             for _ in 1..HOLDS_FOR_ALL_MACHINES {
                 let wait_step = self.add_wait_step(timing, activity, start);
-                let lasting = self.pick_fault_duration(Kind::Hold);
+                let lasting = self.pick_fault_duration(StepKind::Hold);
                 self.chain.branch_after(wait_step, Action::Hold { lasting });
             }
         }
@@ -81,18 +81,18 @@ impl LongRounds<'_, '_> {
 
     /// Returns the kind of event that a fault of this `kind` will wait for. That is `wanted`, unless the fault cannot
     /// use it: a hold needs some event, and a failed call needs a call. Without failed calls, no step waits for one.
-    fn feasible_timing(&self, kind: Kind, wanted: FaultTiming) -> FaultTiming {
+    fn feasible_timing(&self, kind: StepKind, wanted: FaultTiming) -> FaultTiming {
         match (kind, wanted) {
-            (Kind::Hold, FaultTiming::Time) => FaultTiming::FileOperation,
-            (Kind::FailedCall, _) => FaultTiming::FailableCall,
-            (_, FaultTiming::FailableCall) if !self.chain.builder.allows(Kind::FailedCall) => FaultTiming::Write,
+            (StepKind::Hold, FaultTiming::Time) => FaultTiming::FileOperation,
+            (StepKind::FailedCall, _) => FaultTiming::FailableCall,
+            (_, FaultTiming::FailableCall) if !self.chain.builder.allows(StepKind::FailedCall) => FaultTiming::Write,
             _ => wanted,
         }
     }
 
     /// Picks how long the fault of a long round lasts, or how long a crashed machine stays down.
-    fn pick_fault_duration(&mut self, kind: Kind) -> Nanos {
-        if kind == Kind::Hold {
+    fn pick_fault_duration(&mut self, kind: StepKind) -> Nanos {
+        if kind == StepKind::Hold {
             // The longest holds outlast most background jobs.
             self.time_between(HOLD_TIME_MIN, self.units(2))
         } else if CRASHES.contains(&kind) && self.chain.builder.stream.ratio(2, 3) {
@@ -104,7 +104,7 @@ impl LongRounds<'_, '_> {
 
     /// Returns the actions that inject the round's fault. There is one, unless the fault affects all machines or all of
     /// the main machine's links.
-    fn fault_actions(&mut self, round: &Round, kind: Kind, timing: FaultTiming, lasting: Nanos) -> Vec<Action> {
+    fn fault_actions(&mut self, round: &Round, kind: StepKind, timing: FaultTiming, lasting: Nanos) -> Vec<Action> {
         let scope = round.options.fault_scope;
         let builder = &mut *self.chain.builder;
         let target = match (scope, timing) {
@@ -114,10 +114,10 @@ impl LongRounds<'_, '_> {
         };
 
         match (kind, scope) {
-            (Kind::Upgrade, _) => vec![self.release_change_action(&round.main_node)],
-            (Kind::Hold, _) => vec![Action::Hold { lasting }],
-            (Kind::FailedCall, _) => vec![Action::FailedCall {}],
-            (_, FaultScope::Same | FaultScope::All) if OF_LINKS.contains(&kind) => {
+            (StepKind::Upgrade, _) => vec![self.release_change_action(&round.main_node)],
+            (StepKind::Hold, _) => vec![Action::Hold { lasting }],
+            (StepKind::FailedCall, _) => vec![Action::FailedCall {}],
+            (_, FaultScope::Same | FaultScope::All) if LINK_FAULTS.contains(&kind) => {
                 let mut actions = builder.faults_on_all_links(kind, &round.main_node, lasting);
                 if scope == FaultScope::Same {
                     actions.truncate(1);
@@ -156,7 +156,7 @@ impl LongRounds<'_, '_> {
         if onset == Onset::HeldInReturn {
             self.add_return(round, start);
         }
-        if !self.chain.builder.allows(Kind::Hold) {
+        if !self.chain.builder.allows(StepKind::Hold) {
             return wait_step;
         }
 
@@ -176,7 +176,7 @@ impl LongRounds<'_, '_> {
         const TIMINGS: [FaultTiming; 4] =
             [FaultTiming::Time, FaultTiming::FileOperation, FaultTiming::Write, FaultTiming::MessageSent];
 
-        let follows_hold = round.options.fault == Some(Kind::Hold);
+        let follows_hold = round.options.fault == Some(StepKind::Hold);
         let follows_crash = round.options.fault.is_some_and(|kind| CRASHES.contains(&kind));
         let timing = if follows_hold { FaultTiming::Time } else { self.chain.builder.pick(&TIMINGS) };
         let activity = if follows_crash { Activity::Return } else { Activity::Work };
@@ -192,7 +192,8 @@ impl LongRounds<'_, '_> {
     /// preferred kinds of faults if possible.
     pub(super) fn short_crash_action(&mut self, node: Target) -> Action {
         let builder = &mut *self.chain.builder;
-        let preferred: Vec<Kind> = CRASHES.into_iter().filter(|kind| builder.preferred_faults.contains(kind)).collect();
+        let preferred: Vec<StepKind> =
+            CRASHES.into_iter().filter(|kind| builder.preferred_faults.contains(kind)).collect();
         let kinds = if preferred.is_empty() { builder.allowed_among(&CRASHES) } else { preferred };
         let kind = builder.pick(&kinds);
         let down = builder.short_outage();
@@ -243,7 +244,7 @@ impl LongRounds<'_, '_> {
             FaultTiming::Write | FaultTiming::LogLine | FaultTiming::Function => On::new(FILE_WRITTEN, timeout),
             FaultTiming::FailableCall => {
                 let call = self.chain.builder.pick(&FALLBACK_CALLS);
-                On::new(CALLS, timeout).with(CALL, call.name())
+                On::new(CALLS_FACT, timeout).with(CALL_FIELD, call.name())
             }
         };
         Some(AwaitableEvent { on, nth_max: NTH_EVENT_MAX })
@@ -328,7 +329,7 @@ impl LongRounds<'_, '_> {
     /// `None` if holds are turned off, and for a procedure or the upgrade, which would need another recording run.
     fn pick_recorded_function(&mut self, situation: Situation, timeout: Nanos) -> Option<AwaitableEvent> {
         let builder = &mut *self.chain.builder;
-        let has_holds = builder.allows(Kind::Hold) && builder.system.searches_with(SearchPart::Holds);
+        let has_holds = builder.allows(StepKind::Hold) && builder.system.searches_with(SearchPart::Holds);
         if !has_holds || situation.is_one_off(builder.system) {
             return None;
         }

@@ -20,7 +20,7 @@ use crate::{
         situation::{Situation, SituationGroup},
         turns::WeightedRoundRobin,
     },
-    spec::{SystemFile, faults::suitable, settings::SearchPart, steps::Kind},
+    spec::{SystemFile, faults::applicable_faults, settings::SearchPart, steps::StepKind},
 };
 
 /// The rank of the first crash point and of the first fault when [`cross_product`] orders their combinations by the
@@ -30,12 +30,12 @@ const FIRST_RANK: u64 = 2;
 
 /// The six ways in which short rounds crash a cluster at a crash point, in the order in which they try them.
 const CLUSTER_CRASHES: [Crash; 6] = [
-    Crash { kind: Kind::Kill, on_all_machines: false },
-    Crash { kind: Kind::PowerLoss, on_all_machines: true },
-    Crash { kind: Kind::Restart, on_all_machines: false },
-    Crash { kind: Kind::Kill, on_all_machines: true },
-    Crash { kind: Kind::PowerLoss, on_all_machines: false },
-    Crash { kind: Kind::Restart, on_all_machines: true },
+    Crash { kind: StepKind::Kill, on_all_machines: false },
+    Crash { kind: StepKind::PowerLoss, on_all_machines: true },
+    Crash { kind: StepKind::Restart, on_all_machines: false },
+    Crash { kind: StepKind::Kill, on_all_machines: true },
+    Crash { kind: StepKind::PowerLoss, on_all_machines: false },
+    Crash { kind: StepKind::Restart, on_all_machines: true },
 ];
 
 /// If a system call occurs repeatedly in a situation, each of its first this many occurrences is made to fail in a
@@ -92,7 +92,7 @@ pub enum AimedFault {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Crash {
     /// A kill, a power loss or a clean stop.
-    pub kind: Kind,
+    pub kind: StepKind,
     /// Whether all machines crash, or only one.
     pub on_all_machines: bool,
 }
@@ -160,11 +160,11 @@ impl Site<'_> {
 
 impl AimedFault {
     /// Returns the kind of step that injects this fault.
-    fn step_kind(self) -> Kind {
+    fn step_kind(self) -> StepKind {
         match self {
             Self::Crash(crash) => crash.kind,
-            Self::FailedCall => Kind::FailedCall,
-            Self::Hold(_) => Kind::Hold,
+            Self::FailedCall => StepKind::FailedCall,
+            Self::Hold(_) => StepKind::Hold,
         }
     }
 }
@@ -286,7 +286,7 @@ impl<'a> AimList<'a> {
 
         // A clean stop does not leave a partial record.
         let mut hard_crashes = crashes.clone();
-        hard_crashes.retain(|crash| crash.step_kind() != Kind::Restart);
+        hard_crashes.retain(|crash| crash.step_kind() != StepKind::Restart);
         let writes = record.repeated_writes().map(|call| Site::Point(call, Occurrence::Any));
         let write_weight = if words == 0 { 3 } else { 12 };
         self.add_classes(focus, words, write_weight, cross_product(situation, writes, &hard_crashes));
@@ -379,7 +379,7 @@ impl<'a> AimList<'a> {
     /// idle period, or another fault.
     fn hold_options(&self, focus: &Focus, held: Situation) -> Vec<HoldOption> {
         let system = &self.variant.system;
-        let allowed = suitable(system);
+        let allowed = applicable_faults(system);
         let has_long_holds = system.searches_with(SearchPart::LongHolds);
 
         let mut options = Vec::new();
@@ -402,7 +402,7 @@ impl<'a> AimList<'a> {
 /// so, with what weight. `allowed` are the faults that the system file allows.
 fn overlapping_situation_option(
     system: &SystemFile,
-    allowed: &[Kind],
+    allowed: &[StepKind],
     focus: &Focus,
     held: Situation,
     other: Situation,
@@ -423,14 +423,14 @@ fn overlapping_situation_option(
         Situation::Admin(_) if system.searches_with(SearchPart::Pairs) => 2,
         Situation::Admin(_) => 0,
         // The machine with the suspended thread must stay up while it misses writes, so it has to be isolated.
-        _ if other.is_return() && (held.is_return() || is_held_one_off || !allowed.contains(&Kind::Isolate)) => 0,
+        _ if other.is_return() && (held.is_return() || is_held_one_off || !allowed.contains(&StepKind::Isolate)) => 0,
         Situation::CatchUp => only_if_named,
         Situation::Stop => {
-            words |= focus.words_for_fault(Kind::Restart);
+            words |= focus.words_for_fault(StepKind::Restart);
             2
         }
         Situation::Start => {
-            words |= focus.words_for_fault(Kind::Kill) | focus.words_for_fault(Kind::PowerLoss);
+            words |= focus.words_for_fault(StepKind::Kill) | focus.words_for_fault(StepKind::PowerLoss);
             1
         }
         Situation::Rejoin | Situation::Upgrade => 1,
@@ -463,9 +463,10 @@ fn possible_crashes(system: &SystemFile, situation: Situation) -> Vec<AimedFault
         CLUSTER_CRASHES.to_vec()
     };
 
-    let allowed = suitable(system);
-    crashes
-        .retain(|crash| allowed.contains(&crash.kind) && (situation, crash.kind) != (Situation::Stop, Kind::Restart));
+    let allowed = applicable_faults(system);
+    crashes.retain(|crash| {
+        allowed.contains(&crash.kind) && (situation, crash.kind) != (Situation::Stop, StepKind::Restart)
+    });
     crashes.into_iter().map(AimedFault::Crash).collect()
 }
 
@@ -497,15 +498,15 @@ fn occurrences_to_fail(call: &FaultPoint, situation: Situation) -> Vec<Occurrenc
 
 /// Returns the `allowed` faults that a short round can inject in addition to its main fault, such as partitions, pauses
 /// and clock jumps. This excludes crashes, upgrades, and the faults that need more than a machine and a time.
-pub fn background_faults(allowed: &[Kind]) -> Vec<Kind> {
+pub fn background_faults(allowed: &[StepKind]) -> Vec<StepKind> {
     let is_excluded =
-        |kind: &Kind| NON_STANDALONE_FAULTS.contains(kind) || CRASHES.contains(kind) || *kind == Kind::Upgrade;
+        |kind: &StepKind| NON_STANDALONE_FAULTS.contains(kind) || CRASHES.contains(kind) || *kind == StepKind::Upgrade;
     allowed.iter().copied().filter(|kind| !is_excluded(kind)).collect()
 }
 
 /// Whether steps may wait for a thread to enter a function. The system file turns this off together with holds.
 pub fn can_wait_for_functions(system: &SystemFile) -> bool {
-    system.searches_with(SearchPart::Holds) && suitable(system).contains(&Kind::Hold)
+    system.searches_with(SearchPart::Holds) && applicable_faults(system).contains(&StepKind::Hold)
 }
 
 /// Puts the functions or file operations at which rounds inject faults into a random order that depends only on `seed`.

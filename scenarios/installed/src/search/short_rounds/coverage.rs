@@ -5,7 +5,7 @@
 
 use harness::{
     evidence::Row,
-    explored::{self, Steps, Target},
+    explored::{self, AimSteps, Target},
 };
 
 use super::{
@@ -20,7 +20,7 @@ use crate::{
         recordings::{RecordingsView, Variant},
         situation::Situation,
     },
-    spec::{SystemFile, faults::suitable, steps::Kind},
+    spec::{SystemFile, faults::applicable_faults, steps::StepKind},
 };
 
 impl Theme {
@@ -120,8 +120,8 @@ fn matches_any_target<'a>(recordings: &RecordingsView<'a>, plan_variant: &'a Var
     }
 
     // Most faults can be injected anywhere, but a call can fail only if a recording run saw it.
-    let faults = focus.named_faults(&suitable(&largest.system));
-    let needs_recorded_call = faults == [Kind::FailedCall];
+    let faults = focus.named_faults(&applicable_faults(&largest.system));
+    let needs_recorded_call = faults == [StepKind::FailedCall];
     if !needs_recorded_call && !matches!(word.meaning, Meaning::Names(_)) {
         return !faults.is_empty();
     }
@@ -165,7 +165,7 @@ fn matches_recorded_name<'a>(
 impl AimList<'_> {
     /// Returns the coverage rows for one round's attempt to hit `aim`: one for its crash point, call or hold point, and
     /// with `--focus` one for the exact combination. They count as hits if the round's `steps` take effect.
-    pub fn attempt_rows(&self, aim: &Aim<'_>, steps: Steps, focus: &Focus) -> Vec<explored::Aim> {
+    pub fn attempt_rows(&self, aim: &Aim<'_>, steps: AimSteps, focus: &Focus) -> Vec<explored::Aim> {
         let system = &self.variant.system;
         let fault = describe_fault(aim.fault, system);
         let mut rows = Vec::new();
@@ -201,7 +201,7 @@ fn describe_fault(fault: AimedFault, system: &SystemFile) -> String {
         AimedFault::Crash(Crash { kind, on_all_machines }) => {
             format!("{} of {}", kind.as_str(), if on_all_machines { "all" } else { "one" })
         }
-        AimedFault::FailedCall => Kind::FailedCall.as_str().to_owned(),
+        AimedFault::FailedCall => StepKind::FailedCall.as_str().to_owned(),
         AimedFault::Hold(DuringHold::Situation(Situation::Start)) => "hold until a crash".to_owned(),
         AimedFault::Hold(DuringHold::Situation(other)) => format!("hold during {}", other.name(system)),
         AimedFault::Hold(DuringHold::Timers) => "hold during timers".to_owned(),

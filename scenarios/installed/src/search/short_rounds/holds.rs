@@ -6,7 +6,7 @@
 use std::ops::RangeInclusive;
 
 use harness::{
-    explored::Steps,
+    explored::AimSteps,
     plan::{Nanos, Node, On, When},
 };
 use machine::kernel::breakpoints::WATCHES;
@@ -23,7 +23,7 @@ use crate::{
         situation::Situation,
     },
     spec::{
-        entries::{ENTERS, FUNCTION, RETURNS},
+        function_steps::{ENTERS, FUNCTION, RETURNS},
         operator::SAME,
         settings::SearchPart,
         steps::{Action, Isolation, Target},
@@ -90,7 +90,7 @@ impl HoldStep {
 impl ShortRounds<'_, '_, '_> {
     /// Starts the aim's situation, suspends a thread at its function or file operation, and makes `during_hold` happen
     /// in the meantime. Returns the steps that must take effect for the aim to count as hit.
-    pub(super) fn add_hold(&mut self, aim: &Aim<'_>, during_hold: DuringHold, main_node: &str) -> Steps {
+    pub(super) fn add_hold(&mut self, aim: &Aim<'_>, during_hold: DuringHold, main_node: &str) -> AimSteps {
         let lasting = self.pick_hold_time(during_hold);
         if during_hold == DuringHold::Timers && self.chain.builder.stream.ratio(1, 2) {
             // A program's timers count from its start, which may have been only a moment ago.

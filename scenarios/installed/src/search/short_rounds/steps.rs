@@ -6,7 +6,7 @@
 use std::ops::RangeInclusive;
 
 use harness::{
-    explored::Steps,
+    explored::AimSteps,
     plan::{Nanos, On, When},
 };
 
@@ -25,10 +25,10 @@ use crate::{
         situation::Situation,
     },
     spec::{
-        calls::CALLS,
+        calls::CALLS_FACT,
         operator::SAME,
         settings::SearchPart,
-        steps::{Action, Kind, Target},
+        steps::{Action, StepKind, Target},
     },
 };
 
@@ -87,7 +87,7 @@ impl<'b, 'a, 'f> ShortRounds<'b, 'a, 'f> {
     /// take effect. There are several attempts if each replica waits for the crash point separately.
     ///
     /// The round is skipped if it needs a procedure or an upgrade that the plan already contains.
-    pub fn add_round(&mut self, aim: &Aim<'_>) -> Vec<Steps> {
+    pub fn add_round(&mut self, aim: &Aim<'_>) -> Vec<AimSteps> {
         if let AimedFault::Hold(DuringHold::Situation(overlapping)) = aim.fault
             && !self.claim(overlapping)
         {
@@ -238,7 +238,7 @@ impl<'b, 'a, 'f> ShortRounds<'b, 'a, 'f> {
 
     /// Picks a kind of fault to inject in addition to the round's main fault, such as a partition or a pause. It
     /// prefers those that the focus names. Returns `None` if the system file allows none.
-    pub(super) fn pick_background_fault(&mut self) -> Option<Kind> {
+    pub(super) fn pick_background_fault(&mut self) -> Option<StepKind> {
         let builder = &mut *self.chain.builder;
         let kinds = background_faults(&builder.allowed_faults);
         let named = self.focus.named_faults(&kinds);
@@ -268,7 +268,7 @@ impl<'b, 'a, 'f> ShortRounds<'b, 'a, 'f> {
 
     /// Starts the aim's situation, and injects its fault at its site. For each attempt to hit the aim, this returns the
     /// steps that must take effect.
-    fn add_aimed_fault(&mut self, aim: &Aim<'_>, main_node: &str) -> Vec<Steps> {
+    fn add_aimed_fault(&mut self, aim: &Aim<'_>, main_node: &str) -> Vec<AimSteps> {
         let situation = aim.situation;
         match (aim.fault, aim.site) {
             (AimedFault::Hold(during_hold), _) => vec![self.add_hold(aim, during_hold, main_node)],
@@ -326,7 +326,7 @@ impl<'b, 'a, 'f> ShortRounds<'b, 'a, 'f> {
         point: &FaultPoint,
         occurrence: Occurrence,
         crash: Crash,
-    ) -> Vec<Steps> {
+    ) -> Vec<AimSteps> {
         let Crash { kind, on_all_machines } = crash;
         let all_nodes = self.chain.builder.faultable_nodes();
         let node = self.pick_node_for_point(situation, point);
@@ -363,7 +363,7 @@ impl<'b, 'a, 'f> ShortRounds<'b, 'a, 'f> {
 
     /// Returns the timing for a crash at the `nth` occurrence of `point` after the step numbered `start`, on `node` or
     /// on any machine. This may add steps that query the invariants before the crash, or that delay it slightly.
-    fn when_to_crash(&mut self, point: &FaultPoint, start: u64, node: Option<&str>, nth: u64, kind: Kind) -> When {
+    fn when_to_crash(&mut self, point: &FaultPoint, start: u64, node: Option<&str>, nth: u64, kind: StepKind) -> When {
         let chain = &mut self.chain;
         let at_point = chain.when_point_occurs(point, start, node, nth);
 
@@ -372,7 +372,7 @@ impl<'b, 'a, 'f> ShortRounds<'b, 'a, 'f> {
             if nth > 1 {
                 let at_first_occurrence = chain.when_point_occurs(point, start, node, 1);
                 chain.branch(at_first_occurrence, query);
-            } else if chain.builder.allows(Kind::Hold) && chain.builder.stream.ratio(1, 3) {
+            } else if chain.builder.allows(StepKind::Hold) && chain.builder.stream.ratio(1, 3) {
                 // Suspend the thread at the point, so that there is time for the response before the crash.
                 let hold = chain.branch(at_point, Action::Hold { lasting: Nanos(2 * INVARIANT_RESPONSE_TIME.0) });
                 let query_step = chain.branch_after(hold, query);
@@ -381,7 +381,7 @@ impl<'b, 'a, 'f> ShortRounds<'b, 'a, 'f> {
         }
 
         // Delay half of the power losses into the next sync, when further writes were made but are not durable yet.
-        if kind == Kind::PowerLoss && !point.event.is_call() && chain.builder.stream.ratio(1, 2) {
+        if kind == StepKind::PowerLoss && !point.event.is_call() && chain.builder.stream.ratio(1, 2) {
             let wait_us = chain.builder.stream.below(self.sync_time.0 / 1000 + 1);
             let mark = chain.branch(at_point, Action::Mark {});
             return When::After { step: mark, wait: Nanos(wait_us * 1000) };
@@ -397,7 +397,7 @@ impl<'b, 'a, 'f> ShortRounds<'b, 'a, 'f> {
         function: &RecordedFunction,
         main_node: &str,
         crash: Crash,
-    ) -> Steps {
+    ) -> AimSteps {
         let start = self.chain.start_situation(situation, main_node, &self.affected_nodes);
         let when = self.when_function_runs(situation, function, start, None);
         let down = self.chain.builder.short_outage();
@@ -416,7 +416,7 @@ impl<'b, 'a, 'f> ShortRounds<'b, 'a, 'f> {
 
     /// Lets `situation` finish, sometimes runs admin commands and a check, and then crashes one or all machines.
     /// Returns the steps that must take effect for the aim to count as hit.
-    fn crash_after_situation(&mut self, situation: Situation, main_node: &str, crash: Crash) -> Steps {
+    fn crash_after_situation(&mut self, situation: Situation, main_node: &str, crash: Crash) -> AimSteps {
         let start = self.chain.start_situation(situation, main_node, &self.affected_nodes);
         let writes = self.chain.builder.stream.below(3);
         self.chain.work(writes);
@@ -437,7 +437,7 @@ impl<'b, 'a, 'f> ShortRounds<'b, 'a, 'f> {
 
     /// Starts `situation`, makes the system call `point` fail, and repeats the operation. Returns the steps that must
     /// take effect for the aim to count as hit.
-    fn fail_call(&mut self, situation: Situation, point: &FaultPoint, occurrence: Occurrence) -> Steps {
+    fn fail_call(&mut self, situation: Situation, point: &FaultPoint, occurrence: Occurrence) -> AimSteps {
         let node = self.pick_node_for_point(situation, point);
         self.affected_nodes = vec![node.clone().unwrap_or_else(|| point.main_node.clone())];
         let start = self.chain.start_situation(situation, &point.main_node, &self.affected_nodes);
@@ -456,13 +456,13 @@ impl<'b, 'a, 'f> ShortRounds<'b, 'a, 'f> {
         situation: Situation,
         function: &RecordedFunction,
         main_node: &str,
-    ) -> Steps {
+    ) -> AimSteps {
         let start = self.chain.start_situation(situation, main_node, &self.affected_nodes);
         let when = self.when_function_runs(situation, function, start, None);
         let function_step = self.chain.branch(when, Action::Mark {});
 
         let nth = log_uniform(&mut self.chain.builder.stream, 1..=CALLS_AFTER_FUNCTION_MAX);
-        let on = On { nth, ..On::new(CALLS, CALL_AFTER_FUNCTION_TIMEOUT).after(function_step) };
+        let on = On { nth, ..On::new(CALLS_FACT, CALL_AFTER_FUNCTION_TIMEOUT).after(function_step) };
         let failure_step = self.chain.branch(When::On(on), Action::FailedCall {});
         self.repeat_after_failed_call(situation, main_node);
         aim_steps(start, failure_step)
@@ -514,7 +514,7 @@ impl<'b, 'a, 'f> ShortRounds<'b, 'a, 'f> {
 
     /// Follows a round's fault with more writes, admin commands, a crash of the affected machines, and a check. If
     /// `situation` is an admin command, it runs again. The crash is one of `preferred_crashes`, if there are any.
-    fn expose_hidden_damage(&mut self, situation: Situation, main_node: &str, preferred_crashes: &[Kind]) {
+    fn expose_hidden_damage(&mut self, situation: Situation, main_node: &str, preferred_crashes: &[StepKind]) {
         self.chain.builder.add_overtime(ROUND_TIME_BUDGET);
         self.chain.work_briefly();
 
@@ -547,6 +547,6 @@ impl<'b, 'a, 'f> ShortRounds<'b, 'a, 'f> {
 
 /// Returns the two step numbers that decide whether a round hit its target: the step that starts its situation, and the
 /// step that injects its fault.
-pub(super) fn aim_steps(start_step: u64, fault_step: u64) -> Steps {
-    Steps { begin: start_step as usize, fault: fault_step as usize }
+pub(super) fn aim_steps(start_step: u64, fault_step: u64) -> AimSteps {
+    AimSteps { begin: start_step as usize, fault: fault_step as usize }
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 use compose::{Condition, Mount, Node, Place, Project, Service, Source, Value};
 
 use super::{Table, toml_text};
-use crate::spec::container::NUMBER;
+use crate::spec::container::MACHINE_NUMBER_PLACEHOLDER;
 
 /// Mount targets that compose files use to pass the host's settings into a container. A run must not depend on the
 /// host, so such mounts are dropped.
@@ -104,7 +104,8 @@ fn container_name_alias(service: &Service, project: &Project) -> Option<String> 
     let is_wanted = project.is_named
         || project.services.iter().any(mentions_prefix)
         || project.extension.iter().any(|extension| toml_text::format_inline(extension).contains(&prefix));
-    (is_wanted && service.written.get("container_name").is_none()).then(|| format!("{prefix}{NUMBER}"))
+    (is_wanted && service.written.get("container_name").is_none())
+        .then(|| format!("{prefix}{MACHINE_NUMBER_PLACEHOLDER}"))
 }
 
 /// Translates a compose mount into an entry for a node's `mounts` key.

@@ -1,15 +1,15 @@
 //! Tests that every system file key creates an obligation (something that a run must exercise), or has a stated reason
 //! not to. Otherwise, runs could pass without ever using a key that the user set. A new key needs a row here.
 
-use super::{Obligation, Sort, declared};
+use super::{Obligation, ObligationKind, declared};
 use crate::spec::{KEYS, SystemFile};
 
 /// How a system file key is covered by an obligation, which some run must meet before a pass counts.
 enum Coverage {
     /// Adding these lines to a minimal system file creates a new obligation of this kind.
-    Declared(Sort, &'static str),
+    Declared(ObligationKind, &'static str),
     /// A run adds an obligation of this kind once it learns what its programs provide.
-    AddedByRun(Sort),
+    AddedByRun(ObligationKind),
     /// The key needs no obligation, for this reason.
     Exempt(#[expect(dead_code, reason = "only people can check a reason")] &'static str),
 }
@@ -39,42 +39,45 @@ const ROWS: &[(&str, &[&str], Coverage)] = &[
     ("node", &["hostname", "aliases", "address", "srv", "stop-signal", "stop-grace", "stdin-open"], PLAIN_SETTING),
     ("node", &["count", "keep-up"], SHAPES_PLANS),
     ("node", &["restart"], RELAXES_CHECKER),
-    ("node", &["upgrade"], Coverage::Declared(Sort::Upgrade, "upgrade = 'new'")),
-    ("node", &["logs"], Coverage::Declared(Sort::Logs, "logs = '*.log'")),
-    ("node", &["damage"], Coverage::Declared(Sort::Pattern, "damage = 'data/*'")),
-    ("node", &["spare"], Coverage::Declared(Sort::Spare, "[node.more]\ncommand = 'x'\nspare = true")),
-    ("client", &["write", "read", "remove", "command"], Coverage::AddedByRun(Sort::Function)),
-    ("client", &["cas"], Coverage::Declared(Sort::Comparison, "[client]\nread = 'r'\ncas = 'c'")),
-    ("client", &["dump"], Coverage::Declared(Sort::Dump, "[client]\nread = 'r'\ndump = 'd'")),
+    ("node", &["upgrade"], Coverage::Declared(ObligationKind::Upgrade, "upgrade = 'new'")),
+    ("node", &["logs"], Coverage::Declared(ObligationKind::Logs, "logs = '*.log'")),
+    ("node", &["damage"], Coverage::Declared(ObligationKind::DamagePattern, "damage = 'data/*'")),
+    ("node", &["spare"], Coverage::Declared(ObligationKind::Spare, "[node.more]\ncommand = 'x'\nspare = true")),
+    ("client", &["write", "read", "remove", "command"], Coverage::AddedByRun(ObligationKind::Function)),
+    ("client", &["cas"], Coverage::Declared(ObligationKind::Comparison, "[client]\nread = 'r'\ncas = 'c'")),
+    ("client", &["dump"], Coverage::Declared(ObligationKind::Dump, "[client]\nread = 'r'\ndump = 'd'")),
     (
         "client",
         &["copies"],
-        Coverage::Declared(Sort::Copies, "holds = 'part'\n[client]\nread = 'r'\ndump = 'd'\ncopies = 1"),
+        Coverage::Declared(
+            ObligationKind::ReplicaCount,
+            "holds = 'part'\n[client]\nread = 'r'\ndump = 'd'\ncopies = 1",
+        ),
     ),
-    ("client", &["verify"], Coverage::Declared(Sort::Verify, "[client]\nread = 'r'\nverify = 'v'")),
+    ("client", &["verify"], Coverage::Declared(ObligationKind::Verify, "[client]\nread = 'r'\nverify = 'v'")),
     ("client", &["linearizable"], Coverage::Exempt("a run without a history proves nothing, and fails as such")),
     ("client", &["setup", "image"], USED_AT_STARTUP),
     ("client", &["count", "keys", "every", "value-size"], SHAPES_PLANS),
     ("client", &["timeout", "env", "user"], PLAIN_SETTING),
-    ("workload", &["command"], Coverage::Declared(Sort::Workload, "[workload.set]\ncommand = 'x'")),
+    ("workload", &["command"], Coverage::Declared(ObligationKind::Workload, "[workload.set]\ncommand = 'x'")),
     ("workload", &["clients", "every"], SHAPES_PLANS),
     (
         "workload",
         &["isolation", "linearizable", "no-redelivery", "negative-balances", "ttl", "tokens"],
         WORKLOAD_GUARANTEE,
     ),
-    ("workload", &["apply"], Coverage::Declared(Sort::Workload, OPERATIONS_TABLES)),
+    ("workload", &["apply"], Coverage::Declared(ObligationKind::Workload, OPERATIONS_TABLES)),
     ("workload", &["generate", "learn", "files", "avoid"], SHAPES_PLANS),
     ("workload", &["node", "timeout"], PLAIN_SETTING),
     ("workload", &["not-atomic"], RELAXES_CHECKER),
-    ("test", &["command"], Coverage::Declared(Sort::OwnTest, "[test]\ncommand = 'x'")),
+    ("test", &["command"], Coverage::Declared(ObligationKind::OwnTest, "[test]\ncommand = 'x'")),
     ("test", &["directory", "env", "timeout", "surroundings"], PLAIN_SETTING),
     ("test", &["results"], Coverage::Exempt("a run without the results of a case proves nothing, and fails as such")),
     ("test", &["delay"], SHAPES_PLANS),
     ("test", &["old-known-rules"], Coverage::Exempt("the summary names each failure that `known` has accepted")),
-    ("run", &["faults"], Coverage::Declared(Sort::Fault, "[run]\nfaults = ['disk-full']")),
-    ("run", &["rollback"], Coverage::Declared(Sort::Rollback, "upgrade = 'new'\n[run]\nrollback = true")),
-    ("run", &["template"], Coverage::AddedByRun(Sort::Command)),
+    ("run", &["faults"], Coverage::Declared(ObligationKind::Fault, "[run]\nfaults = ['disk-full']")),
+    ("run", &["rollback"], Coverage::Declared(ObligationKind::Rollback, "upgrade = 'new'\n[run]\nrollback = true")),
+    ("run", &["template"], Coverage::AddedByRun(ObligationKind::Command)),
     (
         "run",
         &["alarms"],
@@ -85,26 +88,26 @@ const ROWS: &[(&str, &[&str], Coverage)] = &[
     ("run", &["date", "recovery", "disk-space", "log-space"], PLAIN_SETTING),
     ("images", &["NAME"], USED_AT_STARTUP),
     ("choices", &["NAME"], Coverage::Exempt("a plan has only the drawn value, so a run does not know the others")),
-    ("role", &["NAME"], Coverage::Declared(Sort::Role, "[role]\nleader = 'x'")),
-    ("admin", &["command"], Coverage::Declared(Sort::Admin, "[admin.a]\ncommand = 'x'")),
-    ("admin", &["steps"], Coverage::Declared(Sort::Admin, "[admin.a]\nsteps = [{ do = 'kill' }]")),
+    ("role", &["NAME"], Coverage::Declared(ObligationKind::Role, "[role]\nleader = 'x'")),
+    ("admin", &["command"], Coverage::Declared(ObligationKind::Admin, "[admin.a]\ncommand = 'x'")),
+    ("admin", &["steps"], Coverage::Declared(ObligationKind::Admin, "[admin.a]\nsteps = [{ do = 'kill' }]")),
     ("admin", &["node", "local", "machines", "drawn", "timeout"], PART_OF_ADMIN_TABLE),
     (
         "do",
         &["run", "check", "stop", "kill", "start", "restart", "lose", "wipe", "remember", "wait", "admin"],
         PART_OF_ADMIN_TABLE,
     ),
-    ("invariant", &["command"], Coverage::Declared(Sort::Invariant, "[invariant.a]\ncommand = 'x'")),
+    ("invariant", &["command"], Coverage::Declared(ObligationKind::Invariant, "[invariant.a]\ncommand = 'x'")),
     (
         "invariant",
         &["property", "holds"],
-        Coverage::Declared(Sort::Invariant, "[invariant.a]\ncommand = 'x'\nholds = 'at-most-one'"),
+        Coverage::Declared(ObligationKind::Invariant, "[invariant.a]\ncommand = 'x'\nholds = 'at-most-one'"),
     ),
     ("invariant", &["node", "local", "every"], PLAIN_SETTING),
     ("invariant", &["ignore"], RELAXES_CHECKER),
     ("admin", &["changes-state"], RELAXES_CHECKER),
-    ("path", &["first"], Coverage::Declared(Sort::Folder, "[path]\nfirst = '/opt/a'")),
-    ("path", &["upgrade"], Coverage::Declared(Sort::Folder, "[path]\nupgrade = '/opt/b'")),
+    ("path", &["first"], Coverage::Declared(ObligationKind::ReleaseDirectory, "[path]\nfirst = '/opt/a'")),
+    ("path", &["upgrade"], Coverage::Declared(ObligationKind::ReleaseDirectory, "[path]\nupgrade = '/opt/b'")),
 ];
 
 #[test]
@@ -127,11 +130,11 @@ fn the_keys_declare_their_obligations() {
     for (table, keys, coverage) in ROWS {
         match coverage {
             Coverage::Declared(kind, lines) => {
-                let is_added = |new: &Obligation| new.sort == *kind && !baseline.contains(new);
+                let is_added = |new: &Obligation| new.kind == *kind && !baseline.contains(new);
                 assert!(obligations_with(lines).iter().any(is_added), "{table}: {keys:?}");
             }
             Coverage::AddedByRun(kind) => {
-                assert!(baseline.iter().all(|known| known.sort != *kind), "{table}: {keys:?}")
+                assert!(baseline.iter().all(|known| known.kind != *kind), "{table}: {keys:?}")
             }
             Coverage::Exempt(_) => {}
         }

@@ -10,7 +10,7 @@ use harness::verdict::normal;
 use serde::{Deserialize, Serialize};
 
 use super::Secret;
-use crate::spec::{SystemFile, container::Source, test::Shell};
+use crate::spec::{SystemFile, container::MountSource, test::Shell};
 
 /// The text that replaces a secret. It is also the wildcard in a step's pattern and in a `known` entry, so masked text
 /// still matches the original.
@@ -44,11 +44,10 @@ pub struct Mask {
 }
 
 impl Mask {
-    // RENAME of -> for_system
     /// Builds the mask from the current values of a system's compose variables, its files in `/run/secrets`, and the
     /// secret variables in its test's shell environment.
-    pub fn of(system: &SystemFile) -> Self {
-        let references = super::find_references(&system.text, Path::new(&system.folder));
+    pub fn for_system(system: &SystemFile) -> Self {
+        let references = super::find_references(&system.text, Path::new(&system.directory));
         let shell_secrets = system.shell().map(Shell::secrets).unwrap_or_default();
         let file_secrets = read_secret_files(system);
         // The plan shows such a value anyway, like the password `postgres` for the image of that name.
@@ -183,8 +182,8 @@ fn read_secret_files(system: &SystemFile) -> Vec<String> {
 
     let mut secrets = Vec::new();
     for mount in mounts.filter(|mount| mount.target.starts_with(SECRETS_DIRECTORY)) {
-        let Source::Path(path) = &mount.source else { continue };
-        let path = Path::new(&system.folder).join(path);
+        let MountSource::Path(path) = &mount.source else { continue };
+        let path = Path::new(&system.directory).join(path);
         let is_small = path.metadata().is_ok_and(|file| file.is_file() && file.len() <= SECRET_FILE_BYTES_MAX);
         if is_small && let Ok(contents) = fs::read_to_string(path) {
             secrets.push(contents);

@@ -42,7 +42,7 @@ pub fn may_record(name: &str, value: &str) -> bool {
         return false;
     }
     // Some settings, such as the filters of `RUST_LOG`, can quote a secret.
-    let may_hold_secret = || value.contains('@') || value.contains("://") || super::is_secret(value);
+    let may_hold_secret = || value.contains('@') || value.contains("://") || super::has_secret_word(value);
     is_listed(PATH_VARIABLES, name) || (is_listed(SETTING_VARIABLES, name) && !may_hold_secret())
 }
 

@@ -131,8 +131,8 @@ impl Shell {
                 value.len() < 4 || ["true", "false", "none", "null", "test"].contains(&&*value.to_lowercase());
             // A variable such as `KEY_FILE` only says where a secret is.
             let is_path = value.starts_with('/') && Path::new(&value).exists();
-            let is_declared = is_secret(name) && !is_flag && !is_path;
-            if is_declared || looks_like_token(&value) || has_login(&value) {
+            let is_declared = has_secret_word(name) && !is_flag && !is_path;
+            if is_declared || looks_like_token(&value) || has_url_credentials(&value) {
                 secrets.push(Secret { value, is_declared });
             }
         }
@@ -207,7 +207,7 @@ pub fn record_environment(directory: &str, is_standalone_test: bool) -> String {
     );
 
     let mut variables: Variables =
-        secrets::environment().into_iter().filter(|(name, _)| is_inherited(name, is_standalone_test)).collect();
+        secrets::process_environment().into_iter().filter(|(name, _)| is_inherited(name, is_standalone_test)).collect();
     // List the recorded variables before the withheld ones.
     variables.sort_by_key(|(name, value)| (!may_record(name, value), name.clone()));
     for (name, value) in variables {
@@ -235,31 +235,28 @@ fn write_variable(text: &mut String, name: &str, value: &str) -> std::fmt::Resul
     if may_record(name, value) {
         return writeln!(text, "env.{key} = {}", quoted(value));
     }
-    let hash = if is_secret(name) { String::new() } else { format!(", hash = \"{}\"", short_hash(value)) };
+    let hash = if has_secret_word(name) { String::new() } else { format!(", hash = \"{}\"", short_hash(value)) };
     writeln!(text, "withheld.{key} = {{ bytes = {}{hash} }}", value.len())
 }
 
-// RENAME without_table -> without_shell_table
 /// Returns the text of a system file without its generated `[shell]` table, which can differ from one command to the
 /// next.
-pub fn without_table(text: &str) -> String {
+pub fn without_shell_table(text: &str) -> String {
     let Some((before, rest)) = text.split_once(TABLE_HEADER) else { return text.to_owned() };
     let after = rest.find("\n[").map_or("", |next_table| &rest[next_table..]);
     format!("{before}{after}")
 }
 
-// RENAME is_secret -> has_secret_word
 /// Whether the name of an environment variable marks it as a secret, because it contains a word such as `PASSWORD` or
 /// `TOKEN`. Case is ignored.
-pub fn is_secret(name: &str) -> bool {
+pub fn has_secret_word(name: &str) -> bool {
     let name = name.to_ascii_uppercase();
     name.split(|c: char| !c.is_ascii_alphabetic()).any(|word| SECRET_WORDS.contains(&word))
         || compose::is_secret(&name, "")
 }
 
-// RENAME has_login -> has_url_credentials
 /// Whether a value looks like a URL with a user name or a password, which means that it contains `://` and `@`.
-pub fn has_login(value: &str) -> bool {
+pub fn has_url_credentials(value: &str) -> bool {
     value.contains("://") && value.contains('@')
 }
 

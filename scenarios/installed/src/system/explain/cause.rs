@@ -24,7 +24,7 @@ pub fn possible_causes(plan: &Plan<Installed>, result: &RunResult) -> Vec<String
     // If a sweep found the failure, the result comes from rerunning the plan with a single power loss instead.
     let without_sweep = sweeps::with_single_power_loss(plan, result);
     let plan = without_sweep.as_ref().unwrap_or(plan);
-    let notes = used::Notes::of(result);
+    let notes = used::RunNotes::from_result(result);
     let nodes = &plan.setup.nodes;
     let has_several_kinds = nodes.iter().any(|node| node.kind != nodes[0].kind);
 
@@ -42,7 +42,7 @@ pub fn possible_causes(plan: &Plan<Installed>, result: &RunResult) -> Vec<String
     if let Some(function) = &notes.function {
         labels.push(format!("in {}", function.replace(',', "")));
     }
-    labels.extend(choices::all(&plan.setup.text).iter().map(choices::Choice::ingredient));
+    labels.extend(choices::find_all(&plan.setup.text).iter().map(choices::Choice::cause_label));
     labels
 }
 
@@ -54,7 +54,7 @@ fn step_label(step: &Step<Action>, target_kind: Option<&str>) -> Option<String> 
         return Some(format!("admin {}", name.replace(',', "")));
     }
 
-    let kind = step.action.sort();
+    let kind = step.action.step_kind();
     if kind.is_passive() {
         return None;
     }

@@ -9,9 +9,9 @@ use harness::{Plan, RunOptions, System as _, cli::interrupt, plan::Nanos, result
 use crate::{
     run::{
         self,
-        used::{Notes, Timing},
+        used::{RunNotes, StepTiming},
     },
-    spec::{Installed, secrets, steps::Kind},
+    spec::{Installed, secrets, steps::StepKind},
     system::faults::InjectedFaults,
 };
 
@@ -46,7 +46,7 @@ pub struct Culprit {
 /// within the budget.
 pub fn find_triggering_fault(plan: &Plan<Installed>, result: &RunResult) -> Culprit {
     let faults = InjectedFaults::new(plan, result);
-    let has_sweep = plan.steps.iter().any(|step| step.action.sort() == Kind::Sweep);
+    let has_sweep = plan.steps.iter().any(|step| step.action.step_kind() == StepKind::Sweep);
     // The verdict of an endless loop has a count of zero calls. That allows no runs, as each would take many seconds.
     let runs_max = BISECTION_CALLS_MAX.checked_div(result.verdict.step).unwrap_or(0);
     if faults.count() < 2 || has_sweep || runs_max < 2 {
@@ -65,7 +65,7 @@ pub fn find_triggering_fault(plan: &Plan<Installed>, result: &RunResult) -> Culp
 
         let count = guesses.find(|count| (lower..upper).contains(count)).unwrap_or((lower + upper) / 2);
         let prefix = faults.plan_disabling_from(count);
-        let verdict = run::outside(&prefix, &RunOptions::default(), Some(Installed::RUN_TIMEOUT)).verdict;
+        let verdict = run::run_plan(&prefix, &RunOptions::default(), Some(Installed::RUN_TIMEOUT)).verdict;
         if verdict.class == Class::Harness {
             break;
         }
@@ -77,7 +77,8 @@ pub fn find_triggering_fault(plan: &Plan<Installed>, result: &RunResult) -> Culp
     }
 
     let mut failing_prefix = (0..upper).flat_map(|index| faults.steps(index));
-    let has_power_loss = failing_prefix.any(|timing| plan.steps[timing.position].action.sort() == Kind::PowerLoss);
+    let has_power_loss =
+        failing_prefix.any(|timing| plan.steps[timing.position].action.step_kind() == StepKind::PowerLoss);
     Culprit { lines: describe_bisection(&faults, lower, upper), fails_without_power_loss: !has_power_loss }
 }
 
@@ -95,7 +96,7 @@ fn describe_bisection(faults: &InjectedFaults<'_>, lower: usize, upper: usize) -
         return Vec::new();
     };
 
-    let describe_step = |timing: &Timing| {
+    let describe_step = |timing: &StepTiming| {
         let seconds = timing.at_ns / 1_000_000_000;
         let millis = timing.at_ns / 1_000_000 % 1000;
         let action = faults.resolved_action(timing.position).in_words();
@@ -115,7 +116,7 @@ pub fn check_if_only_late(plan: &Plan<Installed>, result: &RunResult, budget_fac
 
     let wait = affordable_wait(result, budget_factor);
     let is_worth_a_run = wait.0 / LATE_ITEM_WAIT_FACTOR_MIN >= plan.setup.limits.recovery.0;
-    let rerun = if is_worth_a_run { Some(run::with_recovery(plan, wait)) } else { None };
+    let rerun = if is_worth_a_run { Some(run::run_with_recovery_time(plan, wait)) } else { None };
     let Some(rerun) = rerun.filter(|rerun| rerun.verdict.class != Class::Harness) else {
         return Some(
             "others came late in this run, so it may only be late; a longer `recovery` would show that".to_owned(),
@@ -125,18 +126,18 @@ pub fn check_if_only_late(plan: &Plan<Installed>, result: &RunResult, budget_fac
         return Some(format!("it is only late: the run passes with `recovery = \"{wait}\"`"));
     }
 
-    let subject = |result: &RunResult| result.about().and_then(|about| about.subject.clone());
+    let subject = |result: &RunResult| result.failure_details().and_then(|about| about.subject.clone());
     if subject(&rerun) == subject(result) && rerun.verdict.fingerprint == result.verdict.fingerprint {
         return Some(format!("it is still missing in a run that waits {wait}"));
     }
-    let detail = secrets::Mask::of(&plan.setup).hide(&rerun.verdict.detail);
+    let detail = secrets::Mask::for_system(&plan.setup).hide(&rerun.verdict.detail);
     Some(format!("a run that waits {wait} fails in another way: {detail}"))
 }
 
 /// Estimates how much simulated time a rerun can spend waiting for a missing item within its budget, from the rate of
 /// system calls after the faults of the failing run. The result is rounded down to whole minutes.
 fn affordable_wait(result: &RunResult, budget_factor: u64) -> Nanos {
-    let (calls, waited_ns) = Notes::of(result).recovery;
+    let (calls, waited_ns) = RunNotes::from_result(result).recovery;
     let budget = LATE_ITEM_CALLS_MAX * budget_factor;
     let affordable_ns = u128::from(waited_ns) * u128::from(budget) / u128::from(calls.max(1));
     let wait_ns = u64::try_from(affordable_ns).unwrap_or(u64::MAX).min(LATE_ITEM_WAIT_MAX.0);

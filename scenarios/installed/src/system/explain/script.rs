@@ -13,8 +13,8 @@ use harness::{
 
 use crate::spec::{
     Installed,
-    operator::State,
-    steps::{Action, Kind},
+    operator::StateInvariant,
+    steps::{Action, StepKind},
 };
 
 /// The maximum number of operations in a plan for which a report includes a shell script. A longer plan should go
@@ -37,7 +37,7 @@ pub fn reproduction_script(plan: &Plan<Installed>) -> Vec<String> {
     }
 
     let mut script = Vec::new();
-    if plan.steps.iter().any(|step| step.action.sort() == Kind::Begin) {
+    if plan.steps.iter().any(|step| step.action.step_kind() == StepKind::Begin) {
         script.push("# In the plan, a crash interrupts an operation. This script lets each one end.".to_owned());
     }
 
@@ -51,7 +51,7 @@ pub fn reproduction_script(plan: &Plan<Installed>) -> Vec<String> {
     }
 
     script.extend(step_commands(plan));
-    if plan.setup.nodes.len() > 1 && operator.states.iter().any(|state| state.has_equal_copies()) {
+    if plan.setup.nodes.len() > 1 && operator.states.iter().any(|state| state.requires_equal_replicas()) {
         script.push(
             r#"[ -z "$COPY" ] || (sleep 1; NODE=$COPY; state) | diff before -  # COPY: another member"#.to_owned(),
         );
@@ -97,12 +97,12 @@ fn step_commands(plan: &Plan<Installed>) -> Vec<String> {
 
 /// Whether the user of a reproduction script has to perform this step by hand, because it is a fault or an admin task.
 fn is_manual(action: &Action) -> bool {
-    !action.sort().is_passive()
+    !action.step_kind().is_passive()
 }
 
 /// Returns a shell pipeline that runs a `survives` invariant's command, and removes what Reenact does not compare
 /// either: the `until=` expiry times, and the lines that match an `ignore` pattern.
-fn print_state_command(state: &State) -> String {
+fn print_state_command(state: &StateInvariant) -> String {
     let mut sed_script = "s/ until=[-.0-9]*$//".to_owned();
     for pattern in &state.ignore {
         let regex = pattern.chars().map(|character| match character {

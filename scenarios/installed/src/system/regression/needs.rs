@@ -14,29 +14,29 @@ use std::path::Path;
 
 use harness::{
     Plan,
-    cases::{CaseOutcome, has_passed, within},
+    cases::{CaseOutcome, has_passed, nested_cases},
     evidence::{AssertionResult, Evidence, Row, Term},
-    failure::{Subject, SubjectKind},
+    failure::{FailureSubject, SubjectKind},
     plan::{Nanos, Needs, RecordedFailure},
     result::RunResult,
 };
 
 use crate::{
     check::{
-        ACKNOWLEDGED, CLIENT_AGREES, COMES_BACK, INVARIANTS, NO_ALARMS, SURVIVES, TEST_CASES, TEST_PASSES, Tag,
-        evidence::KEYS, has_tag, ledger::LOST_REMOVAL, parts::LOST_COPY,
+        ACKNOWLEDGED, CLIENT_AGREES, COMES_BACK, CheckerTag, INVARIANTS, NO_ALARMS, SURVIVES, TEST_CASES, TEST_PASSES,
+        evidence::KEY_WORKLOAD, has_tag, ledger::LOST_REMOVAL, shards::LOST_COPY,
     },
-    facts::Change,
-    run::used::Notes,
+    facts::LineChange,
+    run::used::RunNotes,
     spec::{
         Installed, SystemFile,
-        choices::{self, Of},
+        choices::{self, ChoiceKind},
         flat, knobs,
-        operator::Do,
+        operator::ProcedureAction,
         secrets,
-        settings::{Holds, Restart},
-        steps::{Action, Kind},
-        terms::{Need, Relaxed, Sort},
+        settings::{Restart, StoredData},
+        steps::{Action, StepKind},
+        terms::{ExcuseTerm, Need, ObligationKind},
         workloads,
     },
 };
@@ -49,12 +49,12 @@ pub fn add_failure_needs(plan: &Plan<Installed>, failure: &RecordedFailure, evid
     let system = &plan.setup;
 
     // If one of the plan's admin tables failed, a later run must complete it.
-    if has_tag(&failure.verdict.check, Tag::AdminTables) {
+    if has_tag(&failure.verdict.check, CheckerTag::AdminTables) {
         for admin in &system.operator.admins {
             if is_failure_about(SubjectKind::Admin, &admin.name, failure)
                 && plan.steps.iter().any(|step| runs_admin_table(&step.action, &admin.name))
             {
-                needs.had.insert(Sort::Admin.with(&[&admin.name]));
+                needs.had.insert(ObligationKind::Admin.with(&[&admin.name]));
             }
         }
     }
@@ -64,7 +64,7 @@ pub fn add_failure_needs(plan: &Plan<Installed>, failure: &RecordedFailure, evid
     // the file defines no invariant.
     let may_be_idle = |checker: &str| match checker {
         INVARIANTS => system.operator.invariants.is_empty(),
-        _ => has_tag(checker, Tag::MayBeIdle),
+        _ => has_tag(checker, CheckerTag::MayBeIdle),
     };
     if needs.check.as_deref().is_some_and(may_be_idle) {
         needs.check = None;
@@ -73,8 +73,8 @@ pub fn add_failure_needs(plan: &Plan<Installed>, failure: &RecordedFailure, evid
     needs.had.extend(configuration_terms(plan).into_iter().filter(|term| may_depend_on(term, plan, failure)));
     needs.had.extend(evidence_needs(evidence, failure));
     needs.had.extend(subject_need(plan, evidence, failure));
-    if let Some(workload) = workloads::drawn(plan) {
-        needs.had.insert(Sort::Workload.with(&[workload.kind.as_str()]));
+    if let Some(workload) = workloads::selected_table(plan) {
+        needs.had.insert(ObligationKind::Workload.with(&[workload.kind.as_str()]));
     }
 
     let allowed = allowed_excuses(plan, needs);
@@ -86,12 +86,12 @@ pub fn add_failure_needs(plan: &Plan<Installed>, failure: &RecordedFailure, evid
 /// ran. These needs replace the weaker one on the total number of cases, which is the fallback when the test runner
 /// reports no individual cases.
 pub fn add_test_case_needs(result: &RunResult, needs: &mut Needs) {
-    let subject = result.about().and_then(|about| about.subject.as_ref());
-    let Some(Subject { kind: SubjectKind::TestCase, name, .. }) = subject else { return };
+    let subject = result.failure_details().and_then(|about| about.subject.as_ref());
+    let Some(FailureSubject { kind: SubjectKind::TestCase, name, .. }) = subject else { return };
     let Some(cases) = result.cases.as_deref() else { return };
 
-    needs.had.retain(|term| Need::of_term(term) != Some(Need::TestCases));
-    for nested in within(cases, name) {
+    needs.had.retain(|term| Need::from_term(term) != Some(Need::TestCases));
+    for nested in nested_cases(cases, name) {
         if matches!(nested.outcome, CaseOutcome::Passed | CaseOutcome::Failed) {
             needs.had.insert(Need::TestCase.with(&[&nested.name]));
         }
@@ -101,12 +101,12 @@ pub fn add_test_case_needs(result: &RunResult, needs: &mut Needs) {
 
 /// Whether the run of `plan` with this `result` met `need`, one of the conditions that were recorded with a failure.
 pub fn is_met(plan: &Plan<Installed>, result: &RunResult, need: &Term) -> bool {
-    match Need::of_term(need) {
+    match Need::from_term(need) {
         Some(Need::TestCase) => has_passed(result.cases.as_deref().unwrap_or_default(), need.name(0)),
         Some(Need::Lines) => {
             let invariant = need.name(0).to_owned();
             let line_kind = need.name(1).to_owned();
-            Notes::of(result).compared.contains(&(invariant, line_kind))
+            RunNotes::from_result(result).compared.contains(&(invariant, line_kind))
         }
         _ => is_met_by_evidence(plan, &result.evidence, need),
     }
@@ -117,10 +117,10 @@ pub fn is_met(plan: &Plan<Installed>, result: &RunResult, need: &Term) -> bool {
 pub fn is_met_by_evidence(plan: &Plan<Installed>, evidence: &Evidence, need: &Term) -> bool {
     let system = &plan.setup;
     let value = need.name(0);
-    match Need::of_term(need) {
+    match Need::from_term(need) {
         Some(Need::Time) => value.parse().is_ok_and(|needed: Nanos| fault_phase_duration(plan) >= needed),
         Some(Need::Recovery) => value.parse().is_ok_and(|needed: Nanos| system.limits.recovery <= needed),
-        Some(Need::Holders) => value.parse().is_ok_and(|needed| system.holders().len() >= needed),
+        Some(Need::Holders) => value.parse().is_ok_and(|needed| system.data_nodes().len() >= needed),
         Some(Need::Copies) => value.parse().is_ok_and(|needed| full_replica_count(system) >= needed),
         Some(Need::TestCases) => value.parse().is_ok_and(|needed| test_case_count(evidence) >= needed),
         Some(Need::Assertion) => evidence
@@ -138,24 +138,24 @@ pub fn is_met_by_evidence(plan: &Plan<Installed>, evidence: &Evidence, need: &Te
 /// kept this failure from being reported. An unknown excuse is assumed to be able to.
 pub fn can_hide(excuse: &Term, failure: &RecordedFailure) -> bool {
     let checker = failure.verdict.check.as_str();
-    let is_server_failure = has_tag(checker, Tag::Servers);
-    match Relaxed::of_term(excuse) {
-        Some(Relaxed::RestartPolicy | Relaxed::DiskError | Relaxed::Joining | Relaxed::KilledProcess) => {
+    let is_server_failure = has_tag(checker, CheckerTag::Servers);
+    match ExcuseTerm::from_term(excuse) {
+        Some(ExcuseTerm::RestartPolicy | ExcuseTerm::DiskError | ExcuseTerm::Joining | ExcuseTerm::KilledProcess) => {
             is_server_failure && (checker == COMES_BACK || is_failure_on_machine_kind(excuse.name(0), failure))
         }
-        Some(Relaxed::Watchdog) => is_server_failure,
-        Some(Relaxed::FailedCall) => is_server_failure || checker == NO_ALARMS,
-        Some(Relaxed::Loss) => !has_tag(checker, Tag::IgnoresLoss),
-        Some(Relaxed::EmptyDisk) => checker == INVARIANTS,
-        Some(Relaxed::IgnoredLines) => {
+        Some(ExcuseTerm::Watchdog) => is_server_failure,
+        Some(ExcuseTerm::FailedCall) => is_server_failure || checker == NO_ALARMS,
+        Some(ExcuseTerm::Loss) => !has_tag(checker, CheckerTag::IgnoresLoss),
+        Some(ExcuseTerm::EmptyDisk) => checker == INVARIANTS,
+        Some(ExcuseTerm::IgnoredLines) => {
             checker == SURVIVES && is_failure_about_lines(excuse.name(0), excuse.name(1), failure)
         }
-        Some(Relaxed::NotAtomic | Relaxed::ChangedState) => checker == SURVIVES,
+        Some(ExcuseTerm::NotAtomic | ExcuseTerm::ChangedState) => checker == SURVIVES,
         // The plan's own knobs end the run early, so that happens with every build.
-        Some(Relaxed::EarlyEnd) => false,
+        Some(ExcuseTerm::EarlyEnd) => false,
         // A separate need requires the failing case to pass, and a pass on a retry does not meet it.
-        Some(Relaxed::RetriedCase) => false,
-        Some(Relaxed::Damage) | None => true,
+        Some(ExcuseTerm::RetriedCase) => false,
+        Some(ExcuseTerm::Damage) | None => true,
     }
 }
 
@@ -171,13 +171,13 @@ fn test_case_count(evidence: &Evidence) -> u64 {
 
 /// Returns how many of the system's initial members store all of the data, as opposed to a shard or nothing.
 fn full_replica_count(system: &SystemFile) -> usize {
-    system.members().filter(|node| system.nodes[*node].holds == Holds::All).count()
+    system.members().filter(|node| system.nodes[*node].stores == StoredData::All).count()
 }
 
 /// Returns the system file's `alarms` (patterns for log lines that count as failures), with each reference to a
 /// variable replaced by `*`, as in fingerprints.
 fn alarm_patterns(plan: &Plan<Installed>) -> impl Iterator<Item = String> {
-    plan.setup.alarms.iter().map(|alarm| secrets::as_pattern(alarm, Path::new(&plan.setup.folder)))
+    plan.setup.alarms.iter().map(|alarm| secrets::references_to_wildcards(alarm, Path::new(&plan.setup.directory)))
 }
 
 /// Whether `action` is an `admin` step that runs the `[admin.NAME]` table with this name.
@@ -189,7 +189,7 @@ fn runs_admin_table(action: &Action, table: &str) -> bool {
 /// table). Wrong data never counts, because any other machine may have caused it.
 fn is_failure_on_machine_kind(kind: &str, failure: &RecordedFailure) -> bool {
     let Some(about) = &failure.about else { return released::names_machine_kind(kind, &failure.verdict.fingerprint) };
-    has_tag(&failure.verdict.check, Tag::OneMachine) && about.machine_kind.as_deref() == Some(kind)
+    has_tag(&failure.verdict.check, CheckerTag::OneMachine) && about.machine_kind.as_deref() == Some(kind)
 }
 
 /// Given a failure of the `comes-back` checker (a server did not recover), whether the `ready` command of this `kind`
@@ -214,7 +214,7 @@ pub(super) fn is_failure_about(kind: SubjectKind, name: &str, failure: &Recorded
 /// Whether a failure is about lines of the kind `line_kind` in the output of the `survives` invariant with this name.
 fn is_failure_about_lines(invariant: &str, line_kind: &str, failure: &RecordedFailure) -> bool {
     match &failure.about {
-        Some(about) => about.subject == Some(Subject::line(invariant, line_kind)),
+        Some(about) => about.subject == Some(FailureSubject::line(invariant, line_kind)),
         None => released::names_lines(invariant, line_kind, &failure.verdict.fingerprint),
     }
 }
@@ -235,23 +235,23 @@ fn configuration_terms(plan: &Plan<Installed>) -> Vec<Term> {
     let mut terms = Vec::new();
 
     // The values that the plan picked, and the shape of the system.
-    for choice in choices::all(&system.text) {
-        match choice.of {
-            Of::Variable => terms.push(Need::Choice.with(&[&choice.key, &choice.first_value()])),
-            Of::Count => terms.push(Need::Count.with(&[&choice.key, &choice.first_value()])),
+    for choice in choices::find_all(&system.text) {
+        match choice.kind {
+            ChoiceKind::Variable => terms.push(Need::Choice.with(&[&choice.key, &choice.first_value()])),
+            ChoiceKind::Count => terms.push(Need::Count.with(&[&choice.key, &choice.first_value()])),
             // `Need::Disk` covers this, whether or not the file offers a choice.
-            Of::Disk => {}
+            ChoiceKind::Disk => {}
         }
     }
     terms.extend(system.members().map(|node| Need::Machine.with(&[&system.nodes[node].kind])));
     terms.push(Need::Time.with(&[&fault_phase_duration(plan).to_string()]));
     terms.push(Need::Recovery.with(&[&system.limits.recovery.to_string()]));
     terms.push(Need::Disk.with(&[&system.limits.disk.to_string()]));
-    terms.push(Need::Holders.with(&[&system.holders().len().to_string()]));
+    terms.push(Need::Holders.with(&[&system.data_nodes().len().to_string()]));
     terms.push(Need::Copies.with(&[&full_replica_count(system).to_string()]));
 
     // The inputs from outside the system file.
-    let variables = secrets::hashes(&system.text, Path::new(&system.folder));
+    let variables = secrets::unchanged_setting_hashes(&system.text, Path::new(&system.directory));
     terms.extend(variables.iter().map(|(name, hash)| Need::Variable.with(&[name, hash])));
     if system.paths.first.is_some() {
         terms.push(Need::Release.with(&["--path"]));
@@ -262,7 +262,7 @@ fn configuration_terms(plan: &Plan<Installed>) -> Vec<Term> {
 
     // The checks that the system file enables.
     if let Some(test) = &system.test {
-        terms.push(Need::TestCommand.with(&[&test.line]));
+        terms.push(Need::TestCommand.with(&[&test.command_line]));
     }
     if system.client.has_program() {
         terms.push(Need::Keys.into());
@@ -274,13 +274,13 @@ fn configuration_terms(plan: &Plan<Installed>) -> Vec<Term> {
     let nodes_with_ready = system.nodes.iter().filter(|node| node.ready.is_some());
     terms.extend(nodes_with_ready.map(|node| Need::Ready.with(&[&node.kind])));
     for invariant in system.operator.all_invariants() {
-        let properties = invariant.holds.iter();
+        let properties = invariant.properties.iter();
         terms.extend(properties.map(|property| Need::Invariant.with(&[&invariant.name, property.as_str()])));
     }
-    let settings = flat::of(&system.text);
+    let settings = flat::flatten(&system.text);
     for table in &system.workload_tables {
         let kind = table.kind.as_str();
-        for key in workloads::guarantees(table.kind) {
+        for key in workloads::guarantee_keys(table.kind) {
             let value = settings.get(&format!("workload.{kind}.{key}")).map_or("default", String::as_str);
             terms.push(Need::Guarantee.with(&[kind, key, value]));
         }
@@ -293,10 +293,10 @@ fn configuration_terms(plan: &Plan<Installed>) -> Vec<Term> {
 fn may_depend_on(term: &Term, plan: &Plan<Installed>, failure: &RecordedFailure) -> bool {
     let checker = failure.verdict.check.as_str();
     let name = term.name(0);
-    match Need::of_term(term) {
+    match Need::from_term(term) {
         Some(Need::Disk) => plan.steps.iter().any(|step| matches!(step.action, Action::PowerLoss { disk: None, .. })),
         Some(Need::Machine) => is_failure_on_machine_kind(name, failure),
-        Some(Need::Holders | Need::Copies) => has_tag(checker, Tag::Data),
+        Some(Need::Holders | Need::Copies) => has_tag(checker, CheckerTag::Data),
         Some(Need::TestCommand) => checker == TEST_PASSES,
         Some(Need::FreshReads) => checker == ACKNOWLEDGED,
         // A workload's checker has the same name as the workload.
@@ -304,7 +304,7 @@ fn may_depend_on(term: &Term, plan: &Plan<Installed>, failure: &RecordedFailure)
         Some(Need::Recovery) => checker == COMES_BACK,
         Some(Need::Ready) => checker == COMES_BACK && may_come_from_ready_command(name, failure),
         Some(Need::Invariant) => {
-            has_tag(checker, Tag::InvariantTables) && is_failure_about(SubjectKind::Invariant, name, failure)
+            has_tag(checker, CheckerTag::InvariantTables) && is_failure_about(SubjectKind::Invariant, name, failure)
         }
         Some(Need::Alarm) => {
             // If it is not clear which alarm fired, all of them are needed.
@@ -325,19 +325,19 @@ fn subject_need(plan: &Plan<Installed>, evidence: &Evidence, failure: &RecordedF
     let rule = about.rule.as_deref()?;
     let operation = match subject.kind {
         // If the bug added the line, a correct system may print no line of that kind at all.
-        SubjectKind::Line if rule != Change::Added.as_str() => {
+        SubjectKind::Line if rule != LineChange::Added.as_str() => {
             return Some(Need::Lines.with(&[subject.invariant.as_ref()?, &subject.name]));
         }
         SubjectKind::Key if failure.verdict.check == ACKNOWLEDGED => {
-            Sort::Function.of(if rule == LOST_REMOVAL { "remove" } else { "write" }, KEYS)
+            ObligationKind::Function.qualified(if rule == LOST_REMOVAL { "remove" } else { "write" }, KEY_WORKLOAD)
         }
         SubjectKind::Key | SubjectKind::Element => {
-            let workload = workloads::drawn(plan)?.kind;
+            let workload = workloads::selected_table(plan)?.kind;
             if workload.as_str() != failure.verdict.check {
                 return None;
             }
-            let write_function = workloads::Function::of(workload)[0];
-            Sort::Function.of(write_function.as_str(), workload.as_str())
+            let write_function = workloads::Function::for_workload(workload)[0];
+            ObligationKind::Function.qualified(write_function.as_str(), workload.as_str())
         }
         _ => return None,
     };
@@ -351,13 +351,15 @@ fn subject_need(plan: &Plan<Installed>, evidence: &Evidence, failure: &RecordedF
 /// upgrades and disk faults that took effect, the kind of check that found the failure, and the number of test cases.
 fn evidence_needs(evidence: &Evidence, failure: &RecordedFailure) -> Vec<Term> {
     let checker = failure.verdict.check.as_str();
-    let is_relevant = |obligation: &Term| match Sort::of_term(obligation) {
-        Some(Sort::Upgrade | Sort::Rollback) => true,
-        Some(Sort::Fault) => [Kind::DiskFault, Kind::DiskFull].iter().any(|kind| kind.as_str() == obligation.name(0)),
-        Some(Sort::Dump) => has_tag(checker, Tag::Keys),
-        Some(Sort::Copies) => is_lost_replica(failure),
-        Some(Sort::Verify) => checker == CLIENT_AGREES,
-        Some(Sort::Logs) => checker == NO_ALARMS,
+    let is_relevant = |obligation: &Term| match ObligationKind::from_term(obligation) {
+        Some(ObligationKind::Upgrade | ObligationKind::Rollback) => true,
+        Some(ObligationKind::Fault) => {
+            [StepKind::DiskFault, StepKind::DiskFull].iter().any(|kind| kind.as_str() == obligation.name(0))
+        }
+        Some(ObligationKind::Dump) => has_tag(checker, CheckerTag::Keys),
+        Some(ObligationKind::ReplicaCount) => is_lost_replica(failure),
+        Some(ObligationKind::Verify) => checker == CLIENT_AGREES,
+        Some(ObligationKind::Logs) => checker == NO_ALARMS,
         _ => false,
     };
 
@@ -384,18 +386,20 @@ fn evidence_needs(evidence: &Evidence, failure: &RecordedFailure) -> Vec<Term> {
 /// later run may use them even if the failing run did not, because that run may have ended before it got that far.
 fn allowed_excuses(plan: &Plan<Installed>, needs: &Needs) -> Vec<Term> {
     let system = &plan.setup;
-    let has_step = |kind: Kind| plan.steps.iter().any(|step| step.action.sort() == kind);
-    let admins = if has_step(Kind::Admin) { &system.operator.admins[..] } else { &[] };
-    let procedure_actions = || admins.iter().flat_map(|admin| &admin.moves).map(|step| &step.action);
-    let starts_machines = procedure_actions().any(|action| matches!(action, Do::Start(_) | Do::Restart(_)));
-    let empties_disks =
-        has_step(Kind::Damage) || procedure_actions().any(|action| matches!(action, Do::Lose { .. } | Do::Wipe { .. }));
+    let has_step = |kind: StepKind| plan.steps.iter().any(|step| step.action.step_kind() == kind);
+    let admins = if has_step(StepKind::Admin) { &system.operator.admins[..] } else { &[] };
+    let procedure_actions = || admins.iter().flat_map(|admin| &admin.steps).map(|step| &step.action);
+    let starts_machines =
+        procedure_actions().any(|action| matches!(action, ProcedureAction::Start(_) | ProcedureAction::Restart(_)));
+    let empties_disks = has_step(StepKind::Damage)
+        || procedure_actions()
+            .any(|action| matches!(action, ProcedureAction::Lose { .. } | ProcedureAction::Wipe { .. }));
     let step_excuses = [
-        (Relaxed::DiskError, has_step(Kind::DiskFault) || has_step(Kind::DiskFull)),
-        (Relaxed::FailedCall, has_step(Kind::FailedCall)),
-        (Relaxed::Damage, has_step(Kind::Damage)),
-        (Relaxed::Joining, starts_machines),
-        (Relaxed::EmptyDisk, empties_disks),
+        (ExcuseTerm::DiskError, has_step(StepKind::DiskFault) || has_step(StepKind::DiskFull)),
+        (ExcuseTerm::FailedCall, has_step(StepKind::FailedCall)),
+        (ExcuseTerm::Damage, has_step(StepKind::Damage)),
+        (ExcuseTerm::Joining, starts_machines),
+        (ExcuseTerm::EmptyDisk, empties_disks),
     ];
 
     let mut excuses = Vec::new();
@@ -407,19 +411,19 @@ fn allowed_excuses(plan: &Plan<Installed>, needs: &Needs) -> Vec<Term> {
         }
         // Also allow the restart policies that are stricter than the node's own.
         let policies = Restart::ALL.iter().filter(|policy| **policy != Restart::Never && **policy <= node.restart);
-        excuses.extend(policies.map(|policy| Relaxed::RestartPolicy.with(&[&node.kind, policy.as_str()])));
+        excuses.extend(policies.map(|policy| ExcuseTerm::RestartPolicy.with(&[&node.kind, policy.as_str()])));
     }
 
     for admin in admins {
         // Without a `may-lose` key, only a run shows whether the step may lose writes. If the failing run executed this
         // table, its excuses already say so. Otherwise, assume that it may.
         let has_run = needs.steps.iter().any(|number| runs_admin_table(&plan.steps[number - 1].action, &admin.name));
-        let may_lose_writes = admin.moves.iter().any(|step| match step.action {
-            Do::Lose { may_lose } | Do::Wipe { may_lose } => may_lose.unwrap_or(!has_run),
+        let may_lose_writes = admin.steps.iter().any(|step| match step.action {
+            ProcedureAction::Lose { may_lose } | ProcedureAction::Wipe { may_lose } => may_lose.unwrap_or(!has_run),
             _ => false,
         });
         if may_lose_writes {
-            excuses.push(Relaxed::Loss.with(&[&admin.name]));
+            excuses.push(ExcuseTerm::Loss.with(&[&admin.name]));
         }
     }
     excuses

@@ -41,7 +41,7 @@ const PLAN_GENERATION_TABLES: [&str; 4] = ["node", "admin", "workload", "role"];
 /// Returns a copy of a saved plan that uses `file` as its system file, and a sentence for each difference between the
 /// two files. Where the new file allows it, the plan keeps the choices and the workload that it had picked.
 pub fn rebase_plan(plan: &Plan<Installed>, file: &SystemFile) -> (Plan<Installed>, Vec<String>) {
-    let (setup, mut differences) = choices::of_plan(file, &plan.setup);
+    let (setup, mut differences) = choices::carry_over(file, &plan.setup);
     let old = user_settings(&plan.setup);
     let new = user_settings(&setup);
     for (key, old_value) in &old {
@@ -56,7 +56,7 @@ pub fn rebase_plan(plan: &Plan<Installed>, file: &SystemFile) -> (Plan<Installed
     // A plan selects its workload by position, and the new file may list its workloads differently. So set the knobs
     // that pin the same workload, or none.
     let mut rebased = Plan { setup, ..plan.clone() };
-    let old_workload = workloads::drawn(plan).map(|table| table.kind);
+    let old_workload = workloads::selected_table(plan).map(|table| table.kind);
     let workload_count = rebased.setup.workload_tables.len();
     match rebased.setup.workload_tables.iter().position(|table| Some(table.kind) == old_workload) {
         Some(position) if workload_count > 1 => rebased.knobs.set(knobs::WORKLOAD, position as u64 + 1),
@@ -68,7 +68,7 @@ pub fn rebase_plan(plan: &Plan<Installed>, file: &SystemFile) -> (Plan<Installed
 
 /// Returns a system file's values by dotted key, without the `[shell]` and `[baseline]` tables that Reenact adds.
 fn user_settings(file: &SystemFile) -> BTreeMap<String, String> {
-    let mut settings = flat::of(&file.text);
+    let mut settings = flat::flatten(&file.text);
     settings.retain(|key, _| !key.starts_with("shell.") && !key.starts_with("baseline."));
     settings
 }
@@ -90,7 +90,7 @@ pub fn plan_generation_inputs(file: &SystemFile) -> String {
             _ => None,
         }
     };
-    let lines: BTreeSet<String> = flat::of(&file.text).into_iter().filter_map(to_line).collect();
+    let lines: BTreeSet<String> = flat::flatten(&file.text).into_iter().filter_map(to_line).collect();
     lines.into_iter().collect::<Vec<_>>().join("\n")
 }
 
@@ -131,7 +131,7 @@ mod tests {
             for seed in 1..=8 {
                 let plan = Plan::<Installed>::new("faults", seed, before.clone());
                 let (plan, _) = rebase_plan(&plan, &system(&format!("{FILE}{COUNTER}{SET}")));
-                assert_eq!(workloads::drawn(&plan).map(|table| table.kind), Some(kind));
+                assert_eq!(workloads::selected_table(&plan).map(|table| table.kind), Some(kind));
             }
         }
     }

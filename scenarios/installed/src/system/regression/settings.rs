@@ -9,8 +9,8 @@ use harness::{Plan, evidence::Term, failure::SubjectKind, plan::RecordedFailure}
 
 use super::needs::{is_failure_about, may_come_from_ready_command};
 use crate::{
-    check::{COMES_BACK, Tag, has_tag},
-    spec::{Installed, SystemFile, flat, operations, secrets, steps::Kind, terms::Need, test, workloads},
+    check::{COMES_BACK, CheckerTag, has_tag},
+    spec::{Installed, SystemFile, flat, operations, secrets, steps::StepKind, terms::Need, test, workloads},
 };
 
 /// Compares the `current` system file with the one in a saved plan. Returns a `Need::Setting` term for each key that
@@ -18,7 +18,8 @@ use crate::{
 /// there.
 pub fn risky_changes(plan: &Plan<Installed>, current: &SystemFile, failure: &RecordedFailure) -> Vec<Term> {
     // Ignore references to variables. Secrets may differ between users, and `needs` tracks the other variables.
-    let settings = |file: &SystemFile| flat::of(&secrets::as_pattern(&file.text, Path::new(&file.folder)));
+    let settings =
+        |file: &SystemFile| flat::flatten(&secrets::references_to_wildcards(&file.text, Path::new(&file.directory)));
     let old = settings(&plan.setup);
     let new = settings(current);
     let context = ChangeContext { plan, current, failure };
@@ -50,8 +51,8 @@ impl ChangeContext<'_> {
     fn is_harmless(&self, key: &str, is_added: bool) -> bool {
         let Self { plan, current, failure } = *self;
         let checker = failure.verdict.check.as_str();
-        let has_step = |kind: Kind| plan.steps.iter().any(|step| step.action.sort() == kind);
-        let plan_workload = workloads::drawn(plan).map(|table| table.kind);
+        let has_step = |kind: StepKind| plan.steps.iter().any(|step| step.action.step_kind() == kind);
+        let plan_workload = workloads::selected_table(plan).map(|table| table.kind);
 
         match key.split('.').collect::<Vec<_>>()[..] {
             // A fix may change a `ready` command, unless that command detected the failure.
@@ -68,7 +69,9 @@ impl ChangeContext<'_> {
             ["test", "command" | "results"] | ["invariant", _, "holds" | "ignore"] | ["workload", _, "not-atomic"] => {
                 true
             }
-            ["workload", _, name] if plan_workload.is_some_and(|kind| workloads::guarantees(kind).contains(&name)) => {
+            ["workload", _, name]
+                if plan_workload.is_some_and(|kind| workloads::guarantee_keys(kind).contains(&name)) =>
+            {
                 true
             }
             // Reenact adds these tables itself.
@@ -80,21 +83,23 @@ impl ChangeContext<'_> {
             ["client", ..] if is_added && !plan.setup.client.has_program() && plan_workload.is_none() => true,
             // A longer wait would hide a failure in which something merely happened too late.
             ["run", "recovery"] => {
-                current.limits.recovery <= plan.setup.limits.recovery || has_tag(checker, Tag::IgnoresRecoveryTime)
+                current.limits.recovery <= plan.setup.limits.recovery
+                    || has_tag(checker, CheckerTag::IgnoresRecoveryTime)
             }
             // These matter only if the plan uses them.
-            ["run", "rollback" | "rolling"] => !has_step(Kind::Upgrade),
-            ["workload", operations::NAME, ..] => !has_step(Kind::Apply) && !has_step(Kind::Begin),
+            ["run", "rollback" | "rolling"] => !has_step(StepKind::Upgrade),
+            ["workload", operations::NAME, ..] => !has_step(StepKind::Apply) && !has_step(StepKind::Begin),
             ["workload", name, ..] => plan_workload.is_none_or(|kind| kind.as_str() != name),
             ["role", name] => {
                 plan.steps.iter().all(|step| step.action.target().is_none_or(|target| target.as_str() != name))
             }
             // A fix may change any invariant or admin table, except the one that failed.
             ["invariant", name, ..] => {
-                !(has_tag(checker, Tag::InvariantTables) && is_failure_about(SubjectKind::Invariant, name, failure))
+                !(has_tag(checker, CheckerTag::InvariantTables)
+                    && is_failure_about(SubjectKind::Invariant, name, failure))
             }
             ["admin", name, ..] => {
-                !(has_tag(checker, Tag::AdminTables) && is_failure_about(SubjectKind::Admin, name, failure))
+                !(has_tag(checker, CheckerTag::AdminTables) && is_failure_about(SubjectKind::Admin, name, failure))
             }
             _ => false,
         }

@@ -13,7 +13,7 @@ use harness::{
 use super::Candidate;
 use crate::{
     facts::{MESSAGE_RECEIVED, MESSAGE_SENT},
-    run::used::{Notes, Timing},
+    run::used::{RunNotes, StepTiming},
     spec::{Installed, steps::Action},
 };
 
@@ -27,7 +27,7 @@ const EVENT_WAIT_SLACK: Nanos = Nanos::secs(5);
 /// Returns variants of a shrunk plan in which the first fault with a fixed time waits for an event on its machine
 /// instead: a recent file operation, or a message that it receives or sends. The most robust variant comes first.
 pub fn anchored_plans(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candidate> {
-    let notes = Notes::of(result);
+    let notes = RunNotes::from_result(result);
     let Some((fault, node)) = first_fixed_time_fault(plan, &notes) else { return Vec::new() };
 
     // Each anchor is a kind of event, and the time from which the fault should look out for it.
@@ -57,7 +57,7 @@ pub fn anchored_plans(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candida
 
 /// Returns a warning for the report if a shrunk plan still injects a fault at a fixed time, and not at an event.
 pub fn fixed_time_warning(plan: &Plan<Installed>, result: &RunResult) -> Option<String> {
-    let notes = Notes::of(result);
+    let notes = RunNotes::from_result(result);
     let (fault, _) = first_fixed_time_fault(plan, &notes)?;
     let number = fault.position + 1;
     Some(format!(
@@ -67,11 +67,11 @@ pub fn fixed_time_warning(plan: &Plan<Installed>, result: &RunResult) -> Option<
 
 /// Returns the first fault or admin step of the run that was scheduled for a fixed, nonzero time and hit a node. Also
 /// returns that node's index.
-fn first_fixed_time_fault<'n>(plan: &Plan<Installed>, notes: &'n Notes) -> Option<(&'n Timing, usize)> {
+fn first_fixed_time_fault<'n>(plan: &Plan<Installed>, notes: &'n RunNotes) -> Option<(&'n StepTiming, usize)> {
     notes.timings.iter().find_map(|timing| {
         let step = plan.steps.get(timing.position)?;
         let has_fixed_time = matches!(step.when, When::At(at) if at > Nanos::ZERO);
-        if !has_fixed_time || step.action.sort().is_passive() {
+        if !has_fixed_time || step.action.step_kind().is_passive() {
             return None;
         }
         Some((timing, *notes.targets.get(&timing.position)?))
@@ -80,7 +80,7 @@ fn first_fixed_time_fault<'n>(plan: &Plan<Installed>, notes: &'n Notes) -> Optio
 
 /// Returns a copy of the plan in which `fault` waits for the event `on` instead of a fixed time. Later steps with a
 /// fixed time keep their distance from it. If `since` is set, the fault ignores events before that time.
-fn anchor_fault(plan: &Plan<Installed>, fault: &Timing, mut on: On, since: Option<Nanos>) -> Plan<Installed> {
+fn anchor_fault(plan: &Plan<Installed>, fault: &StepTiming, mut on: On, since: Option<Nanos>) -> Plan<Installed> {
     let mut plan = plan.clone();
     let number = fault.position as u64 + 1;
     if since.is_some() {

@@ -12,7 +12,7 @@ use crate::{
     search::Planner,
     spec::{
         Installed, knobs,
-        test::{LEFT_OUT, left_out, part_of_delays},
+        test::{LEFT_OUT_KNOBS, kept_delay_part, removed_delay_groups},
     },
 };
 
@@ -28,7 +28,7 @@ const DELAY_SEED_MAX: u64 = 1 << 62;
 /// candidates first keep only a half or a quarter of the groups, and then drop ever smaller parts, down to single
 /// groups.
 pub fn fewer_delays(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candidate> {
-    let notes = used::Notes::of(result);
+    let notes = used::RunNotes::from_result(result);
     let delay_count = notes.delays;
     let used_groups = notes.groups_of_delays;
     if delay_count == 0 || plan.seed > DELAY_SEED_MAX {
@@ -48,9 +48,9 @@ pub fn fewer_delays(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candidate
             kept_groups[grouping] = subset;
 
             let mut smaller = plan.clone();
-            smaller.knobs.set(knobs::DELAY_PART, part_of_delays(plan));
+            smaller.knobs.set(knobs::DELAY_PART, kept_delay_part(plan));
             smaller.knobs.set(knobs::DELAY_SEED, plan.seed);
-            for (knob, kept) in LEFT_OUT.into_iter().zip(kept_groups) {
+            for (knob, kept) in LEFT_OUT_KNOBS.into_iter().zip(kept_groups) {
                 smaller.knobs.set(knob, ALL_GROUPS & !kept);
             }
             candidates.push((format!("with fewer than {delay_count} delays"), smaller));
@@ -88,7 +88,8 @@ pub fn restores_no_delays(smaller: &Plan<Installed>, original: &Plan<Installed>)
     if !has_call_delays && !has_stalls {
         return true;
     }
-    part_of_delays(smaller) == part_of_delays(original) && left_out(smaller) == left_out(original)
+    kept_delay_part(smaller) == kept_delay_part(original)
+        && removed_delay_groups(smaller) == removed_delay_groups(original)
 }
 
 /// Returns the plan with another seed, for `confirm` to check a fix with.
@@ -97,7 +98,7 @@ pub fn restores_no_delays(smaller: &Plan<Installed>, original: &Plan<Installed>)
 /// lengthening a sleep in the test could outlast the plan's own delays, and pass as a fix.
 pub fn with_other_seed(plan: Plan<Installed>, seed: u64) -> Plan<Installed> {
     let mut plan = Plan { seed, ..plan };
-    let Some(delay_max) = plan.setup.lone_test().map(|test| test.delay) else { return plan };
+    let Some(delay_max) = plan.setup.standalone_test().map(|test| test.delay) else { return plan };
     let keeps_delays = seed % 4 == 1;
     if keeps_delays {
         return plan;

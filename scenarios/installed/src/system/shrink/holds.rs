@@ -12,8 +12,8 @@ use crate::{
     run::used,
     spec::{
         Installed,
-        entries::awaited,
-        steps::{Action, Kind},
+        function_steps::awaited_function,
+        steps::{Action, StepKind},
     },
 };
 
@@ -25,13 +25,13 @@ const OTHER_SEED_COUNT: usize = 4;
 pub fn fewer_holds(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candidate> {
     let is_function_hold = |position: &usize| {
         let step = &plan.steps[*position];
-        step.action.sort() == Kind::Hold && awaited(step).is_some()
+        step.action.step_kind() == StepKind::Hold && awaited_function(step).is_some()
     };
     let holds: Vec<usize> = (0..plan.steps.len()).filter(is_function_hold).collect();
     if holds.len() < 2 {
         return Vec::new();
     }
-    let effective = used::Notes::of(result).effective;
+    let effective = used::RunNotes::from_result(result).effective;
     let fired: Vec<usize> = holds.iter().copied().filter(|position| effective.contains(position)).collect();
 
     // Try no holds, then each half, and then each hold alone. Later holds come first, because they are closer to the

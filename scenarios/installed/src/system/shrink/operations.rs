@@ -10,7 +10,7 @@ use crate::{
     spec::{
         Installed,
         operations::Lines,
-        steps::{Action, Kind},
+        steps::{Action, StepKind},
     },
 };
 
@@ -42,7 +42,7 @@ pub fn fewer_operations(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candi
     // A `begin` step lets a crash interrupt its operation. That costs an extra run to learn the expected state, and
     // most failures do not depend on it, so try an `apply` step instead.
     for (position, step) in plan.steps.iter().enumerate() {
-        if step.action.sort() == Kind::Begin {
+        if step.action.step_kind() == StepKind::Begin {
             let mut simpler = plan.clone();
             simpler.steps[position].action = Action::Apply { operations: Lines(step.action.operations().to_vec()) };
             candidates.push((format!("step {} waits for its operation", position + 1), simpler));
@@ -72,7 +72,7 @@ fn select_by_rare_words(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candi
 
     // For each rare word, a flag per operation that says whether it contains the word.
     let mut selections: Vec<(&str, Vec<bool>)> = Vec::new();
-    for word in words(result.quoted()).take(QUOTED_WORDS_MAX) {
+    for word in words(result.quoted_output()).take(QUOTED_WORDS_MAX) {
         let selected: Vec<bool> = operations.iter().map(|line| words(line).any(|other| other == word)).collect();
         let selected_count = selected.iter().filter(|is_selected| **is_selected).count();
         let is_rare = (1..=operations.len() / RARE_WORD_ONE_IN).contains(&selected_count);
@@ -95,7 +95,7 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
 /// Returns the plan without the steps that its run never reached, or `None` if there are none. It keeps one step beyond
 /// the last that took effect, because that is the step during which the run failed.
 fn truncate_after_failure(plan: &Plan<Installed>, result: &RunResult) -> Option<Candidate> {
-    let failing_position = used::Notes::of(result).effective.into_iter().max().map_or(0, |last| last + 1);
+    let failing_position = used::RunNotes::from_result(result).effective.into_iter().max().map_or(0, |last| last + 1);
     if failing_position + 1 >= plan.steps.len() {
         return None;
     }

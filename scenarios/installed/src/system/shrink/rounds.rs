@@ -11,7 +11,7 @@ use harness::{Plan, result::RunResult, shrink::without_step};
 use super::{Candidate, seeds_to_try};
 use crate::{
     run::used,
-    spec::{Installed, steps::Kind},
+    spec::{Installed, steps::StepKind},
 };
 
 /// The number of seeds, besides the plan's own, with which `shrink` tries the failing round alone. Without the earlier
@@ -29,15 +29,18 @@ const CHECK_STEPS_MIN: usize = 6;
 pub fn fewer_rounds(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candidate> {
     let kinds = step_kinds(plan);
     let mut candidates = Vec::new();
-    if let Some(round) = last_active_round(&kinds, &used::Notes::of(result).effective) {
+    if let Some(round) = last_active_round(&kinds, &used::RunNotes::from_result(result).effective) {
         let round_alone = keep_steps(plan, round.clone());
         for seed in seeds_to_try(plan, OTHER_SEED_COUNT) {
             candidates.push(("the last round alone".to_owned(), Plan { seed, ..round_alone.clone() }));
         }
 
         // The first position of each round that follows a `check`, going backwards from the failing round.
-        let round_starts: Vec<usize> =
-            (0..round.start).rev().filter(|position| kinds[*position] == Kind::Check).map(|check| check + 1).collect();
+        let round_starts: Vec<usize> = (0..round.start)
+            .rev()
+            .filter(|position| kinds[*position] == StepKind::Check)
+            .map(|check| check + 1)
+            .collect();
         let mut count = 2;
         while count <= round_starts.len() {
             let smaller = keep_steps(plan, round_starts[count - 1]..round.end);
@@ -49,7 +52,7 @@ pub fn fewer_rounds(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candidate
             candidates.push(("without the later rounds".to_owned(), keep_steps(plan, 0..round.end)));
         }
     }
-    if kinds.contains(&Kind::Count) {
+    if kinds.contains(&StepKind::Count) {
         candidates.push(("without the steps that only count".to_owned(), keep_steps(plan, 0..kinds.len())));
     }
     candidates
@@ -59,17 +62,17 @@ pub fn fewer_rounds(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candidate
 /// if the plan has fewer than [`CHECK_STEPS_MIN`] rounds, or if no fault took effect.
 pub fn failing_round(plan: &Plan<Installed>, result: &RunResult) -> Option<Plan<Installed>> {
     let kinds = step_kinds(plan);
-    let check_count = kinds.iter().filter(|kind| **kind == Kind::Check).count();
+    let check_count = kinds.iter().filter(|kind| **kind == StepKind::Check).count();
     if check_count < CHECK_STEPS_MIN {
         return None;
     }
-    let round = last_active_round(&kinds, &used::Notes::of(result).effective)?;
+    let round = last_active_round(&kinds, &used::RunNotes::from_result(result).effective)?;
     Some(keep_steps(plan, round))
 }
 
 /// Returns the kind of each of the plan's steps, such as `kill` or `check`, in order.
-fn step_kinds(plan: &Plan<Installed>) -> Vec<Kind> {
-    plan.steps.iter().map(|step| step.action.sort()).collect()
+fn step_kinds(plan: &Plan<Installed>) -> Vec<StepKind> {
+    plan.steps.iter().map(|step| step.action.step_kind()).collect()
 }
 
 /// Returns a copy of the plan with only the steps at the `kept` positions, and without any `count` steps. It also drops
@@ -77,7 +80,7 @@ fn step_kinds(plan: &Plan<Installed>) -> Vec<Kind> {
 fn keep_steps(plan: &Plan<Installed>, kept: Range<usize>) -> Plan<Installed> {
     let mut smaller = Plan { trigger: Vec::new(), ..plan.clone() };
     for (position, step) in plan.steps.iter().enumerate().rev() {
-        if step.action.sort() == Kind::Count || !kept.contains(&position) {
+        if step.action.step_kind() == StepKind::Count || !kept.contains(&position) {
             smaller = without_step(&smaller, position);
         }
     }
@@ -88,11 +91,11 @@ fn keep_steps(plan: &Plan<Installed>, kept: Range<usize>) -> Plan<Installed> {
 /// `check`. Returns `None` if there is no such round, or if it is the whole plan.
 ///
 /// `kinds` are the kinds of the plan's steps, and `effective` the positions of those that took effect.
-fn last_active_round(kinds: &[Kind], effective: &[usize]) -> Option<Range<usize>> {
+fn last_active_round(kinds: &[StepKind], effective: &[usize]) -> Option<Range<usize>> {
     let is_fault = |position: &usize| kinds.get(*position).is_some_and(|kind| !kind.is_passive());
     let last_fault = effective.iter().copied().filter(is_fault).max()?;
 
-    let is_check = |position: &usize| kinds[*position] == Kind::Check;
+    let is_check = |position: &usize| kinds[*position] == StepKind::Check;
     let start = (0..last_fault).rev().find(is_check).map_or(0, |check| check + 1);
     let end = (last_fault..kinds.len()).find(is_check).map_or(kinds.len(), |check| check + 1);
     (end - start < kinds.len()).then_some(start..end)
@@ -100,7 +103,7 @@ fn last_active_round(kinds: &[Kind], effective: &[usize]) -> Option<Range<usize>
 
 #[cfg(test)]
 mod tests {
-    use super::{Kind::*, last_active_round};
+    use super::{StepKind::*, last_active_round};
 
     #[test]
     fn last_active_round_contains_the_last_fault_that_took_effect() {

@@ -7,7 +7,7 @@ use harness::{Plan, result::RunResult};
 
 use super::Candidate;
 use crate::{
-    spec::{Installed, steps::Kind},
+    spec::{Installed, steps::StepKind},
     system::faults::InjectedFaults,
 };
 
@@ -58,7 +58,7 @@ pub fn fault_ranges(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candidate
 /// Whether it makes sense to rebuild a plan from some of its faults alone, without its other steps. It does not if the
 /// plan applies operations, reads or compares state, or has a sweep, because the failure depends on those steps.
 fn can_keep_only_faults(plan: &Plan<Installed>) -> bool {
-    plan.steps.iter().map(|step| step.action.sort()).all(|kind| !kind.is_of_state() && kind != Kind::Sweep)
+    plan.steps.iter().map(|step| step.action.step_kind()).all(|kind| !kind.is_state_step() && kind != StepKind::Sweep)
 }
 
 /// Returns those shrink `candidates` that have fewer steps than `plan`.

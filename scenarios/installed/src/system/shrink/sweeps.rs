@@ -10,5 +10,5 @@ use crate::{run::used, spec::Installed};
 /// If a `sweep` step found the run's failure, returns the plan that confirmed it, which has an ordinary power loss at
 /// the failing crash point instead of the sweep.
 pub fn with_single_power_loss(plan: &Plan<Installed>, result: &RunResult) -> Option<Plan<Installed>> {
-    used::Notes::of(result).swept.map(|crash_point| crash_point.ordinary(plan))
+    used::RunNotes::from_result(result).swept.map(|crash_point| crash_point.to_ordinary_plan(plan))
 }

@@ -13,12 +13,11 @@ use crate::{
     verdict::Verdict,
 };
 
-// RENAME find -> run_without_faults
 /// Runs `plan` without its faults, and compares the result with `verdict`, the result of the complete plan.
 /// `without_checks` names the checkers that were disabled in that run.
 ///
 /// Returns `None` if `verdict` is not a violation, the system cannot remove faults, or the pool is stopped.
-pub fn find(
+pub fn run_without_faults(
     pool: &Pool,
     plan: &AnyPlan,
     verdict: &Verdict,
@@ -47,7 +46,7 @@ pub fn find(
 /// pool is stopped first.
 fn run_once(pool: &Pool, plan: &AnyPlan, without_checks: &[String]) -> std::io::Result<Option<Verdict>> {
     let options = RunOptions { without_checks: without_checks.to_vec(), ..RunOptions::default() };
-    let pool = Pool { jobs: 1, confirm: false, repeat_one_of: 0, forward_stderr: false, ..*pool };
+    let pool = Pool { workers: 1, confirm_failures: false, spot_check_one_in: 0, forward_stderr: false, ..*pool };
     let mut verdict = None;
     pool.run(std::iter::once(Job { options, ..Job::new(0, plan) }), |done| {
         verdict = Some(done.result.verdict);

@@ -22,7 +22,7 @@ use crate::{
     any::{AnyPlan, AnySystem},
     cli::{
         campaign::known::{self, KNOWN},
-        kept::NEEDS_MET,
+        regression_plan::NEEDS_MET,
     },
     evidence::Evidence,
     fact_shares,
@@ -39,12 +39,11 @@ pub const LACKING: &str = "lacking";
 /// A scenario tests too little if more than one in this many of its runs is unarmed (misses what it is meant to test).
 const UNARMED_TOLERATED_ONE_IN: u64 = 5;
 
-// RENAME Ran -> RunRecord
 /// The parts of one run's plan and result that go into the [`Totals`]. A campaign appends one record per finished seed
 /// to its journal file.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
-pub struct Ran {
+pub struct RunRecord {
     /// The seed of the plan.
     pub seed: u64,
     /// The class of the verdict.
@@ -76,7 +75,7 @@ pub struct Ran {
     pub(crate) evidence: Evidence,
 }
 
-impl Ran {
+impl RunRecord {
     /// Builds the record of a finished run. `known` lists the failures that the user accepts.
     pub(crate) fn new(plan: &AnyPlan, result: &RunResult, is_spot_checked: bool, known: &[known::KnownEntry]) -> Self {
         let verdict = &result.verdict;
@@ -111,14 +110,13 @@ impl Ran {
 
     /// Returns the run's fingerprint, unless the run passed or was unarmed.
     pub fn failure_fingerprint(&self) -> Option<&str> {
-        is_kept(self.class).then_some(&self.fingerprint)
+        should_save(self.class).then_some(&self.fingerprint)
     }
 }
 
-// RENAME is_kept -> should_save
 /// Whether a run with this verdict class is saved to disk as a failure. That includes violations and runs without a
 /// verdict, but neither passes nor unarmed runs, which merely missed what they were meant to test.
-pub fn is_kept(class: Class) -> bool {
+pub fn should_save(class: Class) -> bool {
     !matches!(class, Class::Pass | Class::Unarmed)
 }
 
@@ -129,10 +127,9 @@ pub fn is_kept(class: Class) -> bool {
 pub struct Totals {
     /// The number of runs.
     pub runs: u64,
-    // RENAME twice -> spot_checks
     /// The number of runs that did not fail, but were repeated in a second process to check determinism.
     #[serde(rename = "twice")]
-    pub twice: u64,
+    pub spot_checks: u64,
     /// The number of runs per verdict class. [`KNOWN`] and [`LACKING`] count as classes of their own.
     pub classes: BTreeMap<String, u64>,
     /// The number of runs that hit each known failure, by fingerprint. This includes runs that continued afterwards.
@@ -175,17 +172,17 @@ pub struct Totals {
 
 impl Totals {
     /// Counts one run.
-    pub fn add(&mut self, run: &Ran) {
+    pub fn add(&mut self, run: &RunRecord) {
         let stats = &run.stats;
         let coverage = &stats.coverage;
 
         self.runs += 1;
-        self.twice += u64::from(run.is_spot_checked);
+        self.spot_checks += u64::from(run.is_spot_checked);
         *self.classes.entry(run.class_name().to_owned()).or_default() += 1;
         if run.is_known {
             increment_each(&mut self.known, [&run.fingerprint]);
         }
-        increment_each(&mut self.known, run.evidence.known());
+        increment_each(&mut self.known, run.evidence.known_fingerprints());
 
         self.steps += stats.steps;
         self.events += stats.events;
@@ -198,7 +195,7 @@ impl Totals {
         add_counts(&mut self.points_reached, &coverage.points_reached);
         self.evidence.add(&run.evidence);
         if run.class == Class::Pass {
-            self.evidence.extend(fact_shares::rows(coverage).map(|row| (row, 1)));
+            self.evidence.extend(fact_shares::evidence_rows(coverage).map(|row| (row, 1)));
         }
         add_counts(&mut self.points_fired, &coverage.points_fired);
         add_counts(&mut self.facts, &coverage.facts);
@@ -216,7 +213,7 @@ impl Totals {
     /// Adds the totals of other runs, such as those of another shard.
     pub fn merge(&mut self, other: &Totals) {
         self.runs += other.runs;
-        self.twice += other.twice;
+        self.spot_checks += other.spot_checks;
         self.steps += other.steps;
         self.events += other.events;
         self.operations += other.operations;
@@ -253,19 +250,19 @@ impl Totals {
 
     /// Returns the tested programs' assertions that must hold in at least one run, but held in none.
     pub fn missed_properties(&self) -> Vec<crate::properties::Property> {
-        let properties = crate::properties::of_evidence(&self.evidence);
+        let properties = crate::properties::from_evidence(&self.evidence);
         properties.into_iter().filter(|property| property.is_missed()).collect()
     }
 
     /// Returns the obligations that the runs reported (things in the system file that at least one run must exercise),
     /// each with whether it was met.
     pub(crate) fn obligations(&self, system: &AnySystem) -> Vec<Obligation> {
-        obligations::of(system, &self.evidence)
+        obligations::from_evidence(system, &self.evidence)
     }
 
     /// Returns what the runs targeted with faults: crash points, and pairs of a cluster condition and an activity.
     pub(crate) fn explored(&self) -> Vec<crate::explored::Explored> {
-        crate::explored::of(&self.evidence)
+        crate::explored::from_evidence(&self.evidence)
     }
 
     /// Returns the summed counters as the [`Coverage`] type that a single run reports. Its `states` are left empty.
@@ -280,10 +277,9 @@ impl Totals {
         }
     }
 
-    // RENAME unarmed -> unarmed_scenarios
     /// Returns the scenarios (keys of [`Totals::by_scenario`]) in which too many runs were unarmed, that is, missed
     /// what they were meant to test.
-    pub fn unarmed(&self) -> impl Iterator<Item = &str> {
+    pub fn unarmed_scenarios(&self) -> impl Iterator<Item = &str> {
         self.by_scenario
             .iter()
             .filter(|(_, (runs, unarmed))| self.are_too_many_unarmed(*unarmed, *runs))
@@ -326,9 +322,9 @@ fn increment_each<'a>(totals: &mut BTreeMap<String, u64>, names: impl IntoIterat
 mod tests {
     use super::*;
 
-    fn record(seed: u64, class: Class) -> Ran {
+    fn record(seed: u64, class: Class) -> RunRecord {
         let stats = RunStats { steps: 10, faults_fired: [("bounce".to_owned(), seed)].into(), ..RunStats::default() };
-        Ran {
+        RunRecord {
             seed,
             class,
             fingerprint: String::new(),
@@ -367,7 +363,7 @@ mod tests {
             for (seed, class) in (1..).zip(classes) {
                 totals.add(&record(seed, *class));
             }
-            totals.unarmed().next().map(str::to_owned)
+            totals.unarmed_scenarios().next().map(str::to_owned)
         };
         assert_eq!(unarmed_scenario(&[Class::Unarmed]).as_deref(), Some("s h"));
         assert_eq!(unarmed_scenario(&[Class::Unarmed, Class::Pass]), None);

@@ -64,10 +64,9 @@ impl Drop for Cancellation {
     }
 }
 
-// RENAME stops_runs -> should_abort_runs
 /// Whether the runs that this process is performing should be aborted, because the user interrupted the command or the
 /// command no longer needs their results.
 #[doc(hidden)]
-pub fn stops_runs() -> bool {
+pub fn should_abort_runs() -> bool {
     happened() || IS_CANCELLED.load(Ordering::Relaxed)
 }

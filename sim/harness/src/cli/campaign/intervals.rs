@@ -1,92 +1,62 @@
 //! A set of numbers that is stored as intervals, so that millions of finished seeds fit on one line of a corpus file.
 
-use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
+use rangemap::RangeInclusiveSet;
 use serde::{Deserialize, Serialize};
 
 /// A set of numbers, stored as inclusive intervals that neither overlap nor touch.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "Vec<(u64, u64)>", into = "Vec<(u64, u64)>")]
-pub struct Intervals {
-    /// Maps the first number of each interval to its last.
-    last_by_first: BTreeMap<u64, u64>,
-    /// The number of elements in all intervals together.
-    len: u64,
-}
+pub struct Intervals(RangeInclusiveSet<u64>);
 
 impl Intervals {
     /// Adds a number, and returns whether it is new.
     pub fn insert(&mut self, number: u64) -> bool {
-        if self.contains(number) {
-            return false;
-        }
-        self.len += 1;
-
-        // Join the intervals that end just before the number and start just after it.
-        let first = match self.last_by_first.range(..number).next_back() {
-            Some((first, last)) if *last + 1 == number => *first,
-            _ => number,
-        };
-        let last = number.checked_add(1).and_then(|next| self.last_by_first.remove(&next)).unwrap_or(number);
-        self.last_by_first.insert(first, last);
-        true
+        let is_new = !self.contains(number);
+        self.0.insert(number..=number);
+        is_new
     }
 
     pub fn contains(&self, number: u64) -> bool {
-        self.last_by_first.range(..=number).next_back().is_some_and(|(_, last)| *last >= number)
+        self.0.contains(&number)
     }
 
-    /// Returns the number of elements, not of intervals.
+    /// Returns the number of elements, not of intervals. There are few intervals, because runs finish nearly in order.
     pub fn len(&self) -> u64 {
-        self.len
+        self.0.iter().map(element_count).sum()
     }
 
     /// Returns the greatest element, or `None` if the set is empty.
     pub fn greatest(&self) -> Option<u64> {
-        self.last_by_first.values().next_back().copied()
+        self.0.last().map(|interval| *interval.end())
     }
 
     /// Returns the first and last number of each interval, in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = (u64, u64)> {
-        self.last_by_first.iter().map(|(first, last)| (*first, *last))
+        self.0.iter().map(|interval| (*interval.start(), *interval.end()))
     }
 
     /// Returns the number of elements that are in both sets.
     pub fn intersection_len(&self, other: &Intervals) -> u64 {
-        // Comparing all pairs is cheap: runs finish nearly in order, so there are few intervals.
-        self.iter().flat_map(|ours| other.iter().map(move |theirs| overlap_len(ours, theirs))).sum()
+        self.0.intersection(&other.0).map(|interval| element_count(&interval)).sum()
     }
 
     /// Adds all elements of another set.
     pub fn merge(&mut self, other: &Intervals) {
-        let intervals: Vec<(u64, u64)> = self.iter().chain(other.iter()).collect();
-        *self = Self::from(intervals);
+        self.0.extend(other.0.iter().cloned());
     }
 }
 
-/// Returns how many numbers lie in both inclusive intervals.
-fn overlap_len((first, last): (u64, u64), (other_first, other_last): (u64, u64)) -> u64 {
-    let start = first.max(other_first);
-    let end = last.min(other_last);
-    if start <= end { end - start + 1 } else { 0 }
+fn element_count(interval: &RangeInclusive<u64>) -> u64 {
+    (interval.end() - interval.start()).saturating_add(1)
 }
 
 impl From<Vec<(u64, u64)>> for Intervals {
     /// Builds a set from inclusive intervals, which may be unsorted, overlapping or empty.
-    fn from(mut intervals: Vec<(u64, u64)>) -> Self {
-        intervals.retain(|(first, last)| first <= last);
-        intervals.sort_unstable();
-
-        let mut joined: Vec<(u64, u64)> = Vec::new();
-        for (first, last) in intervals {
-            match joined.last_mut() {
-                Some((_, end)) if first <= end.saturating_add(1) => *end = last.max(*end),
-                _ => joined.push((first, last)),
-            }
-        }
-
-        let len = joined.iter().map(|(first, last)| (last - first).saturating_add(1)).sum();
-        Self { last_by_first: joined.into_iter().collect(), len }
+    fn from(intervals: Vec<(u64, u64)>) -> Self {
+        let ranges = intervals.into_iter().map(|(first, last)| first..=last);
+        Self(ranges.filter(|range| !range.is_empty()).collect())
     }
 }
 

@@ -48,7 +48,7 @@ pub fn accepts(entries: &[KnownEntry], plan: &AnyPlan, result: &RunResult) -> bo
 /// otherwise.
 pub fn ingredients(entries: &[KnownEntry], plan: &AnyPlan, result: &RunResult) -> Option<Vec<String>> {
     let needs_step_kinds = result.verdict.class.is_violation() && any_has_cause(entries);
-    plan.ingredients(result).or_else(|| needs_step_kinds.then(|| plan.kinds_of_steps()))
+    plan.possible_causes(result).or_else(|| needs_step_kinds.then(|| plan.step_kinds()))
 }
 
 /// Whether any entry has a `when` clause, so that matching it requires the ingredients of a run.
@@ -78,21 +78,19 @@ pub fn share_an_entry(entries: &[KnownEntry], one: &str, other: &str) -> bool {
     entries.iter().any(|entry| entry.matches_fingerprint(one) && entry.matches_fingerprint(other))
 }
 
-// RENAME unmet -> unused_entries
 /// Returns the text of each entry that matches none of the fingerprints in `hits`, the known failures that occurred.
 /// Entries for a whole class are never returned.
-pub fn unmet<'a>(entries: &'a [KnownEntry], hits: &BTreeMap<String, u64>) -> Vec<&'a str> {
+pub fn unused_entries<'a>(entries: &'a [KnownEntry], hits: &BTreeMap<String, u64>) -> Vec<&'a str> {
     let is_used =
         |entry: &KnownEntry| entry.is_class() || hits.keys().any(|fingerprint| entry.matches_fingerprint(fingerprint));
     entries.iter().filter(|entry| !is_used(entry)).map(KnownEntry::text).collect()
 }
 
-// RENAME warn_about_prefixes -> warn_about_loose_matches
 /// Warns about each fingerprint that the entries accept only by the loose rules of release 0.5.0, because it may be a
 /// new bug. That applies to a test case matched by a prefix of its name, and to a hang that no entry mentions.
 ///
 /// The warnings go to standard error, so that they also appear with `--json`.
-pub fn warn_about_prefixes<'a>(entries: &[KnownEntry], fingerprints: impl IntoIterator<Item = &'a String>) {
+pub fn warn_about_loose_matches<'a>(entries: &[KnownEntry], fingerprints: impl IntoIterator<Item = &'a String>) {
     for fingerprint in fingerprints {
         for warning in loose_match_warnings(entries, fingerprint) {
             output::print_error(&warning);
@@ -126,15 +124,14 @@ pub fn only_known_failures(hits: &BTreeMap<String, u64>, passed: u64, failed: u6
     !hits.is_empty() && passed + failed == 0
 }
 
-// RENAME lines -> summary_lines
 /// Returns the part of a command's summary that lists the known failures that occurred, and the entries that no run
 /// hit. `hits` counts the runs per known fingerprint; `passed` and `failed` count the passes and the other violations.
-pub fn lines(entries: &[KnownEntry], hits: &BTreeMap<String, u64>, passed: u64, failed: u64) -> String {
+pub fn summary_lines(entries: &[KnownEntry], hits: &BTreeMap<String, u64>, passed: u64, failed: u64) -> String {
     let mut text = String::new();
     for (fingerprint, runs) in hits {
         text.push_str(&format!("known failure: {} ({})\n", inline(fingerprint), counted(*runs, "run")));
     }
-    for entry in unmet(entries, hits) {
+    for entry in unused_entries(entries, hits) {
         text.push_str(&format!("no run hit the known failure {}; if it is fixed, remove the entry\n", quoted(entry)));
     }
     if only_known_failures(hits, passed, failed) {
@@ -154,9 +151,8 @@ pub fn format_entry(fingerprint: &str, cause: &[String]) -> String {
     }
 }
 
-// RENAME advice -> accept_advice
 /// Returns the `Accept:` line of a report, which tells the user what to add to `known` to tolerate a failure.
-pub fn advice(fingerprint: &str, cause: &[String]) -> String {
+pub fn accept_advice(fingerprint: &str, cause: &[String]) -> String {
     let entry = quoted(&format_entry(fingerprint, cause));
     if fingerprint.len() <= ONE_LINE_FINGERPRINT_MAX || pattern::names_test_case(fingerprint) {
         return format!("Accept:    add {entry} to `known` in `[run]` of the system file\n");
@@ -165,10 +161,9 @@ pub fn advice(fingerprint: &str, cause: &[String]) -> String {
     format!("Accept:    add this entry to `known` in `[run]` of the system file; {part} enough:\n           {entry}\n")
 }
 
-// RENAME SHRINK_FIRST -> SHRINK_FIRST_ADVICE
 /// The `Accept:` line for a failure whose cause has not been determined yet. It suggests no `known` entry, because the
 /// fingerprint alone would also accept other bugs.
-pub const SHRINK_FIRST: &str =
+pub const SHRINK_FIRST_ADVICE: &str =
     "Accept:    to tolerate this failure, run `shrink`; it prints an entry for `known` in the system file\n";
 
 /// Formats a `known` entry as a TOML string that the user can paste into the system file.

@@ -12,9 +12,9 @@ use std::{collections::BTreeMap, ops::ControlFlow};
 use parking_lot::Mutex;
 
 use crate::{
-    any::{AnyPlan, Planned},
+    any::{AnyPlan, PlanningResult},
     cli::{
-        campaign::pool::{Done, NOT_REPEATABLE, Pool, WORKER_LOST},
+        campaign::pool::{FinishedJob, NOT_REPEATABLE, Pool, WORKER_LOST},
         worker::Job,
     },
     explored,
@@ -26,36 +26,33 @@ use crate::{
 /// The line that `run` and `fuzz` print when they stop early because the system's setup failed in the first run.
 pub const SETUP_FAILED: &str = "setup failed in the first run, so the other seeds were not tried";
 
-// RENAME Runs -> PlanRunner
 /// Runs numbered jobs in a pool of workers, and generates each job's plan only when a worker is ready for it.
-pub struct Runs<'a> {
+pub struct PlanRunner<'a> {
     /// The settings of the worker processes.
     pub pool: Pool,
     /// The options for every run.
     pub options: RunOptions,
-    // RENAME plan_of -> generate_plan
     /// Generates the plan for a job number.
-    pub plan_of: &'a (dyn Fn(u64) -> Planned + Sync),
-    // RENAME tries_setup -> stop_if_setup_fails
+    pub generate_plan: &'a (dyn Fn(u64) -> PlanningResult + Sync),
     /// Whether to abandon all other jobs if the first one fails while it sets up the system, before any plan step.
-    pub tries_setup: bool,
+    pub stop_if_setup_fails: bool,
 }
 
-impl Runs<'_> {
+impl PlanRunner<'_> {
     /// Runs the jobs with these numbers, and passes each plan and its result to `on_done`, which can stop the runs.
     /// Returns `true` if they stopped because the system's setup failed in the first job.
     pub fn run(
         &self,
         numbers: &mut (dyn Iterator<Item = u64> + Send),
-        on_done: &mut dyn FnMut(AnyPlan, Done) -> ControlFlow<()>,
+        on_done: &mut dyn FnMut(AnyPlan, FinishedJob) -> ControlFlow<()>,
     ) -> std::io::Result<bool> {
         let mut numbers = numbers.peekable();
-        let mut awaited_first_job = numbers.peek().copied().filter(|_| self.tries_setup);
+        let mut awaited_first_job = numbers.peek().copied().filter(|_| self.stop_if_setup_fails);
 
         // Remember each plan instead of generating it again, because a recording run may end differently next time.
         let running_plans = Mutex::new(BTreeMap::new());
         let jobs = numbers.map(|number| {
-            let planned = (self.plan_of)(number);
+            let planned = (self.generate_plan)(number);
             let job = Job::new(number, planned.as_ref().unwrap_or_else(|unplanned| &unplanned.recording));
             running_plans.lock().insert(number, planned);
             Job { options: self.options.clone(), ..job }
@@ -98,7 +95,7 @@ impl Runs<'_> {
 ///
 /// If the seed had no plan, the job repeated the failed recording run instead. The class of that result is always
 /// `harness`, which means that there is no verdict.
-fn finish_job(planned: Planned, mut done: Done) -> (AnyPlan, Done) {
+fn finish_job(planned: PlanningResult, mut done: FinishedJob) -> (AnyPlan, FinishedJob) {
     let plan = match planned {
         Ok(plan) => plan,
         Err(unplanned) => {
@@ -109,8 +106,8 @@ fn finish_job(planned: Planned, mut done: Done) -> (AnyPlan, Done) {
             unplanned.recording
         }
     };
-    for row in &plan.of_planner {
-        explored::add_planned(row, &mut done.result);
+    for row in &plan.planner_evidence {
+        explored::add_planner_row(row, &mut done.result);
     }
     (plan, done)
 }

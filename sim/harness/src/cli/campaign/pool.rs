@@ -39,8 +39,8 @@ use crate::{
         replay::LogFilter,
         worker::{Job, Reply},
     },
-    plan::TESTS,
-    report::{RunHistory, blame::Blame, concerned},
+    plan::SYSTEM_NAME_KEY,
+    report::{RunHistory, blame::Blame, related_operations},
     result::RunResult,
     run::{DISK_SPACE, RUN_TIMEOUT},
     verdict::Class,
@@ -83,42 +83,34 @@ const REAL_TIME_LIMIT_CHECKS: [&str; 2] = [RUN_TIMEOUT, DISK_SPACE];
 pub struct Pool {
     /// The system that the command tests. Workers are told its name at startup, although each plan also names its own.
     pub system: &'static AnySystem,
-    // RENAME jobs -> workers
     /// The number of worker processes that run in parallel.
-    pub jobs: usize,
+    pub workers: usize,
     /// The wall-clock time after which a run is stopped and reported as having no verdict.
     pub run_timeout: Duration,
-    // RENAME confirm -> confirm_failures
     /// Whether each failing run is repeated in a fresh process, to check that it reproduces.
-    pub confirm: bool,
-    // RENAME repeat_one_of -> spot_check_one_in
+    pub confirm_failures: bool,
     /// About one in this many runs is repeated even if it passes, to check determinism. 0 disables these spot checks.
-    pub repeat_one_of: u64,
+    pub spot_check_one_in: u64,
     /// Whether this process also prints the standard error of its workers.
     pub forward_stderr: bool,
     /// Whether workers deliberately let the kernel's randomness affect their runs. Reenact's own tests use this to
     /// provoke nondeterminism.
     pub leak_entropy: bool,
-    // RENAME report -> collect_report
     /// Whether the second run of a failure, which checks that it reproduces, also collects the data for a report.
-    pub report: bool,
-    // RENAME program -> other_executable
+    pub collect_report: bool,
     /// Another build of Reenact to start as the workers, for `compare` and `confirm`. `None` uses this one.
-    pub program: Option<&'static Path>,
+    pub other_executable: Option<&'static Path>,
     /// Selects the lines of standard error to print if `forward_stderr` is set. `None` prints all of them.
     pub log_filter: Option<&'static LogFilter>,
-    // RENAME ends -> deadline
     /// The time at which the pool abandons all runs, as if the user had interrupted it.
-    pub ends: Option<Instant>,
-    // RENAME surroundings -> extra_env
+    pub deadline: Option<Instant>,
     /// The name and value of an extra environment variable for the workers; see [`Pool::with_directory_listing`].
-    pub surroundings: Option<(&'static str, &'static str)>,
+    pub extra_env: Option<(&'static str, &'static str)>,
 }
 
-// RENAME Done -> FinishedJob
 /// The result of one job in the pool, after any repetition that checked whether it reproduces.
 #[derive(Debug)]
-pub struct Done {
+pub struct FinishedJob {
     /// The number that the caller gave the job.
     pub number: u64,
     /// The result of the run. Its class is `harness` if the worker died or timed out, or the run did not reproduce.
@@ -131,47 +123,54 @@ pub struct Done {
     pub is_unconfirmed: bool,
     /// The result of running the same plan without its faults. The pool leaves this empty, and commands fill it in.
     pub(crate) blame: Option<Blame>,
-    // RENAME concerned -> involved_operations
     /// The client operations that are involved in the violation, as lines for the text report.
-    pub(crate) concerned: Vec<String>,
+    pub(crate) involved_operations: Vec<String>,
     /// Whether the worker died of a SIGKILL that the pool did not send, for example from the OOM killer.
     is_killed: bool,
 }
 
-impl Done {
+impl FinishedJob {
     /// Wraps the result of a single run, and moves its report data to [`FinishedJob::history`].
     pub(crate) fn new(number: u64, mut result: RunResult, stderr: String) -> Self {
         let history = result.history.take();
         // The story of the failure's subject already includes the operations on it.
         let has_story = result.story.as_ref().is_some_and(|story| !story.lines.is_empty());
         let concerned = match history.as_deref() {
-            Some(history) if !has_story => concerned::lines(history),
+            Some(history) if !has_story => related_operations::lines(history),
             _ => Vec::new(),
         };
-        Self { number, result, history, stderr, is_unconfirmed: false, blame: None, concerned, is_killed: false }
+        Self {
+            number,
+            result,
+            history,
+            stderr,
+            is_unconfirmed: false,
+            blame: None,
+            involved_operations: concerned,
+            is_killed: false,
+        }
     }
 }
 
 /// A job's result on its way from a pool thread to the thread that called [`Pool::run`].
 struct Delivery {
     /// The finished job, or the error that prevented a worker from starting.
-    result: std::io::Result<Done>,
+    result: std::io::Result<FinishedJob>,
     /// Never sends anything. Dropping it tells the pool thread that the result was handled.
     handled: mpsc::Sender<()>,
 }
 
 impl Pool {
-    // RENAME around -> with_directory_listing
     /// Returns a pool whose workers receive the current listing of the directory that contains the plan's system file.
     /// Files that appear there later then cannot change a run.
-    pub(crate) fn around(self, plan: &AnyPlan) -> Self {
-        let variable = plan.system.typed.surroundings(plan).map(|(name, value)| (name, &*value.leak()));
-        Self { surroundings: variable, ..self }
+    pub(crate) fn with_directory_listing(self, plan: &AnyPlan) -> Self {
+        let variable = plan.system.typed.worker_environment_variable(plan).map(|(name, value)| (name, &*value.leak()));
+        Self { extra_env: variable, ..self }
     }
 
     /// Whether the pool will run nothing more, because the user interrupted the command or the deadline passed.
     pub fn is_over(&self) -> bool {
-        interrupt::happened() || self.ends.is_some_and(|deadline| Instant::now() >= deadline)
+        interrupt::happened() || self.deadline.is_some_and(|deadline| Instant::now() >= deadline)
     }
 
     /// Whether the pool's threads should abandon their jobs: `stop` is set, the user interrupted the command, or the
@@ -185,7 +184,7 @@ impl Pool {
     pub fn run(
         &self,
         mut jobs: impl Iterator<Item = Job> + Send,
-        mut on_done: impl FnMut(Done) -> ControlFlow<()>,
+        mut on_done: impl FnMut(FinishedJob) -> ControlFlow<()>,
     ) -> std::io::Result<()> {
         self.run_dyn(&mut jobs, &mut on_done)
     }
@@ -195,13 +194,13 @@ impl Pool {
     fn run_dyn(
         &self,
         jobs: &mut (dyn Iterator<Item = Job> + Send),
-        on_done: &mut dyn FnMut(Done) -> ControlFlow<()>,
+        on_done: &mut dyn FnMut(FinishedJob) -> ControlFlow<()>,
     ) -> std::io::Result<()> {
         let jobs = &Mutex::new(jobs);
         let stop = &AtomicBool::new(false);
         std::thread::scope(|scope| {
             let (sender, deliveries) = mpsc::channel();
-            for _ in 0..self.jobs.max(1) {
+            for _ in 0..self.workers.max(1) {
                 let sender = sender.clone();
                 scope.spawn(move || self.feed_worker(jobs, &sender, stop));
             }
@@ -257,7 +256,12 @@ impl Pool {
 
     /// Runs a job. If it fails or is due for a spot check, runs it again in a fresh process and compares the results,
     /// as far as the pool's settings ask for that. Returns `None` if the pool was stopped.
-    fn run_job(&self, worker: &mut Option<Worker>, job: &Job, stop: &AtomicBool) -> std::io::Result<Option<Done>> {
+    fn run_job(
+        &self,
+        worker: &mut Option<Worker>,
+        job: &Job,
+        stop: &AtomicBool,
+    ) -> std::io::Result<Option<FinishedJob>> {
         let is_spot_checked = self.is_spot_checked(job.number);
         let mut job = Job { limit: Some(self.run_timeout), ..job.clone() };
         if is_spot_checked {
@@ -268,19 +272,19 @@ impl Pool {
         // A system may hash its trace anyway, and a lost worker has no trace.
         let lacks_hash = job.options.without_hash && first.result.trace_hash == 0 && first.result.stats.steps > 0;
         job.options.without_hash = false;
-        if lacks_hash && coverage::is_kept(first.result.verdict.class) {
+        if lacks_hash && coverage::should_save(first.result.verdict.class) {
             let hashed = self.run_job(worker, &job, stop)?;
             return Ok(hashed.map(|hashed| reconcile_with_hashed(first, hashed)));
         }
 
         let failed = is_failure(first.result.verdict.class);
-        let needs_second_run = (self.confirm && failed) || is_spot_checked;
+        let needs_second_run = (self.confirm_failures && failed) || is_spot_checked;
         if first.is_killed || !needs_second_run {
             return Ok(Some(first));
         }
         // Dropping the worker makes the second run start a fresh process.
         *worker = None;
-        job.options.report |= self.report && failed;
+        job.options.report |= self.collect_report && failed;
         let second = self.run_retrying_if_killed(worker, &job, stop)?;
         Ok(second.map(|second| reconcile(first, second)))
     }
@@ -292,7 +296,7 @@ impl Pool {
         worker: &mut Option<Worker>,
         job: &Job,
         stop: &AtomicBool,
-    ) -> std::io::Result<Option<Done>> {
+    ) -> std::io::Result<Option<FinishedJob>> {
         match self.run_once(worker, job, stop)? {
             Some(done) if done.is_killed => self.run_once(worker, job, stop),
             done => Ok(done),
@@ -303,14 +307,19 @@ impl Pool {
     pub fn is_spot_checked(&self, number: u64) -> bool {
         // Hashing makes the choice independent of shards, which take every n-th number.
         let hash = number.wrapping_mul(FIBONACCI_MULTIPLIER) >> 32;
-        self.repeat_one_of > 0 && hash.is_multiple_of(self.repeat_one_of)
+        self.spot_check_one_in > 0 && hash.is_multiple_of(self.spot_check_one_in)
     }
 
     /// Sends a job to the worker in `slot`, starting one if there is none, and waits for the reply. The worker goes
     /// back into `slot` only if it can be reused.
     ///
     /// A timeout or the worker's death gives a result of class `harness`. Returns `None` if the pool was stopped.
-    fn run_once(&self, slot: &mut Option<Worker>, job: &Job, stop: &AtomicBool) -> std::io::Result<Option<Done>> {
+    fn run_once(
+        &self,
+        slot: &mut Option<Worker>,
+        job: &Job,
+        stop: &AtomicBool,
+    ) -> std::io::Result<Option<FinishedJob>> {
         let mut worker = match slot.take() {
             Some(worker) => worker,
             None => Worker::spawn(self)?,
@@ -333,14 +342,14 @@ impl Pool {
                     let detail =
                         format!("the run did not end within {:?} of real time and was stopped", self.run_timeout);
                     let stderr = worker.kill();
-                    return Ok(Some(Done::new(job.number, RunResult::harness(RUN_TIMEOUT, detail), stderr)));
+                    return Ok(Some(FinishedJob::new(job.number, RunResult::harness(RUN_TIMEOUT, detail), stderr)));
                 }
                 Err(mpsc::RecvTimeoutError::Timeout) => {}
                 Err(mpsc::RecvTimeoutError::Disconnected) => {
                     let (status, stderr) = worker.wait();
                     let result = RunResult::harness(WORKER_LOST, describe_worker_death(status.as_ref().ok(), &stderr));
                     let is_killed = status.is_ok_and(|status| status.signal() == Some(SIGKILL));
-                    return Ok(Some(Done { is_killed, ..Done::new(job.number, result, stderr) }));
+                    return Ok(Some(FinishedJob { is_killed, ..FinishedJob::new(job.number, result, stderr) }));
                 }
             }
         }
@@ -349,17 +358,17 @@ impl Pool {
     /// Returns the job as it is sent to a worker. If the workers are another build, this removes the plan's `tests`
     /// key, because an earlier build recognises a plan's system by its other keys.
     fn adapt_to_worker(&self, job: &Job) -> Job {
-        if self.program.is_none() {
+        if self.other_executable.is_none() {
             return job.clone();
         }
-        let plan = job.plan.replacen(&format!("\n{TESTS} = \"{}\"\n", self.system.name), "\n", 1);
+        let plan = job.plan.replacen(&format!("\n{SYSTEM_NAME_KEY} = \"{}\"\n", self.system.name), "\n", 1);
         Job { plan, ..job.clone() }
     }
 }
 
 /// Turns a worker's reply into a finished job. Puts the worker back into `slot` for the next job, or kills it if the
 /// run failed, panicked or left it with too much memory.
-fn accept_reply(reply: Reply, worker: Worker, slot: &mut Option<Worker>) -> Done {
+fn accept_reply(reply: Reply, worker: Worker, slot: &mut Option<Worker>) -> FinishedJob {
     let is_healthy = !reply.panicked && reply.resident_bytes <= WORKER_MEMORY_BYTES_MAX;
     let stderr = if is_healthy && !is_failure(reply.result.verdict.class) {
         let stderr = worker.stderr_so_far();
@@ -369,7 +378,7 @@ fn accept_reply(reply: Reply, worker: Worker, slot: &mut Option<Worker>) -> Done
         // Standard error may arrive after the reply, and is complete only once the process is gone.
         worker.kill()
     };
-    Done::new(reply.number, reply.result, stderr)
+    FinishedJob::new(reply.number, reply.result, stderr)
 }
 
 /// Explains why a worker process died, based on its exit status and its standard error.
@@ -397,7 +406,7 @@ fn is_failure(class: Class) -> bool {
 
 /// Combines the results of a job that first failed with trace hashing off, and was then repeated with it on. Returns
 /// the hashed result if the verdicts agree, and otherwise treats the two like any pair of runs that differ.
-fn reconcile_with_hashed(unhashed: Done, hashed: Done) -> Done {
+fn reconcile_with_hashed(unhashed: FinishedJob, hashed: FinishedJob) -> FinishedJob {
     if have_same_verdict(&unhashed.result, &hashed.result) || hashed.result.verdict.check == NOT_REPEATABLE {
         hashed
     } else {
@@ -422,11 +431,11 @@ fn hit_same_real_time_limit(first: &RunResult, second: &RunResult) -> bool {
 ///
 /// If they agree, this returns the first with the report data of the second. If they differ, the job has no verdict.
 /// If the second worker was killed, the first result stands and is marked as unconfirmed.
-fn reconcile(first: Done, second: Done) -> Done {
+fn reconcile(first: FinishedJob, second: FinishedJob) -> FinishedJob {
     if second.is_killed {
         let mut stderr = first.stderr;
         stderr.push_str(UNCONFIRMED_NOTE);
-        return Done { stderr, is_unconfirmed: true, ..first };
+        return FinishedJob { stderr, is_unconfirmed: true, ..first };
     }
 
     let is_identical =
@@ -435,13 +444,13 @@ fn reconcile(first: Done, second: Done) -> Done {
         return not_repeatable(first, second);
     }
 
-    let operations = if second.history.is_some() { second.concerned } else { first.concerned };
+    let operations = if second.history.is_some() { second.involved_operations } else { first.involved_operations };
     let result = RunResult { story: second.result.story.or(first.result.story), ..first.result };
-    Done { result, history: second.history.or(first.history), concerned: operations, ..first }
+    FinishedJob { result, history: second.history.or(first.history), involved_operations: operations, ..first }
 }
 
 /// Builds the [`NOT_REPEATABLE`] result for a job whose two runs differed. Its detail describes both of them.
-fn not_repeatable(first: Done, second: Done) -> Done {
+fn not_repeatable(first: FinishedJob, second: FinishedJob) -> FinishedJob {
     let problem =
         if is_failure(first.result.verdict.class) { "a failure did not repeat" } else { "a run gave another outcome" };
     let detail = format!(
@@ -461,7 +470,7 @@ fn not_repeatable(first: Done, second: Done) -> Done {
         result.state = second.result.state;
         result.notes = second.result.notes;
     }
-    Done::new(first.number, result, first.stderr)
+    FinishedJob::new(first.number, result, first.stderr)
 }
 
 /// Describes a run by its verdict, trace step and trace hash, to show how it differs from another run of the same plan.
@@ -476,9 +485,9 @@ fn describe_outcome(result: &RunResult) -> String {
 mod tests {
     use super::*;
 
-    fn done(detail: &str, trace_hash: u64) -> Done {
+    fn done(detail: &str, trace_hash: u64) -> FinishedJob {
         let result = RunResult { trace_hash, ..RunResult::harness("check", detail) };
-        Done::new(3, result, "text".to_owned())
+        FinishedJob::new(3, result, "text".to_owned())
     }
 
     #[test]
@@ -493,7 +502,7 @@ mod tests {
     #[test]
     fn two_timed_out_runs_may_have_different_traces() {
         let stopped = |detail, trace_hash| {
-            Done::new(3, RunResult { trace_hash, ..RunResult::harness(RUN_TIMEOUT, detail) }, String::new())
+            FinishedJob::new(3, RunResult { trace_hash, ..RunResult::harness(RUN_TIMEOUT, detail) }, String::new())
         };
         assert_eq!(reconcile(stopped("a is busy", 7), stopped("b is busy", 8)).result.verdict.detail, "a is busy");
     }
@@ -519,7 +528,7 @@ mod tests {
 
     #[test]
     fn failure_is_unconfirmed_if_its_second_run_is_killed() {
-        let killed = Done { is_killed: true, ..done("worker-lost", 0) };
+        let killed = FinishedJob { is_killed: true, ..done("worker-lost", 0) };
         let both = reconcile(done("broken", 7), killed);
         assert_eq!((both.result.verdict.detail.as_str(), both.result.trace_hash), ("broken", 7));
         assert!(both.is_unconfirmed && both.stderr.starts_with("text\nreenact: not reproduced: "), "{}", both.stderr);

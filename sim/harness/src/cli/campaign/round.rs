@@ -10,24 +10,23 @@ use crate::{
     cli::{
         campaign::{
             known,
-            pool::{Done, Pool},
+            pool::{FinishedJob, Pool},
         },
         worker::Job,
     },
     run::RunOptions,
 };
 
-// RENAME alone -> run_failing_round
 /// Runs the round (a self-contained group of steps) in which `plan` failed, as a plan of its own. `done` is the run of
 /// the whole plan, and `without_checks` names the checkers that were disabled in it.
 ///
 /// Returns the shorter plan and its run if it fails with the same fingerprint, and is not accepted as a known failure.
-pub fn alone(
+pub fn run_failing_round(
     pool: &Pool,
     plan: &AnyPlan,
-    done: &Done,
+    done: &FinishedJob,
     without_checks: &[String],
-) -> std::io::Result<Option<(AnyPlan, Done)>> {
+) -> std::io::Result<Option<(AnyPlan, FinishedJob)>> {
     if !done.result.verdict.class.is_violation() {
         return Ok(None);
     }
@@ -36,7 +35,7 @@ pub fn alone(
     let options = RunOptions { without_checks: without_checks.to_vec(), ..RunOptions::default() };
     let job = Job { options, ..Job::new(done.number, &round) };
     let mut round_run = None;
-    Pool { jobs: 1, repeat_one_of: 0, ..*pool }.run(std::iter::once(job), |finished| {
+    Pool { workers: 1, spot_check_one_in: 0, ..*pool }.run(std::iter::once(job), |finished| {
         round_run = Some(finished);
         ControlFlow::Continue(())
     })?;

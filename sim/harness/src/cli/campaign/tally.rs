@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use crate::{
     any::AnyPlan,
-    cli::campaign::coverage::{Ran, Totals},
+    cli::campaign::coverage::{RunRecord, Totals},
     result::RunResult,
     run::FAULTS_TOOK_EFFECT,
     verdict::{self, Class},
@@ -19,25 +19,23 @@ use crate::{
 #[derive(Debug, Default)]
 pub struct Tally {
     /// The counters for each scenario and re-enacted incident. The incident is empty for plans that re-enact none.
-    pub rows: BTreeMap<(String, String), Row>,
+    pub rows: BTreeMap<(String, String), TallyRow>,
     /// The sums over all runs.
     pub totals: Totals,
     /// The plan steps that had no effect, by kind and reason.
-    pub idle_steps: Causes,
-    // RENAME disarming_steps -> idle_steps_in_unarmed_runs
+    pub idle_steps: MessageCounts,
     /// The plan steps that had no effect, only from runs that proved nothing because none of their faults took effect.
-    pub disarming_steps: Causes,
+    pub idle_steps_in_unarmed_runs: MessageCounts,
     /// The explanations of the runs that were unarmed, that is, missed what they were meant to test.
-    pub why_unarmed: Causes,
+    pub why_unarmed: MessageCounts,
 }
 
-// RENAME Causes -> MessageCounts
 /// Counts how often each message occurred, treating messages that differ only in their numbers as the same. It maps
 /// each normalised message to its count and one example.
 #[derive(Debug, Default)]
-pub struct Causes(BTreeMap<String, (u64, String)>);
+pub struct MessageCounts(BTreeMap<String, (u64, String)>);
 
-impl Causes {
+impl MessageCounts {
     /// Counts one occurrence of a message.
     fn add(&mut self, message: String) {
         let (count, example) = self.0.entry(verdict::normal(&message)).or_insert_with(|| (0, message.clone()));
@@ -56,14 +54,12 @@ impl Causes {
     }
 }
 
-// RENAME Row -> TallyRow
 /// The counters for one row of the summary table of `run`, usually the runs of one scenario. `--json` prints them, too.
 #[derive(Clone, Debug, Default, Serialize)]
-pub struct Row {
-    // RENAME drawn -> runs
+pub struct TallyRow {
     /// The number of runs.
     #[serde(rename = "drawn")]
-    pub drawn: u64,
+    pub runs: u64,
     /// The number of runs that reached all of their triggers, the events that a run must reach to count as a pass.
     pub armed: u64,
     /// The number of runs per verdict class. Known failures count as a class of their own.
@@ -84,7 +80,7 @@ pub struct Row {
     pub checks: BTreeSet<String>,
 }
 
-impl Row {
+impl TallyRow {
     /// Returns the number of runs in a verdict class, not counting known failures.
     pub fn count(&self, class: Class) -> u64 {
         self.classes.get(class.as_str()).copied().unwrap_or(0)
@@ -96,8 +92,8 @@ impl Row {
     }
 
     /// Adds the counters of another row to this one.
-    pub fn add(&mut self, other: &Row) {
-        self.drawn += other.drawn;
+    pub fn add(&mut self, other: &TallyRow) {
+        self.runs += other.runs;
         self.armed += other.armed;
         self.steps += other.steps;
         self.events += other.events;
@@ -122,7 +118,7 @@ impl Tally {
     pub(crate) fn add(&mut self, plan: &AnyPlan, result: &RunResult) {
         let stats = &result.stats;
         let class = result.verdict.class;
-        let run = Ran::new(plan, result, false, &plan.body.known_failures);
+        let run = RunRecord::new(plan, result, false, &plan.body.known_failures);
         self.totals.add(&run);
         if class == Class::Unarmed {
             self.why_unarmed.add(result.verdict.detail.clone());
@@ -133,14 +129,14 @@ impl Tally {
             *idle_steps.entry(format!("`{}`: {}", idle.kind, verdict::normal(&idle.why))).or_default() += 1;
             let message = format!("`{}`: {}", idle.kind, idle.why);
             if class == Class::Unarmed && result.verdict.check == FAULTS_TOOK_EFFECT {
-                self.disarming_steps.add(message.clone());
+                self.idle_steps_in_unarmed_runs.add(message.clone());
             }
             self.idle_steps.add(message);
         }
 
-        let key = (plan.row().to_owned(), plan.history.clone().unwrap_or_default());
-        self.rows.entry(key).or_default().add(&Row {
-            drawn: 1,
+        let key = (plan.summary_row_name().to_owned(), plan.history.clone().unwrap_or_default());
+        self.rows.entry(key).or_default().add(&TallyRow {
+            runs: 1,
             armed: u64::from(result.is_armed() && !matches!(class, Class::Unarmed | Class::Harness)),
             classes: BTreeMap::from([(run.class_name(), 1)]),
             steps: stats.steps,
@@ -154,20 +150,19 @@ impl Tally {
     }
 
     /// Returns the sum of all rows.
-    pub fn total(&self) -> Row {
-        let mut total = Row::default();
+    pub fn total(&self) -> TallyRow {
+        let mut total = TallyRow::default();
         for row in self.rows.values() {
             total.add(row);
         }
         total
     }
 
-    // RENAME unarmed -> unarmed_rows
     /// Returns the scenario and incident of each row in which too many runs missed what they were meant to test.
-    pub fn unarmed(&self) -> impl Iterator<Item = &(String, String)> {
+    pub fn unarmed_rows(&self) -> impl Iterator<Item = &(String, String)> {
         self.rows
             .iter()
-            .filter(|(_, row)| self.totals.are_too_many_unarmed(row.count(Class::Unarmed), row.drawn))
+            .filter(|(_, row)| self.totals.are_too_many_unarmed(row.count(Class::Unarmed), row.runs))
             .map(|(key, _)| key)
     }
 }

@@ -13,7 +13,7 @@ use histories::{
 };
 
 use crate::cli::{
-    campaign::keep,
+    campaign::save,
     check::{anomalies, page},
     exit, input,
     output::{self, counted},
@@ -134,7 +134,7 @@ fn report_workload(name: &str, kind: Kind, report: &Report, recorded: &Recorded,
     if let Some(out) = &args.html
         && status == exit::VIOLATION
     {
-        keep::write(out, &anomalies::render(name, &result, report))?;
+        save::write_atomically(out, &anomalies::render(name, &result, report))?;
         text.push_str(&format!("Page: {}\n", out.display()));
     }
     output::print(&text);
@@ -184,7 +184,7 @@ fn check_registers(name: &str, mut recorded: Recorded, args: &Args) -> anyhow::R
             text.push_str(&format!("  Line {line} has no line break. If its value is incomplete, remove the line.\n"));
         }
         if let Some(out) = &args.html {
-            keep::write(out, &page::render(name, history, violation))?;
+            save::write_atomically(out, &page::render(name, history, violation))?;
             text.push_str(&format!("Page: {}\n", out.display()));
         }
     }

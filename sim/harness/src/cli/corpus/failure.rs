@@ -16,14 +16,14 @@ use crate::{
     cli::{
         called,
         campaign::{
-            keep::{self, PARTIAL_EXTENSION},
             known,
-            pool::Done,
+            pool::FinishedJob,
+            save::{self, PARTIAL_EXTENSION},
         },
-        output::any_failure::blamed_report,
+        output::any_failure::full_report_with_control,
         report as page,
     },
-    plan::{error::Problem, text_of},
+    plan::{decode_utf8, error::Problem},
     report::{blame::Blame, page::Others},
     verdict::Class,
 };
@@ -37,9 +37,8 @@ pub const SHRUNK_PLAN_FILE: &str = "shrunk.toml";
 /// The file in a failure's directory that holds the text report of the original plan.
 pub const TEXT_REPORT_FILE: &str = "report.txt";
 
-// RENAME PAGE -> HTML_REPORT_FILE
 /// The file in a failure's directory that holds the HTML report of the original plan.
-pub const PAGE: &str = "report.html";
+pub const HTML_REPORT_FILE: &str = "report.html";
 
 /// The file in a failure's directory that holds its [`FailureRecord`].
 const RECORD_FILE: &str = "verdict.json";
@@ -164,9 +163,8 @@ pub struct Shrunk {
 /// A failure that is saved in a corpus, as loaded from its directory.
 #[derive(Clone)]
 pub struct CorpusFailure {
-    // RENAME folder -> dir
     /// The failure's own directory, below `failures/`.
-    pub folder: PathBuf,
+    pub dir: PathBuf,
     /// The content of `verdict.json`.
     pub record: FailureRecord,
     /// The plan as it first failed. `None` if the file is missing, damaged, or not readable by this build.
@@ -195,7 +193,7 @@ impl CorpusFailure {
         // If the shrunk plan is lost, forget that shrinking succeeded.
         record.shrunk = record.shrunk.filter(|statistics| statistics.error.is_some() || shrunk.is_some());
 
-        let failure = Self { folder: dir.to_owned(), record, original, shrunk };
+        let failure = Self { dir: dir.to_owned(), record, original, shrunk };
         if reader.is_repairing() && is_rebuilt {
             failure.save_record()?;
         }
@@ -204,12 +202,12 @@ impl CorpusFailure {
 
     /// Writes `verdict.json`. The caller must hold the corpus lock.
     pub fn save_record(&self) -> anyhow::Result<()> {
-        reader::write_json(&self.folder.join(RECORD_FILE), &self.record)
+        reader::write_json(&self.dir.join(RECORD_FILE), &self.record)
     }
 
     /// Returns the name of the failure's directory, by which commands refer to it.
     pub fn name(&self) -> String {
-        self.folder.file_name().unwrap_or_default().to_string_lossy().into_owned()
+        self.dir.file_name().unwrap_or_default().to_string_lossy().into_owned()
     }
 
     /// Returns the key under which a campaign notes, in `still_fail`, that replaying this failure reproduced it. That
@@ -232,7 +230,7 @@ impl CorpusFailure {
     pub fn plans(&self) -> impl Iterator<Item = (PathBuf, &AnyPlan)> {
         [(SHRUNK_PLAN_FILE, &self.shrunk), (ORIGINAL_PLAN_FILE, &self.original)]
             .into_iter()
-            .filter_map(|(file, plan)| plan.as_ref().map(|plan| (self.folder.join(file), plan)))
+            .filter_map(|(file, plan)| plan.as_ref().map(|plan| (self.dir.join(file), plan)))
     }
 
     /// Returns the shrunk plan if it is usable, and otherwise the original.
@@ -249,15 +247,14 @@ impl CorpusFailure {
     /// plans' step kinds as ingredients and cause. A `known` entry with a `when` clause can then match it.
     pub fn fill_in_ingredients(&mut self) {
         if self.record.ingredients.is_none() {
-            self.record.ingredients = self.original.as_ref().or(self.shrunk.as_ref()).map(AnyPlan::kinds_of_steps);
-            self.record.cause = self.shrunk.as_ref().map(AnyPlan::kinds_of_steps);
+            self.record.ingredients = self.original.as_ref().or(self.shrunk.as_ref()).map(AnyPlan::step_kinds);
+            self.record.cause = self.shrunk.as_ref().map(AnyPlan::step_kinds);
         }
     }
 
-    // RENAME reproduce -> reproduce_line
     /// Returns the `Reproduce:` line with the command that replays this failure. It names the shrunk plan, unless the
     /// last replay showed that only the original still fails.
-    pub fn reproduce(&self) -> String {
+    pub fn reproduce_line(&self) -> String {
         let only_original_fails =
             self.record.replay.as_ref().is_some_and(|replay| replay.result == ReplayResult::OnlyOriginalFails);
         let plan = if only_original_fails { self.plans().last() } else { self.plans().next() };
@@ -270,7 +267,7 @@ impl CorpusFailure {
 
 impl FailureRecord {
     /// Builds the record for a run that just failed in the campaign described by `header`.
-    pub fn new(plan: &AnyPlan, done: &Done, header: &Header) -> Self {
+    pub fn new(plan: &AnyPlan, done: &FinishedJob, header: &Header) -> Self {
         let verdict = &done.result.verdict;
         let ingredients = known::ingredients(&header.identity.known, plan, &done.result);
         Self {
@@ -378,13 +375,21 @@ impl FailureRecord {
 
     /// Writes the original plan, the reports and this record to the existing directory `dir`. The HTML report refers to
     /// the plan in `final_dir`, which differs from `dir` if that is temporary and will be renamed.
-    pub fn write_files(&self, dir: &Path, final_dir: &Path, plan: &AnyPlan, done: &Done) -> anyhow::Result<()> {
-        let Done { result, history, blame, .. } = done;
-        keep::write(&dir.join(ORIGINAL_PLAN_FILE), &plan.kept(result, &self.build))?;
-        keep::write(&dir.join(TEXT_REPORT_FILE), &blamed_report(plan, done))?;
+    pub fn write_files(&self, dir: &Path, final_dir: &Path, plan: &AnyPlan, done: &FinishedJob) -> anyhow::Result<()> {
+        let FinishedJob { result, history, blame, .. } = done;
+        save::write_atomically(&dir.join(ORIGINAL_PLAN_FILE), &plan.to_saved_text(result, &self.build))?;
+        save::write_atomically(&dir.join(TEXT_REPORT_FILE), &full_report_with_control(plan, done))?;
         if let Some(history) = history {
             let plan_path = final_dir.join(ORIGINAL_PLAN_FILE);
-            page::write(&dir.join(PAGE), &plan_path, plan, result, history, &Others::default(), blame.as_ref())?;
+            page::write_html(
+                &dir.join(HTML_REPORT_FILE),
+                &plan_path,
+                plan,
+                result,
+                history,
+                &Others::default(),
+                blame.as_ref(),
+            )?;
         }
         // The record comes last, so that a process that finds it also finds the other files.
         reader::write_json(&dir.join(RECORD_FILE), self)
@@ -402,7 +407,7 @@ fn read_plan(
     reader: &mut Reader,
 ) -> anyhow::Result<Option<AnyPlan>> {
     let Some(bytes) = reader.read_bytes(path)? else { return Ok(None) };
-    let problem = match text_of(&bytes).and_then(|text| systems.parse(text)) {
+    let problem = match decode_utf8(&bytes).and_then(|text| systems.parse(text)) {
         Ok(plan) => match &plan.recorded {
             None => "the file is damaged: it has no recorded outcome".to_owned(),
             Some(recorded) if expected_fingerprint.is_some_and(|expected| expected != recorded.fingerprint) => {

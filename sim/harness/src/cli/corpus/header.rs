@@ -41,11 +41,10 @@ impl Header {
         self.identity.source == other.identity.source && self.search.generator_hash == other.search.generator_hash
     }
 
-    // RENAME expects_everything -> expects_full_coverage
     /// Whether the campaign should reach every step, knob and fault that is not omitted on purpose. That requires
     /// random plans without `--focus`, and for a system file, that the corpus records what its plans omit.
-    pub fn expects_everything(&self, system: &AnySystem) -> bool {
-        self.identity.source == system.swarm() && !(system.needs_file && self.search.is_empty())
+    pub fn expects_full_coverage(&self, system: &AnySystem) -> bool {
+        self.identity.source == system.swarm() && !(system.needs_system_file && self.search.is_empty())
     }
 }
 

@@ -16,24 +16,24 @@ use anyhow::Context;
 
 use super::{
     CorpusArg,
+    directory::Corpus,
     failure::{
         CorpusFailure, FailureRecord, ORIGINAL_PLAN_FILE, SHRUNK_PLAN_FILE, TEXT_REPORT_FILE, UNKNOWN_CAMPAIGN,
         is_dir_for_fingerprint,
     },
-    folder::Folder,
     header::Header,
     into_usage_error, print_notes,
     reader::{self, FORMAT_VERSION, Reader},
     shard_state::ShardState,
-    sorted::Overview,
+    status::Overview,
 };
 use crate::{
     any::Systems,
     cli::{
         campaign::{
             coverage::gaps,
-            keep,
-            proof::{Proof, Runs},
+            exit_status::{Assessment, Assessor},
+            save,
         },
         exit,
         input::{self, Refused},
@@ -60,8 +60,8 @@ pub struct Args {
 
 /// Runs `corpus merge`, and returns the exit status of the merged campaign.
 pub fn merge(systems: Systems, args: &Args) -> anyhow::Result<u8> {
-    let sources = args.from.iter().map(|dir| Folder::open(systems, dir)).collect::<Result<Vec<_>, _>>()?;
-    let target = Folder::create(systems, &args.corpus.corpus)?;
+    let sources = args.from.iter().map(|dir| Corpus::open(systems, dir)).collect::<Result<Vec<_>, _>>()?;
+    let target = Corpus::create(systems, &args.corpus.corpus)?;
     for source in &sources {
         if input::is_same(source.dir(), target.dir()) {
             return Err(Refused(format!("{}: a corpus cannot be merged into itself", source.dir().display())).into());
@@ -73,7 +73,7 @@ pub fn merge(systems: Systems, args: &Args) -> anyhow::Result<u8> {
     let mut source_violations = 0;
     for source in &sources {
         // A source's violations count even if its seeds belong to another build.
-        let overview = Overview::of(source, &mut Reader::read_only()).map_err(into_usage_error)?;
+        let overview = Overview::read(source, &mut Reader::read_only()).map_err(into_usage_error)?;
         source_violations += overview.open_violations();
         uncopied.extend(merge_corpus(&target, source).map_err(into_usage_error)?);
     }
@@ -92,7 +92,7 @@ pub fn merge(systems: Systems, args: &Args) -> anyhow::Result<u8> {
     }
     for source in incompatible {
         output::print(&format!("{} alone, since it has another campaign:\n", source.dir().display()));
-        status = Proof::worse_status(status, report_status(source, 0)?);
+        status = Assessment::worse_status(status, report_status(source, 0)?);
     }
 
     if uncopied.is_empty() {
@@ -105,41 +105,41 @@ pub fn merge(systems: Systems, args: &Args) -> anyhow::Result<u8> {
 
 /// Prints what the current campaign in a corpus tested across all its shards, and returns the exit status that `fuzz`
 /// would give it. `other_violations` counts violations from other corpora, which also cause status 1.
-fn report_status(corpus: &Folder, other_violations: u64) -> anyhow::Result<u8> {
-    let overview = Overview::of(corpus, &mut Reader::read_only())?;
+fn report_status(corpus: &Corpus, other_violations: u64) -> anyhow::Result<u8> {
+    let overview = Overview::read(corpus, &mut Reader::read_only())?;
     let system = overview.system;
     let totals = overview.summary.as_ref().map(|summary| summary.totals.clone()).unwrap_or_default();
     let gaps = match overview.summary.as_ref().map(|summary| &summary.campaign) {
-        Some(header) if header.expects_everything(system) => {
+        Some(header) if header.expects_full_coverage(system) => {
             if corpus.covers_whole_search(header, system)? {
-                Some(gaps::gaps_of_corpus(system, &header.search.left_out, &totals))
+                Some(gaps::find_without_system_file(system, &header.search.left_out, &totals))
             } else {
                 None
             }
         }
         _ => Some(Vec::new()),
     };
-    let assessment = Runs::new(system, &totals)
+    let assessment = Assessor::new(system, &totals)
         .with_gaps(gaps.as_deref())
         .with_other_failures(overview.open_violations() + other_violations)
-        .proof();
+        .assess();
 
-    let mut lines = crate::explored::lines(&totals.explored());
-    lines.extend(obligations::lines(&totals.obligations(system)));
+    let mut lines = crate::explored::summary_lines(&totals.explored());
+    lines.extend(obligations::summary_lines(&totals.obligations(system)));
     // The lines about obligations may already include some of the reasons why the campaign is inconclusive.
     let mut reasons: Vec<String> = assessment.lines().lines().map(str::to_owned).collect();
     reasons.retain(|reason| !lines.contains(reason));
     lines.extend(reasons);
-    output::print(&any_failure::summed_up(&lines, ""));
+    output::print(&any_failure::summary_lines(&lines, ""));
     if !overview.failures.is_empty() {
-        output::print(&format!("failures: {}\n", overview.counts()));
+        output::print(&format!("failures: {}\n", overview.format_counts()));
     }
     Ok(assessment.status)
 }
 
 /// Merges the failures and seeds of one corpus into `target`, and prints a line about the result. Returns the
 /// directories of the failures that could not be copied.
-fn merge_corpus(target: &Folder, source: &Folder) -> anyhow::Result<Vec<PathBuf>> {
+fn merge_corpus(target: &Corpus, source: &Corpus) -> anyhow::Result<Vec<PathBuf>> {
     let mut reader = Reader::read_only();
     let failures = source.failures(&mut reader)?;
     let mut new = 0;
@@ -163,7 +163,7 @@ fn merge_corpus(target: &Folder, source: &Folder) -> anyhow::Result<Vec<PathBuf>
 /// are the ones that could be loaded from `source`.
 ///
 /// A failure is lost if `target` has nothing with its fingerprint, or if that fingerprint can stand for several bugs.
-fn find_uncopied(target: &Folder, source: &Folder, failures: &[CorpusFailure]) -> anyhow::Result<Vec<PathBuf>> {
+fn find_uncopied(target: &Corpus, source: &Corpus, failures: &[CorpusFailure]) -> anyhow::Result<Vec<PathBuf>> {
     let mut missing_fingerprints: BTreeSet<String> =
         failures.iter().map(|failure| failure.record.fingerprint.clone()).collect();
     // The campaign's totals also list the fingerprints of failures whose records are damaged.
@@ -177,14 +177,14 @@ fn find_uncopied(target: &Folder, source: &Folder, failures: &[CorpusFailure]) -
     let mut uncopied = reader::list_dir(&source.failures_dir())?;
     uncopied.retain(|dir| {
         missing_fingerprints.iter().any(|fingerprint| is_dir_for_fingerprint(dir, fingerprint))
-            || failures.iter().filter(is_irreplaceable).any(|failure| failure.folder == *dir)
+            || failures.iter().filter(is_irreplaceable).any(|failure| failure.dir == *dir)
     });
     Ok(uncopied)
 }
 
 /// Copies a failure from another corpus into `target`, or updates the matching failure that is already there. Returns
 /// whether it added a new directory.
-fn merge_failure(target: &Folder, incoming: &CorpusFailure) -> anyhow::Result<bool> {
+fn merge_failure(target: &Corpus, incoming: &CorpusFailure) -> anyhow::Result<bool> {
     let mut reader = Reader::repairing();
     let same_fingerprint = target.failures_with_fingerprint(&incoming.record.fingerprint, &mut reader)?;
     print_notes(&reader);
@@ -201,7 +201,7 @@ fn merge_failure(target: &Folder, incoming: &CorpusFailure) -> anyhow::Result<bo
         FailureRecord { first_campaign: UNKNOWN_CAMPAIGN, campaign: UNKNOWN_CAMPAIGN, ..incoming.record.clone() };
     target.create_failure_dir(&dir, |staging_dir| {
         copy_plans(incoming, staging_dir)?;
-        CorpusFailure { folder: staging_dir.to_owned(), record, ..incoming.clone() }.save_record()
+        CorpusFailure { dir: staging_dir.to_owned(), record, ..incoming.clone() }.save_record()
     })?;
     Ok(true)
 }
@@ -215,13 +215,13 @@ fn is_same_failure(one: &FailureRecord, other: &FailureRecord) -> bool {
 
 /// Improves a failure in `target` with the same failure from another corpus. It takes over a better original plan, a
 /// smaller shrunk plan, and the result of a replay that the target's campaign lacks.
-fn update_failure(target: &Folder, existing: &CorpusFailure, incoming: &CorpusFailure) -> anyhow::Result<()> {
+fn update_failure(target: &Corpus, existing: &CorpusFailure, incoming: &CorpusFailure) -> anyhow::Result<()> {
     let mut merged = existing.clone();
 
     let is_better_original = existing.original.is_none()
         || (existing.record.build == incoming.record.build && existing.should_be_replaced_by(&incoming.record));
     if is_better_original && incoming.original.is_some() {
-        copy_original(incoming, &existing.folder)?;
+        copy_original(incoming, &existing.dir)?;
         merged.record = FailureRecord {
             first_campaign: existing.record.first_campaign,
             campaign: existing.record.campaign,
@@ -235,7 +235,7 @@ fn update_failure(target: &Folder, existing: &CorpusFailure, incoming: &CorpusFa
         _ => usize::MAX,
     };
     if shrunk_steps(incoming) < shrunk_steps(existing) {
-        copy_file(incoming, SHRUNK_PLAN_FILE, &existing.folder)?;
+        copy_file(incoming, SHRUNK_PLAN_FILE, &existing.dir)?;
         merged.record.shrunk.clone_from(&incoming.record.shrunk);
         merged.record.cause.clone_from(&incoming.record.cause);
     }
@@ -268,7 +268,7 @@ fn copy_plans(failure: &CorpusFailure, to: &Path) -> anyhow::Result<()> {
 /// Copies a failure's original plan, and its text report if there is one, to the directory `to`.
 fn copy_original(failure: &CorpusFailure, to: &Path) -> anyhow::Result<()> {
     copy_file(failure, ORIGINAL_PLAN_FILE, to)?;
-    if failure.folder.join(TEXT_REPORT_FILE).exists() {
+    if failure.dir.join(TEXT_REPORT_FILE).exists() {
         copy_file(failure, TEXT_REPORT_FILE, to)?;
     }
     Ok(())
@@ -276,14 +276,14 @@ fn copy_original(failure: &CorpusFailure, to: &Path) -> anyhow::Result<()> {
 
 /// Atomically copies the text file `name` from a failure's directory to the directory `to`.
 fn copy_file(failure: &CorpusFailure, name: &str, to: &Path) -> anyhow::Result<()> {
-    let from = failure.folder.join(name);
+    let from = failure.dir.join(name);
     let bytes = std::fs::read(&from).with_context(|| format!("cannot read {}", from.display()))?;
-    keep::write(&to.join(name), &String::from_utf8_lossy(&bytes))
+    save::write_atomically(&to.join(name), &String::from_utf8_lossy(&bytes))
 }
 
 /// Whether the seeds of two corpora cannot be added up, because their campaigns differ in build, system or plans, or
 /// used the same host file with different contents. False if either corpus has no campaign.
-fn is_incompatible(target: &Folder, source: &Folder) -> anyhow::Result<bool> {
+fn is_incompatible(target: &Corpus, source: &Corpus) -> anyhow::Result<bool> {
     let ours = target.current_campaign(&mut Reader::read_only())?;
     let theirs = source.current_campaign(&mut Reader::read_only())?;
     let (Some(ours), Some(theirs)) = (ours, theirs) else { return Ok(false) };
@@ -292,7 +292,7 @@ fn is_incompatible(target: &Folder, source: &Folder) -> anyhow::Result<bool> {
 
 /// Adds the finished seeds of `source`, with their totals, to the campaign in `target`. A target without a campaign
 /// adopts that of the source. Returns a phrase for the output, such as `12 seeds added`.
-fn merge_seeds(target: &Folder, source: &Folder, reader: &mut Reader) -> anyhow::Result<String> {
+fn merge_seeds(target: &Corpus, source: &Corpus, reader: &mut Reader) -> anyhow::Result<String> {
     let Some(theirs) = source.current_campaign(reader)? else { return Ok("no seeds".to_owned()) };
     let ours = match target.current_campaign(&mut Reader::read_only())? {
         Some(ours) => ours,
@@ -330,7 +330,7 @@ enum NewSeeds {
 }
 
 /// Merges the state of one source shard into the same shard of the target's campaign, so that no seed counts twice.
-fn merge_shard(target: &Folder, header: &Header, incoming: &ShardState) -> anyhow::Result<NewSeeds> {
+fn merge_shard(target: &Corpus, header: &Header, incoming: &ShardState) -> anyhow::Result<NewSeeds> {
     let (files, _lock) = target.lock_shard(header, incoming.shard)?;
     let mut other_shards = target.shard_states(header, &mut Reader::read_only())?;
     other_shards.retain(|other| other.shard != incoming.shard);

@@ -13,14 +13,14 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 
 use super::{
+    directory::Corpus,
     failure::{self, CorpusFailure, FailureRecord, Shrunk},
-    folder::Folder,
     header::Header,
     reader::{self, Reader},
 };
 use crate::{
     any::AnyPlan,
-    cli::campaign::{keep, pool::Done},
+    cli::campaign::{pool::FinishedJob, save},
     system::KnownEntry,
 };
 
@@ -63,10 +63,10 @@ enum Placement {
     Duplicate(PathBuf),
 }
 
-impl Folder {
+impl Corpus {
     /// Saves a failing run if it may be a new bug, or if it is a better example than the saved plan. This takes the
     /// corpus lock.
-    pub fn save_run(&self, plan: &AnyPlan, done: &Done, header: &Header) -> anyhow::Result<SaveOutcome> {
+    pub fn save_run(&self, plan: &AnyPlan, done: &FinishedJob, header: &Header) -> anyhow::Result<SaveOutcome> {
         let lock = self.lock()?;
         let mut record = FailureRecord::new(plan, done, header);
         let mut reader = Reader::repairing();
@@ -82,8 +82,8 @@ impl Folder {
                 // If shrinking failed while the original plan was missing, it may succeed with this one.
                 let still_applies = |shrunk: &Shrunk| shrunk.error.is_none() || existing.original.is_some();
                 record.shrunk = existing.record.shrunk.clone().filter(still_applies);
-                record.write_files(&existing.folder, &existing.folder, plan, done)?;
-                (existing.folder, Novelty::Replacement)
+                record.write_files(&existing.dir, &existing.dir, plan, done)?;
+                (existing.dir, Novelty::Replacement)
             }
             Placement::Duplicate(dir) => (dir, Novelty::Duplicate),
         };
@@ -92,7 +92,7 @@ impl Folder {
     }
 
     /// Whether [`Corpus::save_run`] would save this failing run right now, instead of dropping it as a duplicate.
-    pub fn would_save(&self, plan: &AnyPlan, done: &Done, header: &Header) -> anyhow::Result<bool> {
+    pub fn would_save(&self, plan: &AnyPlan, done: &FinishedJob, header: &Header) -> anyhow::Result<bool> {
         let record = FailureRecord::new(plan, done, header);
         let placement = self.choose_placement(&record, &header.identity.known, &mut Reader::read_only())?;
         Ok(!matches!(placement, Placement::Duplicate(_)))
@@ -115,7 +115,7 @@ impl Folder {
             let _ = std::fs::remove_dir_all(&staging_dir);
         }
         created?;
-        keep::sync_parent_dir(dir)
+        save::sync_parent_dir(dir)
     }
 
     /// Reads the saved failures that have this fingerprint, without reading the rest of the corpus.
@@ -148,7 +148,7 @@ impl Folder {
         };
         std::iter::once(plain.clone())
             .chain((0..).map(with_suffix))
-            .find(|candidate| same_fingerprint.iter().all(|saved| saved.folder != *candidate))
+            .find(|candidate| same_fingerprint.iter().all(|saved| saved.dir != *candidate))
             .expect("there are more names than failures")
     }
 
@@ -174,7 +174,7 @@ impl Folder {
         }
 
         Ok(match replaceable.or_else(|| find_representative(record, &same_fingerprint, known)) {
-            Some(saved) => Placement::Duplicate(saved.folder.clone()),
+            Some(saved) => Placement::Duplicate(saved.dir.clone()),
             None => Placement::New(self.unused_failure_dir(record, &same_fingerprint)),
         })
     }

@@ -7,14 +7,14 @@ use std::{collections::BTreeMap, path::PathBuf};
 
 use super::{
     NamedCorpus,
-    folder::{CAMPAIGNS_DIR, FAILURES_DIR, Folder, SHARDS_DIR},
+    directory::{CAMPAIGNS_DIR, Corpus, FAILURES_DIR, SHARDS_DIR},
     print_notes,
     reader::{DAMAGED_EXTENSION, Reader, has_extension, list_dir},
-    sorted::{Overview, Sorted, Status},
+    status::{ClassifiedFailure, Overview, Status},
 };
 use crate::{
     any::Systems,
-    cli::{exit, fixed, input::Refused, output},
+    cli::{exit, fix_confidence, input::Refused, output},
 };
 
 /// Arguments of `corpus prune`.
@@ -29,26 +29,26 @@ pub struct Args {
 
 /// Runs `corpus prune`, which deletes resolved failures and damaged files, and prints each path.
 pub fn prune(systems: Systems, args: &Args) -> anyhow::Result<u8> {
-    let corpus = Folder::open(systems, &args.corpus.dir(systems)?)?;
+    let corpus = Corpus::open(systems, &args.corpus.dir(systems)?)?;
     let lock = corpus.lock()?;
     let mut reader = Reader::read_only();
-    let overview = Overview::of(&corpus, &mut reader)?;
+    let overview = Overview::read(&corpus, &mut reader)?;
     print_notes(&reader);
 
     let mut to_remove: Vec<PathBuf> = Vec::new();
     for group in group_by_cause(&overview.failures) {
         let retained = plan_to_retain(&group);
-        if let Some(Sorted { failure, sightings, .. }) = retained {
+        if let Some(ClassifiedFailure { failure, sightings, .. }) = retained {
             let reason = sightings.luck_in_words();
             output::print(&format!(
                 "kept {}, the last plan of its cause: it is absent, but {reason}\n",
-                failure.folder.display()
+                failure.dir.display()
             ));
         }
-        for Sorted { failure, status, .. } in group {
-            let is_retained = retained.is_some_and(|retained| retained.failure.folder == failure.folder);
+        for ClassifiedFailure { failure, status, .. } in group {
+            let is_retained = retained.is_some_and(|retained| retained.failure.dir == failure.dir);
             if *status == Status::Resolved && !is_retained {
-                to_remove.push(failure.folder.clone());
+                to_remove.push(failure.dir.clone());
             }
         }
     }
@@ -69,7 +69,7 @@ pub fn prune(systems: Systems, args: &Args) -> anyhow::Result<u8> {
 }
 
 /// Lists the files and directories in a corpus that were renamed to `*.damaged`.
-fn find_damaged_files(corpus: &Folder) -> Result<Vec<PathBuf>, Refused> {
+fn find_damaged_files(corpus: &Corpus) -> Result<Vec<PathBuf>, Refused> {
     let mut dirs = ["", FAILURES_DIR, SHARDS_DIR, CAMPAIGNS_DIR].map(|name| corpus.dir().join(name)).to_vec();
     dirs.extend(list_dir(&corpus.failures_dir())?.into_iter().filter(|path| path.is_dir()));
 
@@ -82,8 +82,8 @@ fn find_damaged_files(corpus: &Folder) -> Result<Vec<PathBuf>, Refused> {
 
 /// Groups the failures that look like the same bug, because they have the same fingerprint and cause. If a failure's
 /// cause is not known, all the step kinds, crash points and choices in its plan take the place of the cause.
-fn group_by_cause(failures: &[Sorted]) -> Vec<Vec<&Sorted>> {
-    let mut groups = BTreeMap::<_, Vec<&Sorted>>::new();
+fn group_by_cause(failures: &[ClassifiedFailure]) -> Vec<Vec<&ClassifiedFailure>> {
+    let mut groups = BTreeMap::<_, Vec<&ClassifiedFailure>>::new();
     for classified in failures {
         let record = &classified.failure.record;
         let key = (&record.fingerprint, record.cause.as_ref().or(record.ingredients.as_ref()));
@@ -94,9 +94,9 @@ fn group_by_cause(failures: &[Sorted]) -> Vec<Vec<&Sorted>> {
 
 /// Given the saved failures for one bug, returns the one with the smallest plan if it must survive pruning. That is the
 /// case if all of them are resolved, but the passes since could still be luck by the standard of `confirm`.
-fn plan_to_retain<'a>(group: &[&'a Sorted]) -> Option<&'a Sorted> {
+fn plan_to_retain<'a>(group: &[&'a ClassifiedFailure]) -> Option<&'a ClassifiedFailure> {
     let all_resolved = group.iter().all(|classified| classified.status == Status::Resolved);
-    let is_fix_uncertain = group.iter().any(|classified| classified.sightings.luck() > fixed::FIXED);
+    let is_fix_uncertain = group.iter().any(|classified| classified.sightings.luck() > fix_confidence::FIXED_THRESHOLD);
     if !all_resolved || !is_fix_uncertain {
         return None;
     }

@@ -10,7 +10,7 @@ use std::{
 
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::cli::{campaign::keep, input::Refused};
+use crate::cli::{campaign::save, input::Refused};
 
 /// The format version of all JSON files in a corpus. A file with a greater version stops the command.
 pub const FORMAT_VERSION: u64 = 1;
@@ -154,7 +154,7 @@ pub fn parse_json<T: CorpusFile>(bytes: &[u8], path: &Path) -> Result<Result<T, 
 pub fn write_json<T: CorpusFile>(path: &Path, content: &T) -> anyhow::Result<()> {
     let mut text = if T::IS_PRETTY { serde_json::to_string_pretty(content)? } else { serde_json::to_string(content)? };
     text.push('\n');
-    keep::write(path, &text)
+    save::write_atomically(path, &text)
 }
 
 /// Renames a damaged file to the first unused name of `NAME.damaged`, `NAME.2.damaged` and so on, and returns the new

@@ -25,9 +25,9 @@ use super::{
 use crate::{
     cli::{
         campaign::{
-            coverage::{Ran, Totals},
+            coverage::{RunRecord, Totals},
             intervals::Intervals,
-            keep::PARTIAL_EXTENSION,
+            save::PARTIAL_EXTENSION,
         },
         fuzz::shard::Shard,
         input::Refused,
@@ -117,7 +117,7 @@ impl ShardState {
 
     /// Marks a run's seed as finished and counts its result. Does nothing if the seed is already finished or belongs to
     /// another shard, so replaying a journal twice is harmless.
-    pub fn add(&mut self, run: &Ran) {
+    pub fn add(&mut self, run: &RunRecord) {
         if !self.shard.contains(run.seed) {
             return;
         }
@@ -289,7 +289,7 @@ impl ShardWriter {
 
     /// Appends a run to the journal, which marks its seed as finished. If the run failed, save the failure first,
     /// because the seed will not run again.
-    pub fn add(&mut self, run: &Ran) -> anyhow::Result<()> {
+    pub fn add(&mut self, run: &RunRecord) -> anyhow::Result<()> {
         let mut line = serde_json::to_string(run)?;
         line.push('\n');
         if let Err(error) = self.journal.write_all(line.as_bytes()) {

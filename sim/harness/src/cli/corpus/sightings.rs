@@ -6,16 +6,16 @@
 //! this cause, and passes count only after the last campaign that may have had it.
 
 use super::{
+    directory::CampaignSummary,
     failure::{CorpusFailure, FailureRecord},
-    folder::Summary,
 };
-use crate::{cli::fixed::Sightings, verdict::Class};
+use crate::{cli::fix_confidence::Sightings, verdict::Class};
 
 /// Counts how many seeds hit a failure's bug, out of how many, and how many passed in later campaigns. All counts are
 /// zero if no campaign certainly saw it.
 ///
 /// `same_fingerprint` contains all saved failures with its fingerprint, and `campaigns` is sorted oldest first.
-pub fn count(failure: &CorpusFailure, same_fingerprint: &[CorpusFailure], campaigns: &[&Summary]) -> Sightings {
+pub fn count(failure: &CorpusFailure, same_fingerprint: &[CorpusFailure], campaigns: &[&CampaignSummary]) -> Sightings {
     let record = &failure.record;
     let last_affected = campaigns
         .iter()
@@ -23,12 +23,12 @@ pub fn count(failure: &CorpusFailure, same_fingerprint: &[CorpusFailure], campai
     let Some(last_affected) = last_affected else { return Sightings::default() };
     let (until_last_affected, since) = campaigns.split_at(last_affected + 1);
 
-    let hits_in = |summary: &Summary| count_certain_hits(record, same_fingerprint, summary);
+    let hits_in = |summary: &CampaignSummary| count_certain_hits(record, same_fingerprint, summary);
     let Some(last_hit) = until_last_affected.iter().rfind(|summary| hits_in(summary) > 0) else {
         return Sightings::default();
     };
     // A failure rate predicts nothing for a campaign that generates other plans.
-    let is_comparable = |summary: &Summary| summary.campaign.generates_same_plans(&last_hit.campaign);
+    let is_comparable = |summary: &CampaignSummary| summary.campaign.generates_same_plans(&last_hit.campaign);
     let passes =
         since.iter().filter(|summary| is_comparable(summary)).map(|summary| summary.totals.count(Class::Pass)).sum();
 
@@ -49,7 +49,7 @@ pub fn count(failure: &CorpusFailure, same_fingerprint: &[CorpusFailure], campai
 
 /// Whether any seed of a campaign may have hit this failure's bug: it failed with the same fingerprint, and its plan is
 /// not known to lack a step, crash point or choice that the bug needs.
-fn may_have_hit(record: &FailureRecord, summary: &Summary) -> bool {
+fn may_have_hit(record: &FailureRecord, summary: &CampaignSummary) -> bool {
     let Some(found) = summary.failures.get(&record.fingerprint) else { return false };
     let ruled_out = found.by_ingredients.iter().filter(|(ingredients, _)| !record.could_explain(ingredients));
     found.count > ruled_out.map(|(_, runs)| runs).sum()
@@ -57,7 +57,7 @@ fn may_have_hit(record: &FailureRecord, summary: &Summary) -> bool {
 
 /// Counts the seeds of a campaign that hit this failure's bug, leaving out those that another saved failure with the
 /// same fingerprint but a different cause could also explain.
-fn count_certain_hits(record: &FailureRecord, same_fingerprint: &[CorpusFailure], summary: &Summary) -> u64 {
+fn count_certain_hits(record: &FailureRecord, same_fingerprint: &[CorpusFailure], summary: &CampaignSummary) -> u64 {
     let Some(found) = summary.failures.get(&record.fingerprint) else { return 0 };
     // Without ingredients, the fingerprint identifies the bug.
     let Some(own_ingredients) = &record.ingredients else { return found.count };

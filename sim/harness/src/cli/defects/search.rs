@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     any::AnyPlan,
-    cli::{meter, tested::Tested},
+    cli::{meter, tested::TestedSystem},
     run::{Redraw, RunOptions},
     scenario::GenerateOptions,
     verdict::Verdict,
@@ -86,7 +86,7 @@ pub struct Tried {
 /// Runs random plans with consecutive seeds, enabling one of `defects` at a time, until each defect is found or reaches
 /// the limits. Returns one result per defect, in the same order.
 pub(super) fn search_for_defects(
-    tested: &Tested,
+    tested: &TestedSystem,
     defects: &[String],
     limits: &SearchLimits,
 ) -> anyhow::Result<Vec<Search>> {

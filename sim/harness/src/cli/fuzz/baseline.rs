@@ -50,15 +50,15 @@ impl BaselineArgs {
         let path = self.baseline.as_deref().unwrap_or(Path::new(DEFAULT_BASELINE_FILE));
         let is_focused = !source.tested.focus().is_empty();
         if self.update_baseline {
-            if !is_explicit && (system.needs_file || is_focused) {
-                let subject = if system.needs_file { "a system file" } else { "a campaign with --focus" };
+            if !is_explicit && (system.needs_system_file || is_focused) {
+                let subject = if system.needs_system_file { "a system file" } else { "a campaign with --focus" };
                 return Err(Refused(format!("{subject} has no default baseline; name one with --baseline")));
             }
             return Ok(Baseline::Update(path.to_owned()));
         }
 
         let default_applies =
-            path.exists() && source.is_random() && !is_focused && shard.count == 1 && !system.needs_file;
+            path.exists() && source.is_random() && !is_focused && shard.count == 1 && !system.needs_system_file;
         if !is_explicit && !default_applies {
             return Ok(Baseline::Ignore);
         }
@@ -108,5 +108,5 @@ impl Baseline {
 
 /// Extracts from a campaign's totals how many of its passing runs reported each kind of event.
 fn passing_run_shares(totals: &Totals) -> FactShares {
-    FactShares::of(&totals.evidence, totals.count(Class::Pass))
+    FactShares::from_evidence(&totals.evidence, totals.count(Class::Pass))
 }

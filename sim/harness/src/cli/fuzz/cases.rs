@@ -6,10 +6,10 @@
 
 use crate::{
     cli::{
-        campaign::proof::{CAMPAIGN_SUITE, Proof},
+        campaign::exit_status::{Assessment, CAMPAIGN_SUITE},
         corpus::{
             failure::TEXT_REPORT_FILE,
-            sorted::{Overview, Sorted, Status},
+            status::{ClassifiedFailure, Overview, Status},
         },
         output::{
             case::Case,
@@ -21,7 +21,7 @@ use crate::{
 
 /// Returns the CI test cases for a finished campaign: the canary if there is one, each reason why the campaign is
 /// inconclusive, and each distinct bug in the corpus.
-pub(super) fn for_campaign(overview: &Overview, assessment: &Proof, has_canary: bool) -> Vec<Case> {
+pub(super) fn for_campaign(overview: &Overview, assessment: &Assessment, has_canary: bool) -> Vec<Case> {
     let mut cases = Vec::new();
     if has_canary {
         // The campaign would have stopped if the canary had passed.
@@ -49,27 +49,27 @@ pub(super) fn for_rarer_fact(fact: &str, message: &str) -> Case {
 
 /// Returns a failed CI test case about the campaign as a whole, rather than about one run.
 fn campaign_error(name: &str, text: &str) -> Case {
-    Case::void(CAMPAIGN_SUITE, name, text)
+    Case::inconclusive(CAMPAIGN_SUITE, name, text)
 }
 
 /// Returns the CI test case for a saved failure. It fails if the failure is new or ongoing, is skipped if it is known
 /// or rare, and passes if it is resolved.
-fn for_failure(classified: &Sorted) -> Case {
-    let Sorted { failure, status, count, .. } = classified;
+fn for_failure(classified: &ClassifiedFailure) -> Case {
+    let ClassifiedFailure { failure, status, count, .. } = classified;
     let record = &failure.record;
     let label = inline(&record.label());
     let case = Case { fingerprint: label.clone(), ..Case::new(&record.scenario, label, record.class) };
     match status {
         Status::New | Status::Ongoing | Status::Known => {
-            let report = failure.folder.join(TEXT_REPORT_FILE);
+            let report = failure.dir.join(TEXT_REPORT_FILE);
             let detail = inline(record.detail.lines().next().unwrap_or_default());
             let case = Case {
                 headline: format!("{}: {detail} ({}, {count} seeds)", record.check, status.as_str()),
                 text: guarded(&std::fs::read_to_string(&report).unwrap_or_else(|_| record.detail.clone())),
-                commands: format!("{}\nReport:    {}\n", failure.reproduce(), report.display()),
+                commands: format!("{}\nReport:    {}\n", failure.reproduce_line(), report.display()),
                 ..case
             };
-            if *status == Status::Known { case.known() } else { case }
+            if *status == Status::Known { case.into_known() } else { case }
         }
         Status::Rare => {
             let headline =

@@ -9,7 +9,7 @@ use crate::{
     any::AnyPlan,
     cli::{
         campaign::{known, pool::Pool},
-        shrink::Shrunk,
+        shrink::ShrunkPlan,
         worker::Job,
     },
 };
@@ -25,7 +25,7 @@ const SEEDS_PER_ALTERNATIVE: u64 = 3;
 /// Otherwise a `known` entry with this cause would also accept a failure with a value that is meant to be safe.
 pub fn find(
     pool: Pool,
-    shrunk: &Shrunk,
+    shrunk: &ShrunkPlan,
     setup: Option<&AnyPlan>,
     known: &[known::KnownEntry],
     deadline: Instant,
@@ -34,7 +34,7 @@ pub fn find(
     let Some(mut cause) = known::ingredients(known, plan, &shrunk.result) else { return Ok(None) };
     let Some(setup) = setup else { return Ok(Some(cause)) };
 
-    let pool = Pool { confirm: false, repeat_one_of: 0, ..pool };
+    let pool = Pool { confirm_failures: false, spot_check_one_in: 0, ..pool };
     let fingerprint = &shrunk.result.verdict.fingerprint;
     for (choice, alternatives) in plan.system.typed.other_choices(plan, setup) {
         if cause.contains(&choice) && all_reproduce(pool, &alternatives, fingerprint, deadline)? {

@@ -12,14 +12,14 @@ use crate::{
     cli::{
         campaign::{
             interrupt, known,
-            pool::{Done, Pool},
+            pool::{FinishedJob, Pool},
         },
         corpus::{
             failure::{CorpusFailure, Replay, ReplayResult},
             reader::Reader,
         },
-        kept::{FURTHER_SEEDS, Kept},
         output::progress,
+        regression_plan::{RETRY_SEEDS, RegressionPlan},
         worker::Job,
     },
     verdict::Class,
@@ -68,13 +68,13 @@ fn store_results(campaign: &Campaign, failures: &[CorpusFailure], results: &[Rep
     let _lock = corpus.lock()?;
     for (replayed, result) in failures.iter().zip(results) {
         // Read the failure again, because another shard may have replaced its plan in the meantime.
-        let latest = CorpusFailure::read(corpus.systems, &replayed.folder, &mut Reader::read_only())?;
+        let latest = CorpusFailure::read(corpus.systems, &replayed.dir, &mut Reader::read_only())?;
         let Some(mut latest) = latest else { continue };
         if latest.record.campaign != replayed.record.campaign {
             continue;
         }
         latest.record.replay = Some(Replay { identity_digest: header.identity.digest(), result: *result });
-        if known::any_has_cause(&header.identity.known) && !source.tested.system.needs_file {
+        if known::any_has_cause(&header.identity.known) && !source.tested.system.needs_system_file {
             latest.fill_in_ingredients();
         }
         latest.save_record()?;
@@ -97,14 +97,14 @@ struct ReplayProgress {
     /// Why a run tested nothing, or why a plan could not run in this campaign. It is shown if `result` stays `None`.
     why_untested: Option<String>,
     /// A plan to retry with other seeds, because a step that the failure needs had no effect in its run.
-    plan_to_retry: Option<Kept>,
+    plan_to_retry: Option<RegressionPlan>,
 }
 
 /// One plan to replay, and the saved failure that it belongs to.
 struct ReplayJob {
     /// The position of the failure in the list of those being replayed.
     failure_index: usize,
-    regression: Kept,
+    regression: RegressionPlan,
 }
 
 impl Replayer<'_> {
@@ -119,7 +119,7 @@ impl Replayer<'_> {
         self.run_jobs(&smallest_plans, ReplayResult::Fails, &mut progress)?;
         let original_plans = self.prepare_jobs(failures, 1, &mut progress);
         self.run_jobs(&original_plans, ReplayResult::OnlyOriginalFails, &mut progress)?;
-        for attempt in 0..FURTHER_SEEDS {
+        for attempt in 0..RETRY_SEEDS {
             let retries = retry_jobs(&progress, attempt);
             self.run_jobs(&retries, ReplayResult::Fails, &mut progress)?;
         }
@@ -165,10 +165,10 @@ impl Replayer<'_> {
         let plans: Vec<&AnyPlan> = jobs.iter().map(|job| &job.regression.plan).collect();
         for mut done in self.run_plans(&plans)? {
             let ReplayJob { failure_index, regression } = &jobs[done.number as usize];
-            regression.weigh(&mut done.result);
+            regression.validate_pass(&mut done.result);
             let verdict = &done.result.verdict;
             let result = match verdict.class {
-                _ if regression.is_repeated_by(verdict) => Some(if_reproduced),
+                _ if regression.is_reproduced_by(verdict) => Some(if_reproduced),
                 Class::Pass => Some(ReplayResult::Gone),
                 Class::Unarmed => None,
                 _ => Some(ReplayResult::Unknown),
@@ -179,7 +179,7 @@ impl Replayer<'_> {
             if result.is_none() && progress.why_untested.is_none() {
                 progress.why_untested = Some(verdict.detail.clone());
             }
-            if regression.has_missed_a_step(&done.result) && progress.plan_to_retry.is_none() {
+            if regression.missed_needed_step(&done.result) && progress.plan_to_retry.is_none() {
                 progress.plan_to_retry = Some(regression.clone());
             }
             if result == Some(ReplayResult::Unknown) {
@@ -200,7 +200,7 @@ impl Replayer<'_> {
     }
 
     /// If a replay ended in a violation, saves it as a failure of this campaign, although none of its seeds found it.
-    fn save_if_violation(&self, plan: &AnyPlan, done: &Done) -> anyhow::Result<()> {
+    fn save_if_violation(&self, plan: &AnyPlan, done: &FinishedJob) -> anyhow::Result<()> {
         if done.result.verdict.class.is_violation() {
             self.campaign.corpus.save_run(plan, done, &self.campaign.header)?;
         }
@@ -209,13 +209,13 @@ impl Replayer<'_> {
 
     /// Runs plans in the pool with a progress bar, and returns their results in order. Each result's `number` is the
     /// index of its plan; some results are missing after an interruption.
-    fn run_plans(&mut self, plans: &[&AnyPlan]) -> std::io::Result<Vec<Done>> {
+    fn run_plans(&mut self, plans: &[&AnyPlan]) -> std::io::Result<Vec<FinishedJob>> {
         let jobs: Vec<Job> = (0..).zip(plans).map(|(number, plan)| Job::new(number, plan)).collect();
         let bar = progress::bar(jobs.len() as u64);
         bar.set_message("of earlier failures");
 
         let mut finished = Vec::new();
-        Pool { repeat_one_of: 0, ..self.campaign.pool }.run(jobs.into_iter(), |mut done| {
+        Pool { spot_check_one_in: 0, ..self.campaign.pool }.run(jobs.into_iter(), |mut done| {
             bar.inc(1);
             let plan = plans[done.number as usize];
             self.used_files.extend(self.campaign.source.take_used_files(plan, &mut done.result));
@@ -238,7 +238,7 @@ fn retry_jobs(progress: &[ReplayProgress], attempt: usize) -> Vec<ReplayJob> {
             && let Some(regression) = &progress.plan_to_retry
             && let Some(seed) = regression.other_seeds().nth(attempt)
         {
-            let regression = Kept { plan: regression.with_seed(seed), ..regression.clone() };
+            let regression = RegressionPlan { plan: regression.with_seed(seed), ..regression.clone() };
             jobs.push(ReplayJob { failure_index, regression });
         }
     }

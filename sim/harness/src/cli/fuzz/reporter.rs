@@ -12,18 +12,18 @@ use crate::{
     any::AnyPlan,
     cli::{
         campaign::{
-            coverage::{Ran, Totals, gaps::Gap},
+            coverage::{RunRecord, Totals, gaps::Gap},
+            exit_status::{Assessment, InconclusiveReason},
             known,
             planned::SETUP_FAILED,
-            pool::Done,
-            proof::{Doubt, Proof},
+            pool::FinishedJob,
         },
         corpus::{
+            directory::Corpus,
             failure::CorpusFailure,
-            folder::Folder,
             header::Header,
             placement::{Novelty, SaveOutcome},
-            sorted::{Overview, Sorted, Status},
+            status::{ClassifiedFailure, Overview, Status},
         },
         exit,
         output::{
@@ -69,7 +69,7 @@ impl Reporter {
     }
 
     /// Announces the campaign and its corpus. `finished_seeds` counts this shard's earlier runs, if it is resuming.
-    pub fn started(&self, corpus: &Folder, header: &Header, shard: Shard, finished_seeds: u64) {
+    pub fn started(&self, corpus: &Corpus, header: &Header, shard: Shard, finished_seeds: u64) {
         if self.is_json {
             self.print_json(&json!({
                 "event": "start",
@@ -140,7 +140,7 @@ impl Reporter {
 
     /// Reports a finished run. `saved` says what the corpus did with it, if it failed. With `--json`, every run gets a
     /// line; as text, only new failures do, and other runs just advance the progress bar.
-    pub fn run_finished(&self, run: &Ran, plan: &AnyPlan, done: &Done, saved: Option<&SaveOutcome>) {
+    pub fn run_finished(&self, run: &RunRecord, plan: &AnyPlan, done: &FinishedJob, saved: Option<&SaveOutcome>) {
         if let Some(saved) = saved {
             if !run.is_known {
                 self.failed_runs.set(self.failed_runs.get() + 1);
@@ -173,8 +173,8 @@ impl Reporter {
     }
 
     /// Prints a failure's full report and plan, because it could not be saved to the corpus.
-    pub fn print_unsaved(&self, plan: &AnyPlan, done: &Done) {
-        let report = any_failure::blamed_report(plan, done);
+    pub fn print_unsaved(&self, plan: &AnyPlan, done: &FinishedJob) {
+        let report = any_failure::full_report_with_control(plan, done);
         if self.is_json {
             self.print_json(&json!({
                 "event": "not-kept",
@@ -203,7 +203,7 @@ impl Reporter {
             self.print_json(&json!({
                 "event": "shrunk",
                 "fingerprint": failure.record.fingerprint,
-                "folder": failure.folder,
+                "folder": failure.dir,
                 "shrunk": shrunk,
                 "cause": failure.record.cause,
             }));
@@ -222,7 +222,7 @@ impl Reporter {
 
     /// Prints the results at the end of the campaign, after any warnings about `known` entries that matched loosely.
     pub fn final_report(&self, report: &FinalReport<'_>, shard: Shard) {
-        known::warn_about_prefixes(report.known, report.totals.known.keys());
+        known::warn_about_loose_matches(report.known, report.totals.known.keys());
         if self.is_json {
             self.print_json(&report.to_json(shard));
         } else {
@@ -242,7 +242,7 @@ impl Reporter {
 }
 
 /// Builds the `run` event that `fuzz --json` prints for each finished run. `saved` is `Some` if the run failed.
-fn run_event(run: &Ran, plan: &AnyPlan, done: &Done, saved: Option<&SaveOutcome>) -> serde_json::Value {
+fn run_event(run: &RunRecord, plan: &AnyPlan, done: &FinishedJob, saved: Option<&SaveOutcome>) -> serde_json::Value {
     let result = &done.result;
     json!({
         "event": "run",
@@ -280,7 +280,7 @@ pub struct FinalReport<'a> {
     /// Whether the corpus has runs from enough shards that an unreached step, knob or fault can fail the campaign.
     pub is_whole_search: bool,
     /// The exit status that the runs deserve, and any reasons why they are inconclusive.
-    pub assessment: &'a Proof,
+    pub assessment: &'a Assessment,
     /// The things in the system file that some run must exercise, each with whether one did.
     pub obligations: &'a [Obligation],
     /// The lines that say what the runs checked and explored, and what they did not.
@@ -301,20 +301,20 @@ impl FinalReport<'_> {
         // left out, because they have their own fields.
         let is_listed = |row: &Row| !matches!(row, Row::Met(_) | Row::Lacking(..) | Row::Against(..) | Row::Aim(_));
         let mut points_reached = totals.points_reached.clone();
-        points_reached.extend(released::marks(self.overview.system, &totals.evidence, is_listed));
+        points_reached.extend(released::legacy_counts(self.overview.system, &totals.evidence, is_listed));
         json!({
             "event": "report",
             "shard": shard.to_string(),
             "coverage": coverage::as_json(&Totals { points_reached, ..totals.clone() }, self.gaps),
-            "failures": self.overview.failures.iter().map(Sorted::as_json).collect::<Vec<_>>(),
-            "known_not_met": known::unmet(self.known, &totals.known),
+            "failures": self.overview.failures.iter().map(ClassifiedFailure::as_json).collect::<Vec<_>>(),
+            "known_not_met": known::unused_entries(self.known, &totals.known),
             "rarer_facts": self.rarer_facts.iter().map(|(fact, _)| fact).collect::<Vec<_>>(),
             "setup_failed": self.setup_failed,
             "evidence": output::json::evidence(&totals.evidence),
             "obligations": self.obligations,
             "explored": totals.explored(),
             "summary": self.summary_lines,
-            "doubts": self.assessment.doubt_kinds(),
+            "doubts": self.assessment.inconclusive_kinds(),
             "status": self.status,
         })
     }
@@ -325,12 +325,15 @@ impl FinalReport<'_> {
         let mut text = format!(
             "\n{}{}",
             coverage::table(self.overview.system, totals, self.gaps, self.is_whole_search),
-            any_failure::summed_up(self.summary_lines, "")
+            any_failure::summary_lines(self.summary_lines, "")
         );
-        text.push_str(&known::lines(self.known, &totals.known, totals.count(Class::Pass), totals.failed()));
-        for reason in &self.assessment.doubts {
+        text.push_str(&known::summary_lines(self.known, &totals.known, totals.count(Class::Pass), totals.failed()));
+        for reason in &self.assessment.inconclusive_reasons {
             // The table and the summary already mention the other reasons.
-            if matches!(reason, Doubt::NoPass | Doubt::Silent | Doubt::FileChanged(_)) {
+            if matches!(
+                reason,
+                InconclusiveReason::NoPass | InconclusiveReason::NothingChecked | InconclusiveReason::FileChanged(_)
+            ) {
                 text.push_str(&format!("{}\n", reason.line()));
             }
         }
@@ -342,7 +345,7 @@ impl FinalReport<'_> {
         }
 
         if !self.overview.failures.is_empty() {
-            text.push_str(&format!("\nfailures: {}\n", self.overview.counts()));
+            text.push_str(&format!("\nfailures: {}\n", self.overview.format_counts()));
         }
         let bugs = self.overview.distinct_bugs();
         for (bug, plan_count) in bugs.iter().filter(|(bug, _)| bug.status.is_open()) {
@@ -365,7 +368,7 @@ impl FinalReport<'_> {
 
 /// Formats a new or ongoing failure for the campaign's final report, with how to reproduce it and how to accept it as
 /// known. `plan_count` is the number of saved plans with the same cause.
-fn describe_open_bug(overview: &Overview, bug: &Sorted, plan_count: u64) -> String {
+fn describe_open_bug(overview: &Overview, bug: &ClassifiedFailure, plan_count: u64) -> String {
     let record = &bug.failure.record;
     let seeds = counted(bug.count, "seed");
     let with_same_fingerprint =
@@ -380,14 +383,14 @@ fn describe_open_bug(overview: &Overview, bug: &Sorted, plan_count: u64) -> Stri
         bug.status.as_str(),
         headline(record.class, &record.check, &record.label(), &record.detail),
         blame::lines(record.without_faults.as_ref()),
-        bug.failure.reproduce()
+        bug.failure.reproduce_line()
     );
 
     // The advice refers to the `known` key, which only system files have.
-    if record.class.is_violation() && overview.system.needs_file {
+    if record.class.is_violation() && overview.system.needs_system_file {
         let advice = match (&record.cause, &record.ingredients) {
-            (None, Some(ingredients)) if !ingredients.is_empty() => known::SHRINK_FIRST.to_owned(),
-            (cause, _) => known::advice(&record.fingerprint, cause.as_deref().unwrap_or_default()),
+            (None, Some(ingredients)) if !ingredients.is_empty() => known::SHRINK_FIRST_ADVICE.to_owned(),
+            (cause, _) => known::accept_advice(&record.fingerprint, cause.as_deref().unwrap_or_default()),
         };
         text.push_str(&format!("  {advice}"));
     }
@@ -395,11 +398,11 @@ fn describe_open_bug(overview: &Overview, bug: &Sorted, plan_count: u64) -> Stri
 }
 
 /// Formats a resolved failure for the campaign's final report, with the statistical evidence that it is fixed.
-fn describe_resolved_bug(bug: &Sorted) -> String {
+fn describe_resolved_bug(bug: &ClassifiedFailure) -> String {
     let label = inline(&bug.failure.record.label());
     let passes = counted(bug.sightings.passes, "seed");
     let luck = bug.sightings.luck_in_words();
-    let ruled_out = bug.sightings.ruled_out();
+    let ruled_out = bug.sightings.ruled_out_rate_in_words();
     format!("resolved {label}\n  {passes} passed since; {luck}\n  {ruled_out}\n")
 }
 
@@ -407,7 +410,9 @@ fn describe_resolved_bug(bug: &Sorted) -> String {
 /// `check` and `detail` instead of the fingerprint.
 fn headline(class: Class, check: &str, fingerprint: &str, detail: &str) -> String {
     match class {
-        Class::Harness => format!("{}: {}: {}", any_failure::label(class), inline(check), continued(detail, "  ")),
-        _ => format!("{}: {}", any_failure::outcome(class, check), inline(fingerprint)),
+        Class::Harness => {
+            format!("{}: {}: {}", any_failure::class_label(class), inline(check), continued(detail, "  "))
+        }
+        _ => format!("{}: {}", any_failure::outcome_label(class, check), inline(fingerprint)),
     }
 }

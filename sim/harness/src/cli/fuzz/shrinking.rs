@@ -13,13 +13,13 @@ use super::{Campaign, cause};
 use crate::{
     any::AnyPlan,
     cli::{
-        campaign::{interrupt, keep},
+        campaign::{interrupt, save},
         corpus::{
             failure::{CorpusFailure, FailureRecord, ReplayResult, SHRUNK_PLAN_FILE, Shrunk, UNKNOWN_CAMPAIGN},
             reader::Reader,
         },
         input,
-        shrink::{self, Runner},
+        shrink::{self, Shrinker},
     },
     result::RunResult,
 };
@@ -39,7 +39,7 @@ pub(super) fn shrink_pending(campaign: &Campaign, budget: Duration, failures_max
         if tried.len() >= failures_max {
             return Ok(true);
         }
-        tried.push(failure.folder.clone());
+        tried.push(failure.dir.clone());
 
         campaign.reporter.shrinking_started(&failure);
         let started = Instant::now();
@@ -58,7 +58,7 @@ pub(super) fn shrink_pending(campaign: &Campaign, budget: Duration, failures_max
 fn store_result(
     campaign: &Campaign,
     failure: &mut CorpusFailure,
-    result: Result<shrink::Shrunk, String>,
+    result: Result<shrink::ShrunkPlan, String>,
     elapsed: Duration,
     budget: Duration,
 ) -> anyhow::Result<()> {
@@ -91,7 +91,7 @@ fn store_result(
 
     let _lock = corpus.lock()?;
     // Read the record again, because another shard may have replaced the original plan in the meantime.
-    if let Some(latest) = CorpusFailure::read(corpus.systems, &failure.folder, &mut Reader::read_only())? {
+    if let Some(latest) = CorpusFailure::read(corpus.systems, &failure.dir, &mut Reader::read_only())? {
         failure.record = latest.record;
     }
     let record = &mut failure.record;
@@ -119,7 +119,7 @@ fn next_to_shrink(campaign: &Campaign, budget: Duration, tried: &[PathBuf]) -> a
         record.ingredients.is_none() || record.campaign == UNKNOWN_CAMPAIGN || record.campaign == header.number
     };
     let count_shrunk_duplicates = |failure: &CorpusFailure| {
-        let others = failures.iter().filter(|other| other.folder != failure.folder && is_current(&other.record));
+        let others = failures.iter().filter(|other| other.dir != failure.dir && is_current(&other.record));
         others.filter(|other| other.record.shrunk.is_some() && other.record.explains(&failure.record)).count()
     };
     let needs_shrinking = |failure: &&CorpusFailure| {
@@ -131,7 +131,7 @@ fn next_to_shrink(campaign: &Campaign, budget: Duration, tried: &[PathBuf]) -> a
             && has_budget_left(record, &header.identity.build, budget)
             && is_current(record)
             && count_shrunk_duplicates(failure) < SHRUNK_PER_CAUSE_MAX
-            && !tried.contains(&failure.folder)
+            && !tried.contains(&failure.dir)
     };
     let priority =
         |failure: &&CorpusFailure| (Reverse(failure.record.first_campaign), count_shrunk_duplicates(failure));
@@ -155,13 +155,13 @@ fn shrink_failure(
     campaign: &Campaign,
     failure: &CorpusFailure,
     budget: Duration,
-) -> anyhow::Result<Result<shrink::Shrunk, String>> {
-    let runner = Runner { pool: campaign.pool, ends: Instant::now() + budget };
+) -> anyhow::Result<Result<shrink::ShrunkPlan, String>> {
+    let runner = Shrinker { pool: campaign.pool, deadline: Instant::now() + budget };
     let Some((plan, first_result)) = find_starting_plan(&runner, failure)? else {
         return Ok(Err("not shrunk, because the plan no longer fails in this way".to_owned()));
     };
 
-    let path = failure.folder.join(SHRUNK_PLAN_FILE);
+    let path = failure.dir.join(SHRUNK_PLAN_FILE);
     let mut write_failed = false;
     let searched = runner.search(&plan, first_result, |best| {
         let written = write_shrunk_plan(campaign, &path, best);
@@ -183,7 +183,7 @@ fn shrink_failure(
 
 /// Writes a shrunk plan to `path` under the corpus lock, unless another shard has written one with fewer steps for the
 /// same build and fingerprint.
-fn write_shrunk_plan(campaign: &Campaign, path: &Path, shrunk: &shrink::Shrunk) -> anyhow::Result<()> {
+fn write_shrunk_plan(campaign: &Campaign, path: &Path, shrunk: &shrink::ShrunkPlan) -> anyhow::Result<()> {
     let _lock = campaign.corpus.lock()?;
     if let Ok(existing) = input::any_plan_file(campaign.corpus.systems, path)
         && let Some(recorded) = &existing.recorded
@@ -193,12 +193,12 @@ fn write_shrunk_plan(campaign: &Campaign, path: &Path, shrunk: &shrink::Shrunk) 
     {
         return Ok(());
     }
-    keep::write(path, &shrunk.text())
+    save::write_atomically(path, &shrunk.file_text())
 }
 
 /// Reruns a failure's shrunk plan and then its original, and returns the first that still fails with the same class and
 /// fingerprint, together with its result. Shrinking starts from that plan.
-fn find_starting_plan(runner: &Runner, failure: &CorpusFailure) -> anyhow::Result<Option<(AnyPlan, RunResult)>> {
+fn find_starting_plan(runner: &Shrinker, failure: &CorpusFailure) -> anyhow::Result<Option<(AnyPlan, RunResult)>> {
     let record = &failure.record;
     for (_, plan) in failure.plans() {
         let (result, _) = runner.run_confirmed(plan)?;

@@ -9,7 +9,7 @@ use std::{
 };
 
 use crate::{
-    any::{AnyPlan, Planned, Systems},
+    any::{AnyPlan, PlanningResult, Systems},
     cli::{
         campaign::{self, coverage::gaps},
         corpus::{
@@ -18,10 +18,10 @@ use crate::{
         },
         focus::Focus,
         input::{self, Refused},
-        kept::Kept,
         known::Known,
         output::progress,
-        tested::{Paths, Tested},
+        regression_plan::RegressionPlan,
+        tested::{Paths, TestedSystem},
     },
     evidence::Row,
     result::RunResult,
@@ -32,11 +32,11 @@ use crate::{
 /// Maps each seed of a campaign to its plan, which is either generated at random or taken from a `--plan` file.
 pub struct PlanSource {
     /// The system under test, with its system file if it has one.
-    pub tested: Tested,
+    pub tested: TestedSystem,
     /// The plans given to `--plan`. Empty if the campaign generates random plans.
     plans: Vec<AnyPlan>,
     /// For each of `plans`, its recorded failure and the conditions under which a later pass counts.
-    regressions: Vec<Kept>,
+    regressions: Vec<RegressionPlan>,
     /// The historic bugs that `--defect` enables in every plan.
     defects: Vec<String>,
     /// A hash of the system file, its images and programs, and the `--path` and `--upgrade-path` options. Empty for
@@ -57,22 +57,23 @@ impl PlanSource {
         let plans: Vec<AnyPlan> =
             plan_files.iter().map(|file| input::any_plan_file(systems, file)).collect::<Result<_, _>>()?;
         let tested = match (system_file, plans.first()) {
-            (None, Some(plan)) => Tested::of_system(plan.system),
-            _ => Tested::of_file(systems, system_file)?,
+            (None, Some(plan)) => TestedSystem::without_file(plan.system),
+            _ => TestedSystem::from_file(systems, system_file)?,
         };
         let is_random = plans.is_empty();
-        if !is_random && !paths.identity().is_empty() {
+        if !is_random && !paths.as_arguments().is_empty() {
             return Err(Refused("a plan names its own programs; leave out `--path` and `--upgrade-path`".to_owned()));
         }
 
         // The hash covers the system file as written, then the path options, and then the programs that these select.
         let mut setup_text = match tested.setup() {
-            Some(setup) if is_random => tested.system.typed.identity(setup) + &paths.identity(),
+            Some(setup) if is_random => tested.system.typed.identity(setup) + &paths.as_arguments(),
             _ => String::new(),
         };
         let tested = tested.with_paths(paths)?;
         let setups = plans.iter().chain(tested.setup().filter(|_| is_random));
-        let programs: String = progress::during("listing the programs", || setups.map(AnyPlan::programs).collect());
+        let programs: String =
+            progress::during("listing the programs", || setups.map(AnyPlan::expected_file_hashes).collect());
         setup_text.push_str(&programs);
         let setup_hash =
             if setup_text.is_empty() { String::new() } else { format!("{:016x}", corpus::stable_hash(&setup_text)) };
@@ -86,8 +87,8 @@ impl PlanSource {
             )));
         }
 
-        let regressions = plans.iter().map(Kept::pinned).collect();
-        let defects = input::defects_of(tested.system, defects)?;
+        let regressions = plans.iter().map(RegressionPlan::pinned).collect();
+        let defects = input::validate_defects(tested.system, defects)?;
         Ok(Self { tested, plans, regressions, defects, setup_hash })
     }
 
@@ -111,9 +112,9 @@ impl PlanSource {
 
     /// Returns the plan for a seed, with the campaign's defects enabled. With `--plan`, successive seeds cycle through
     /// the files. The error describes a failed recording run that the generator needed.
-    pub fn plan(&self, seed: u64) -> Planned {
+    pub fn plan(&self, seed: u64) -> PlanningResult {
         let mut plan = match self.plan_file_index(seed) {
-            None => self.tested.planned(self.tested.system.swarm(), seed, &GenerateOptions::default())?,
+            None => self.tested.try_plan(self.tested.system.swarm(), seed, &GenerateOptions::default())?,
             Some(index) => AnyPlan { seed, recorded: None, ..self.plans[index].clone() },
         };
         for defect in &self.defects {
@@ -137,10 +138,10 @@ impl PlanSource {
 
     /// Adapts a plan that an earlier campaign saved, so that it tests this campaign's system file and programs. The
     /// error says why that is not possible.
-    pub fn adapt_saved_plan(&self, plan: &AnyPlan) -> Result<Kept, String> {
+    pub fn adapt_saved_plan(&self, plan: &AnyPlan) -> Result<RegressionPlan, String> {
         match self.setup() {
-            Some(setup) => Kept::moved(plan, setup),
-            None => Kept::renewed(plan, &Paths::default()).map_err(|Refused(reason)| reason),
+            Some(setup) => RegressionPlan::with_system_file(plan, setup),
+            None => RegressionPlan::with_current_images(plan, &Paths::default()).map_err(|Refused(reason)| reason),
         }
     }
 
@@ -155,7 +156,7 @@ impl PlanSource {
     pub fn validate_pass(&self, seed: u64, result: &mut RunResult) {
         let Some(index) = self.plan_file_index(seed) else { return };
         let regression = &self.regressions[index];
-        regression.weigh(result);
+        regression.validate_pass(result);
         if regression.failure.is_some() {
             let is_conclusive = !result.verdict.class.is_void();
             result.evidence.extend([(Row::OfPlan(index, is_conclusive), 1)]);
@@ -170,14 +171,14 @@ impl PlanSource {
             return names;
         }
         // Each `--plan` file may resolve names against a different directory, so resolve them now.
-        let resolve = |name: String| plan.system.backend.place_of_file(plan, &name).to_string_lossy().into_owned();
+        let resolve = |name: String| plan.system.backend.host_path(plan, &name).to_string_lossy().into_owned();
         names.into_iter().map(resolve).collect()
     }
 
     /// Maps the name under which the corpus records a file that a run used to that file's path on this host.
     pub fn locate_file(&self, name: &str) -> PathBuf {
         match self.setup() {
-            Some(setup) => setup.system.backend.place_of_file(setup, name),
+            Some(setup) => setup.system.backend.host_path(setup, name),
             None => name.into(),
         }
     }
@@ -186,7 +187,7 @@ impl PlanSource {
     /// and faults that they omit. The result is empty without a system file, or with `--plan`.
     pub fn describe_search(&self) -> Search {
         let Some(setup) = self.setup() else { return Search::default() };
-        let generator_inputs = setup.system.backend.draws(setup) + &self.focus_options();
+        let generator_inputs = setup.system.backend.plan_generation_inputs(setup) + &self.focus_options();
         Search {
             generator_hash: format!("{:016x}", corpus::stable_hash(&generator_inputs)),
             left_out: gaps::left_out_by_file(setup),
@@ -210,7 +211,7 @@ impl PlanSource {
             system_name: system.name.to_owned(),
             setup_hash: self.setup_hash.clone(),
             known: known.into_iter().cloned().collect(),
-            build: campaign::build(),
+            build: campaign::build_id(),
             source,
             defects: self.defects.clone(),
         }

@@ -7,10 +7,10 @@ use std::path::Path;
 
 use crate::{
     any::{AnyPlan, AnySystem, Depth},
-    cases::CHECKER,
+    cases::TEST_CHECKER,
     cli::{
         called,
-        campaign::{interrupt, keep::FailureFiles, pool::Done},
+        campaign::{interrupt, pool::FinishedJob, save::FailureFiles},
         output::{
             progress,
             text::{BAR, continued, guarded, inline},
@@ -35,27 +35,24 @@ const WRAP_WIDTH: usize = 98;
 /// The number of timeline entries or last events that the short report of a failure shows.
 const SHORT_REPORT_EVENTS: usize = 10;
 
-// RENAME report -> full_report
 /// Returns the full report of a failed run: a title that identifies the run, followed by [`full_report_body`].
-pub fn report(plan: &AnyPlan, result: &RunResult, stderr: &str) -> String {
+pub fn full_report(plan: &AnyPlan, result: &RunResult, stderr: &str) -> String {
     let title = violation_title(plan, result).unwrap_or_else(|| format!("{}: {}", result.verdict.class, plan.title()));
-    format!("{title}\n{}", details(plan, result, stderr))
+    format!("{title}\n{}", full_report_body(plan, result, stderr))
 }
 
-// RENAME blamed_report -> full_report_with_control
 /// Returns the full report of a failed run, together with the result of its control run (the same plan without faults)
 /// if there was one.
-pub fn blamed_report(plan: &AnyPlan, done: &Done) -> String {
-    blame::around(done.blame.as_ref(), &report(plan, &done.result, &done.stderr))
+pub fn full_report_with_control(plan: &AnyPlan, done: &FinishedJob) -> String {
+    blame::add_to_report(done.blame.as_ref(), &full_report(plan, &done.result, &done.stderr))
 }
 
-// RENAME summary -> short_report
 /// Returns the short report of a failed run for the terminal: a title that identifies the run, followed by
 /// [`short_report_body`].
-pub fn summary(plan: &AnyPlan, result: &RunResult, stderr: &str) -> String {
-    let title =
-        violation_title(plan, result).unwrap_or_else(|| format!("{}: {}", label(result.verdict.class), plan.title()));
-    format!("{title}\n{}", short(plan.system, result, stderr))
+pub fn short_report(plan: &AnyPlan, result: &RunResult, stderr: &str) -> String {
+    let title = violation_title(plan, result)
+        .unwrap_or_else(|| format!("{}: {}", class_label(result.verdict.class), plan.title()));
+    format!("{title}\n{}", short_report_body(plan.system, result, stderr))
 }
 
 /// Returns the title of a violation's report, such as "safety violation with seed 7 (scenario faults)". Returns `None`
@@ -65,32 +62,30 @@ fn violation_title(plan: &AnyPlan, result: &RunResult) -> Option<String> {
     if !verdict.class.is_violation() {
         return None;
     }
-    let what = outcome(verdict.class, &verdict.check);
+    let what = outcome_label(verdict.class, &verdict.check);
     Some(if plan.is_recording {
         format!("{what} in a recording run")
-    } else if verdict.check == CHECKER {
+    } else if verdict.check == TEST_CHECKER {
         format!("{what} with seed {}", plan.seed)
     } else {
         format!("{what} with seed {} (scenario {})", plan.seed, plan.scenario)
     })
 }
 
-// RENAME outcome -> outcome_label
 /// Returns the words that begin a headline about a run, such as "safety violation" or "test failed". `check` is the
 /// checker that gave the verdict.
-pub(crate) fn outcome(class: Class, check: &str) -> &'static str {
+pub(crate) fn outcome_label(class: Class, check: &str) -> &'static str {
     match class {
-        _ if class.is_violation() && check == CHECKER => "test failed",
+        _ if class.is_violation() && check == TEST_CHECKER => "test failed",
         Class::Safety => "safety violation",
         Class::Liveness => "liveness violation",
         _ => class.as_str(),
     }
 }
 
-// RENAME label -> class_label
 /// Returns the name of a verdict class for display. `harness` becomes "no verdict", because most such runs are caused
 /// by a setup mistake rather than by the harness.
-pub fn label(class: Class) -> &'static str {
+pub fn class_label(class: Class) -> &'static str {
     if class == Class::Harness { "no verdict" } else { class.as_str() }
 }
 
@@ -104,10 +99,9 @@ pub fn message(system: &AnySystem, result: &RunResult) -> String {
     }
 }
 
-// RENAME short -> short_report_body
 /// Returns the short report of a failed run without its title: the message, the events that led to it, the worker's and
 /// the test's output, the fingerprint, and the position in the trace.
-pub fn short(system: &AnySystem, result: &RunResult, stderr: &str) -> String {
+pub fn short_report_body(system: &AnySystem, result: &RunResult, stderr: &str) -> String {
     let verdict = &result.verdict;
     let mut text = message(system, result);
 
@@ -145,12 +139,11 @@ fn verdict_time(result: &RunResult) -> Nanos {
     Nanos(result.verdict.time_ns.saturating_sub(result.stats.began_ns))
 }
 
-// RENAME concerned -> involved_operations
 /// Returns the report section that lists the client operations involved in a failure, or an empty string if there are
 /// none.
-pub fn concerned(done: &Done) -> String {
+pub fn involved_operations(done: &FinishedJob) -> String {
     let mut text = String::new();
-    append_section(&mut text, "the operations involved", &done.concerned);
+    append_section(&mut text, "the operations involved", &done.involved_operations);
     text
 }
 
@@ -158,7 +151,7 @@ pub fn concerned(done: &Done) -> String {
 /// so that CI servers do not interpret it as a command.
 fn test_output_section(system: &AnySystem, result: &RunResult) -> String {
     let quote = |line: &String| format!("{BAR}{line}").trim_end().to_owned();
-    let lines: Vec<String> = system.backend.output(result).iter().map(quote).collect();
+    let lines: Vec<String> = system.backend.test_output(result).iter().map(quote).collect();
     let mut text = String::new();
     append_section(&mut text, "the output of the test", &lines);
     text
@@ -198,10 +191,9 @@ fn append_section(text: &mut String, title: &str, lines: &[impl AsRef<str>]) {
     }
 }
 
-// RENAME details -> full_report_body
 /// Returns the full report of a failed run without its title: the checker, message, fingerprint, faults, the whole
 /// timeline, and the captured output.
-pub fn details(plan: &AnyPlan, result: &RunResult, stderr: &str) -> String {
+pub fn full_report_body(plan: &AnyPlan, result: &RunResult, stderr: &str) -> String {
     let verdict = &result.verdict;
     let mut text = String::new();
     let mut row = |name: &str, value: &str| {
@@ -213,7 +205,7 @@ pub fn details(plan: &AnyPlan, result: &RunResult, stderr: &str) -> String {
     if let Some(spec) = plan.system.checker(&verdict.check) {
         row("property", spec.property);
     }
-    row("detail", sentence::without_headline(&verdict.check, &verdict.fingerprint, &verdict.detail));
+    row("detail", sentence::strip_rule_prefix(&verdict.check, &verdict.fingerprint, &verdict.detail));
     row("fingerprint", &verdict.fingerprint);
     row("at", &format!("event {}, {}, trace {:016x}", verdict.step, verdict_time(result), verdict.trace));
     if !plan.defects.is_empty() {
@@ -244,7 +236,11 @@ pub fn details(plan: &AnyPlan, result: &RunResult, stderr: &str) -> String {
 fn script_section(plan: &AnyPlan, result: &RunResult) -> String {
     let mut text = String::new();
     if result.verdict.class.is_violation() {
-        append_section(&mut text, "the operations as a script for a real server", &plan.system.backend.script(plan));
+        append_section(
+            &mut text,
+            "the operations as a script for a real server",
+            &plan.system.backend.reproduction_script(plan),
+        );
     }
     guarded(&text)
 }
@@ -259,13 +255,12 @@ pub fn explanation(plan: &AnyPlan, result: &RunResult) -> String {
     if std::env::var_os(SKIP_EXPLANATIONS_VARIABLE).is_some() {
         return script_section(plan, result);
     }
-    explained(plan, result, Depth::IfCheap)
+    explanation_with_depth(plan, result, Depth::IfCheap)
 }
 
-// RENAME explained -> explanation_with_depth
 /// Asks the system to explain a violation, with as many extra runs as `depth` allows, and returns the text with the
 /// script that repeats the operations. Returns an empty string for other verdicts, and after an interruption.
-pub fn explained(plan: &AnyPlan, result: &RunResult, depth: Depth) -> String {
+pub fn explanation_with_depth(plan: &AnyPlan, result: &RunResult, depth: Depth) -> String {
     if !result.verdict.class.is_violation() || interrupt::happened() {
         return String::new();
     }
@@ -273,29 +268,26 @@ pub fn explained(plan: &AnyPlan, result: &RunResult, depth: Depth) -> String {
     lines.iter().map(|line| format!("  {}\n", inline(line))).collect::<String>() + &script_section(plan, result)
 }
 
-// RENAME blamed_explanation -> explanation_if_faults_matter
 /// Returns the system's explanation of a failure. If the same failure also occurs without faults, no fault can explain
 /// it, so this returns only the script that repeats the operations.
-pub fn blamed_explanation(plan: &AnyPlan, done: &Done) -> String {
-    if done.blame.as_ref().is_some_and(Blame::fails_alike) {
+pub fn explanation_if_faults_matter(plan: &AnyPlan, done: &FinishedJob) -> String {
+    if done.blame.as_ref().is_some_and(Blame::reproduces_without_faults) {
         script_section(plan, &done.result)
     } else {
         explanation(plan, &done.result)
     }
 }
 
-// RENAME to_repeat -> replay_and_shrink_commands
 /// Returns the `replay` and `shrink` command lines for a saved plan, as the HTML report shows them.
-pub fn to_repeat(system: &AnySystem, plan: &Path) -> String {
+pub fn replay_and_shrink_commands(system: &AnySystem, plan: &Path) -> String {
     let command = &system.command;
     let plan = called::word(plan);
     format!("{command} replay {plan}\n{command} shrink {plan}\n")
 }
 
-// RENAME commands -> follow_up_commands
 /// Returns the lines that end a failure report in the terminal: commands to replay, shrink and inspect the saved
 /// failure, and the paths of its reports.
-pub fn commands(system: &AnySystem, class: Class, files: &FailureFiles) -> String {
+pub fn follow_up_commands(system: &AnySystem, class: Class, files: &FailureFiles) -> String {
     let command = |title: &str, name: &str, file: &Path| {
         format!("{title:<10} {} {name} {}\n", system.command, inline(&called::word(file)))
     };
@@ -322,10 +314,9 @@ pub fn commands(system: &AnySystem, class: Class, files: &FailureFiles) -> Strin
     text + &format!("Report:    {}\n", inline(&report.to_string_lossy()))
 }
 
-// RENAME summed_up -> summary_lines
 /// Formats the sentences in which a system summarizes what its runs checked: escapes and indents each one, and ends it
 /// with a newline.
-pub fn summed_up(lines: &[String], indent: &str) -> String {
+pub fn summary_lines(lines: &[String], indent: &str) -> String {
     lines.iter().map(|line| format!("{indent}{}\n", continued(line, indent))).collect()
 }
 

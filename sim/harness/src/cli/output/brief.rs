@@ -9,7 +9,7 @@ use crate::{
     },
     evidence::{Ending, Evidence, Row, Term},
     explored,
-    obligations::{self, Obligation, State},
+    obligations::{self, Obligation, ObligationState},
 };
 
 /// The maximum number of "not checked" lines in the short summary. The last one counts the rest.
@@ -23,7 +23,7 @@ const UNMET_SHOWN: usize = 3;
 /// could not check, and the parts of the system file that no run exercised.
 pub(crate) fn passing_summary(system: &AnySystem, tally: &Tally, obligations: &[Obligation]) -> String {
     let mut text = counts_line(tally);
-    if let Some(sentence) = explored::sentence(&tally.totals.explored()) {
+    if let Some(sentence) = explored::brief_summary(&tally.totals.explored()) {
         text += &sentence;
         text += "\n";
     }
@@ -36,7 +36,7 @@ fn not_checked_lines(system: &AnySystem, evidence: &Evidence) -> String {
     let mut gaps = Vec::new();
     for (row, _) in evidence.rows() {
         if let Row::Gap(gap) = row {
-            gaps.push(inline(&system.words(gap)));
+            gaps.push(inline(&system.describe_term(gap)));
         }
     }
     gaps.sort();
@@ -53,7 +53,8 @@ fn not_checked_lines(system: &AnySystem, evidence: &Evidence) -> String {
 /// Returns the line that names the parts of the system file which no run exercised, preceded by the kinds of faults
 /// that were injected. It is empty if all were exercised.
 fn not_tested_line(tally: &Tally, obligations: &[Obligation]) -> String {
-    let unmet: Vec<&Obligation> = obligations.iter().filter(|obligation| obligation.state != State::Met).collect();
+    let unmet: Vec<&Obligation> =
+        obligations.iter().filter(|obligation| obligation.state != ObligationState::Met).collect();
     if unmet.is_empty() {
         return String::new();
     }
@@ -71,8 +72,8 @@ fn not_tested_line(tally: &Tally, obligations: &[Obligation]) -> String {
 
 /// Returns the line that counts the runs by verdict, and says how many client operations succeeded.
 pub(crate) fn counts_line(tally: &Tally) -> String {
-    let runs = counted(tally.total().drawn, "run");
-    let classes = coverage::classes(&tally.totals);
+    let runs = counted(tally.total().runs, "run");
+    let classes = coverage::class_counts(&tally.totals);
     format!("{runs}: {classes}{}; `-v` shows more\n", operations_clause(&tally.totals.evidence))
 }
 
@@ -89,7 +90,7 @@ fn operations_clause(evidence: &Evidence) -> String {
 
 /// Names the first [`UNMET_SHOWN`] untested subjects and counts the rest, as in "the faults `cut`, `kill` and 2 more".
 fn list_subjects(subjects: &[String]) -> String {
-    let names = obligations::joined(subjects.iter().take(UNMET_SHOWN).map(String::as_str));
+    let names = obligations::join_subjects(subjects.iter().take(UNMET_SHOWN).map(String::as_str));
     match subjects.len().saturating_sub(UNMET_SHOWN) {
         0 => names,
         more => format!("{names} and {more} more"),

@@ -44,12 +44,11 @@ impl Case {
 
     /// Creates the case for a run, with its verdict class but without a failure report.
     pub fn quiet<S: System>(plan: &Plan<S>, outcome: &Outcome) -> Self {
-        Self::any_quiet(&AnyPlan::of(plan), &outcome.clone().into())
+        Self::for_run(&AnyPlan::from_typed(plan), &outcome.clone().into())
     }
 
-    // RENAME any_quiet -> for_run
     /// Creates the case for a run of a type-erased plan, with its verdict class but without a failure report.
-    pub(crate) fn any_quiet(plan: &AnyPlan, result: &RunResult) -> Self {
+    pub(crate) fn for_run(plan: &AnyPlan, result: &RunResult) -> Self {
         let mut name = if plan.is_recording { plan.title() } else { format!("seed {}", plan.seed) };
         if let Some(history) = &plan.history {
             name.push_str(&format!(", events of {history}"));
@@ -58,33 +57,31 @@ impl Case {
             name.push_str(&format!(", with the defect {}", plan.defects.join(", ")));
         }
         let simulated_ns = result.stats.simulated_ns;
-        Self { simulated_ns, ..Self::new(plan.row(), name, result.verdict.class) }
+        Self { simulated_ns, ..Self::new(plan.summary_row_name(), name, result.verdict.class) }
     }
 
     /// Creates the case for a failed run, with its full report. `commands` are the command lines that reproduce it.
     pub fn failed<S: System>(plan: &Plan<S>, outcome: &Outcome, stderr: &str, commands: String) -> Self {
-        Self::any_failed(&AnyPlan::of(plan), &outcome.clone().into(), stderr, commands)
+        Self::for_failed_run(&AnyPlan::from_typed(plan), &outcome.clone().into(), stderr, commands)
     }
 
-    // RENAME any_failed -> for_failed_run
     /// Creates the case for a failed run of a type-erased plan, with its full report. `commands` are the command lines
     /// that reproduce it.
-    pub(crate) fn any_failed(plan: &AnyPlan, result: &RunResult, stderr: &str, commands: String) -> Self {
+    pub(crate) fn for_failed_run(plan: &AnyPlan, result: &RunResult, stderr: &str, commands: String) -> Self {
         let verdict = &result.verdict;
         let detail = verdict.detail.lines().next().unwrap_or_default();
         Self {
             fingerprint: inline(&verdict.fingerprint),
             headline: inline(&format!("{}: {detail}", verdict.check)),
-            text: any_failure::report(plan, result, stderr),
+            text: any_failure::full_report(plan, result, stderr),
             commands,
-            ..Self::any_quiet(plan, result)
+            ..Self::for_run(plan, result)
         }
     }
 
-    // RENAME void -> inconclusive
     /// Creates a case that stands for no single run, and that CI servers show as an error. `text` explains why the runs
     /// prove nothing.
-    pub(crate) fn void(suite: &str, name: &str, text: &str) -> Self {
+    pub(crate) fn inconclusive(suite: &str, name: &str, text: &str) -> Self {
         Self {
             fingerprint: name.to_owned(),
             headline: name.to_owned(),
@@ -93,9 +90,8 @@ impl Case {
         }
     }
 
-    // RENAME known -> into_known
     /// Marks this case as a known failure, which CI servers show as skipped, like an unarmed run.
-    pub(crate) fn known(self) -> Self {
+    pub(crate) fn into_known(self) -> Self {
         Self { class: Class::Unarmed, headline: format!("{KNOWN_PREFIX}{}", self.fingerprint), ..self }
     }
 

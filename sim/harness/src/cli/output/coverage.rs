@@ -27,8 +27,8 @@ const NAMES_MAX: usize = 12;
 pub(crate) fn table(system: &AnySystem, totals: &Totals, gaps: &[Gap], is_whole: bool) -> String {
     let mut text = String::new();
     let mut row = |name: &str, value: String| text.push_str(&format!("{name:<22} {value}\n"));
-    row("seeds", format!("{}: {}", totals.runs, classes(totals)));
-    row("repeated", format!("every failure, and {} runs that passed", totals.twice));
+    row("seeds", format!("{}: {}", totals.runs, class_counts(totals)));
+    row("repeated", format!("every failure, and {} runs that passed", totals.spot_checks));
     row("trace steps", totals.steps.to_string());
     row("client operations", totals.operations.to_string());
     row("simulated time", format!("{}s", totals.simulated_ns / 1_000_000_000));
@@ -48,13 +48,13 @@ pub(crate) fn table(system: &AnySystem, totals: &Totals, gaps: &[Gap], is_whole:
         |(kind, requests): (&String, &Asked)| format!("{kind} {}/{}", requests.succeeded, requests.asked);
     row("requests succeeded", join_or_none(totals.operations_by_kind.iter().map(success_ratio).collect()));
     row("facts reported", format!("{} kinds", totals.facts.len()));
-    row("checkers used", format!("{} of {}", totals.checks.len(), system.checks.len()));
+    row("checkers used", format!("{} of {}", totals.checks.len(), system.checkers.len()));
     if let Some(chance) = totals.states.chance_of_new(totals.runs) {
         let distinct = totals.states.distinct();
         let chance = chance * 100.0;
         row("abstract states", format!("{distinct}; the next seed reaches a new one with a chance of {chance:.1} %"));
     }
-    for name in totals.unarmed() {
+    for name in totals.unarmed_scenarios() {
         row("unarmed", format!("{name}: too few runs reached the trigger to prove anything"));
     }
     text.push_str(&unreached_lines(totals, gaps, is_whole));
@@ -66,9 +66,8 @@ fn join_or_none(items: Vec<String>) -> String {
     if items.is_empty() { "none".to_owned() } else { items.join(", ") }
 }
 
-// RENAME classes -> class_counts
 /// Lists the number of runs in each verdict class, as in "18 pass, 2 safety failures".
-pub(crate) fn classes(totals: &Totals) -> String {
+pub(crate) fn class_counts(totals: &Totals) -> String {
     let names = Class::ALL.iter().map(|class| class.as_str()).chain([KNOWN, LACKING]);
     let describe = |name: &str, runs: u64| match Class::ALL.iter().find(|class| class.as_str() == name) {
         Some(Class::Harness) => format!("{runs} without a verdict"),
@@ -87,7 +86,7 @@ fn unreached_lines(totals: &Totals, gaps: &[Gap], is_whole: bool) -> String {
         let mut row = |what: &str, value: &str| {
             text.push_str(&format!("{:<22} {value}\n", format!("{what}: {}", target.as_str())));
         };
-        let target_gaps = || gaps.iter().filter(|gap| gap.what == target);
+        let target_gaps = || gaps.iter().filter(|gap| gap.target == target);
         let missed: Vec<&str> = target_gaps().filter(|gap| gap.reason.is_none()).map(|gap| gap.name.as_str()).collect();
         if !missed.is_empty() {
             let omitted = missed.len().saturating_sub(NAMES_MAX);
@@ -106,7 +105,7 @@ fn unreached_lines(totals: &Totals, gaps: &[Gap], is_whole: bool) -> String {
         }
     }
 
-    let unexplained: Vec<&str> = gaps.iter().filter(|gap| gap.is_hole()).map(|gap| gap.name.as_str()).collect();
+    let unexplained: Vec<&str> = gaps.iter().filter(|gap| gap.is_unexpected()).map(|gap| gap.name.as_str()).collect();
     if unexplained.is_empty() {
         return text;
     }
@@ -128,7 +127,7 @@ fn unreached_lines(totals: &Totals, gaps: &[Gap], is_whole: bool) -> String {
 pub fn as_json(totals: &Totals, gaps: &[Gap]) -> serde_json::Value {
     json!({
         "seeds": totals.runs,
-        "twice": totals.twice,
+        "twice": totals.spot_checks,
         "classes": totals.classes,
         "steps": totals.steps,
         "events": totals.events,
@@ -143,7 +142,7 @@ pub fn as_json(totals: &Totals, gaps: &[Gap]) -> serde_json::Value {
         "operations_by_kind": totals.operations_by_kind,
         "knobs_set": totals.knobs,
         "checks_reached": totals.checks,
-        "unarmed": totals.unarmed().collect::<Vec<_>>(),
+        "unarmed": totals.unarmed_scenarios().collect::<Vec<_>>(),
         "states": {
             "distinct": totals.states.distinct(),
             "chance_of_new": totals.states.chance_of_new(totals.runs),
@@ -162,8 +161,8 @@ mod tests {
         let mut totals = Totals { runs: RUNS_MIN, ..Totals::default() };
         totals.faults = [("bounce".to_owned(), 3), ("disk-read".to_owned(), 2)].into();
         totals.steps_done = [("bounce".to_owned(), 3)].into();
-        let hole = Gap { what: Target::Knob, name: "some.knob".to_owned(), reason: None };
-        let left = Gap { what: Target::Step, name: "some-step".to_owned(), reason: Some("too loud") };
+        let hole = Gap { target: Target::Knob, name: "some.knob".to_owned(), reason: None };
+        let left = Gap { target: Target::Step, name: "some-step".to_owned(), reason: Some("too loud") };
         let text = table(AnySystem::of::<Counter>(), &totals, &[hole, left], true);
         for line in [
             "plan steps             bounce 3\n",

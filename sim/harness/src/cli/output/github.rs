@@ -13,7 +13,7 @@ use std::{
 
 use anyhow::Context as _;
 
-use super::{any_failure::label, case::Case};
+use super::{any_failure::class_label, case::Case};
 
 /// The number of annotations that GitHub shows for one workflow step.
 const ANNOTATIONS_MAX: usize = 10;
@@ -97,7 +97,7 @@ fn annotations(cases: &[Case]) -> String {
     let mut text = String::new();
     for (case, count) in &groups[..shown] {
         let times = if *count > 1 { format!(" ({count} runs)") } else { String::new() };
-        let title = escape_property(&format!("{} {}: {}", case.suite, case.name, label(case.class)));
+        let title = escape_property(&format!("{} {}: {}", case.suite, case.name, class_label(case.class)));
         let message = escape_message(&format!("{}{times}\n{}", case.headline, case.commands.trim_end()));
         text.push_str(&format!("::error title={title}::{message}\n"));
     }
@@ -130,7 +130,7 @@ fn summary(title: &str, table: &str, cases: &[Case], bytes_max: usize) -> String
         let times = if *count > 1 { format!(", {count} runs") } else { String::new() };
         let entry = format!(
             "### {}: {}, {}{times}\n\n{}\n<details><summary>Report</summary>\n\n{}\n</details>\n\n",
-            label(case.class),
+            class_label(case.class),
             case.suite,
             escape_markdown(&case.name),
             code_block(&format!("{}\n{}", case.headline, case.commands.trim_end()), REPORT_BYTES_MAX),

@@ -67,7 +67,7 @@ pub(crate) fn evidence(evidence: &Evidence) -> Value {
         }
     }
 
-    let assertions = properties::of_evidence(evidence).into_iter().map(|assertion| {
+    let assertions = properties::from_evidence(evidence).into_iter().map(|assertion| {
         json!({
             "name": assertion.name,
             "kind": assertion.kind,

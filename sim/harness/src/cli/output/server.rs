@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 
 use super::{case::Case, github, junit};
-use crate::cli::{campaign::keep, input};
+use crate::cli::{campaign::save, input};
 
 /// Arguments for CI servers.
 // clap names a group after its type, so this one would clash with the `Args` of the command.
@@ -58,7 +58,7 @@ impl Server {
     ) -> anyhow::Result<()> {
         if let Some(path) = &self.junit {
             let junit_cases: Vec<Case> = cases.iter().cloned().chain(runs).collect();
-            keep::write(path, &junit::render(&junit_cases)?)?;
+            save::write_atomically(path, &junit::render(&junit_cases)?)?;
         }
         self.github_job.report(title, table, cases)
     }

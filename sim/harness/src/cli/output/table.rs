@@ -8,7 +8,7 @@ use crate::{
     cli::{
         campaign::{
             known::KNOWN,
-            tally::{Causes, Row, Tally},
+            tally::{MessageCounts, Tally, TallyRow},
         },
         output::text,
     },
@@ -51,26 +51,30 @@ pub fn tally(tally: &Tally, is_verbose: bool) -> String {
         text.push_str(&format!("\nfaults that took effect: {}\n", faults.join(", ")));
     }
 
-    let has_too_many_unarmed = tally.unarmed().next().is_some();
-    if is_verbose || has_too_many_unarmed || !tally.disarming_steps.sorted().is_empty() {
+    let has_too_many_unarmed = tally.unarmed_rows().next().is_some();
+    if is_verbose || has_too_many_unarmed || !tally.idle_steps_in_unarmed_runs.sorted().is_empty() {
         text.push_str(&cause_list("runs that were unarmed", &tally.why_unarmed, is_verbose));
     }
-    let idle = if is_verbose { &tally.idle_steps } else { &tally.disarming_steps };
+    let idle = if is_verbose { &tally.idle_steps } else { &tally.idle_steps_in_unarmed_runs };
     let title = if is_verbose { "steps that did nothing (this is normal)" } else { "steps that did nothing" };
     text.push_str(&cause_list(title, idle, is_verbose));
-    for (scenario, history) in tally.unarmed() {
+    for (scenario, history) in tally.unarmed_rows() {
         let events = if history.is_empty() { String::new() } else { format!(", events of {history}") };
         text.push_str(&format!("\nunarmed: {scenario}{events}: too many runs prove nothing\n"));
     }
 
-    text.push_str(&format!("\n{}: {}\n", super::counted(total.drawn, "run"), super::coverage::classes(&tally.totals)));
+    text.push_str(&format!(
+        "\n{}: {}\n",
+        super::counted(total.runs, "run"),
+        super::coverage::class_counts(&tally.totals)
+    ));
     text
 }
 
 /// Formats the table with one row per scenario: its runs by outcome, its client operations, and its simulated time. A
 /// column for known failures is added if there were any.
 fn scenario_table(tally: &Tally) -> String {
-    let mut scenarios = BTreeMap::<&str, Row>::new();
+    let mut scenarios = BTreeMap::<&str, TallyRow>::new();
     for ((scenario, _), row) in &tally.rows {
         scenarios.entry(scenario).or_default().add(row);
     }
@@ -105,7 +109,7 @@ fn scenario_table(tally: &Tally) -> String {
 
 /// Lists the reasons why runs or steps had no effect below `title`, most frequent first, each with its count and an
 /// example. Returns an empty string if there are none.
-fn cause_list(title: &str, causes: &Causes, is_verbose: bool) -> String {
+fn cause_list(title: &str, causes: &MessageCounts, is_verbose: bool) -> String {
     let causes = causes.sorted();
     if causes.is_empty() {
         return String::new();
@@ -123,7 +127,7 @@ fn cause_list(title: &str, causes: &Causes, is_verbose: bool) -> String {
 
 /// Counts a row's runs by outcome: passed, failed, unarmed (missed what they were meant to test), and without a
 /// verdict.
-fn outcome_counts(row: &Row) -> [u64; 4] {
+fn outcome_counts(row: &TallyRow) -> [u64; 4] {
     let errors = |class| matches!(class, Class::Harness | Class::Inconclusive);
     [row.count(Class::Pass), row.count_if(Class::is_violation), row.count(Class::Unarmed), row.count_if(errors)]
 }
@@ -177,7 +181,7 @@ mod tests {
                 simulated_ns: 3_000_000_000,
                 ..RunStats::default()
             };
-            runs.add(&AnyPlan::of(&plan), &result);
+            runs.add(&AnyPlan::from_typed(&plan), &result);
         }
         let text = tally(&runs, false);
         let row: Vec<&str> = text.lines().nth(1).expect("a row below the header").split_whitespace().collect();

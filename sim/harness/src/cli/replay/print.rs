@@ -7,9 +7,9 @@ use crate::{
     any::{AnyPlan, Depth},
     cli::{
         called,
-        campaign::{known, pool::Done},
-        kept::Kept,
+        campaign::{known, pool::FinishedJob},
         output::{self, any_failure, text::inline},
+        regression_plan::RegressionPlan,
     },
     obligations::{self, Obligation},
     report::blame,
@@ -27,7 +27,7 @@ pub(super) struct ReplayedRun<'a> {
     /// The plan that ran. It has a recorded outcome only if the run is compared with it.
     pub plan: &'a AnyPlan,
     /// The same plan as a regression test, with the conditions of its recorded failure.
-    pub regression: &'a Kept,
+    pub regression: &'a RegressionPlan,
     /// How the run differs from the recorded outcome, or `None` if they were not compared.
     pub differences: Option<&'a [String]>,
 }
@@ -35,19 +35,19 @@ pub(super) struct ReplayedRun<'a> {
 impl ReplayedRun<'_> {
     /// Prints the first line of the report: the run's outcome, whether it matches the recorded one, and the plan's file
     /// name.
-    pub fn print_headline(&self, done: &Done) {
+    pub fn print_headline(&self, done: &FinishedJob) {
         let comparison = match self.differences {
             None => "",
             Some([]) => ", as recorded",
             Some(_) => ", not as recorded",
         };
-        let what = any_failure::outcome(done.result.verdict.class, &done.result.verdict.check);
+        let what = any_failure::outcome_label(done.result.verdict.class, &done.result.verdict.check);
         output::print(&format!("{what}{comparison}: {}\n", inline(&self.file.to_string_lossy())));
     }
 
     /// Prints the rest of the report: what changed since the plan was saved, the failure and its explanation, the steps
     /// that were late or did nothing, and what the run checked.
-    pub fn print_details(&self, args: &Args, done: &Done) {
+    pub fn print_details(&self, args: &Args, done: &FinishedJob) {
         let Self { plan, regression, .. } = *self;
         let verdict = &done.result.verdict;
         let mut text = blame::lines(done.blame.as_ref()) + &regression.difference_lines() + &self.change_lines();
@@ -55,18 +55,22 @@ impl ReplayedRun<'_> {
         text.push_str(&match verdict.class {
             Class::Pass => format!("  {:<12} event {}, trace {:016x}\n", "at:", verdict.step, verdict.trace),
             // With `--log`, the user has already seen the standard error of the worker.
-            _ => any_failure::short(plan.system, &done.result, if args.log.is_some() { "" } else { &done.stderr }),
+            _ => any_failure::short_report_body(
+                plan.system,
+                &done.result,
+                if args.log.is_some() { "" } else { &done.stderr },
+            ),
         });
-        text.push_str(&any_failure::concerned(done));
+        text.push_str(&any_failure::involved_operations(done));
 
         // These options ask for exactly one run, so they skip the explanation.
         if !args.bisect && args.log.is_none() && args.record.is_none() {
             // The explanation can take many runs, so print the failure first.
             output::print(&text);
             text = if args.smallest_loss {
-                any_failure::explained(plan, &done.result, Depth::Full)
+                any_failure::explanation_with_depth(plan, &done.result, Depth::Full)
             } else {
-                any_failure::blamed_explanation(plan, done)
+                any_failure::explanation_if_faults_matter(plan, done)
             };
         }
 
@@ -74,8 +78,9 @@ impl ReplayedRun<'_> {
         let evidence = &done.result.evidence;
         let mut summary = plan.system.backend.summary(plan, &done.result.stats.coverage, evidence);
         // A single plan exercises little of the system file, so show only the obligations that no run could meet.
-        summary.extend(obligations::impossible(&obligations::of(plan.system, evidence)).map(Obligation::line));
-        text.push_str(&any_failure::summed_up(&summary, "  "));
+        summary
+            .extend(obligations::impossible(&obligations::from_evidence(plan.system, evidence)).map(Obligation::line));
+        text.push_str(&any_failure::summary_lines(&summary, "  "));
         if known::accepts(&plan.body.known_failures, plan, &done.result) {
             text.push_str("  this is a known failure, so it does not fail the command\n");
         }
@@ -88,7 +93,7 @@ impl ReplayedRun<'_> {
         let Self { file, plan, differences, .. } = *self;
         let differences = differences.unwrap_or_default();
         let changed = plan.changed_files();
-        let outdated = plan.system.typed.outdated(plan);
+        let outdated = plan.system.typed.outdated_pins(plan);
         let has_changed_inputs = !changed.is_empty() || !outdated.is_empty();
         let indented = |sentence: &String| format!("  {}\n", inline(sentence));
 
@@ -102,7 +107,7 @@ impl ReplayedRun<'_> {
         if !differences.is_empty() {
             let listing = plan.changed_listing();
             text.extend(listing.iter().take(CHANGES_SHOWN).map(indented));
-            if plan.system.needs_file && !has_changed_inputs && listing.is_empty() {
+            if plan.system.needs_system_file && !has_changed_inputs && listing.is_empty() {
                 text.push_str("  no file that the run used has changed, but a new one can change a run, such as a cache of Python\n");
             }
         }

@@ -13,13 +13,13 @@ use crate::{
     cli::{
         campaign::{
             self,
-            coverage::{Ran, Totals},
+            coverage::{RunRecord, Totals},
+            exit_status::{Assessment, Assessor},
             known,
-            pool::{Done, Pool},
-            proof::{Proof, Runs},
+            pool::{FinishedJob, Pool},
         },
-        kept::{FURTHER_SEEDS, Kept, may_hide_failure},
         output::{self, any_failure, progress, text::inline},
+        regression_plan::{RETRY_SEEDS, RegressionPlan, may_hide_failure},
         seeds::Seeds,
         worker::Job,
     },
@@ -30,7 +30,7 @@ use crate::{
 
 /// The runs of one saved plan with different seeds, from which `replay` derives that plan's exit status.
 pub struct SeedRuns<'a> {
-    regression: &'a Kept,
+    regression: &'a RegressionPlan,
     pool: Pool,
     totals: Totals,
     /// The seeds that ran so far.
@@ -48,7 +48,7 @@ pub struct SeedRuns<'a> {
 }
 
 /// Returns the `replay --json` object for one run, including the result of the same plan without faults.
-pub fn as_json(plan: &AnyPlan, done: &Done) -> serde_json::Value {
+pub fn as_json(plan: &AnyPlan, done: &FinishedJob) -> serde_json::Value {
     let mut run = output::json::run(plan, &done.result);
     run["without_faults"] = serde_json::json!(done.blame);
     run
@@ -59,12 +59,12 @@ pub fn as_json(plan: &AnyPlan, done: &Done) -> serde_json::Value {
 struct RunGroup {
     seeds: BTreeSet<u64>,
     /// The run with the lowest seed, so that the report does not depend on the order in which runs finish.
-    first: Option<Done>,
+    first: Option<FinishedJob>,
 }
 
 impl RunGroup {
     /// Adds a run whose job number is its seed, and keeps it as the example if that seed is the lowest so far.
-    fn add(&mut self, done: Done) {
+    fn add(&mut self, done: FinishedJob) {
         self.seeds.insert(done.number);
         if self.seeds.first() == Some(&done.number) {
             self.first = Some(done);
@@ -80,7 +80,7 @@ impl RunGroup {
 
 impl<'a> SeedRuns<'a> {
     /// Starts an empty set of runs for a saved plan. With `keeps_json`, it stores each run for [`Self::take_json`].
-    pub fn new(regression: &'a Kept, pool: Pool, keeps_json: bool) -> Self {
+    pub fn new(regression: &'a RegressionPlan, pool: Pool, keeps_json: bool) -> Self {
         Self {
             regression,
             pool,
@@ -117,7 +117,7 @@ impl<'a> SeedRuns<'a> {
         }
 
         // Every seed after the first counts towards the limit, including those that the user asked for.
-        let retries_left = FURTHER_SEEDS.saturating_sub(self.seeds.len() - 1);
+        let retries_left = RETRY_SEEDS.saturating_sub(self.seeds.len() - 1);
         let unused = self.regression.other_seeds().filter(|seed| !self.seeds.contains(seed));
         let seeds: Vec<u64> = unused.take(retries_left).collect();
         for seed in &seeds {
@@ -146,7 +146,7 @@ impl<'a> SeedRuns<'a> {
         let bar = progress::bar(total);
         pool.run(seeds.map(|seed| Job::new(seed, &regression.with_seed(seed))), |mut done| {
             bar.inc(1);
-            regression.weigh(&mut done.result);
+            regression.validate_pass(&mut done.result);
             self.add(done);
             if should_stop(self) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         })?;
@@ -157,20 +157,20 @@ impl<'a> SeedRuns<'a> {
     /// Warns about each known failure in these runs that an entry of `known` matches only loosely, such as by a prefix
     /// of a test case's name, because it may be a new bug.
     pub fn warn_about_prefixes(&self) {
-        known::warn_about_prefixes(&self.regression.plan.body.known_failures, self.totals.known.keys());
+        known::warn_about_loose_matches(&self.regression.plan.body.known_failures, self.totals.known.keys());
     }
 
     /// Records a finished run, whose job number must be its seed. A result that tests a fix must first go through
     /// [`RegressionPlan::validate_pass`].
-    pub fn add(&mut self, done: Done) {
+    pub fn add(&mut self, done: FinishedJob) {
         let plan = &self.regression.plan;
-        let ran = Ran::new(plan, &done.result, false, &plan.body.known_failures);
+        let ran = RunRecord::new(plan, &done.result, false, &plan.body.known_failures);
         self.totals.add(&ran);
         self.seeds.insert(done.number);
         if let Some(json) = &mut self.json {
             json.insert(done.number, as_json(&self.regression.with_seed(done.number), &done));
         }
-        self.missed_needed_step |= self.regression.has_missed_a_step(&done.result);
+        self.missed_needed_step |= self.regression.missed_needed_step(&done.result);
         for step in &done.result.stats.idle_steps {
             self.idle_steps.entry(step.step).or_insert((0, step.clone())).0 += 1;
         }
@@ -182,8 +182,8 @@ impl<'a> SeedRuns<'a> {
     }
 
     /// Returns the exit status that these runs give, with any reasons why they are inconclusive.
-    pub fn assess(&self) -> Proof {
-        Runs::new(self.regression.plan.system, &self.totals).proof()
+    pub fn assess(&self) -> Assessment {
+        Assessor::new(self.regression.plan.system, &self.totals).assess()
     }
 
     /// Prints the failure with the lowest seed, and how many seeds failed or proved nothing.
@@ -191,7 +191,7 @@ impl<'a> SeedRuns<'a> {
     /// If no seed failed and `show_inconclusive` is set, it prints the first inconclusive run instead, unless that run
     /// was merely unarmed while other seeds passed.
     pub fn report(&self, show_inconclusive: bool) -> std::io::Result<()> {
-        let is_worth_showing = |done: &&Done| {
+        let is_worth_showing = |done: &&FinishedJob| {
             self.totals.count(Class::Pass) == 0
                 || may_hide_failure(&done.result)
                 || done.result.verdict.class != Class::Unarmed
@@ -199,8 +199,11 @@ impl<'a> SeedRuns<'a> {
         let inconclusive = self.inconclusive.first.as_ref().filter(|done| show_inconclusive && is_worth_showing(done));
         if let Some(done) = self.failed.first.as_ref().or(inconclusive) {
             let plan = self.regression.with_seed(done.number);
-            let control = campaign::blame::find(&self.pool, &plan, &done.result.verdict, &[])?;
-            output::print(&blame::around(control.as_ref(), &any_failure::summary(&plan, &done.result, &done.stderr)));
+            let control = campaign::blame::run_without_faults(&self.pool, &plan, &done.result.verdict, &[])?;
+            output::print(&blame::add_to_report(
+                control.as_ref(),
+                &any_failure::short_report(&plan, &done.result, &done.stderr),
+            ));
         }
 
         let runs = self.totals.runs;

@@ -9,7 +9,7 @@ use crate::{
     cli::{campaign::pool::Pool, output::text::inline, worker::Job},
     evidence::Row,
     plan::Nanos,
-    recorder::whole::{MAIN_FACTS, RARE_FACTS},
+    recorder::full_timeline::{TIMELINE_LOG_FILTER, VERBOSE_TIMELINE_LOG_FILTER},
     result::RunResult,
     run::RunOptions,
 };
@@ -33,7 +33,7 @@ pub(super) fn late_or_idle(plan: &AnyPlan, result: &RunResult) -> String {
 /// Reruns the plan to record its whole timeline for `--timeline`, and returns the lines that pass `filter` and concern
 /// one of the store's `regions`, if any are given.
 pub(super) fn timeline(pool: Pool, plan: &AnyPlan, filter: &LogFilter, regions: &[u64]) -> anyhow::Result<String> {
-    let log = Some(if regions.is_empty() { MAIN_FACTS } else { RARE_FACTS }.to_owned());
+    let log = Some(if regions.is_empty() { TIMELINE_LOG_FILTER } else { VERBOSE_TIMELINE_LOG_FILTER }.to_owned());
     let job = Job { options: RunOptions { log, ..RunOptions::default() }, ..Job::new(0, plan) };
     let mut lines = Vec::new();
     Pool { forward_stderr: false, ..pool }.run([job].into_iter(), |done| {

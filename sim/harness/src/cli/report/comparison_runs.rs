@@ -211,7 +211,7 @@ fn diff_event_files(system: &AnySystem, failing: &Path, passing: &Path) -> anyho
     let Some(header) = header else { return Ok(None) };
     let header: Header = serde_json::from_str(&header)?;
 
-    let mut narrator = system.typed.narrator(&header);
+    let mut narrator = system.typed.event_narrator(&header);
     let mut equal = 0;
     loop {
         let failing_line = failing.next().transpose()?;

@@ -9,14 +9,14 @@ use crate::{
     cli::{
         campaign::coverage::gaps,
         corpus::{
-            failure::PAGE,
-            folder::{Folder, Summary},
+            directory::{CampaignSummary, Corpus},
+            failure::HTML_REPORT_FILE,
             reader::Reader,
-            sorted::{Overview, Sorted, Status},
+            status::{ClassifiedFailure, Overview, Status},
         },
         output::{counted, coverage},
     },
-    explored::{Explored, NO_PROOF},
+    explored::{COVERAGE_CAVEAT, Explored},
     obligations::{self, Obligation},
     report::page::{document, without_faults},
 };
@@ -29,16 +29,16 @@ const SHRUNK_PAGE: &str = "shrunk.html";
 
 /// Reads the corpus in `dir`, and renders its HTML report. Returns the HTML, and a one-line headline for the terminal.
 pub fn render(systems: Systems, dir: &Path) -> anyhow::Result<(String, String)> {
-    let folder = Folder::open(systems, dir)?;
+    let folder = Corpus::open(systems, dir)?;
     let mut reader = Reader::read_only();
-    let overview = Overview::of(&folder, &mut reader)?;
-    let earlier = folder.summaries(&mut reader)?;
+    let overview = Overview::read(&folder, &mut reader)?;
+    let earlier = folder.earlier_summaries(&mut reader)?;
 
     let seeds = overview.summary.as_ref().map_or(0, |summary| summary.seeds);
     let mut headline = if overview.failures.is_empty() {
         format!("No failure in {}", counted(seeds, "seed"))
     } else {
-        format!("{} after {}", overview.counts(), counted(seeds, "seed"))
+        format!("{} after {}", overview.format_counts(), counted(seeds, "seed"))
     };
     let declared =
         overview.summary.as_ref().map_or_else(Vec::new, |summary| summary.totals.obligations(overview.system));
@@ -89,13 +89,16 @@ fn status_heading(status: Status) -> &'static str {
 
 /// Renders one failure of the corpus: its message, how often it occurred, its fingerprint and cause, the steps of its
 /// plan, and the command that reproduces it.
-fn failure_article(system: &AnySystem, Sorted { failure, count, status, sightings }: &Sorted) -> Markup {
+fn failure_article(
+    system: &AnySystem,
+    ClassifiedFailure { failure, count, status, sightings }: &ClassifiedFailure,
+) -> Markup {
     let record = &failure.record;
-    let page = [SHRUNK_PAGE, PAGE].into_iter().find(|name| failure.folder.join(name).exists());
+    let page = [SHRUNK_PAGE, HTML_REPORT_FILE].into_iter().find(|name| failure.dir.join(name).exists());
     let plan = failure.plans().next().map(|(_, plan)| plan);
-    let steps = plan.map_or_else(Vec::new, |plan| plan.system.typed.steps(plan));
+    let steps = plan.map_or_else(Vec::new, |plan| plan.system.typed.step_texts(plan));
     let system = plan.map_or(system, |plan| plan.system);
-    let ruled_out_rate = sightings.ruled_out();
+    let ruled_out_rate = sightings.ruled_out_rate_in_words();
     html! {
         article {
             h3 {
@@ -117,7 +120,7 @@ fn failure_article(system: &AnySystem, Sorted { failure, count, status, sighting
             }
             @if *status == Status::Resolved { p.note { (sightings.luck_in_words()) "; " (ruled_out_rate) } }
             @if !steps.is_empty() { pre { (steps.join("\n")) } }
-            pre.commands { code { (failure.reproduce().trim_start_matches("Reproduce: ")) } }
+            pre.commands { code { (failure.reproduce_line().trim_start_matches("Reproduce: ")) } }
         }
     }
 }
@@ -134,7 +137,7 @@ fn obligations_section(obligations: &[Obligation]) -> Markup {
                     tbody {
                         @for obligation in obligations {
                             @let evidence = obligation.why.clone().unwrap_or_else(|| counted(obligation.runs_met, "run"));
-                            tr { td { (obligation.subject) } td { (obligation.state.in_words()) } td { (evidence) } }
+                            tr { td { (obligation.subject) } td { (obligation.state.label()) } td { (evidence) } }
                         }
                     }
                 }
@@ -150,7 +153,7 @@ fn targets_section(explored: &Explored) -> Markup {
     html! {
         section aria-labelledby=(id) {
             h2 #(id) { (explored.headline()) (explored.untried()) }
-            p.note { "Note that " (NO_PROOF) "." }
+            p.note { "Note that " (COVERAGE_CAVEAT) "." }
             table {
                 thead { tr { @for name in ["situation", explored.kind, "hits"] { th scope="col" { (name) } } } }
                 tbody {
@@ -174,8 +177,8 @@ fn targets_section(explored: &Explored) -> Markup {
 
 /// Renders a table of the assertions that the programs under test declared, each with its result over the campaign.
 /// Renders nothing if there are none.
-fn assertions_section(summary: &Summary) -> Markup {
-    let assertions = crate::properties::of_evidence(&summary.totals.evidence);
+fn assertions_section(summary: &CampaignSummary) -> Markup {
+    let assertions = crate::properties::from_evidence(&summary.totals.evidence);
     html! {
         @if !assertions.is_empty() {
             section aria-labelledby="properties" {
@@ -195,11 +198,14 @@ fn assertions_section(summary: &Summary) -> Markup {
 
 /// Renders the coverage section for one campaign: the distinct states that it reached, its totals, and for random plans
 /// what it never reached.
-fn coverage_section(system: &AnySystem, summary: &Summary) -> Markup {
+fn coverage_section(system: &AnySystem, summary: &CampaignSummary) -> Markup {
     let totals = &summary.totals;
-    let is_random = summary.campaign.expects_everything(system);
-    let gaps =
-        if is_random { gaps::gaps_of_corpus(system, &summary.campaign.search.left_out, totals) } else { Vec::new() };
+    let is_random = summary.campaign.expects_full_coverage(system);
+    let gaps = if is_random {
+        gaps::find_without_system_file(system, &summary.campaign.search.left_out, totals)
+    } else {
+        Vec::new()
+    };
     html! {
         section aria-labelledby="covered" {
             h2 #covered { "What campaign " (summary.campaign.number) " covered" }
@@ -228,7 +234,7 @@ const LABEL_HEIGHT: usize = 16;
 
 /// Draws an SVG bar chart of the number of distinct failures in each campaign, for as many of the latest campaigns as
 /// fit.
-fn failures_chart(campaigns: &[&Summary]) -> Markup {
+fn failures_chart(campaigns: &[&CampaignSummary]) -> Markup {
     let latest = &campaigns[campaigns.len().saturating_sub(CHART_WIDTH / BAR_WIDTH)..];
     let kinds_max = latest.iter().map(|summary| summary.failures.len()).max().unwrap_or(0).max(1);
     let view_box = format!("0 0 {CHART_WIDTH} {CHART_HEIGHT}");
@@ -249,8 +255,8 @@ fn failures_chart(campaigns: &[&Summary]) -> Markup {
 
 /// Renders the section that compares all campaigns of the corpus: a table of their builds, seeds, failures and states,
 /// and a chart if there are several.
-fn campaigns_section(earlier: &[Summary], current: Option<&Summary>) -> Markup {
-    let campaigns: Vec<&Summary> = earlier.iter().chain(current).collect();
+fn campaigns_section(earlier: &[CampaignSummary], current: Option<&CampaignSummary>) -> Markup {
+    let campaigns: Vec<&CampaignSummary> = earlier.iter().chain(current).collect();
     html! {
         section aria-labelledby="trend" {
             h2 #trend { "All campaigns" }
@@ -263,7 +269,7 @@ fn campaigns_section(earlier: &[Summary], current: Option<&Summary>) -> Markup {
                     @for name in ["campaign", "build", "seeds", "kinds of failures", "states"] { th scope="col" { (name) } }
                 } }
                 tbody {
-                    @for Summary { campaign, seeds, failures, totals, .. } in campaigns {
+                    @for CampaignSummary { campaign, seeds, failures, totals, .. } in campaigns {
                         tr {
                             td { (campaign.number) } td { (campaign.identity.build) } td { (seeds) }
                             td { (failures.len()) } td { (totals.states.distinct()) }

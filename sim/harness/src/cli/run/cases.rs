@@ -7,17 +7,17 @@ use serde_json::{Value, json};
 
 use super::summary::FailedRun;
 use crate::{
-    cases::{CHECKER, CaseOutcome},
+    cases::{CaseOutcome, TEST_CHECKER},
     cli::{
-        campaign::{self, keep, pool::Done},
+        campaign::{self, pool::FinishedJob, save},
         output::{
             any_failure,
             case::Case,
             text::{BAR, inline},
         },
-        test::{self, Cause, Experiments, Finding, RACE_MAX},
+        test::{self, Cause, Experiments, Finding, RACE_DELAY_MAX},
     },
-    failure::Failure,
+    failure::ReportedFailure,
     plan::Nanos,
     result::RunResult,
     system::may_accept,
@@ -79,7 +79,7 @@ impl FailingCases {
         let mut by_fingerprint = BTreeMap::<&str, FailingCase>::new();
         for run @ FailedRun { plan, done, .. } in failed.iter().copied() {
             for failure in &done.result.failures {
-                if failure.check == CHECKER && !may_accept(&plan.body.known_failures, &failure.fingerprint) {
+                if failure.check == TEST_CHECKER && !may_accept(&plan.body.known_failures, &failure.fingerprint) {
                     let entry = by_fingerprint.entry(&failure.fingerprint);
                     entry.or_insert_with(|| FailingCase::from_run(failure, run)).seeds.push(plan.seed);
                 }
@@ -88,7 +88,7 @@ impl FailingCases {
 
         let baseline = experiments.baseline();
         let always_fails = |entry: &FailingCase| {
-            baseline.always.contains(&entry.finding.fingerprint) && entry.seeds.len() as u64 == runs
+            baseline.always_failing.contains(&entry.finding.fingerprint) && entry.seeds.len() as u64 == runs
         };
         let flaky: Vec<&str> = by_fingerprint
             .iter()
@@ -96,12 +96,12 @@ impl FailingCases {
             .map(|(fingerprint, _)| *fingerprint)
             .collect();
         let failed_runs: Vec<_> = failed.iter().map(|run| (&run.plan, &run.done.result)).collect();
-        let delays = experiments.delays(&flaky, &failed_runs);
+        let delays = experiments.smallest_delays(&flaky, &failed_runs);
         for (fingerprint, entry) in &mut by_fingerprint {
             entry.delay = entry.delay.or(delays.get(*fingerprint).copied());
             entry.finding.cause = match entry.delay {
                 _ if always_fails(entry) => Cause::Always,
-                Some(delay) if delay > RACE_MAX => Cause::Timing,
+                Some(delay) if delay > RACE_DELAY_MAX => Cause::Timing,
                 _ => Cause::Race,
             };
         }
@@ -171,7 +171,7 @@ impl FailingCases {
             let case = match outcome {
                 CaseOutcome::Skipped => skipped("the runner has skipped it"),
                 // If the failure is a new one, the loop below replaces this result.
-                CaseOutcome::Failed => Case { fingerprint: name.clone(), ..skipped("") }.known(),
+                CaseOutcome::Failed => Case { fingerprint: name.clone(), ..skipped("") }.into_known(),
                 _ => Case::new(SUITE, name.clone(), Class::Pass),
             };
             cases.insert(name.clone(), case);
@@ -205,16 +205,16 @@ impl FailingCases {
 impl FailingCase {
     /// Creates the entry for a test failure from the first run that had it. The caller adds the seeds and sets the
     /// cause.
-    fn from_run(failure: &Failure, FailedRun { plan, done, files }: &FailedRun) -> Self {
-        let commands = files.as_ref().map(|files| any_failure::commands(plan.system, Class::Safety, files));
+    fn from_run(failure: &ReportedFailure, FailedRun { plan, done, files }: &FailedRun) -> Self {
+        let commands = files.as_ref().map(|files| any_failure::follow_up_commands(plan.system, Class::Safety, files));
         // The control run, which has no faults or delays, was compared only with the run's verdict.
         let is_verdict = failure.fingerprint == done.result.verdict.fingerprint;
-        let needs_no_delay = is_verdict && done.blame.as_ref().is_some_and(|blame| blame.fails_alike());
+        let needs_no_delay = is_verdict && done.blame.as_ref().is_some_and(|blame| blame.reproduces_without_faults());
         Self {
-            finding: Finding::of(failure, Cause::Race),
+            finding: Finding::from_failure(failure, Cause::Race),
             seeds: Vec::new(),
             delay: needs_no_delay.then_some(Nanos::ZERO),
-            report: any_failure::blamed_report(plan, done),
+            report: any_failure::full_report_with_control(plan, done),
             commands: commands.unwrap_or_default(),
         }
     }
@@ -223,8 +223,14 @@ impl FailingCase {
     /// run's plan in `out`.
     fn from_baseline(finding: &Finding, out: &Path) -> Self {
         let commands = finding.run.as_deref().and_then(|(plan, result)| {
-            let files = keep::keep(out, plan, &Done::new(0, result.clone(), String::new()), &campaign::build()).ok()?;
-            Some(any_failure::commands(plan.system, result.verdict.class, &files))
+            let files = save::save_failure(
+                out,
+                plan,
+                &FinishedJob::new(0, result.clone(), String::new()),
+                &campaign::build_id(),
+            )
+            .ok()?;
+            Some(any_failure::follow_up_commands(plan.system, result.verdict.class, &files))
         });
         let report = finding.output.iter().map(|line| format!("{BAR}{}\n", inline(line))).collect();
         Self {

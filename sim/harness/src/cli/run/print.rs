@@ -9,9 +9,9 @@ use super::{
     summary::{FailedRun, Summary},
 };
 use crate::{
-    cases::{CHECKER, RETRIED},
+    cases::{RETRIED_CASE, TEST_CHECKER},
     cli::{
-        campaign::{interrupt, known, planned::SETUP_FAILED, proof::Doubt, tally::Tally},
+        campaign::{exit_status::InconclusiveReason, interrupt, known, planned::SETUP_FAILED, tally::Tally},
         exit, input,
         output::{self, any_failure, brief, case::Case, counted, table, text},
         test::TestConclusion,
@@ -43,7 +43,7 @@ pub(in crate::cli) fn report(jobs: &Jobs<'_>, summary: Summary) -> anyhow::Resul
     } else {
         print_text(jobs, &summary, &table);
     }
-    known::warn_about_prefixes(&summary.known_entries, known_failure_counts(jobs, &summary).keys());
+    known::warn_about_loose_matches(&summary.known_entries, known_failure_counts(jobs, &summary).keys());
 
     let CiCases { reported, junit_only } = ci_cases(jobs, &summary);
     // Explaining a failure can take long, so the user may have interrupted after the status was computed.
@@ -52,7 +52,7 @@ pub(in crate::cli) fn report(jobs: &Jobs<'_>, summary: Summary) -> anyhow::Resul
 
     // An unsaved failure is more important than an error from the CI report.
     if let Some(error) = summary.results.failures.into_values().find_map(|failure| failure.files.err()) {
-        return Err(input::not_kept(error));
+        return Err(input::save_error(error));
     }
     ci_result?;
     Ok(if is_interrupted { exit::INTERRUPTED } else { summary.status })
@@ -64,7 +64,7 @@ fn print_text(jobs: &Jobs<'_>, summary: &Summary, table: &str) {
     let Summary { results, assessment, status, .. } = summary;
     let system = jobs.tested.system;
     let tests_system = matches!(jobs.kind, RunKind::System);
-    let has_system_file = tests_system && system.needs_file;
+    let has_system_file = tests_system && system.needs_system_file;
     if has_system_file && *status == exit::PASSED && !jobs.args.verbose {
         let brief = brief::passing_summary(system, &results.tally, &summary.obligations);
         output::print(&(brief + &tolerated_failure_lines(jobs, summary)));
@@ -82,14 +82,14 @@ fn print_text(jobs: &Jobs<'_>, summary: &Summary, table: &str) {
         output::print(&format!("\n{totals}"));
     } else {
         output::print(&format!("{}{table}", if tests_system { "\n" } else { "" }));
-        if assessment.doubts.contains(&Doubt::Silent) && *status == exit::VOID {
+        if assessment.inconclusive_reasons.contains(&InconclusiveReason::NothingChecked) && *status == exit::VOID {
             output::print(NOTHING_CHECKED_ADVICE);
         }
         print_failures(failures, has_system_file);
     }
 
     if interrupt::happened() {
-        let finished = results.tally.total().drawn;
+        let finished = results.tally.total().runs;
         output::print(&format!("interrupted after {finished} of {}\n", counted(jobs.total(), "run")));
     }
 }
@@ -100,7 +100,7 @@ fn totals_text(jobs: &Jobs<'_>, summary: &Summary) -> String {
     let mut text = String::new();
     if summary.test.is_none() || jobs.args.verbose {
         text += &table::tally(&summary.results.tally, jobs.args.verbose);
-        text += &any_failure::summed_up(&summary.checked_lines, "");
+        text += &any_failure::summary_lines(&summary.checked_lines, "");
     }
     if let Some(test) = &summary.test {
         text += &test.sentence();
@@ -109,7 +109,11 @@ fn totals_text(jobs: &Jobs<'_>, summary: &Summary) -> String {
     text += &summary.failing_cases.lines();
     text.extend(baseline_notes(jobs).iter().map(|note| format!("{}\n", text::inline(note))));
     text += &tolerated_failure_lines(jobs, summary);
-    let never_held = summary.assessment.doubts.iter().filter(|doubt| matches!(doubt, Doubt::NeverHeld(_)));
+    let never_held = summary
+        .assessment
+        .inconclusive_reasons
+        .iter()
+        .filter(|doubt| matches!(doubt, InconclusiveReason::NeverHeld(_)));
     text.extend(never_held.map(|doubt| format!("{}\n", doubt.line())));
     if summary.results.has_failed_setup && jobs.total() > 1 {
         text += &format!("{SETUP_FAILED}\n");
@@ -133,14 +137,14 @@ fn tolerated_failure_lines(jobs: &Jobs<'_>, summary: &Summary) -> String {
     let mut lines = String::new();
     for (row, runs) in totals.evidence.rows() {
         if let Row::Excuse(excuse) = row
-            && excuse.kind() == RETRIED
+            && excuse.kind() == RETRIED_CASE
         {
             lines += &format!("passed only on a retry: {} ({})\n", text::inline(excuse.name(0)), counted(runs, "run"));
         }
     }
 
     let known_counts = known_failure_counts(jobs, summary);
-    lines + &known::lines(&summary.known_entries, &known_counts, totals.count(Class::Pass), totals.failed())
+    lines + &known::summary_lines(&summary.known_entries, &known_counts, totals.count(Class::Pass), totals.failed())
 }
 
 /// Returns the number of runs that hit each known failure, by fingerprint. A failure that only a standalone test's
@@ -180,17 +184,22 @@ fn print_failure(failure: &FailedRun, count: usize, in_full: bool, has_system_fi
     let result = &done.result;
     let class = result.verdict.class;
     let report = if in_full {
-        any_failure::summary(plan, result, &done.stderr) + &any_failure::concerned(done)
+        any_failure::short_report(plan, result, &done.stderr) + &any_failure::involved_operations(done)
     } else if class.is_violation() {
-        let what = any_failure::outcome(class, &result.verdict.check);
+        let what = any_failure::outcome_label(class, &result.verdict.check);
         format!("{what}: {}\n", text::inline(&result.verdict.fingerprint))
     } else {
-        format!("{}: seed {}\n{}", any_failure::label(class), plan.seed, any_failure::message(plan.system, result))
+        format!(
+            "{}: seed {}\n{}",
+            any_failure::class_label(class),
+            plan.seed,
+            any_failure::message(plan.system, result)
+        )
     };
     // The explanation can take many runs, so print the failure first.
-    output::print(&format!("\n{}", blame::around(done.blame.as_ref(), &report)));
+    output::print(&format!("\n{}", blame::add_to_report(done.blame.as_ref(), &report)));
 
-    let mut text = if in_full { any_failure::blamed_explanation(plan, done) } else { String::new() };
+    let mut text = if in_full { any_failure::explanation_if_faults_matter(plan, done) } else { String::new() };
     if count > 1 {
         text += &format!("{count} runs failed the same way.\n");
     }
@@ -200,11 +209,11 @@ fn print_failure(failure: &FailedRun, count: usize, in_full: bool, has_system_fi
     };
     if class.is_violation() && has_system_file {
         // If the plan has several possible causes, the fingerprint alone would also accept other bugs.
-        let needs_cause = plan.ingredients(result).is_some_and(|candidates| !candidates.is_empty());
+        let needs_cause = plan.possible_causes(result).is_some_and(|candidates| !candidates.is_empty());
         if needs_cause {
-            text += known::SHRINK_FIRST;
+            text += known::SHRINK_FIRST_ADVICE;
         } else {
-            text += &known::advice(&result.verdict.fingerprint, &[]);
+            text += &known::accept_advice(&result.verdict.fingerprint, &[]);
         }
     }
     output::print(&text);
@@ -213,7 +222,7 @@ fn print_failure(failure: &FailedRun, count: usize, in_full: bool, has_system_fi
 /// Returns the commands that replay and shrink a failed run, or `None` if its plan could not be saved.
 fn saved_failure_commands(FailedRun { plan, done, files }: &FailedRun) -> Option<String> {
     let files = files.as_ref().ok()?;
-    Some(any_failure::commands(plan.system, done.result.verdict.class, files))
+    Some(any_failure::follow_up_commands(plan.system, done.result.verdict.class, files))
 }
 
 /// The results of `run` or `test` as test cases for CI servers.
@@ -231,12 +240,12 @@ fn ci_cases(jobs: &Jobs<'_>, summary: &Summary) -> CiCases {
     let mut runs = results.ci_cases.clone();
     for (number, failure @ FailedRun { plan, done, .. }) in &results.failures {
         let mut case =
-            Case::any_failed(plan, &done.result, &done.stderr, saved_failure_commands(failure).unwrap_or_default());
-        case.text = any_failure::blamed_report(plan, done);
+            Case::for_failed_run(plan, &done.result, &done.stderr, saved_failure_commands(failure).unwrap_or_default());
+        case.text = any_failure::full_report_with_control(plan, done);
         if summary.test.as_ref().is_some_and(TestConclusion::blames_simulation) {
             case.class = Class::Harness;
         }
-        runs.insert(*number, if failure.is_known() { case.known() } else { case });
+        runs.insert(*number, if failure.is_known() { case.into_known() } else { case });
     }
 
     let by_test_case = matches!(jobs.kind, RunKind::StandaloneTest(_)) && !results.test_cases.is_empty();
@@ -244,7 +253,7 @@ fn ci_cases(jobs: &Jobs<'_>, summary: &Summary) -> CiCases {
     let mut junit_only = Vec::new();
     for (number, case) in runs {
         let failed_outside_test =
-            results.failures.get(&number).is_some_and(|failure| failure.done.result.verdict.check != CHECKER);
+            results.failures.get(&number).is_some_and(|failure| failure.done.result.verdict.check != TEST_CHECKER);
         if by_test_case && !failed_outside_test {
             junit_only.push(case);
         } else {
@@ -254,7 +263,7 @@ fn ci_cases(jobs: &Jobs<'_>, summary: &Summary) -> CiCases {
 
     let test_cases =
         if by_test_case { failing_cases.ci_cases(&results.test_cases) } else { failing_cases.baseline_ci_cases() };
-    let has_only_baseline = results.tally.total().drawn == 0 && !test_cases.is_empty();
+    let has_only_baseline = results.tally.total().runs == 0 && !test_cases.is_empty();
     reported.extend(test_cases);
     if !has_only_baseline {
         reported.extend(summary.assessment.cases());
@@ -268,12 +277,12 @@ fn as_json(jobs: &Jobs<'_>, summary: &Summary) -> serde_json::Value {
     let totals = &results.tally.totals;
     let (known, new): (Vec<_>, Vec<_>) = results.failures.values().partition(|failure| failure.is_known());
     json!({
-        "runs": results.tally.total().drawn,
+        "runs": results.tally.total().runs,
         "rows": rows_as_json(&results.tally),
         "failures": new.into_iter().map(failed_run_as_json).collect::<Vec<_>>(),
         "known": known.into_iter().map(failed_run_as_json).collect::<Vec<_>>(),
         "unarmed": results.unarmed.values().collect::<Vec<_>>(),
-        "known_not_met": known::unmet(&summary.known_entries, &known_failure_counts(jobs, summary)),
+        "known_not_met": known::unused_entries(&summary.known_entries, &known_failure_counts(jobs, summary)),
         "setup_failed": results.has_failed_setup,
         "evidence": output::json::evidence(&totals.evidence),
         "facts": totals.facts,
@@ -284,7 +293,7 @@ fn as_json(jobs: &Jobs<'_>, summary: &Summary) -> serde_json::Value {
         "test_verdict": test.as_ref().map(TestConclusion::verdict),
         "test_cases": summary.failing_cases.as_json(),
         "test_notes": baseline_notes(jobs),
-        "doubts": summary.assessment.doubt_kinds(),
+        "doubts": summary.assessment.inconclusive_kinds(),
         "status": summary.status,
     })
 }
@@ -295,7 +304,7 @@ fn failed_run_as_json(FailedRun { plan, done, files }: &FailedRun) -> serde_json
     let files = files.as_ref().ok();
     // For compatibility, the field `outcome` carries the evidence as sentences among the failpoint counts.
     let mut outcome = Outcome::from(RunResult { evidence: Evidence::default(), ..done.result.clone() });
-    outcome.stats.coverage.points_reached.extend(released::marks(plan.system, &done.result.evidence, |_| true));
+    outcome.stats.coverage.points_reached.extend(released::legacy_counts(plan.system, &done.result.evidence, |_| true));
 
     let mut object = output::json::run(plan, &done.result);
     object["history"] = json!(plan.history);

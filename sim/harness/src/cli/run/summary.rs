@@ -10,9 +10,10 @@ use crate::{
     any::AnyPlan,
     cli::{
         campaign::{
-            interrupt, keep, known,
-            pool::Done,
-            proof::{self, Proof},
+            exit_status::{self, Assessment},
+            interrupt, known,
+            pool::FinishedJob,
+            save,
             tally::Tally,
         },
         exit,
@@ -28,7 +29,7 @@ use crate::{
 pub(in crate::cli) struct Summary {
     pub(super) results: Results,
     /// The status that the seeds' runs give by themselves, with any reasons why they are inconclusive.
-    pub(super) assessment: Proof,
+    pub(super) assessment: Assessment,
     /// The things that the system file declares and some run must exercise, each with whether one did.
     pub(super) obligations: Vec<Obligation>,
     /// The crash points and other targets at which the runs aimed faults, and which of them were hit.
@@ -65,9 +66,9 @@ pub(super) struct Results {
 /// A run that ended in a violation or without a verdict, with its plan and its saved files.
 pub(super) struct FailedRun {
     pub plan: AnyPlan,
-    pub done: Done,
+    pub done: FinishedJob,
     /// The paths of the saved plan and reports, or the error from writing them.
-    pub files: anyhow::Result<keep::FailureFiles>,
+    pub files: anyhow::Result<save::FailureFiles>,
 }
 
 impl Summary {
@@ -76,7 +77,7 @@ impl Summary {
     pub(super) fn new(setup: &AnyPlan, results: Results, kind: RunKind<'_>, out: &Path) -> Self {
         let system = setup.system;
         let totals = &results.tally.totals;
-        let assessment = proof::Runs::new(system, totals).proof();
+        let assessment = exit_status::Assessor::new(system, totals).assess();
         let (test, failing_cases) = match kind {
             RunKind::StandaloneTest(experiments) => conclude_test(&results, experiments, out),
             RunKind::System => (None, FailingCases::default()),
@@ -99,7 +100,8 @@ impl Summary {
         let obligations = totals.obligations(system);
         let explored = totals.explored();
         let system_lines = system.backend.summary(setup, &totals.coverage(), &totals.evidence);
-        let checked_lines = [system_lines, explored::lines(&explored), obligations::lines(&obligations)].concat();
+        let checked_lines =
+            [system_lines, explored::summary_lines(&explored), obligations::summary_lines(&obligations)].concat();
         let known_entries = setup.body.known_failures.clone();
         Self { results, assessment, obligations, explored, checked_lines, known_entries, test, failing_cases, status }
     }
@@ -127,8 +129,8 @@ fn conclude_test(
     });
 
     let is_interrupted = interrupt::happened();
-    let reason_to_skip_seeds = experiments.baseline().prevents_seeds.clone();
-    let all_passed = passed > 0 && passed >= results.tally.total().drawn;
+    let reason_to_skip_seeds = experiments.baseline().reason_to_skip_seeds.clone();
+    let all_passed = passed > 0 && passed >= results.tally.total().runs;
     if failed.is_empty() && !all_passed && !is_interrupted && reason_to_skip_seeds.is_none() {
         return (None, failing_cases);
     }
@@ -138,7 +140,9 @@ fn conclude_test(
     } else if passed == 0
         && let Some(first) = failed.first()
     {
-        progress::during("running the test without delays", || experiments.always(&first.plan, &first.done.result))
+        progress::during("running the test without delays", || {
+            experiments.diagnose_constant_failure(&first.plan, &first.done.result)
+        })
     } else {
         reason_to_skip_seeds
     };

@@ -9,7 +9,7 @@ use std::{
     time::Instant,
 };
 
-use super::{Runner, is_same_failure};
+use super::{Shrinker, is_same_failure};
 use crate::{any::AnyPlan, cli::worker::Job, result::RunResult};
 
 /// The number of extra seeds with which each of two shrunk plans runs, to compare their failure rates.
@@ -23,7 +23,7 @@ const FAILURES_ENOUGH: usize = SAMPLE_SEEDS / 2;
 /// lead is often luck.
 const LEAD_MIN: usize = 2;
 
-impl Runner {
+impl Shrinker {
     /// Whether the plan `untidy` reproduces the failure `wanted` with clearly more seeds than its simplified version
     /// `tidy`. Returns false if time runs out first.
     pub(super) fn fails_more_often(
@@ -56,7 +56,7 @@ impl Runner {
         relevant: Range<usize>,
     ) -> std::io::Result<Option<usize>> {
         let is_decided = AtomicBool::new(false);
-        let needed = seeds.iter().take_while(|_| Instant::now() < self.ends && !is_decided.load(Ordering::Relaxed));
+        let needed = seeds.iter().take_while(|_| Instant::now() < self.deadline && !is_decided.load(Ordering::Relaxed));
         let jobs = needed.map(|seed| Job::new(*seed, &AnyPlan { seed: *seed, ..plan.clone() }));
 
         let mut left = seeds.len();

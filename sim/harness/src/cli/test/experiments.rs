@@ -10,27 +10,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 
 use super::Always;
-use crate::{any::AnyPlan, failure::Failure, plan::Nanos, result::RunResult};
+use crate::{any::AnyPlan, failure::ReportedFailure, plan::Nanos, result::RunResult};
 
-// RENAME RACE_MAX -> RACE_DELAY_MAX
 /// A test failure that needs a thread to stall for at most this long is reported as a race. One that needs a longer
 /// stall is reported as a timing assumption.
-pub const RACE_MAX: Nanos = Nanos::millis(1);
+pub const RACE_DELAY_MAX: Nanos = Nanos::millis(1);
 
 /// The extra runs that diagnose the failures of a standalone test suite.
 pub trait Experiments: Sync {
     /// Returns the result of comparing the simulation with a run outside it, which was done before the seeds.
     fn baseline(&self) -> &Baseline;
 
-    // RENAME always -> diagnose_constant_failure
     /// Determines why the test failed with every seed, if there is a single reason. The arguments describe the first
     /// failing run.
-    fn always(&self, plan: &AnyPlan, result: &RunResult) -> Option<Always>;
+    fn diagnose_constant_failure(&self, plan: &AnyPlan, result: &RunResult) -> Option<Always>;
 
-    // RENAME delays -> smallest_delays
     /// Searches for the shortest thread stall that causes each of these failures, and returns the ones found by
     /// fingerprint. `runs` are the failing runs of the seeds.
-    fn delays(&self, fingerprints: &[&str], runs: &[(&AnyPlan, &RunResult)]) -> BTreeMap<String, Nanos>;
+    fn smallest_delays(&self, fingerprints: &[&str], runs: &[(&AnyPlan, &RunResult)]) -> BTreeMap<String, Nanos>;
 }
 
 /// The result of comparing simulated runs of a test, without injected delays, against one run outside the simulation.
@@ -39,16 +36,14 @@ pub trait Experiments: Sync {
 pub struct Baseline {
     /// The failures that the comparison found, and that the seeds may not report.
     pub findings: Vec<Finding>,
-    // RENAME always -> always_failing
     /// The fingerprints of the failures that occurred in every baseline run, including the one outside the simulation.
-    pub always: BTreeSet<String>,
+    pub always_failing: BTreeSet<String>,
     /// The fingerprints of the failures that the comparison found, but that the user listed as known.
     pub known: Vec<String>,
     /// Remarks for the summary, such as how many test cases ran and were skipped.
     pub notes: Vec<String>,
-    // RENAME prevents_seeds -> reason_to_skip_seeds
     /// Set if running the seeds would check nothing, for example because no test case passes in the simulation.
-    pub prevents_seeds: Option<Always>,
+    pub reason_to_skip_seeds: Option<Always>,
 }
 
 /// A failing test case, or a failure of the test suite outside any case, with its diagnosis.
@@ -111,12 +106,11 @@ impl Finding {
         }
     }
 
-    // RENAME of -> from_failure
     /// Creates the finding for a failure that a simulated run reported. If it belongs to a test case, the description
     /// begins with that case's name.
-    pub fn of(failure: &Failure, cause: Cause) -> Self {
-        let case = failure.about.subject.as_ref().map(|subject| &*subject.name);
-        let what = match (case, &failure.about.rule) {
+    pub fn from_failure(failure: &ReportedFailure, cause: Cause) -> Self {
+        let case = failure.details.subject.as_ref().map(|subject| &*subject.name);
+        let what = match (case, &failure.details.rule) {
             (Some(name), Some(rule)) => format!("`{name}` {rule}"),
             _ => failure.message.clone(),
         };

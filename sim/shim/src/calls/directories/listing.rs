@@ -14,7 +14,7 @@ use crate::{
         limits, overlays,
         proc::{self, Listing},
     },
-    kernel::full::NAMES,
+    kernel::full::DIRECTORY_ENTRIES_MAX,
     prelude::*,
 };
 
@@ -22,7 +22,7 @@ use crate::{
 const DIRENT_BYTES_MAX: usize = 280;
 
 /// The size of a buffer that holds all entries of the largest supported directory.
-const DIRENTS_BYTES: usize = NAMES * DIRENT_BYTES_MAX;
+const DIRENTS_BYTES: usize = DIRECTORY_ENTRIES_MAX * DIRENT_BYTES_MAX;
 
 /// The offset of `d_off` in `struct linux_dirent64`. Only the inode, `d_ino`, comes before it.
 const D_OFF: usize = 8;
@@ -45,7 +45,7 @@ struct IndexEntry {
 /// Lists a directory in the order of a hash of the names, so that the result does not depend on the host's file system.
 pub fn getdents64(task: &mut Task, fd: Fd, buffer: Ptr<u8>, capacity: u32) -> Result {
     /// The size of the temporary mapping that holds a directory's entries, followed by their index.
-    const SCRATCH_BYTES: usize = DIRENTS_BYTES + NAMES * size_of::<IndexEntry>();
+    const SCRATCH_BYTES: usize = DIRENTS_BYTES + DIRECTORY_ENTRIES_MAX * size_of::<IndexEntry>();
 
     let Some(stat) = real::fstat(fd).ok().filter(|stat| stat.is(S_IFDIR)) else { return task.forward() };
     let proc_listing = proc::prepare_listing(task, fd);
@@ -60,11 +60,11 @@ pub fn getdents64(task: &mut Task, fd: Fd, buffer: Ptr<u8>, capacity: u32) -> Re
     };
 
     let map_scratch = || real::map_anonymous(0, SCRATCH_BYTES, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_NORESERVE);
-    let Ok(scratch) = limits::exempt(map_scratch) else { turn::full(task, Table::Names) };
+    let Ok(scratch) = limits::without_memory_limits(map_scratch) else { turn::table_full(task, Table::Names) };
     // SAFETY: the mapping is new and zeroed, the slices do not overlap, and neither is used after it is unmapped.
     let (dirents, index) = unsafe {
         let dirents = slice::from_raw_parts_mut(scratch as *mut u8, DIRENTS_BYTES);
-        (dirents, slice::from_raw_parts_mut((scratch + DIRENTS_BYTES) as *mut IndexEntry, NAMES))
+        (dirents, slice::from_raw_parts_mut((scratch + DIRENTS_BYTES) as *mut IndexEntry, DIRECTORY_ENTRIES_MAX))
     };
     let dirents_length = match proc_listing {
         Some(Listing::Threads(process)) => Some(write_thread_dirents(proc::thread_ids(task, process), dirents)),
@@ -86,7 +86,7 @@ pub fn getdents64(task: &mut Task, fd: Fd, buffer: Ptr<u8>, capacity: u32) -> Re
         if needs_short_key { hash_name(name, seed) >> 32 | 1 << 30 } else { hash_name(name, seed) }
     };
     let Some(index) = dirents_length.and_then(|length| build_index(&dirents[..length], index, sort_key)) else {
-        turn::full(task, Table::Names)
+        turn::table_full(task, Table::Names)
     };
     if !is_on_disk {
         let may_change = is_in_proc || is_in_overlay || stat.st_dev == task.kernel.settings.system;
@@ -205,7 +205,7 @@ fn hide_host_details(dirents: &mut [u8], index: &mut [IndexEntry], is_in_proc: b
 /// Copies the sorted directory entries that follow the position of `fd` to the program's buffer, as far as they fit,
 /// and advances the position. Returns the number of bytes copied.
 fn copy_next_dirents(fd: Fd, dirents: &mut [u8], index: &[IndexEntry], out: Bytes) -> Result {
-    let mut position = real::position(fd)? as u64;
+    let mut position = real::file_offset(fd)? as u64;
     let first_unread = index.partition_point(|entry| entry.key <= position);
 
     let mut copied = 0;

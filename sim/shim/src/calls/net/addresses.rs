@@ -39,7 +39,7 @@ pub fn read_sockaddr(task: &mut Task, socket: NetSocket, sockaddr: Bytes) -> Res
 /// Writes `address` to the program as a `sockaddr` of the socket's family, unless `out` is null.
 ///
 /// The address is truncated if the buffer is too small, but its full length is reported. `None` reports a length of 0.
-pub fn write_sockaddr(task: &mut Task, socket: NetSocket, address: Option<Address>, out: Room) -> Result<()> {
+pub fn write_sockaddr(task: &mut Task, socket: NetSocket, address: Option<Address>, out: OutBuffer) -> Result<()> {
     if out.at.is_null() || out.length.is_null() {
         return Ok(());
     }
@@ -104,7 +104,7 @@ pub fn ensure_port(task: &mut Task, socket: NetSocket) -> Result<()> {
 }
 
 /// Implements `getsockname` on a network socket.
-pub fn getsockname(task: &mut Task, socket: NetSocket, out: Room) -> Result<()> {
+pub fn getsockname(task: &mut Task, socket: NetSocket, out: OutBuffer) -> Result<()> {
     if socket.model(task).protocol == Protocol::Interfaces {
         ensure_port(task, socket)?;
     }
@@ -113,7 +113,7 @@ pub fn getsockname(task: &mut Task, socket: NetSocket, out: Room) -> Result<()> 
 }
 
 /// Implements `getpeername` on a network socket.
-pub fn getpeername(task: &mut Task, socket: NetSocket, out: Room) -> Result<()> {
+pub fn getpeername(task: &mut Task, socket: NetSocket, out: OutBuffer) -> Result<()> {
     let Socket { state, peer, .. } = *socket.model(task);
     if state == State::Connected { write_sockaddr(task, socket, Some(peer), out) } else { Err(ENOTCONN) }
 }

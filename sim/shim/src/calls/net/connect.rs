@@ -4,8 +4,8 @@
 //! changes the state again when the simulated peer responds.
 
 use super::{
-    NetSocket, REAL_SEND_FLAGS, addresses, closed, datagrams, deliver_close_locally, invalidate_cache,
-    let_harness_catch_up, reconnect,
+    NetSocket, REAL_SEND_FLAGS, addresses, datagrams, deliver_close_locally, invalidate_cache, let_harness_catch_up,
+    reconnect, schedule_close_check,
 };
 use crate::{
     kernel::net::{
@@ -43,7 +43,7 @@ pub fn connect(task: &mut Task, socket: NetSocket, address: Bytes) -> Result<()>
     if is_stream {
         let model = socket.model(task);
         match model.state {
-            State::Connecting if !real::blocks(socket.fd) => return Err(EALREADY),
+            State::Connecting if !real::is_blocking(socket.fd) => return Err(EALREADY),
             State::Connecting => return await_connect_result(task, socket),
             // A repeated `connect` reports the outcome of the earlier, non-blocking one.
             State::Connected | State::Refused if !model.knows_result => return await_connect_result(task, socket),
@@ -76,7 +76,7 @@ pub fn connect(task: &mut Task, socket: NetSocket, address: Bytes) -> Result<()>
     model.state = State::Connecting;
     model.knows_result = false;
     socket.notify_harness(task, Kind::Connects, 0);
-    if real::blocks(socket.fd) { await_connect_result(task, socket) } else { Err(EINPROGRESS) }
+    if real::is_blocking(socket.fd) { await_connect_result(task, socket) } else { Err(EINPROGRESS) }
 }
 
 /// Replaces `0.0.0.0` or `::` with the loopback address, which is what they mean as a destination.
@@ -141,15 +141,15 @@ pub fn listen(task: &mut Task, socket: NetSocket, backlog: u32) -> Result<()> {
 ///
 /// For each new connection, the harness sends a message to the listener's real socket. It carries the connection's
 /// descriptor as `SCM_RIGHTS`, and its slot in the model as data.
-pub fn accept(task: &mut Task, listener: NetSocket, peer_out: Room, flags: u32) -> Result {
+pub fn accept(task: &mut Task, listener: NetSocket, peer_out: OutBuffer, flags: u32) -> Result {
     if listener.model(task).protocol != Protocol::Stream {
         return Err(EOPNOTSUPP);
     }
     // Fail now if no descriptor is free, so that the connection stays in the queue.
-    real::close(real::descriptor(real::dup(listener.fd)?));
+    real::close(real::to_fd(real::dup(listener.fd)?));
 
     let mut slot = 0;
-    let mut rights = Rights::ZERO;
+    let mut rights = ScmRights::ZERO;
     let real_flags = MSG_DONTWAIT | if flags & O_CLOEXEC != 0 { MSG_CMSG_CLOEXEC } else { 0 };
     loop {
         if listener.model(task).state != State::Listening {
@@ -169,7 +169,7 @@ pub fn accept(task: &mut Task, listener: NetSocket, peer_out: Room, flags: u32) 
     let accepted = NetSocket { fd: Fd(rights.fd), slot };
     invalidate_cache(task, accepted.fd);
     if flags & O_NONBLOCK != 0 {
-        real::set_status(accepted.fd, O_NONBLOCK);
+        real::set_status_flags(accepted.fd, O_NONBLOCK);
     }
     listener.model(task).queued -= 1;
     let model = accepted.model(task);
@@ -184,7 +184,7 @@ pub fn shutdown(task: &mut Task, socket: NetSocket, how: u32) -> Result<()> {
     if how > SHUT_RDWR {
         return Err(EINVAL);
     }
-    if socket.model(task).protocol == Protocol::Datagram && task.has(Fix::UdpShutdown) {
+    if socket.model(task).protocol == Protocol::Datagram && task.has_fix(Fix::UdpShutdown) {
         return datagrams::shutdown(task, socket, how);
     }
 
@@ -201,7 +201,7 @@ pub fn shutdown(task: &mut Task, socket: NetSocket, how: u32) -> Result<()> {
         _ => return Err(ENOTCONN),
     }
 
-    closed(task);
+    schedule_close_check(task);
     deliver_close_locally(task, socket.fd);
     let inode = socket.model(task).inode;
     task.schedule().socket_changed(inode);

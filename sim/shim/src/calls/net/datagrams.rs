@@ -59,7 +59,7 @@ pub fn receive(task: &mut Task, socket: NetSocket, buffers: Buffers, flags: u32)
             Err(error) => return Err(error),
             // Every datagram has a header, so this means that the socket was shut down for reading. Only a blocking
             // call then returns 0.
-            Ok((0, _)) if task.has(Fix::UdpShutdown) => {
+            Ok((0, _)) if task.has_fix(Fix::UdpShutdown) => {
                 return if socket.may_block(flags) { Ok(Received::without_addresses(0)) } else { Err(EAGAIN) };
             }
             Ok((packet_bytes, message_flags)) => {

@@ -29,6 +29,6 @@ pub fn report_message(task: &mut Task, direction: Direction, peer_ip: u128) {
         Direction::Received => b'<',
     };
     let peer_digits = [peer / 100, peer / 10 % 10, peer % 10].map(|digit| b'0' + digit as u8);
-    record::push_as_is(task, Kind::Note, [0; 3], &[MESSAGE.as_bytes(), &[arrow], &peer_digits]);
+    record::push_without_mmap_check(task, Kind::Note, [0; 3], &[MESSAGE.as_bytes(), &[arrow], &peer_digits]);
     task.kernel.pace.has_news = true;
 }

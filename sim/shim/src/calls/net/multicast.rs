@@ -3,7 +3,7 @@
 use super::{ETH0_INDEX, LO_INDEX, NetSocket, options::OptionName};
 use crate::{
     kernel::net::{
-        Member, Protocol,
+        Membership, Protocol,
         address::{from_v4, host_of, is_loopback, is_multicast},
     },
     prelude::*,
@@ -112,8 +112,8 @@ pub fn change_membership(task: &mut Task, socket: NetSocket, (level, option): Op
         return Err(EINVAL);
     }
 
-    let member = Member { group, slot: socket.slot, is_local: interface.ok_or(ENODEV)? == LO_INDEX };
-    let is_member = task.net.groups.has(member);
+    let member = Membership { group, slot: socket.slot, is_loopback: interface.ok_or(ENODEV)? == LO_INDEX };
+    let is_member = task.net.groups.contains(member);
     let is_join = matches!(
         (level, option),
         (SOL_IP, IP_ADD_MEMBERSHIP) | (SOL_IPV6, IPV6_ADD_MEMBERSHIP) | (_, MCAST_JOIN_GROUP)

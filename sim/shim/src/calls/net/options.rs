@@ -172,7 +172,7 @@ pub fn integer_option(socket: &Socket, name: OptionName) -> Option<i32> {
 }
 
 /// Implements `getsockopt` on a network socket. The value is truncated if the program's buffer is too small.
-pub fn get(task: &mut Task, socket: NetSocket, name: OptionName, out: Room) -> Result<()> {
+pub fn get(task: &mut Task, socket: NetSocket, name: OptionName, out: OutBuffer) -> Result<()> {
     let (level, option) = name;
     let model = socket.model(task);
     if !supports_level(model, level) {
@@ -189,7 +189,7 @@ pub fn get(task: &mut Task, socket: NetSocket, name: OptionName, out: Room) -> R
     let value: u32 = match name {
         (SOL_SOCKET, SO_LINGER) => return store(model.linger.bytes()),
         (SOL_SOCKET, SO_RCVTIMEO | SO_SNDTIMEO) => {
-            return store(Timeval::of(model.timeouts_ns[usize::from(option == SO_SNDTIMEO)]).bytes());
+            return store(Timeval::from_ns(model.timeouts_ns[usize::from(option == SO_SNDTIMEO)]).bytes());
         }
         (SOL_TCP, TCP_INFO) => return store(tcp_info(model).bytes()),
         (SOL_TCP, TCP_CONGESTION) => return store(b"cubic\0\0\0\0\0\0\0\0\0\0\0"),

@@ -23,8 +23,9 @@ type EpollEvent = [u32; 3];
 /// Gives a refused TCP socket a new real connection to the harness, under the same descriptor, so that `connect` can be
 /// called on it again.
 pub fn replace_real_socket(task: &mut Task, socket: NetSocket) -> Result<()> {
-    let new = open_real_socket(task, Protocol::Stream, real::status(socket.fd)? & O_NONBLOCK)?;
-    let redirected_all = task.has(Fix::ReconnectKeepsSocket) && redirect_all_references(task, socket.fd, new).is_ok();
+    let new = open_real_socket(task, Protocol::Stream, real::status_flags(socket.fd)? & O_NONBLOCK)?;
+    let redirected_all =
+        task.has_fix(Fix::ReconnectKeepsSocket) && redirect_all_references(task, socket.fd, new).is_ok();
     if !redirected_all {
         // The search needs free descriptors. If it fails, at least the descriptor of this call must work.
         redirect_fd(new, socket.fd);
@@ -41,7 +42,7 @@ pub fn replace_real_socket(task: &mut Task, socket: NetSocket) -> Result<()> {
 /// `new`.
 fn redirect_all_references(task: &mut Task, fd: Fd, new: Fd) -> Result<()> {
     let old_inode = real::fstat(fd)?.st_ino;
-    let old = real::descriptor(real::dup(fd)?);
+    let old = real::to_fd(real::dup(fd)?);
     let result = for_each_open_fd(&mut |alias, stat| {
         if alias != old && stat.is(S_IFSOCK) && stat.st_ino == old_inode {
             move_epoll_registrations(alias, old, old_inode, new);

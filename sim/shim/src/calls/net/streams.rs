@@ -68,18 +68,18 @@ fn wait_for_low_water_mark(task: &mut Task, socket: NetSocket, length: usize, fl
     // Linux treats a negative mark as the highest possible one.
     let mark = options::integer_option(socket.model(task), (SOL_SOCKET, SO_RCVLOWAT));
     let wanted = mark.map_or(1, |mark| mark as u32 as usize).min(length);
-    if wanted <= 1 || !task.has(Fix::LowWaterMark) || !socket.may_block(flags) {
+    if wanted <= 1 || !task.has_fix(Fix::LowWaterMark) || !socket.may_block(flags) {
         return Ok(());
     }
 
     let until_ns = match socket.model(task).timeouts_ns[0] {
         0 => NEVER,
-        timeout_ns => waits::after(task, timeout_ns),
+        timeout_ns => waits::deadline_after(task, timeout_ns),
     };
     let is_peer_sending = || real::poll(socket.fd, POLLRDHUP, 0) == Ok(0);
     while queued_bytes(socket) < wanted && !socket.model(task).is_full && is_peer_sending() {
         let key = Key::of_socket(socket.model(task).inode);
-        if let Err(error) = waits::change_of(task, key, until_ns, Signals::with_limit(until_ns)) {
+        if let Err(error) = waits::for_change_on(task, key, until_ns, OnSignal::for_deadline(until_ns)) {
             // After a timeout or a signal, the read returns whatever has arrived.
             return if queued_bytes(socket) == 0 { Err(error) } else { Ok(()) };
         }
@@ -90,7 +90,7 @@ fn wait_for_low_water_mark(task: &mut Task, socket: NetSocket, length: usize, fl
 /// Returns the number of bytes that the program can read from the socket without waiting.
 fn queued_bytes(socket: NetSocket) -> usize {
     // SAFETY: the call writes one `int`.
-    unsafe { real::fetch::<u32>(|count| sys!(__NR_ioctl, socket.fd, FIONREAD, count)) }.unwrap_or(0) as usize
+    unsafe { real::call_with_output::<u32>(|count| sys!(__NR_ioctl, socket.fd, FIONREAD, count)) }.unwrap_or(0) as usize
 }
 
 /// Implements `MSG_TRUNC` for TCP: receives up to `length` bytes, drops them, and returns their number.
@@ -117,7 +117,7 @@ fn discard(task: &mut Task, socket: NetSocket, length: usize, flags: u32) -> Res
 fn take_send_error(task: &mut Task, socket: NetSocket, flags: u32) -> Errno {
     let error = socket.take_error(task).err().unwrap_or(EPIPE);
     if error == EPIPE && flags & MSG_NOSIGNAL == 0 {
-        delivery::break_pipe(task);
+        delivery::raise_sigpipe(task);
     }
     error
 }

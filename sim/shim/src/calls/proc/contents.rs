@@ -24,7 +24,7 @@ pub struct FileWriter {
 impl FileWriter {
     /// Creates an empty file with `memfd_create`.
     pub(super) fn new() -> Result<Self> {
-        let fd = real::descriptor(real::memfd_create(c"proc", MFD_CLOEXEC)?);
+        let fd = real::to_fd(real::memfd_create(c"proc", MFD_CLOEXEC)?);
         Ok(Self { fd, buffer: [0; _], buffered: 0 })
     }
 
@@ -154,7 +154,7 @@ fn write_auxv(_: &mut Task, _: Target, real_auxv: &CStr, out: &mut FileWriter) -
     let mut entry = [0usize; 2];
     while real::read(fd, entry.bytes_mut()) == Ok(size_of_val(&entry)) {
         let [key, real_value] = entry;
-        out.write_bytes([key, start::fixed_value(key).unwrap_or(real_value)].bytes());
+        out.write_bytes([key, start::fixed_auxv_value(key).unwrap_or(real_value)].bytes());
     }
     real::close(fd);
     Ok(())

@@ -9,36 +9,33 @@ use super::{
 /// The maximum number of multicast group memberships, for all sockets together.
 const MEMBERSHIPS_MAX: usize = 4096;
 
-// RENAME Member -> Membership
 /// One socket's membership of one multicast group, on one interface.
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Member {
+pub(crate) struct Membership {
     /// The group's multicast address.
     pub group: u128,
     /// The socket's slot.
     pub slot: u32,
-    // RENAME is_local -> is_loopback
     /// Whether the socket joined the group on `lo` rather than on `eth0`.
-    pub is_local: bool,
+    pub is_loopback: bool,
 }
 
 /// The multicast group memberships of all sockets, in no particular order. It is empty when zeroed.
 #[repr(C)]
 pub(crate) struct Groups {
     count: usize,
-    memberships: [Member; MEMBERSHIPS_MAX],
+    memberships: [Membership; MEMBERSHIPS_MAX],
 }
 
 impl Groups {
-    // RENAME has -> contains
     /// Returns whether the socket has already joined this multicast group on this interface.
-    pub fn has(&self, membership: Member) -> bool {
+    pub fn contains(&self, membership: Membership) -> bool {
         self.current().contains(&membership)
     }
 
     /// Adds a socket to a multicast group. Returns false if the table is full.
-    pub fn join(&mut self, membership: Member) -> bool {
+    pub fn join(&mut self, membership: Membership) -> bool {
         let Some(free) = self.memberships.get_mut(self.count) else { return false };
         *free = membership;
         self.count += 1;
@@ -46,7 +43,7 @@ impl Groups {
     }
 
     /// Removes all multicast memberships that satisfy `predicate`.
-    pub fn leave(&mut self, predicate: impl Fn(&Member) -> bool) {
+    pub fn leave(&mut self, predicate: impl Fn(&Membership) -> bool) {
         while let Some(index) = self.current().iter().position(&predicate) {
             self.count -= 1;
             self.memberships[index] = self.memberships[self.count];
@@ -54,7 +51,7 @@ impl Groups {
     }
 
     /// Returns the part of the membership table that is in use.
-    fn current(&self) -> &[Member] {
+    fn current(&self) -> &[Membership] {
         &self.memberships[..self.count]
     }
 }
@@ -65,9 +62,9 @@ impl Net {
     /// As on Linux, a socket need not have joined the group itself, as long as any socket on its machine has.
     /// `is_local` says whether the datagram arrives on `lo`.
     pub fn all_receivers(&self, host: u32, from: Address, to: Address, is_local: bool) -> impl Iterator<Item = u32> {
-        let subscribes_machine = |membership: &Member| {
+        let subscribes_machine = |membership: &Membership| {
             membership.group == to.ip
-                && membership.is_local == is_local
+                && membership.is_loopback == is_local
                 && self.sockets[membership.slot as usize].host == host
         };
         let reaches_machine = !is_multicast(to.ip) || self.groups.current().iter().any(subscribes_machine);

@@ -19,8 +19,8 @@ use super::{InstalledImage, error::RootError, layout, user::User};
 use crate::{
     run::parts::assertions::{SDK_LIBRARY_BYTES, SDK_LIBRARY_DIR, SDK_LIBRARY_NAME},
     spec::{
-        container::{self, Container, Source},
-        terms::Gap,
+        container::{self, Container, MountSource},
+        terms::CoverageGap,
     },
 };
 
@@ -41,7 +41,7 @@ pub struct RootBuilder<'a> {
     /// For each bind-mount source that exists on the host, the path at which this process can read it.
     bind_paths: BTreeMap<PathBuf, PathBuf>,
     /// The mount sources that several mounts share, each with the path of its files once they have been created.
-    shared: BTreeMap<Source, Option<PathBuf>>,
+    shared: BTreeMap<MountSource, Option<PathBuf>>,
     /// The things that the run cannot check because of its mounts.
     gaps: BTreeSet<Term>,
 }
@@ -64,7 +64,11 @@ struct Storage {
 impl<'a> RootBuilder<'a> {
     /// Creates a builder. `bind_paths` maps each existing bind-mount source to the path at which it can be read, and
     /// `shared` lists the sources that several mounts share.
-    pub fn new(cluster: &'a mut Cluster, bind_paths: BTreeMap<PathBuf, PathBuf>, shared: BTreeSet<Source>) -> Self {
+    pub fn new(
+        cluster: &'a mut Cluster,
+        bind_paths: BTreeMap<PathBuf, PathBuf>,
+        shared: BTreeSet<MountSource>,
+    ) -> Self {
         let shared = shared.into_iter().map(|source| (source, None)).collect();
         Self { cluster, bind_paths, shared, gaps: BTreeSet::new() }
     }
@@ -112,7 +116,8 @@ impl<'a> RootBuilder<'a> {
         root: &mut Root,
     ) -> Result<(), RootError> {
         let top = root.top.clone();
-        let working_dir = container.folder.as_ref().or(image.config.working_dir.as_ref()).map_or("/", String::as_str);
+        let working_dir =
+            container.working_directory.as_ref().or(image.config.working_dir.as_ref()).map_or("/", String::as_str);
         let working_dir = resolve_links(image, working_dir)?;
         root.home = if working_dir.is_empty() { "/".to_owned() } else { working_dir.clone() };
         let is_working_dir_missing = image.tree.get(&working_dir).is_none();
@@ -181,7 +186,7 @@ impl<'a> RootBuilder<'a> {
             let outer = parent_dirs(target).find_map(|dir| root.mounts.get_key_value(dir));
 
             if let Some((outer_target, Mount::Real(outer_path, true))) = outer
-                && let Some(container::Mount { source: Source::Path(outer_source), .. }) = mounts.get(outer_target)
+                && let Some(container::Mount { source: MountSource::Path(outer_source), .. }) = mounts.get(outer_target)
                 && self.bind_paths.get(outer_source) == Some(outer_path)
             {
                 let relative = &target[outer_target.len() + 1..];
@@ -217,14 +222,14 @@ impl<'a> RootBuilder<'a> {
         disk_path: &str,
     ) -> Result<Storage, RootError> {
         let source = &mount.source;
-        let bind_path = if let Source::Path(path) = source { self.bind_paths.get(path) } else { None };
-        let is_dir = !matches!(source, Source::Text(_)) && bind_path.is_none_or(|path| path.is_dir());
+        let bind_path = if let MountSource::Path(path) = source { self.bind_paths.get(path) } else { None };
+        let is_dir = !matches!(source, MountSource::Text(_)) && bind_path.is_none_or(|path| path.is_dir());
         let is_shared = self.shared.contains_key(source);
 
         if let Some(Some(shared_path)) = self.shared.get(source) {
             return Ok(Storage { mount: Mount::Real(shared_path.clone(), mount.is_read_only), is_dir });
         }
-        if matches!(source, Source::Memory) {
+        if matches!(source, MountSource::Memory) {
             return Ok(Storage { mount: Mount::Memory, is_dir: true });
         }
         let mut host_files = None;
@@ -241,8 +246,8 @@ impl<'a> RootBuilder<'a> {
         let add_contents = |files: &mut Files, path: &str| -> Result<(), RootError> {
             match (source, &host_files) {
                 (_, Some(host_files)) => layout::copy_host_files(host_files, owner, files, path)?,
-                (Source::Volume(_), None) => layout::add_volume(image, target, files, path)?,
-                (Source::Text(text), None) => {
+                (MountSource::Volume(_), None) => layout::add_volume(image, target, files, path)?,
+                (MountSource::Text(text), None) => {
                     files.add(path, Content::File(text.as_bytes()), mount.mode.unwrap_or(0o444), owner, 0);
                 }
                 // The host path does not exist.
@@ -261,7 +266,7 @@ impl<'a> RootBuilder<'a> {
         let shared_path = self.cluster.share(shared_files)?.join("it");
         self.shared.insert(source.clone(), Some(shared_path.clone()));
         if is_dir {
-            self.gaps.insert(Gap::SharedVolume.with(&[target]));
+            self.gaps.insert(CoverageGap::SharedVolume.with(&[target]));
         }
         Ok(Storage { mount: Mount::Real(shared_path, mount.is_read_only), is_dir })
     }
@@ -272,7 +277,7 @@ impl<'a> RootBuilder<'a> {
 /// are dropped.
 fn requested_mounts(container: &Container, image: &Image) -> Result<RequestedMounts, RootError> {
     let image_volumes = image.config.volumes.iter().flat_map(BTreeMap::keys).map(|target| container::Mount {
-        source: Source::Volume(None),
+        source: MountSource::Volume(None),
         target: target.clone(),
         is_read_only: false,
         mode: None,
@@ -296,9 +301,9 @@ fn parent_dirs(path: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Adds the host path and advice to an error from creating a mount's files, if the mount is a bind mount.
-fn blame_bind_mount(source: &Source, error: RootError) -> RootError {
+fn blame_bind_mount(source: &MountSource, error: RootError) -> RootError {
     match source {
-        Source::Path(path) => RootError::UnreadableMount { path: path.clone(), source: Box::new(error) },
+        MountSource::Path(path) => RootError::UnreadableMount { path: path.clone(), source: Box::new(error) },
         _ => error,
     }
 }

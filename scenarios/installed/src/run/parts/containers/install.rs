@@ -19,14 +19,13 @@ use machine::{
 use super::{Containers, ProjectMount, builder::RootBuilder, error::ImageError};
 use crate::spec::{
     SystemFile,
-    container::{self, Container, Source},
+    container::{self, Container, MountSource},
     images::names,
 };
 
-// RENAME Opened -> ContainerSources
 /// Handles to the container images and the bind-mounted host paths of a system file. They are opened before the cluster
 /// is created, because it hides the host's files.
-pub struct Opened {
+pub struct ContainerSources {
     /// Each image with its name in the system file, and a handle to the directory in which it is unpacked.
     images: Vec<(String, Image, Outside)>,
     /// Each existing bind-mount source, as written in the system file, with a handle to it. The system file's own
@@ -36,7 +35,7 @@ pub struct Opened {
     project_sources: BTreeSet<PathBuf>,
 }
 
-impl Opened {
+impl ContainerSources {
     /// Opens the cached images and the bind-mounted host paths that `system` uses.
     pub fn new(system: &SystemFile) -> Result<Self, ImageError> {
         let mut opened = Self { images: Vec::new(), bind_sources: Vec::new(), project_sources: BTreeSet::new() };
@@ -49,10 +48,10 @@ impl Opened {
 
         let node_containers = containers_by_host(system, system.nodes.len());
         let mounts = node_containers.into_iter().flat_map(|(_, container)| &container.mounts);
-        let sources: BTreeSet<&Source> = mounts.map(|mount| &mount.source).collect();
-        let project_dir = Path::new(&system.folder);
+        let sources: BTreeSet<&MountSource> = mounts.map(|mount| &mount.source).collect();
+        let project_dir = Path::new(&system.directory);
         for source in sources {
-            let Source::Path(path) = source else { continue };
+            let MountSource::Path(path) = source else { continue };
             // A missing path becomes an empty directory, as in Docker.
             let Ok(canonical) = project_dir.join(path).canonicalize() else { continue };
             let is_other_path = project_dir.canonicalize().is_ok_and(|dir| dir != canonical);
@@ -100,7 +99,7 @@ impl Opened {
             installed.images.insert(host, built);
 
             for mount in &container.mounts {
-                if let Source::Path(source) = &mount.source
+                if let MountSource::Path(source) = &mount.source
                     && self.project_sources.contains(source)
                 {
                     for target in machine_images.iter().filter_map(|image| image.tree.resolve(&mount.target)) {
@@ -136,11 +135,11 @@ fn containers_by_host(system: &SystemFile, machine_count: usize) -> Vec<(usize, 
 
 /// Returns the named volumes and host paths that are mounted more than once, and writable at least once. All their
 /// mounts must see the same files.
-fn shared_sources(containers: &[(usize, &Container)]) -> BTreeSet<Source> {
+fn shared_sources(containers: &[(usize, &Container)]) -> BTreeSet<MountSource> {
     let mounts: Vec<_> = containers.iter().flat_map(|(_, container)| &container.mounts).collect();
     let mut shared = BTreeSet::new();
     for mount in &mounts {
-        let can_be_shared = matches!(mount.source, Source::Volume(Some(_)) | Source::Path(_));
+        let can_be_shared = matches!(mount.source, MountSource::Volume(Some(_)) | MountSource::Path(_));
         let mount_count = mounts.iter().filter(|other| other.source == mount.source).count();
         if can_be_shared && !mount.is_read_only && mount_count > 1 {
             shared.insert(mount.source.clone());
@@ -160,5 +159,9 @@ fn network_identity(
     let kind = system.nodes.get(host).map_or("client", |node| &node.kind);
     let number = name.strip_prefix(kind).and_then(|rest| rest.strip_prefix('-')).unwrap_or("1");
     let aliases = container.hostname.iter().chain(&container.aliases);
-    (host as HostId, container.address, aliases.map(|alias| alias.replace(container::NUMBER, number)).collect())
+    (
+        host as HostId,
+        container.address,
+        aliases.map(|alias| alias.replace(container::MACHINE_NUMBER_PLACEHOLDER, number)).collect(),
+    )
 }

@@ -68,10 +68,9 @@ impl LogFile {
     }
 }
 
-// RENAME matching -> expand_glob
 /// Returns the paths that match `pattern`, in sorted order. A `*` matches any text within one path component.
 /// Components without one are not looked up, so a returned path may not exist.
-pub fn matching(pattern: &Path) -> Vec<PathBuf> {
+pub fn expand_glob(pattern: &Path) -> Vec<PathBuf> {
     let mut paths = vec![PathBuf::new()];
     for component in pattern {
         paths = match component.to_str() {

@@ -68,18 +68,16 @@ impl AllowedExits {
 }
 
 impl Servers {
-    // RENAME exits -> allowed_exits
     /// Returns how often the node's server exited with any status and was restarted by its `restart` policy, and the
     /// longest time that it ran before such an exit. The normal exits of a repeated job do not count.
-    pub fn exits(&self, node: usize) -> (u32, Nanos) {
+    pub fn allowed_exits(&self, node: usize) -> (u32, Nanos) {
         let stats = &self.by_node[node].allowed_exits.server_exits;
         (stats.count, stats.longest_uptime)
     }
 
-    // RENAME failures -> allowed_failures
     /// Returns how often the node's server exited with a status other than 0 and was restarted by its `restart` policy,
     /// and the longest time that it ran before such an exit.
-    pub fn failures(&self, node: usize) -> (u32, Nanos) {
+    pub fn allowed_failures(&self, node: usize) -> (u32, Nanos) {
         let stats = &self.by_node[node].allowed_exits.failures;
         (stats.count, stats.longest_uptime)
     }

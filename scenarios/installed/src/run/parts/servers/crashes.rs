@@ -10,13 +10,13 @@
 
 use harness::{Body, event::Text};
 
-use super::{Around, QUIET_START, Servers, excuses::ExitManner};
+use super::{ExitContext, STARTUP_GRACE, Servers, excuses::ExitManner};
 use crate::{
-    facts::{Fact, Status, excuse::Excused, frozen},
-    last_words::{self, CrashReport},
+    facts::{Fact, ProcessStatus, excuse::Excused, frozen},
+    log_tail::{self, CrashReport},
     run::{
         core::Core,
-        parts::{missing, programs::Programs},
+        parts::{missing_files, programs::Programs},
     },
 };
 
@@ -30,7 +30,7 @@ pub struct Termination {
     summary: String,
     /// The part of the fingerprint that tells this exit from others. It omits details that vary between runs.
     pub site: String,
-    status: Status,
+    status: ProcessStatus,
     /// The function in which the server crashed.
     function: Option<String>,
     /// A clause for the message that lists the stack frames. It may be empty.
@@ -57,15 +57,19 @@ impl Termination {
     /// Describes an exit or a crash of a node's server. `how` says for the message how it terminated, and `frozen_how`
     /// says that for the fingerprint, in words that never change. `reason` is the explanation from its log.
     pub fn new(core: &Core<'_>, node: usize, how: &str, frozen_how: &str, reason: Option<&str>) -> Self {
-        let site = format!("{}: {frozen_how}{}", core.kind(node), last_words::clauses(reason.unwrap_or_default()));
+        let site = format!(
+            "{}: {frozen_how}{}",
+            core.machine_kind(node),
+            log_tail::fingerprint_clauses(reason.unwrap_or_default())
+        );
         let summary = match reason {
-            Some(reason) => format!("{how}: {}", last_words::shown(reason)),
+            Some(reason) => format!("{how}: {}", log_tail::display_line(reason)),
             None => how.to_owned(),
         };
         Self {
             summary,
             site,
-            status: Status::default(),
+            status: ProcessStatus::default(),
             function: None,
             stack_clause: String::new(),
             missing_file: None,
@@ -75,13 +79,13 @@ impl Termination {
     }
 
     /// Sets the exit code or the signal.
-    pub fn with_status(self, status: impl Into<Status>) -> Self {
+    pub fn with_status(self, status: impl Into<ProcessStatus>) -> Self {
         Self { status: status.into(), ..self }
     }
 
     /// Sets the function in which the server crashed, unless one is already known.
     pub fn with_function(self, function: Option<&str>) -> Self {
-        Self { function: self.function.or_else(|| function.map(last_words::shown)), ..self }
+        Self { function: self.function.or_else(|| function.map(log_tail::display_line)), ..self }
     }
 
     /// Takes the function in which the server crashed from a panic or exception report, unless one is already known.
@@ -96,7 +100,7 @@ impl Termination {
             return self;
         }
         let names: Vec<_> =
-            frames.iter().take(FRAMES_MAX).map(|name| format!("`{}`", last_words::shown(name))).collect();
+            frames.iter().take(FRAMES_MAX).map(|name| format!("`{}`", log_tail::display_line(name))).collect();
         let more = if frames.len() > FRAMES_MAX { " and more" } else { "" };
         Self { stack_clause: format!(", and its stack is {}{more}", names.join(", ")), ..self }
     }
@@ -105,8 +109,8 @@ impl Termination {
     /// A file that never existed is not reported, because the cluster only remembers removals.
     pub fn with_missing_file(self, core: &Core<'_>, programs: &Programs, node: usize, error: Option<&str>) -> Self {
         let error = error.unwrap_or_default();
-        let missing_file = missing::removal(core, node, error).map(|removal| removal.path);
-        let missing_file_clause = missing::explanation(core, programs, node, error);
+        let missing_file = missing_files::find_removal(core, node, error).map(|removal| removal.path);
+        let missing_file_clause = missing_files::explanation(core, programs, node, error);
         Self { missing_file, missing_file_clause, ..self }
     }
 
@@ -162,23 +166,21 @@ impl Servers {
         }
         // Without a `ready` command, having run for a while is taken as having been ready.
         let has_ready_command = core.system.nodes[node].ready.is_some();
-        server.was_ready_before_crash |= !has_ready_command && core.now_ns() >= server.started_ns + QUIET_START.0;
+        server.was_ready_before_crash |= !has_ready_command && core.now_ns() >= server.started_ns + STARTUP_GRACE.0;
         server.early_crash = Some(termination);
     }
 
-    // RENAME note_first_answer -> note_first_readiness
     /// Notes that a server passed its readiness check during the system's first start. A crash after this point is
     /// likely to be a bug, and not a setup mistake.
-    pub fn note_first_answer(&mut self, node: usize) {
+    pub fn note_first_readiness(&mut self, node: usize) {
         let server = &mut self.by_node[node];
         if server.early_crash.is_none() {
             server.was_ready_before_crash = true;
         }
     }
 
-    // RENAME early_crash -> early_crash_message
     /// Describes the crash of a node's server during the system's first start, if it had one that is not reported yet.
-    pub fn early_crash(&self, node: usize) -> Option<String> {
+    pub fn early_crash_message(&self, node: usize) -> Option<String> {
         self.by_node[node].early_crash.as_ref().map(Termination::short_message)
     }
 
@@ -187,7 +189,7 @@ impl Servers {
     pub fn has_crashed_when_ready(&self, node: usize) -> bool {
         let server = &self.by_node[node];
         server.was_ready_before_crash
-            && server.early_crash.as_ref().is_some_and(|crash| !last_words::may_be_of_setup(&crash.summary))
+            && server.early_crash.as_ref().is_some_and(|crash| !log_tail::may_be_setup_mistake(&crash.summary))
     }
 
     /// If the node's server crashed during the system's first start, records that crash now, which fails the run.
@@ -200,7 +202,7 @@ impl Servers {
     /// Stores a crash that is to fail the run only at its end. The first such crash wins. But a later one from the same
     /// start of the same server replaces it, because a server's exit says more than the crash report before it.
     pub(super) fn defer_late_crash(&mut self, core: &mut Core<'_>, node: usize, termination: Termination) {
-        let start_count = core.starts(node);
+        let start_count = core.start_count(node);
         if self.late_crash.as_ref().is_none_or(|stored| stored.node == node && stored.start_count == start_count) {
             self.late_crash = Some(LateCrash { node, start_count, at_ns: core.now_ns(), termination });
         }
@@ -213,12 +215,11 @@ impl Servers {
         }
     }
 
-    // RENAME watch_reports -> poll_crash_reports
     /// Looks in the logs for a process that crashed while its server keeps running, as under a supervisor. Such a crash
     /// is stored, and fails the run at its end.
-    pub fn watch_reports(&mut self, context: &mut Around<'_, '_>) {
+    pub fn poll_crash_reports(&mut self, context: &mut ExitContext<'_, '_>) {
         for node in 0..self.by_node.len() {
-            if self.late_crash.is_some() || !self.runs(node) {
+            if self.late_crash.is_some() || !self.is_running(node) {
                 continue;
             }
             let Some(report) = context.logs.fatal_report(node) else { continue };
@@ -232,7 +233,7 @@ impl Servers {
 
     /// Stores the crash of one process of a running server for the end of the run. It is ignored if a damaged file or
     /// an injected error explains it, or if the process only gave up, for example on reaching a peer.
-    fn handle_survived_crash(&mut self, context: &mut Around<'_, '_>, node: usize, report: &CrashReport) {
+    fn handle_survived_crash(&mut self, context: &mut ExitContext<'_, '_>, node: usize, report: &CrashReport) {
         let is_damaged = context.core.is_excused(node, Excused::Silence);
         if !is_damaged
             && !report.gives_up()

@@ -7,9 +7,9 @@ use harness::plan::Nanos;
 use machine::cluster::HostId;
 use serde::{Deserialize, Serialize};
 
-use super::{Around, STOP_TIMEOUT, Servers};
+use super::{ExitContext, STOP_TIMEOUT, Servers};
 use crate::{
-    facts::excuse::{Cause, Excused},
+    facts::excuse::{ExcuseReason, Excused},
     run::parts::calls,
 };
 
@@ -31,11 +31,10 @@ pub enum ExitManner {
     Crash,
 }
 
-// RENAME Stall -> ExitDuringHold
 /// A server's clean exit during or just after a long `hold` step, which suspended one of its threads. Only a control
 /// run can show whether the server's own watchdog caused it, in which case it is not a bug.
 #[derive(Clone, Serialize, Deserialize)]
-pub struct Stall {
+pub struct ExitDuringHold {
     /// The position of the `hold` step in the plan.
     pub hold: usize,
     /// The positions of the steps that took effect before the `hold` step.
@@ -51,7 +50,7 @@ impl Servers {
     /// explanation from its log.
     pub(super) fn excuse_injected_error(
         &self,
-        context: &mut Around<'_, '_>,
+        context: &mut ExitContext<'_, '_>,
         node: usize,
         manner: ExitManner,
         reason: &str,
@@ -65,16 +64,16 @@ impl Servers {
     /// system call that a step made fail since the server started. `reason` is the explanation from its log.
     pub(super) fn injected_cause(
         &self,
-        context: &mut Around<'_, '_>,
+        context: &mut ExitContext<'_, '_>,
         node: usize,
         manner: ExitManner,
         reason: &str,
-    ) -> Option<Cause<'static>> {
+    ) -> Option<ExcuseReason<'static>> {
         if self.is_due_to_disk_fault(context, node, reason) {
-            return Some(Cause::DiskError);
+            return Some(ExcuseReason::DiskError);
         }
 
-        let Around { core, logs, .. } = context;
+        let ExitContext { core, logs, .. } = context;
         let started_ns = self.by_node[node].started_ns;
         let failed_ns = core.cluster.failed_call_ns(node as HostId).filter(|at_ns| *at_ns >= started_ns)?;
         let elapsed_ns = core.now_ns() - failed_ns;
@@ -88,7 +87,7 @@ impl Servers {
             explained_itself && !calls::reports_unintended_crash(reason) && elapsed_ns <= ERROR_EFFECT_WINDOW.0;
 
         let is_explained = gave_up_promptly || calls::reports_injected_error(core, node, reason);
-        is_explained.then_some(Cause::FailedCall(Excused::Ends))
+        is_explained.then_some(ExcuseReason::FailedCall(Excused::Ends))
     }
 
     /// Whether a disk fault explains why a server has just exited or crashed. The fault must have made a system call
@@ -96,7 +95,7 @@ impl Servers {
     /// time limit is longer if the `reason` from the server's log names a disk error.
     fn is_due_to_disk_fault(
         &self,
-        Around { core, faults, .. }: &mut Around<'_, '_>,
+        ExitContext { core, faults, .. }: &mut ExitContext<'_, '_>,
         node: usize,
         reason: &str,
     ) -> bool {
@@ -115,19 +114,19 @@ impl Servers {
     /// Handles a server's clean exit that may come from its watchdog, because a `hold` step has long suspended one of
     /// its threads. The exit is excused if its fingerprint `site` is known to be that of a watchdog. Otherwise it is
     /// stored, so that a control run can find out.
-    pub(super) fn excuse_watchdog(&mut self, context: &mut Around<'_, '_>, node: usize, site: &str) {
-        let Around { core, logs, faults, .. } = context;
+    pub(super) fn excuse_watchdog(&mut self, context: &mut ExitContext<'_, '_>, node: usize, site: &str) {
+        let ExitContext { core, logs, faults, .. } = context;
         let Some((hold, span_ns)) = faults.recent_long_hold(core, node) else { return };
         if !logs.has_printed_since(node, span_ns.start) {
             return;
         }
 
         if self.watchdog_sites.iter().any(|known| known == site) {
-            core.excuse(Cause::Watchdog, &[node]);
+            core.excuse(ExcuseReason::Watchdog, &[node]);
         } else if !core.recorder.has_violation() {
-            let earlier = core.effective_until(u64::MAX).take_while(|position| *position != hold).collect();
+            let earlier = core.effective_steps_until(u64::MAX).take_while(|position| *position != hold).collect();
             let is_held = span_ns.contains(&core.now_ns());
-            self.exit_during_hold = Some(Stall { hold, earlier, is_held, site: site.to_owned() });
+            self.exit_during_hold = Some(ExitDuringHold { hold, earlier, is_held, site: site.to_owned() });
         }
     }
 
@@ -137,10 +136,9 @@ impl Servers {
         self.watchdog_sites = sites.to_vec();
     }
 
-    // RENAME stall -> exit_during_hold
     /// Returns the server exit that failed the run, if it happened during a long `hold` step and so may be due to a
     /// watchdog.
-    pub fn stall(&self) -> Option<&Stall> {
+    pub fn exit_during_hold(&self) -> Option<&ExitDuringHold> {
         self.exit_during_hold.as_ref()
     }
 }

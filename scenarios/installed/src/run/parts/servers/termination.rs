@@ -18,21 +18,21 @@ use super::{
 };
 use crate::{
     facts::{
-        Fact, Status,
-        excuse::{Cause, Excused},
+        Fact, ProcessStatus,
+        excuse::{ExcuseReason, Excused},
         frozen,
     },
-    last_words::{self, CrashReport, LastWords},
+    log_tail::{self, CrashReport, LogTail},
     run::{
         core::{Core, Phase, Stop, Task, fail},
         parts::{
             calls,
             faults::Faults,
             logs::{Logs, READ_ONLY_ERROR},
-            programs::{Programs, is_not_found, not_found},
+            programs::{Programs, fail_command_not_found, is_command_not_found},
         },
     },
-    spec::{container::State, settings::Restart, terms::Gap},
+    spec::{container::StartCondition, settings::Restart, terms::CoverageGap},
 };
 
 /// How long a server stays down after an excused exit, before the run starts it again.
@@ -58,9 +58,8 @@ const CRASH_SIGNALS: [CrashSignal; 7] = [
     CrashSignal { number: libc::SIGBUS, name: "SIGBUS", is_excusable: true },
 ];
 
-// RENAME Around -> ExitContext
 /// The other parts of a run that [`Servers`] needs to find out why a server exited or crashed, and to record that.
-pub struct Around<'w, 'a> {
+pub struct ExitContext<'w, 'a> {
     pub core: &'w mut Core<'a>,
     pub programs: &'w Programs,
     pub logs: &'w mut Logs,
@@ -68,23 +67,26 @@ pub struct Around<'w, 'a> {
 }
 
 impl Servers {
-    // RENAME end_stop -> handle_stop_timeout
     /// Kills a server that was asked to stop and has not exited in time. `start_count` is the node's start count at the
     /// time of that request. If the server has restarted since, nothing happens.
-    pub fn end_stop(&mut self, context: &mut Around<'_, '_>, node: usize, start_count: u32) -> Result<(), Stop> {
-        if context.core.starts(node) != start_count || self.by_node[node].downtime_after_stop.is_none() {
+    pub fn handle_stop_timeout(
+        &mut self,
+        context: &mut ExitContext<'_, '_>,
+        node: usize,
+        start_count: u32,
+    ) -> Result<(), Stop> {
+        if context.core.start_count(node) != start_count || self.by_node[node].downtime_after_stop.is_none() {
             return Ok(());
         }
-        context.core.fact(node, Fact::NotStopped {});
+        context.core.record_fact(node, Fact::NotStopped {});
         self.handle_requested_stop(context, node, Exit::Killed)
     }
 
-    // RENAME ended -> handle_first_process_exit
     /// Handles the exit of a server's first process. That is the exit of the whole server, unless it is a daemon whose
     /// other processes keep running, or it is shutting down. An exit from an earlier start of the server is ignored.
-    pub fn ended(
+    pub fn handle_first_process_exit(
         &mut self,
-        context: &mut Around<'_, '_>,
+        context: &mut ExitContext<'_, '_>,
         node: usize,
         program: ProgramId,
         status: ExitStatus,
@@ -102,7 +104,7 @@ impl Servers {
         let is_stopping = server.downtime_after_stop.is_some();
         // A daemon forks into the background at every start, so it is recognised when its command runs for the first
         // time. Any other server has exited, whatever helper processes it leaves behind.
-        let is_first_start_of_spare = core.system.nodes[node].is_spare && core.starts(node) == 1;
+        let is_first_start_of_spare = core.system.nodes[node].is_spare && core.start_count(node) == 1;
         let may_be_new_command = core.phase() == Phase::Start || core.is_upgraded(node) || is_first_start_of_spare;
         server.is_daemon |= !is_stopping && may_be_new_command;
 
@@ -121,7 +123,7 @@ impl Servers {
         if is_stopping && core.system.nodes[node].stop_grace.is_some() {
             return self.handle_requested_stop(context, node, Exit::Stopped);
         }
-        self.watch_background(context)
+        self.poll_background_processes(context)
     }
 
     /// Takes a node out of the system if its program was a one-off job that has just succeeded, and returns whether it
@@ -129,16 +131,17 @@ impl Servers {
     /// a container image, never listened on a port, and is not always restarted.
     fn retire_if_finished_job(
         &mut self,
-        context: &mut Around<'_, '_>,
+        context: &mut ExitContext<'_, '_>,
         node: usize,
         status: ExitStatus,
     ) -> Result<bool, Stop> {
-        let Around { core, programs, logs, .. } = context;
+        let ExitContext { core, programs, logs, .. } = context;
         let has_crashed = logs.crash_report(node, core.now_ns(), status).is_some();
         if !status.success() || has_crashed || !self.is_up(node) {
             return Ok(false);
         }
-        let is_awaited = core.system.after.iter().flatten().any(|awaited| *awaited == (node, State::Done));
+        let is_awaited =
+            core.system.start_dependencies.iter().flatten().any(|awaited| *awaited == (node, StartCondition::Done));
         let looks_like_job =
             programs.has_image(node) && self.may_be_job(node) && core.system.nodes[node].restart != Restart::Always;
         if !(looks_like_job || is_awaited && core.phase() == Phase::Start) {
@@ -149,19 +152,18 @@ impl Servers {
         self.by_node[node].is_finished_job = true;
         core.machines.set_absent(node, true);
 
-        let name = core.name(node);
-        if core.machines.members().is_empty() || core.system.client.count > 0 && core.machines.holders().is_empty() {
+        let name = core.machine_name(node);
+        if core.machines.members().is_empty() || core.system.client.count > 0 && core.machines.data_nodes().is_empty() {
             return fail("system-starts", format!("`{name}` has ended with the status 0, so nothing is left to test"));
         }
         if !is_awaited {
-            core.gap(Gap::Job.with(&[&name]));
+            core.record_gap(CoverageGap::Job.with(&[&name]));
         }
         Ok(true)
     }
 
-    // RENAME watch_background -> poll_background_processes
     /// Handles the exit of each server whose first process exited earlier, and whose remaining processes are now gone.
-    pub fn watch_background(&mut self, context: &mut Around<'_, '_>) -> Result<(), Stop> {
+    pub fn poll_background_processes(&mut self, context: &mut ExitContext<'_, '_>) -> Result<(), Stop> {
         for node in 0..self.by_node.len() {
             let Some(status) = self.by_node[node].first_process_status else { continue };
             if context.core.cluster.is_running(node as HostId) {
@@ -178,8 +180,13 @@ impl Servers {
 
     /// Completes the stop of a server that was asked to stop, and schedules its restart. A panic during the shutdown is
     /// reported. The exit status alone is not, because many programs use it to report the stop signal.
-    fn handle_requested_stop(&mut self, context: &mut Around<'_, '_>, node: usize, cause: Exit) -> Result<(), Stop> {
-        let reason = context.logs.exit_reason(context.core, node, LastWords::crash)?;
+    fn handle_requested_stop(
+        &mut self,
+        context: &mut ExitContext<'_, '_>,
+        node: usize,
+        cause: Exit,
+    ) -> Result<(), Stop> {
+        let reason = context.logs.exit_reason(context.core, node, LogTail::crash_reason)?;
         let known_status = self.by_node[node].first_process_status;
         let status = known_status.unwrap_or_default();
         let now_ns = context.core.now_ns();
@@ -190,14 +197,14 @@ impl Servers {
             self.excuse_injected_error(context, node, ExitManner::Crash, &reason);
             let how = "it panics while it stops";
             let termination = Termination::new(context.core, node, how, frozen::PANIC_DURING_STOP, Some(&reason))
-                .with_status(known_status.map(Status::from).unwrap_or_default())
+                .with_status(known_status.map(ProcessStatus::from).unwrap_or_default())
                 .with_report(report.as_ref());
             self.report(context.core, node, termination);
         }
 
         let planned_downtime = self.kill(context.core, node, cause).unwrap_or(Nanos::ZERO);
         let downtime = if context.core.phase() == Phase::Healed { Nanos::ZERO } else { planned_downtime };
-        context.core.at(downtime, Task::Start(node));
+        context.core.schedule(downtime, Task::StartServer(node));
         Ok(())
     }
 
@@ -205,15 +212,15 @@ impl Servers {
     /// the system if its disk was damaged. Otherwise it is a violation, except during the system's first start.
     fn handle_unexpected_exit(
         &mut self,
-        context: &mut Around<'_, '_>,
+        context: &mut ExitContext<'_, '_>,
         node: usize,
         status: ExitStatus,
     ) -> Result<(), Stop> {
-        let reason = context.logs.exit_reason(context.core, node, LastWords::reasons)?;
+        let reason = context.logs.exit_reason(context.core, node, LogTail::exit_reason)?;
         let report = context.logs.crash_report(node, context.core.now_ns(), status);
         let reason = context.logs.reason_or_report(node, reason, report.as_ref());
         let full_reason = reason.as_deref().unwrap_or_default();
-        let short_reason = last_words::shown(full_reason);
+        let short_reason = log_tail::display_line(full_reason);
         self.check_command_works(context.core, node, status, &short_reason)?;
 
         self.kill(context.core, node, Exit::Exited(Text::from(status.to_string())));
@@ -251,13 +258,13 @@ impl Servers {
         }
 
         if is_damaged {
-            self.abandon(context.core, node)?;
+            self.abandon_damaged_node(context.core, node)?;
         } else if is_excused {
             if has_restart_policy {
-                let has_error = report.is_some() || last_words::is_error(&short_reason);
+                let has_error = report.is_some() || log_tail::reports_error(&short_reason);
                 self.count_allowed_exit(context, node, status, has_error);
             }
-            context.core.at(RESTART_DELAY, Task::Start(node));
+            context.core.schedule(RESTART_DELAY, Task::StartServer(node));
         }
         Ok(())
     }
@@ -265,19 +272,19 @@ impl Servers {
     /// Stops the run without a verdict if a server's exit shows that its `command` or `upgrade` key is wrong: it cannot
     /// be started, and no server of this kind and release has ever been ready. `reason` is from the server's log.
     fn check_command_works(&self, core: &Core<'_>, node: usize, status: ExitStatus, reason: &str) -> Result<(), Stop> {
-        let is_mistake = is_not_found(status) || core.is_upgraded(node) && last_words::names_a_mistake(reason);
-        if !is_mistake || self.has_worked(core, node) {
+        let is_mistake = is_command_not_found(status) || core.is_upgraded(node) && log_tail::is_setup_mistake(reason);
+        if !is_mistake || self.kind_has_been_ready(core, node) {
             return Ok(());
         }
         let key = if core.is_upgraded(node) { "upgrade" } else { "command" };
-        not_found(&format!("`{key}` of `{}`", core.name(node)), reason)
+        fail_command_not_found(&format!("`{key}` of `{}`", core.machine_name(node)), reason)
     }
 
     /// Excuses a server's exit if one of these explains it: its `restart` policy, faults while a procedure adds it to
     /// the cluster, a step that killed one of its processes, or an injected error. `reason` is from the server's log.
     fn excuse_exit(
         &self,
-        context: &mut Around<'_, '_>,
+        context: &mut ExitContext<'_, '_>,
         node: usize,
         status: ExitStatus,
         manner: ExitManner,
@@ -288,16 +295,16 @@ impl Servers {
         let now_ns = context.core.now_ns();
 
         let policy_allows_exit = policy == Restart::Always || policy == Restart::OnFailure && !status.success();
-        let was_joining_under_faults = server.procedure_variables.is_some() && context.faults.has_faulted();
+        let was_joining_under_faults = server.procedure_variables.is_some() && context.faults.any_injected();
         let is_recent = |at_ns: u64| at_ns >= server.started_ns && now_ns - at_ns <= STOP_TIMEOUT.0;
         let lost_a_process = context.faults.process_killed_ns(node).is_some_and(is_recent);
 
         if policy_allows_exit {
-            context.core.excuse(Cause::RestartPolicy, &[node]);
+            context.core.excuse(ExcuseReason::RestartPolicy, &[node]);
         } else if was_joining_under_faults && !context.logs.has_panic(node) {
-            context.core.excuse(Cause::Joining, &[node]);
+            context.core.excuse(ExcuseReason::Joining, &[node]);
         } else if lost_a_process && !context.logs.has_panic(node) {
-            context.core.excuse(Cause::KilledProcess, &[node]);
+            context.core.excuse(ExcuseReason::KilledProcess, &[node]);
         } else {
             self.excuse_injected_error(context, node, manner, reason);
         }
@@ -305,11 +312,17 @@ impl Servers {
 
     /// Counts an excused exit of a server that has a `restart` policy, with the time for which it had been running.
     /// `has_error` says whether its log ends with an error or a crash report.
-    fn count_allowed_exit(&mut self, context: &mut Around<'_, '_>, node: usize, status: ExitStatus, has_error: bool) {
+    fn count_allowed_exit(
+        &mut self,
+        context: &mut ExitContext<'_, '_>,
+        node: usize,
+        status: ExitStatus,
+        has_error: bool,
+    ) {
         let looks_like_job = status.success() && !has_error && self.may_be_job(node);
         let server = &mut self.by_node[node];
         let uptime = Nanos(context.core.now_ns() - server.started_ns);
-        server.allowed_exits.note_exit(uptime, looks_like_job, context.faults.first_ns());
+        server.allowed_exits.note_exit(uptime, looks_like_job, context.faults.first_fault_ns());
         if !status.success() {
             server.allowed_exits.note_failure(uptime);
         }
@@ -330,21 +343,25 @@ impl Servers {
         server.last_failure_site = site.to_owned();
     }
 
-    // RENAME died -> handle_fatal_signal
     /// Handles the death of any process of a node's server by a signal. A signal such as SIGSEGV or SIGABRT is reported
     /// as a crash, whatever the `restart` policy says. Other signals are ignored.
-    pub fn died(&mut self, context: &mut Around<'_, '_>, node: usize, death: &Death) -> Result<(), Stop> {
+    pub fn handle_fatal_signal(
+        &mut self,
+        context: &mut ExitContext<'_, '_>,
+        node: usize,
+        death: &Death,
+    ) -> Result<(), Stop> {
         let Some(signal) = CRASH_SIGNALS.iter().find(|signal| signal.number == death.signal) else { return Ok(()) };
         let status = ExitStatus::from_raw(death.signal);
-        let reason = context.logs.exit_reason(context.core, node, LastWords::crash)?;
+        let reason = context.logs.exit_reason(context.core, node, LogTail::crash_reason)?;
         let report = context.logs.crash_report(node, context.core.now_ns(), status);
         let reason = context.logs.reason_or_report(node, reason, report.as_ref());
         if signal.is_excusable {
-            let last_message = reason.clone().or_else(|| context.logs.last_reason(node));
+            let last_message = reason.clone().or_else(|| context.logs.last_error_line(node));
             self.excuse_injected_error(context, node, ExitManner::Crash, &last_message.unwrap_or_default());
         }
 
-        let executable = last_words::shown(&death.path.file_name().unwrap_or_default().to_string_lossy());
+        let executable = log_tail::display_line(&death.path.file_name().unwrap_or_default().to_string_lossy());
         let how = format!("`{executable}` dies of {}", signal.name);
         // Fingerprints contain no numbers, so `python3.12` becomes `python`.
         let without_digits = executable.replace(char::is_numeric, "");
@@ -368,7 +385,7 @@ impl Servers {
 /// Describes a server's unexpected exit with `status`. `reason` is the explanation from its log, and `report` the panic
 /// or uncaught exception in it.
 fn describe_exit(
-    Around { core, programs, logs, .. }: &mut Around<'_, '_>,
+    ExitContext { core, programs, logs, .. }: &mut ExitContext<'_, '_>,
     node: usize,
     status: ExitStatus,
     reason: Option<&str>,
@@ -386,23 +403,26 @@ fn describe_exit(
 
 /// Stops the run without a verdict if a server in a container image failed right after it logged an error about a
 /// read-only file system. During the system's first start, such an error counts however old it is.
-fn check_recent_read_only_error(context: &mut Around<'_, '_>, node: usize, status: ExitStatus) -> Result<(), Stop> {
-    let Around { core, programs, logs, .. } = context;
+fn check_recent_read_only_error(
+    context: &mut ExitContext<'_, '_>,
+    node: usize,
+    status: ExitStatus,
+) -> Result<(), Stop> {
+    let ExitContext { core, programs, logs, .. } = context;
     let Some((logged_ns, line)) = logs.read_only_error(node) else { return Ok(()) };
     // An older error may have been harmless, and the exit a real bug.
     let is_cause = core.phase() == Phase::Start || logged_ns + ERROR_EFFECT_WINDOW.0 >= core.now_ns();
-    if is_cause && !status.success() { refuse_read_only(core, programs, node, line) } else { Ok(()) }
+    if is_cause && !status.success() { check_read_only_error(core, programs, node, line) } else { Ok(()) }
 }
 
-// RENAME refuse_read_only -> check_read_only_error
 /// Stops the run without a verdict if the node has a container image, and a failed program's `error` is about a
 /// read-only file system. That is not the program's bug: Reenact mounts the large directories of an image read-only.
-pub fn refuse_read_only(core: &Core<'_>, programs: &Programs, node: usize, error: &str) -> Result<(), Stop> {
+pub fn check_read_only_error(core: &Core<'_>, programs: &Programs, node: usize, error: &str) -> Result<(), Stop> {
     if !programs.has_image(node) || !error.contains(READ_ONLY_ERROR) {
         return Ok(());
     }
     let remedy = "large folders of an image are read-only; make a volume of the folder that it writes in";
-    fail("read-only", format!("a program of `{}` fails with `{error}`; {remedy}", core.name(node)))
+    fail("read-only", format!("a program of `{}` fails with `{error}`; {remedy}", core.machine_name(node)))
 }
 
 /// Spells out an exit status or a signal digit by digit, as in `status one-two`, because fingerprints contain no

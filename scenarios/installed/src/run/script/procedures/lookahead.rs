@@ -6,7 +6,7 @@
 use super::{Procedure, resolve_nodes};
 use crate::{
     run::world::World,
-    spec::operator::{Do, Move},
+    spec::operator::{ProcedureAction, ProcedureStep},
 };
 
 /// The next procedure step that removes a node's data or starts a server. It decides whether stopping a server is the
@@ -31,7 +31,7 @@ pub fn failover_survivors(world: &World<'_>, procedure: &Procedure<'_>, stopped:
 
 /// Finds the first `lose`, `wipe` or `start` step after the current step, in this table or in those that called it.
 pub fn next_change(world: &World<'_>, procedure: &Procedure<'_>) -> Option<NextChange> {
-    let remaining_steps = &procedure.table.moves[procedure.step_number as usize..];
+    let remaining_steps = &procedure.table.steps[procedure.step_number as usize..];
     first_change_in_steps(world, remaining_steps, procedure.target, &procedure.peers)
         .or_else(|| procedure.next_change_in_callers.clone())
 }
@@ -39,23 +39,30 @@ pub fn next_change(world: &World<'_>, procedure: &Procedure<'_>) -> Option<NextC
 /// Finds the first `lose`, `wipe` or `start` step that would run if an admin table were executed for each of `targets`
 /// in turn.
 pub fn first_change_in_table(world: &World<'_>, table_index: usize, targets: &[usize]) -> Option<NextChange> {
-    let steps = &world.system().operator.admins[table_index].moves;
-    targets.iter().find_map(|&target| first_change_in_steps(world, steps, target, &world.machines().others(target)))
+    let steps = &world.system().operator.admins[table_index].steps;
+    targets.iter().find_map(|&target| first_change_in_steps(world, steps, target, &world.machines().peers(target)))
 }
 
 /// Finds the first `lose`, `wipe` or `start` among `steps`, including the tables that they call. `target` and `peers`
 /// are the nodes that `same` and `others` refer to in those steps.
-fn first_change_in_steps(world: &World<'_>, steps: &[Move], target: usize, peers: &[usize]) -> Option<NextChange> {
+fn first_change_in_steps(
+    world: &World<'_>,
+    steps: &[ProcedureStep],
+    target: usize,
+    peers: &[usize],
+) -> Option<NextChange> {
     steps.iter().find_map(|step| {
         let nodes = resolve_nodes(world, &step.node, target, peers);
         match (&step.action, nodes) {
-            (Do::Lose { may_lose } | Do::Wipe { may_lose }, Some(nodes)) => {
+            (ProcedureAction::Lose { may_lose } | ProcedureAction::Wipe { may_lose }, Some(nodes)) => {
                 Some(NextChange::Loss { nodes, may_lose: *may_lose })
             }
-            (Do::Lose { .. } | Do::Wipe { .. } | Do::Start(_), _) => Some(NextChange::StartOrUnknownLoss),
-            (Do::Admin(table_index), Some(nodes)) => first_change_in_table(world, *table_index, &nodes),
+            (ProcedureAction::Lose { .. } | ProcedureAction::Wipe { .. } | ProcedureAction::Start(_), _) => {
+                Some(NextChange::StartOrUnknownLoss)
+            }
+            (ProcedureAction::Admin(table_index), Some(nodes)) => first_change_in_table(world, *table_index, &nodes),
             // A role cannot be resolved in advance, so assume the current target.
-            (Do::Admin(table_index), None) => first_change_in_table(world, *table_index, &[target]),
+            (ProcedureAction::Admin(table_index), None) => first_change_in_table(world, *table_index, &[target]),
             _ => None,
         }
     })

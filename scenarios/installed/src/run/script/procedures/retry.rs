@@ -9,13 +9,13 @@ use machine::cluster::HostId;
 use super::Procedure;
 use crate::{
     facts::{Fact, frozen::FrozenText},
-    last_words::{cause_with_files, names_a_mistake},
+    log_tail::{cause_with_files, is_setup_mistake},
     run::{
-        core::{Doubt, Stop},
+        core::{Stop, SuspectedMistake},
         script::{loss, stuck_procedure::StuckDetector},
         world::World,
     },
-    spec::operator::Do,
+    spec::operator::ProcedureAction,
 };
 
 /// The delay after the first failed attempt of a procedure step.
@@ -54,12 +54,12 @@ pub fn retry_step_with_changing_node<T, E: FrozenText>(
             Err(error) => error,
         };
         world.print_log_line(node, || format!("<`{}` tries again> {error}", procedure.table.name));
-        if !loss::has_time(world, began_ns) {
+        if !loss::has_time_left(world, began_ns) {
             return Err(report_failed_step(world, procedure, node, &error));
         }
 
         stuck_detector.on_failed_attempt(world);
-        world.pause(delay)?;
+        world.run_for(delay)?;
         delay = DELAY_MAX.min(Nanos(delay.0 * 3 / 2));
     }
 }
@@ -69,47 +69,48 @@ pub fn retry_step_with_changing_node<T, E: FrozenText>(
 fn report_failed_step(world: &mut World<'_>, procedure: &Procedure<'_>, node: usize, error: &impl FrozenText) -> Stop {
     let Procedure { table, invocation, step_number, .. } = *procedure;
     let name = &table.name;
-    let machine = world.name(node);
+    let machine = world.machine_name(node);
     let action = &procedure.current_step().action;
     let step_prefix =
-        if table.is_command { String::new() } else { format!("step {step_number}, `{}`: ", action.word()) };
-    let is_check = matches!(action, Do::Check(_));
+        if table.is_command { String::new() } else { format!("step {step_number}, `{}`: ", action.name()) };
+    let is_check = matches!(action, ProcedureAction::Check(_));
     let fact = Fact::AdminFailed {
         name: Text::from(name.as_str()),
         why: format!("for {machine}: {step_prefix}{error}").into(),
         site: format!("{name}: {}", cause_with_files(&error.frozen_text())),
         is_check,
     };
-    world.fact(node, fact);
+    world.record_fact(node, fact);
 
     if has_worked_before(world, procedure, node) {
         return Stop::Violated;
     }
-    if (is_check || was_refused_by_server(world, procedure)) && !names_a_mistake(&error.to_string()) {
+    if (is_check || was_refused_by_server(world, procedure)) && !is_setup_mistake(&error.to_string()) {
         return Stop::Violated;
     }
 
     // The control run repeats the outermost table, on the same node if the plan's step named one.
     let control_table = world.system().operator.admins[invocation.admin].name.clone();
-    let control_node = if invocation.is_chosen { None } else { Some(world.name(invocation.node)) };
+    let control_node =
+        if invocation.is_node_chosen_by_table { None } else { Some(world.machine_name(invocation.node)) };
     let mistake = format!("`{name}` fails for `{machine}`, although no fault is the cause: {step_prefix}{error}");
-    Stop::Doubted(Doubt { table: Some((control_table, control_node)), mistake })
+    Stop::NeedsControl(SuspectedMistake { table: Some((control_table, control_node)), mistake })
 }
 
 /// Whether the procedure's current step succeeded earlier in this run, which rules out a mistake in the system file.
 /// For a step that is waiting for the server of `node`, it is enough that a server of that kind has been ready.
 fn has_worked_before(world: &World<'_>, procedure: &Procedure<'_>, node: usize) -> bool {
     // If the plan's step named the node, only an earlier success for the same target counts.
-    let required_target = if procedure.invocation.is_chosen { None } else { Some(procedure.target) };
-    if world.operator().has_worked(procedure.table_index, procedure.step_number, required_target) {
+    let required_target = if procedure.invocation.is_node_chosen_by_table { None } else { Some(procedure.target) };
+    if world.operator().has_succeeded(procedure.table_index, procedure.step_number, required_target) {
         return true;
     }
 
     // Once `setup` is done, a step that starts a server runs only the node's own command. An exit of that command would
     // be a violation, too.
-    matches!(procedure.current_step().action, Do::Start(_) | Do::Restart(_))
-        && world.servers().is_awaited(node)
-        && world.servers().has_worked(world.core(), node)
+    matches!(procedure.current_step().action, ProcedureAction::Start(_) | ProcedureAction::Restart(_))
+        && world.servers().is_awaited_by_procedure(node)
+        && world.servers().kind_has_been_ready(world.core(), node)
 }
 
 /// Whether the current step is a `run` step whose command reached a server from the operator's machine, after earlier
@@ -118,7 +119,8 @@ fn has_worked_before(world: &World<'_>, procedure: &Procedure<'_>, node: usize) 
 /// The system then refused the command in a state that the procedure itself produced. A control run would reach the
 /// same state, so it could not tell a bug from a mistake.
 fn was_refused_by_server(world: &World<'_>, procedure: &Procedure<'_>) -> bool {
-    let is_remote_command = matches!(&procedure.current_step().action, Do::Run(command) if !command.is_local);
+    let is_remote_command =
+        matches!(&procedure.current_step().action, ProcedureAction::Run(command) if !command.is_local);
     let operator = world.machines().operator() as HostId;
     let wire = &world.core().cluster.wire;
     let has_reached_server = world.machines().nodes().any(|node| wire.have_talked(operator, node as HostId));

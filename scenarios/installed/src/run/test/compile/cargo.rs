@@ -12,8 +12,8 @@ use serde::Deserialize;
 use super::{Build, RECORDER_NAME, RecordedCall, ensure_directory, runner, tool_error, with_network};
 use crate::{
     run::{core::WithPath as _, workloads::test::compile_error::BuildError},
-    runners::{Part, program_of_rust},
-    spec::test::line,
+    runners::{TestPart, rust_program_name},
+    spec::test::shell_join,
 };
 
 /// The environment variables that tell cargo which program should start the tests for a particular target triple. They
@@ -91,8 +91,8 @@ impl Metadata {
         if !has_doctests || selects_targets(build) {
             return None;
         }
-        let (cargo_test, arguments) = build.test.words.split_at(build.subcommand_index + 1);
-        Some(format!("CARGO_NET_OFFLINE=true {} --doc {}", line(cargo_test), line(arguments)))
+        let (cargo_test, arguments) = build.test.command_words.split_at(build.subcommand_index + 1);
+        Some(format!("CARGO_NET_OFFLINE=true {} --doc {}", shell_join(cargo_test), shell_join(arguments)))
     }
 
     /// Makes cargo rerun the workspace's build scripts next time, if the sandbox `discarded` any file other than
@@ -167,13 +167,13 @@ fn selects_targets(build: &Build<'_>) -> bool {
 
 /// Turns each recorded call of a Rust test program into a part of the test, which a run can start on its own. A program
 /// that has a custom test harness instead of libtest counts as a single test case.
-pub fn test_parts(build: &Build<'_>, calls: Vec<RecordedCall>) -> Vec<Part> {
+pub fn test_parts(build: &Build<'_>, calls: Vec<RecordedCall>) -> Vec<TestPart> {
     let wrapper = runner::configured_runner(build);
     let mut parts = Vec::new();
     for mut call in calls {
         let package = call.variables.iter().find_map(|variable| variable.strip_prefix("CARGO_PKG_NAME="));
         let program = file_name(Path::new(&call.words[0]));
-        let name = program_of_rust(package.unwrap_or_default(), without_hash(program).unwrap_or(program));
+        let name = rust_program_name(package.unwrap_or_default(), without_hash(program).unwrap_or(program));
 
         let uses_libtest = call.record.join("libtest").exists();
         if uses_libtest {

@@ -6,7 +6,7 @@ use machine::native::Confined;
 use serde::Deserialize;
 
 use super::{Build, RECORDER_NAME, RecordedCall, ensure_directory, tool_error};
-use crate::{run::workloads::test::compile_error::BuildError, runners::Part, spec::test::Surroundings};
+use crate::{run::workloads::test::compile_error::BuildError, runners::TestPart, spec::test::EnvironmentMode};
 
 /// The options of a Go test program that name its output files, such as profiles. They are all removed from a recorded
 /// call: some point into Go's work directory, which is gone when a run starts, and a run keeps no files anyway.
@@ -63,7 +63,7 @@ pub fn names_output_file(argument: &str) -> bool {
 /// Appends `test` and the user's arguments to a `go` command. It adds `-exec` with the recorder script, and removes the
 /// user's own `-exec`, which [`test_parts`] puts back for the runs.
 pub fn add_test_arguments(build: &Build<'_>, command: &mut Command) {
-    let mut arguments = build.test.words[build.subcommand_index + 1..].iter().map(String::as_str).peekable();
+    let mut arguments = build.test.command_words[build.subcommand_index + 1..].iter().map(String::as_str).peekable();
     command.arg("test");
     // Go accepts `-C` only as the first option.
     if let Some(argument) = arguments.next_if(|argument| option_name(argument).trim_start_matches('-') == "C") {
@@ -73,7 +73,7 @@ pub fn add_test_arguments(build: &Build<'_>, command: &mut Command) {
         }
     }
     command.args(["-exec", RECORDER_NAME]);
-    if build.test.surroundings != Surroundings::Released {
+    if build.test.environment_mode != EnvironmentMode::Released {
         command.arg("-json");
     }
 
@@ -103,7 +103,7 @@ fn option_name(argument: &str) -> &str {
 
 /// Turns each recorded call of a Go test program into a part of the test, which a run can start on its own. Each part
 /// is named after its package, which is looked up in `build_output`, the output of `go test -json`.
-pub fn test_parts(build: &Build<'_>, calls: Vec<RecordedCall>, build_output: &str) -> Vec<Part> {
+pub fn test_parts(build: &Build<'_>, calls: Vec<RecordedCall>, build_output: &str) -> Vec<TestPart> {
     // The recorder prints its own name and that of the record, and Go attributes this line to the package.
     let mut package_by_record = BTreeMap::new();
     for line in build_output.lines() {

@@ -21,7 +21,7 @@ use crate::{
         core::{IoError, WithPath as _},
         workloads::test::compile_error::BuildError,
     },
-    runners::Tool,
+    runners::BuildTool,
     spec::test,
 };
 
@@ -89,7 +89,7 @@ impl RecordedCall {
         };
 
         let working_directory = words.remove(0);
-        if build.tool == Tool::Go {
+        if build.tool == BuildTool::Go {
             let program = store_go_program(&build.output_directory, &record.join("program"), &words[0])?;
             words[0] = program.display().to_string();
             words.retain(|word| !go::names_output_file(word));

@@ -13,8 +13,8 @@ use std::collections::BTreeMap;
 use harness::{Plan, Seed, Stream, plan::Nanos};
 
 use crate::{
-    client::orders::{Kind, Order, Request, Start, What},
-    run::parts::clients::{AHEAD, ROUND_MAX},
+    client::orders::{KeyOperation, Order, OrderStart, Request, RequestAction},
+    run::parts::clients::{ORDER_LEAD_TIME, ORDER_LIFETIME},
     spec::{Installed, kernel, knobs, machines::Machines},
 };
 
@@ -97,7 +97,7 @@ pub struct FaultPhase {
 pub struct RoundClient<'a> {
     pub index: usize,
     /// The kinds of operations that the client supports.
-    pub kinds: &'a [Kind],
+    pub kinds: &'a [KeyOperation],
     /// The names of the nodes that its requests may go to.
     pub reachable_nodes: &'a [String],
     /// The number of orders that it received and has not finished.
@@ -179,11 +179,11 @@ impl BurstGenerator {
         // Skip the rounds that the client is too late for.
         let elapsed_ns = now_ns - phase.began_ns;
         let mut round = self.next_rounds.get(&client.index).copied().unwrap_or(0);
-        while self.round_start_ns(round).saturating_add(ROUND_MAX.0) <= elapsed_ns {
+        while self.round_start_ns(round).saturating_add(ORDER_LIFETIME.0) <= elapsed_ns {
             round += 1;
         }
         let start_ns = self.round_start_ns(round);
-        let has_enough = client.unfinished_orders >= QUEUED_ORDERS_MIN && start_ns > elapsed_ns + AHEAD.0;
+        let has_enough = client.unfinished_orders >= QUEUED_ORDERS_MIN && start_ns > elapsed_ns + ORDER_LEAD_TIME.0;
         if start_ns >= phase.length.0 || has_enough || client.unfinished_orders >= QUEUED_ORDERS_MAX {
             return None;
         }
@@ -192,8 +192,8 @@ impl BurstGenerator {
         self.hot_key = self.hot_key_count.map(|count| round as u64 % count);
         let mut requests = self.next_burst(machines, client.index, client.kinds, phase, now_ns).requests;
         if let Some(hot_key_count) = self.hot_key_count
-            && client.kinds.contains(&Kind::Cas)
-            && client.kinds.contains(&Kind::Write)
+            && client.kinds.contains(&KeyOperation::Cas)
+            && client.kinds.contains(&KeyOperation::Write)
         {
             self.add_cas_race(&mut requests, client.index, round as u64, hot_key_count);
         }
@@ -207,12 +207,12 @@ impl BurstGenerator {
 
         // A pause ends at its order's deadline, so a very long pause lasts exactly until the round starts.
         let wait = Order {
-            start: Start::Pause(ns_to_seconds(phase.length.0)),
+            start: OrderStart::Pause(ns_to_seconds(phase.length.0)),
             until: Some(phase.unix_time(machines, start_ns)),
             requests: Vec::new(),
         };
-        let end_ns = phase.length.0.min(start_ns + ROUND_MAX.0);
-        let burst = Order { start: Start::Pause(0.0), until: Some(phase.unix_time(machines, end_ns)), requests };
+        let end_ns = phase.length.0.min(start_ns + ORDER_LIFETIME.0);
+        let burst = Order { start: OrderStart::Pause(0.0), until: Some(phase.unix_time(machines, end_ns)), requests };
         Some([wait, burst])
     }
 
@@ -226,10 +226,18 @@ impl BurstGenerator {
         let key = key_name(race_round % hot_key_count);
         let contested = Some(format!("r{race_round}"));
         if round == race_round {
-            let what = What::Key { kind: Kind::Cas, key, value: Some(self.unique_value(client)), old: contested };
+            let what = RequestAction::Key {
+                kind: KeyOperation::Cas,
+                key,
+                value: Some(self.unique_value(client)),
+                old: contested,
+            };
             requests[0] = Request { what, node };
         } else if client == 0 {
-            requests.push(Request { what: What::Key { kind: Kind::Write, key, value: contested, old: None }, node });
+            requests.push(Request {
+                what: RequestAction::Key { kind: KeyOperation::Write, key, value: contested, old: None },
+                node,
+            });
         }
     }
 
@@ -277,7 +285,7 @@ impl BurstGenerator {
         &mut self,
         machines: &Machines<'_>,
         client: usize,
-        kinds: &[Kind],
+        kinds: &[KeyOperation],
         phase: FaultPhase,
         now_ns: u64,
     ) -> Order {
@@ -292,10 +300,10 @@ impl BurstGenerator {
         let write_once_quota =
             (u128::from(self.write_once_keys) * start_ns / u128::from(self.run_time.0.max(1))) as u64;
 
-        let mut data_nodes = machines.holders();
+        let mut data_nodes = machines.data_nodes();
         if data_nodes.is_empty() {
             // A procedure may remove all machines before it starts new ones.
-            data_nodes = machines.system.holders();
+            data_nodes = machines.system.data_nodes();
         }
         let node_names = machines.names_of(data_nodes);
 
@@ -309,38 +317,38 @@ impl BurstGenerator {
 
         let pause_ns = self.stream.below(pause_bound_ns.max(1));
         let until = Some(phase.unix_time(machines, phase.length.0));
-        Order { start: Start::Pause(ns_to_seconds(pause_ns)), until, requests }
+        Order { start: OrderStart::Pause(ns_to_seconds(pause_ns)), until, requests }
     }
 
     /// The relative frequency with which the next burst uses a kind of operation.
-    fn weight(&self, kind: Kind) -> usize {
+    fn weight(&self, kind: KeyOperation) -> usize {
         match kind {
-            Kind::Write if self.value_count < self.fill_values => FILL_WRITE_WEIGHT,
-            Kind::Write => WRITE_WEIGHT,
-            Kind::Read => READ_WEIGHT,
-            Kind::Cas => CAS_WEIGHT,
-            Kind::Remove => self.removal_weight,
+            KeyOperation::Write if self.value_count < self.fill_values => FILL_WRITE_WEIGHT,
+            KeyOperation::Write => WRITE_WEIGHT,
+            KeyOperation::Read => READ_WEIGHT,
+            KeyOperation::Cas => CAS_WEIGHT,
+            KeyOperation::Remove => self.removal_weight,
         }
     }
 
     /// Picks the key for an operation: a write-once key, a recently written key, the round's hot key, or any other.
     /// `write_once_quota` is the number of write-once keys that may have been taken before this one.
-    fn choose_key(&mut self, kind: Kind, write_once_quota: u64) -> String {
+    fn choose_key(&mut self, kind: KeyOperation, write_once_quota: u64) -> String {
         let wants_write_once =
-            kind == Kind::Write && self.write_once_keys_taken <= write_once_quota && self.stream.ratio(1, 2);
+            kind == KeyOperation::Write && self.write_once_keys_taken <= write_once_quota && self.stream.ratio(1, 2);
         // Only reads may return to a write-once key.
-        let key_count = self.reused_keys + if kind == Kind::Read { self.write_once_keys_taken } else { 0 };
+        let key_count = self.reused_keys + if kind == KeyOperation::Read { self.write_once_keys_taken } else { 0 };
         let hot = match self.hot_key {
             Some(number) if self.stream.ratio(7, 8) => Some(key_name(number)),
             _ => None,
         };
         let write_once = if wants_write_once { self.take_write_once_key() } else { None };
         // Reading a key that was just written reveals a stale replica, or a loss that the next write would hide.
-        let wants_recent = kind == Kind::Read && self.uses_rounds() && self.stream.ratio(2, 3);
+        let wants_recent = kind == KeyOperation::Read && self.uses_rounds() && self.stream.ratio(2, 3);
         let recent = if wants_recent { self.stream.pick(&self.recently_written).cloned() } else { None };
 
         let key = write_once.or(recent).or(hot).unwrap_or_else(|| key_name(self.stream.below(key_count)));
-        if kind == Kind::Write {
+        if kind == KeyOperation::Write {
             self.recently_written.insert(0, key.clone());
             self.recently_written.truncate(RECENT_WRITES_MAX);
         }
@@ -349,25 +357,31 @@ impl BurstGenerator {
 
     /// Builds an operation on `key`, with a new value if it writes one. A compare-and-set expects the latest value that
     /// was generated for the key, or one that no client wrote if there is none.
-    fn operation_on_key(&mut self, client: usize, kind: Kind, key: String) -> What {
-        if !matches!(kind, Kind::Write | Kind::Cas) {
-            return What::Key { kind, key, value: None, old: None };
+    fn operation_on_key(&mut self, client: usize, kind: KeyOperation, key: String) -> RequestAction {
+        if !matches!(kind, KeyOperation::Write | KeyOperation::Cas) {
+            return RequestAction::Key { kind, key, value: None, old: None };
         }
         let value = self.unique_value(client);
         let previous = self.last_values.insert(key.clone(), value.clone());
-        let old = if kind == Kind::Cas { Some(previous.unwrap_or_else(|| self.unique_value(client))) } else { None };
-        What::Key { kind, key, value: Some(value), old }
+        let old =
+            if kind == KeyOperation::Cas { Some(previous.unwrap_or_else(|| self.unique_value(client))) } else { None };
+        RequestAction::Key { kind, key, value: Some(value), old }
     }
 
     /// Generates, up front, about as many operations as a client performs in a whole run. The orders have no pauses and
     /// no deadlines.
-    pub fn orders_for_whole_run(&mut self, machines: &Machines<'_>, client: usize, kinds: &[Kind]) -> Vec<Order> {
+    pub fn orders_for_whole_run(
+        &mut self,
+        machines: &Machines<'_>,
+        client: usize,
+        kinds: &[KeyOperation],
+    ) -> Vec<Order> {
         let operation_count = self.run_time.0 / self.operation_interval.0.max(Nanos::millis(1).0);
         let phase = FaultPhase { began_ns: 0, length: self.run_time };
         let mut orders = Vec::new();
         for _ in 0..operation_count.div_ceil(self.burst_length) {
             let requests = self.next_burst(machines, client, kinds, phase, phase.length.0).requests;
-            orders.push(Order { start: Start::Pause(0.0), until: Some(f64::MAX), requests });
+            orders.push(Order { start: OrderStart::Pause(0.0), until: Some(f64::MAX), requests });
         }
         orders
     }

@@ -11,38 +11,38 @@ use super::{
 };
 use crate::{
     check::ledger,
-    client::orders::Kind,
+    client::orders::KeyOperation,
     facts::Fact,
     run::{
         core::{Core, Stop},
         world::{
             World,
-            data::{Agreement, Comparison, Occasion},
+            data::{Agreement, Comparison, ComparisonPurpose},
         },
     },
-    spec::settings::Holds,
+    spec::settings::StoredData,
 };
 
 /// A comparison of the machines' keys with the acknowledged writes, which a `check` step or a sweep repeats while
 /// replicas lag.
 struct KeyComparison {
-    occasion: Occasion,
+    occasion: ComparisonPurpose,
     method: ReadMethod,
     reader: ReplicaReader,
 }
 
 /// Prepares to compare the machines' keys with the acknowledged writes. Returns `None` if no key operation was
 /// recorded, or if there is no way to read the keys.
-pub fn begin(world: &World<'_>, occasion: Occasion) -> Option<Box<dyn Comparison>> {
+pub fn begin(world: &World<'_>, occasion: ComparisonPurpose) -> Option<Box<dyn Comparison>> {
     let config = &world.system().client;
-    let data_nodes = world.machines().holders();
-    if !key_clients(world).has_history() || (occasion == Occasion::Check && data_nodes.is_empty()) {
+    let data_nodes = world.machines().data_nodes();
+    if !key_clients(world).has_history() || (occasion == ComparisonPurpose::Check && data_nodes.is_empty()) {
         return None;
     }
 
     let can_read = match occasion {
-        Occasion::Check => key_clients(world).check_reader().is_some(),
-        Occasion::Sweep => key_clients(world).any_supports(Kind::Read) || config.read.is_some(),
+        ComparisonPurpose::Check => key_clients(world).check_reader().is_some(),
+        ComparisonPurpose::Sweep => key_clients(world).any_supports(KeyOperation::Read) || config.read.is_some(),
     };
     let method = if config.dump.is_some() {
         ReadMethod::Dump
@@ -51,7 +51,8 @@ pub fn begin(world: &World<'_>, occasion: Occasion) -> Option<Box<dyn Comparison
     } else {
         return None;
     };
-    let nodes = if occasion == Occasion::Check { nodes_for_check_step(world.core(), &method) } else { data_nodes };
+    let nodes =
+        if occasion == ComparisonPurpose::Check { nodes_for_check_step(world.core(), &method) } else { data_nodes };
     let reader = ReplicaReader::new(&method, nodes);
     Some(Box::new(KeyComparison { occasion, method, reader }))
 }
@@ -61,21 +62,21 @@ pub fn begin(world: &World<'_>, occasion: Occasion) -> Option<Box<dyn Comparison
 /// With `dump` or with shards, these are all nodes that store data. Otherwise it is a single node, because reading each
 /// key from every replica costs too much. That node rotates with the seed and with each restart.
 fn nodes_for_check_step(core: &Core<'_>, method: &ReadMethod) -> Vec<usize> {
-    let data_nodes = core.machines.holders();
-    let is_sharded = data_nodes.iter().any(|node| core.system.nodes[*node].holds == Holds::Part);
+    let data_nodes = core.machines.data_nodes();
+    let is_sharded = data_nodes.iter().any(|node| core.system.nodes[*node].stores == StoredData::Part);
     if matches!(method, ReadMethod::Dump) || is_sharded {
         return data_nodes;
     }
-    let starts: u32 = data_nodes.iter().map(|node| core.starts(*node)).sum();
+    let starts: u32 = data_nodes.iter().map(|node| core.start_count(*node)).sum();
     let rotation = (core.plan.seed % 60 + u64::from(starts)) as usize;
     vec![data_nodes[rotation % data_nodes.len()]]
 }
 
 impl Comparison for KeyComparison {
-    fn ask(&mut self, world: &mut World<'_>) -> Result<bool, Stop> {
+    fn query(&mut self, world: &mut World<'_>) -> Result<bool, Stop> {
         let from = match self.occasion {
-            Occasion::Check => ReadFrom::Operator,
-            Occasion::Sweep => ReadFrom::Client { restarts_on_failure: true },
+            ComparisonPurpose::Check => ReadFrom::Operator,
+            ComparisonPurpose::Sweep => ReadFrom::Client { restarts_on_failure: true },
         };
         Ok(self.reader.read(world, &self.method, from)?.is_ok())
     }
@@ -89,13 +90,16 @@ impl Comparison for KeyComparison {
         };
 
         // A sweep only looks for suspects, but in a `check` step the checkers must see the wrong replica.
-        if self.occasion == Occasion::Check {
+        if self.occasion == ComparisonPurpose::Check {
             self.reader.record_shards(world);
             record_differences(world, &replicas);
             let (node, contents) = &replicas[wrong_index];
-            world.fact(*node, Fact::Contents { machine: world.name(*node), entries: ledger::entries(contents) });
+            world.record_fact(
+                *node,
+                Fact::Contents { machine: world.machine_name(*node), entries: ledger::encode_entries(contents) },
+            );
             // This stops the run if a checker reported a violation.
-            world.pause(Nanos::ZERO)?;
+            world.run_for(Nanos::ZERO)?;
         }
         Ok(Agreement::Wrong)
     }

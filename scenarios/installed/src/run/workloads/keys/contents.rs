@@ -11,25 +11,25 @@ use serde_json::Value;
 use super::{client_id, key_clients, key_clients_mut, requests::query_client};
 use crate::{
     check::{
-        ledger::{Contents, INVENTED, entries, plain},
-        parts::Parts,
+        ledger::{Contents, INVENTED, encode_entries, normalize_value},
+        shards::Shards,
     },
-    client::orders::{Kind, Request, What},
+    client::orders::{KeyOperation, Request, RequestAction},
     facts::{
         Entries, Fact,
         frozen::{self, FrozenText},
-        text,
+        json_to_text,
     },
     run::{
         core::{CommandError, Phase, Stop, fail},
         parts::{
-            clients::{ANSWER_MAX, OperationError, has_asked},
-            commands::of_client,
+            clients::{CLIENT_RESPONSE_TIMEOUT, OperationError, any_client_contacted},
+            commands::client_shell_program,
         },
-        script::requests::{QueryError, request},
+        script::requests::{QueryError, request_batch},
         world::World,
     },
-    spec::{obligations::Sort, settings::Holds, terms::Gap},
+    spec::{obligations::ObligationKind, settings::StoredData, terms::CoverageGap},
 };
 
 /// The number of times in a row that a failed read of a key is retried at once. One more failure ends the attempt to
@@ -119,9 +119,9 @@ pub fn read_until_converged(
     world: &mut World<'_>,
     method: &ReadMethod,
 ) -> Result<Result<Replicas, QueryError<ReadError>>, Stop> {
-    let mut reader = ReplicaReader::new(method, world.machines().holders());
+    let mut reader = ReplicaReader::new(method, world.machines().data_nodes());
     // Each attempt produces a result for the caller, and wraps it in `Err` to ask for another attempt.
-    let (Ok(result) | Err(result)) = world.persist(|world, is_late| {
+    let (Ok(result) | Err(result)) = world.retry(|world, is_late| {
         if let Err(error) = reader.read(world, method, ReadFrom::Client { restarts_on_failure: is_late })? {
             return Ok(Err(Err(error)));
         }
@@ -168,8 +168,10 @@ impl ReplicaReader {
         let are_reads_linearizable = config.is_linearizable && matches!(method, ReadMethod::EachKey(_));
         let may_lag = !config.are_reads_fresh && !are_reads_linearizable;
         // A paused client may be in the middle of a write.
-        let has_paused_write =
-            |key: &str| world.operator().holds_clients() && world.recorder().with_state(|ledger| ledger.is_open(key));
+        let has_paused_write = |key: &str| {
+            world.operator().keeps_clients_paused()
+                && world.recorder().with_state(|ledger| ledger.has_pending_write(key))
+        };
 
         let replicas = self.replicas(world);
         let mut unsettled_keys = BTreeSet::new();
@@ -181,8 +183,8 @@ impl ReplicaReader {
                 }
             }
 
-            let node_name = world.name(*node);
-            for (key, result) in world.recorder().with_state(|ledger| ledger.judge(contents, &node_name)) {
+            let node_name = world.machine_name(*node);
+            for (key, result) in world.recorder().with_state(|ledger| ledger.check_contents(contents, &node_name)) {
                 let Err(violation) = result else { continue };
                 if has_paused_write(&key) {
                     continue;
@@ -195,8 +197,10 @@ impl ReplicaReader {
         }
 
         // A key that is on fewer machines than `copies` requires may still be replicating.
-        if let Some(shards) = self.shards_fact(world).as_ref().and_then(Parts::of) {
-            world.recorder().with_state(|ledger| unsettled_keys.extend(shards.scarce_keys(ledger).map(str::to_owned)));
+        if let Some(shards) = self.shards_fact(world).as_ref().and_then(Shards::from_fact) {
+            world
+                .recorder()
+                .with_state(|ledger| unsettled_keys.extend(shards.under_replicated_keys(ledger).map(str::to_owned)));
         }
 
         for progress in self.nodes.values_mut() {
@@ -209,7 +213,7 @@ impl ReplicaReader {
     /// Returns the contents that were read from each node. The keys that a shard lacks are filled in from the other
     /// shards, because the ledger checks full replicas.
     fn replicas(&self, world: &World<'_>) -> Replicas {
-        let is_shard = |node: usize| world.system().nodes[node].holds == Holds::Part;
+        let is_shard = |node: usize| world.system().nodes[node].stores == StoredData::Part;
         let shards = self.nodes.iter().filter(|(node, _)| is_shard(**node));
         let all_shards: Contents = shards.flat_map(|(_, progress)| progress.contents.clone()).collect();
 
@@ -227,31 +231,31 @@ impl ReplicaReader {
     pub fn record_shards(&self, world: &mut World<'_>) {
         let Some(fact) = self.shards_fact(world) else { return };
         if let Fact::Parts { copies: 1.., .. } = fact {
-            let configured_replicas = world.system().client.copies;
-            world.witness().meet(Sort::Copies.named(&configured_replicas.to_string()));
+            let configured_replicas = world.system().client.replicas_min;
+            world.obligations().meet(ObligationKind::ReplicaCount.named(&configured_replicas.to_string()));
         }
-        world.fact(0, fact);
+        world.record_fact(0, fact);
     }
 
     /// Builds the event that lists the keys that each machine itself returned, and the number of machines that must
     /// store each key. Returns `None` if none of the nodes is a shard.
     fn shards_fact(&self, world: &World<'_>) -> Option<Fact> {
         let core = world.core();
-        let entries_of_nodes = |holds: Holds| -> Vec<(String, Entries)> {
-            let nodes = self.nodes.iter().filter(|(node, _)| core.system.nodes[**node].holds == holds);
-            nodes.map(|(node, progress)| (core.name(*node), entries(&progress.contents))).collect()
+        let entries_of_nodes = |holds: StoredData| -> Vec<(String, Entries)> {
+            let nodes = self.nodes.iter().filter(|(node, _)| core.system.nodes[**node].stores == holds);
+            nodes.map(|(node, progress)| (core.machine_name(*node), encode_entries(&progress.contents))).collect()
         };
-        let shards = entries_of_nodes(Holds::Part);
+        let shards = entries_of_nodes(StoredData::Part);
         if shards.is_empty() {
             return None;
         }
 
         // Replicas are only counted after the faults. Each machine that a step removed for good may have held one.
-        let removed_nodes = core.system.holders().len().saturating_sub(self.nodes.len()) as u64;
+        let removed_nodes = core.system.data_nodes().len().saturating_sub(self.nodes.len()) as u64;
         let counts_replicas = core.phase() == Phase::Healed && key_clients(world).has_history();
         let required_replicas =
-            if counts_replicas { core.system.client.copies.saturating_sub(removed_nodes) } else { 0 };
-        Some(Fact::Parts { parts: shards, whole: entries_of_nodes(Holds::All), copies: required_replicas })
+            if counts_replicas { core.system.client.replicas_min.saturating_sub(removed_nodes) } else { 0 };
+        Some(Fact::Parts { parts: shards, whole: entries_of_nodes(StoredData::All), copies: required_replicas })
     }
 }
 
@@ -259,7 +263,9 @@ impl ReplicaReader {
 /// report of the violation can then say what the other machines returned.
 pub fn record_differences(world: &mut World<'_>, replicas: &Replicas) {
     let is_wrong = |contents: &Contents| {
-        world.recorder().with_state(|ledger| ledger.judge(contents, "").iter().any(|(_, result)| result.is_err()))
+        world
+            .recorder()
+            .with_state(|ledger| ledger.check_contents(contents, "").iter().any(|(_, result)| result.is_err()))
     };
     if replicas.len() < 2 || !replicas.iter().any(|(_, contents)| is_wrong(contents)) {
         return;
@@ -269,16 +275,16 @@ pub fn record_differences(world: &mut World<'_>, replicas: &Replicas) {
     for (node, contents) in replicas {
         let mut differing = contents.clone();
         differing.retain(|key, value| replicas.iter().any(|(_, other)| other.get(key) != Some(value)));
-        differences.push((world.name(*node), entries(&differing)));
+        differences.push((world.machine_name(*node), encode_entries(&differing)));
     }
     let (first_node, _) = replicas[0];
-    world.fact(first_node, Fact::Differences { copies: differences });
+    world.record_fact(first_node, Fact::Differences { copies: differences });
 }
 
 /// Whether the clients' writes so far allow `key` to have `value`. An empty value stands for a missing key.
 pub fn is_allowed_value(world: &World<'_>, key: &str, value: &str) -> bool {
     let contents = Contents::from([(key.to_owned(), value.to_owned())]);
-    let results = world.recorder().with_state(|ledger| ledger.judge(&contents, ""));
+    let results = world.recorder().with_state(|ledger| ledger.check_contents(&contents, ""));
     results.iter().any(|(checked_key, result)| checked_key == key && result.is_ok())
 }
 
@@ -316,9 +322,9 @@ fn read_node(
     };
 
     if is_from_client {
-        if result.is_ok() && !has_asked(world.core(), node) {
-            let node_name = world.name(node);
-            world.gap(Gap::CopyNotAsked.with(&[&node_name, method.command_name()]));
+        if result.is_ok() && !any_client_contacted(world.core(), node) {
+            let node_name = world.machine_name(node);
+            world.record_gap(CoverageGap::CopyNotAsked.with(&[&node_name, method.command_name()]));
         }
         world.cluster().wire.forget_contacts();
     }
@@ -333,9 +339,9 @@ fn read_each_key(
     progress: &mut NodeProgress,
     from: ReadFrom,
 ) -> Result<Result<(), ReadError>, Stop> {
-    let node_name = world.name(node);
+    let node_name = world.machine_name(node);
     let read_request = |key: &String| Request {
-        what: What::Key { kind: Kind::Read, key: key.clone(), value: None, old: None },
+        what: RequestAction::Key { kind: KeyOperation::Read, key: key.clone(), value: None, old: None },
         node: node_name.clone(),
     };
 
@@ -343,7 +349,7 @@ fn read_each_key(
     while !progress.keys_to_read.is_empty() {
         let client = match from {
             ReadFrom::Client { restarts_on_failure } => {
-                query_client(world, Kind::Read, restarts_on_failure && failures > 0)?
+                query_client(world, KeyOperation::Read, restarts_on_failure && failures > 0)?
             }
             ReadFrom::Operator => {
                 key_clients(world).check_reader().filter(|client| !world.clients().get(client_id(*client)).is_gone())
@@ -354,12 +360,12 @@ fn read_each_key(
         key_clients_mut(world).set_recorded(client, false);
         let requests = progress.keys_to_read.iter().map(read_request).collect();
         // The replies are in the order of the keys, and end at the first failure.
-        for reply in request(world, client_id(client), requests)? {
+        for reply in request_batch(world, client_id(client), requests)? {
             match reply {
                 Ok(value) => {
                     let Some(key) = progress.keys_to_read.pop_first() else { break };
                     failures = 0;
-                    let value = plain(&text(&value));
+                    let value = normalize_value(&json_to_text(&value));
                     if value.is_empty() {
                         progress.contents.remove(&key);
                     } else {
@@ -384,9 +390,9 @@ pub fn run_dump(world: &mut World<'_>, node: usize) -> Result<Result<String, Com
 /// Runs the user's `dump` command for `node` on the simulated machine `host`, and returns its output.
 pub fn run_dump_from(world: &mut World<'_>, host: usize, node: usize) -> Result<Result<String, CommandError>, Stop> {
     let command = world.system().client.dump.as_ref().expect("the system file has the command");
-    let mut program = of_client(world.machines(), command, 0);
-    program.environment.push(("NODE".to_owned(), world.name(node)));
-    world.ask(host, &program, ANSWER_MAX)
+    let mut program = client_shell_program(world.machines(), command, 0);
+    program.environment.push(("NODE".to_owned(), world.machine_name(node)));
+    world.run_command(host, &program, CLIENT_RESPONSE_TIMEOUT)
 }
 
 /// Parses the output of `dump`, in which each line is either `KEY VALUE` or a JSON object. Keys with an empty value
@@ -396,7 +402,7 @@ pub fn parse_dump(world: &World<'_>, output: &str) -> Result<Contents, Stop> {
         let known_keys = ledger.keys();
         let key_len_max = known_keys.iter().map(|key| key.len()).max().unwrap_or(0);
         let lines = || output.lines().filter(|line| !line.trim().is_empty());
-        if ledger.has_long_value() && lines().any(|line| parse_json_entry(line).is_none()) {
+        if ledger.has_multiline_value() && lines().any(|line| parse_json_entry(line).is_none()) {
             let remedy = r#"let `dump` print lines `{"key": …, "value": …}`"#;
             return fail("client-works", format!("a line `KEY VALUE` cannot hold a value with a line break; {remedy}"));
         }
@@ -405,7 +411,7 @@ pub fn parse_dump(world: &World<'_>, output: &str) -> Result<Contents, Stop> {
         for line in lines() {
             let (key, value) =
                 parse_json_entry(line).unwrap_or_else(|| split_text_entry(line, &known_keys, key_len_max));
-            let value = plain(&value);
+            let value = normalize_value(&value);
             if let Some(earlier) = contents.get_mut(&key)
                 && *earlier != value
             {
@@ -425,7 +431,7 @@ fn parse_json_entry(line: &str) -> Option<(String, String)> {
         return None;
     }
     let entry: Value = line.parse().ok()?;
-    Some((text(entry.get("key")?), text(entry.get("value")?)))
+    Some((json_to_text(entry.get("key")?), json_to_text(entry.get("value")?)))
 }
 
 /// Splits a `dump` line of the form `KEY VALUE`. A key may contain spaces, so the split comes after the longest of the

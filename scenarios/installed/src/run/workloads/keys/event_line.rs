@@ -7,8 +7,8 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::{
-    facts::{Answer, Function, frozen::MISMATCH},
-    last_words::shown,
+    facts::{Completion, KeyFunction, frozen::MISMATCH},
+    log_tail::display_line,
     run::core::{Stop, fail},
 };
 
@@ -31,7 +31,7 @@ pub struct Line {
     #[serde(rename = "type")]
     kind: Type,
     #[serde(rename = "f")]
-    pub function: Function,
+    pub function: KeyFunction,
     #[serde(default)]
     pub key: Value,
     /// The value that is written or was read. `None` if the field is missing, which is different from `null`.
@@ -47,19 +47,19 @@ pub struct Line {
 
 impl Line {
     /// Returns the outcome that this line reports, or `None` if it reports the start of an operation.
-    pub fn answer(&self) -> Option<Answer> {
+    pub fn answer(&self) -> Option<Completion> {
         match self.kind {
             Type::Invoke => None,
-            Type::Ok => Some(Answer::Ok),
-            Type::Fail => Some(Answer::Fail),
-            Type::Info => Some(Answer::Info),
+            Type::Ok => Some(Completion::Ok),
+            Type::Fail => Some(Completion::Fail),
+            Type::Info => Some(Completion::Info),
         }
     }
 
     /// Whether this line reports a `cas` that failed because the key did not have the expected value. A user's program
     /// sets `mismatch` for that, while Reenact's own clients report a fixed error text.
     pub fn is_cas_mismatch(&self) -> bool {
-        let is_failed_cas = matches!((self.kind, self.function), (Type::Fail, Function::Cas));
+        let is_failed_cas = matches!((self.kind, self.function), (Type::Fail, KeyFunction::Cas));
         let has_mismatch_error =
             self.error.as_str().is_some_and(|error| error.trim_start_matches("Refused: ") == MISMATCH);
         is_failed_cas && (self.mismatch == true || has_mismatch_error)
@@ -95,17 +95,17 @@ fn looks_like_event(line: &str) -> bool {
 
 /// Stops the run without a verdict, because a client printed an invalid event. `problem` says what is wrong with it.
 pub fn reject<T>(line: &str, problem: &str) -> Result<T, Stop> {
-    fail("client-events", format!("the client printed `{}`: {problem}", shown(line)))
+    fail("client-events", format!("the client printed `{}`: {problem}", display_line(line)))
 }
 
 /// Serializes a key or a value from the event `line` as JSON for the history.
 ///
 /// Numbers become strings, because most systems return them that way. For a `cas`, this applies to both the old and
 /// the new value. The value of an append stays as it is.
-pub fn to_history_json(value: Value, function: Function, line: &str) -> String {
+pub fn to_history_json(value: Value, function: KeyFunction, line: &str) -> String {
     let converted: Value = match (value, function) {
-        (Value::Array(pair), Function::Cas) => pair.into_iter().map(|value| number_to_string(value, line)).collect(),
-        (value, Function::Append) => value,
+        (Value::Array(pair), KeyFunction::Cas) => pair.into_iter().map(|value| number_to_string(value, line)).collect(),
+        (value, KeyFunction::Append) => value,
         (value, _) => number_to_string(value, line),
     };
     converted.to_string()

@@ -10,11 +10,11 @@ use super::{
     requests::{query_client, request_cas, request_on_any_node},
 };
 use crate::{
-    client::orders::Kind,
+    client::orders::KeyOperation,
     run::{
         core::Stop,
         parts::clients::OperationError,
-        script::last_calls::{Failed, demand},
+        script::last_calls::{CallFailure, require_function},
         world::World,
     },
 };
@@ -22,15 +22,17 @@ use crate::{
 /// Checks that `remove` and `cas` succeed after the faults, if the clients support them, and `read` too if nothing else
 /// exercised it. Reports a violation if one of them keeps failing for the recovery time.
 pub fn check_remaining_operations(world: &mut World<'_>) -> Result<(), Stop> {
-    let mut kinds = vec![Kind::Remove, Kind::Cas];
+    let mut kinds = vec![KeyOperation::Remove, KeyOperation::Cas];
     // The run already used `read` if it read the final write back, or if it has no `dump` for the final reads.
-    if !key_clients(world).any_supports(Kind::Write) && world.system().client.dump.is_some() {
-        kinds.push(Kind::Read);
+    if !key_clients(world).any_supports(KeyOperation::Write) && world.system().client.dump.is_some() {
+        kinds.push(KeyOperation::Read);
     }
 
     for kind in kinds {
         if key_clients(world).any_supports(kind) {
-            demand(world, kind.as_str(), Nanos::ZERO, |world, is_late| attempt_operation(world, kind, is_late))?;
+            require_function(world, kind.as_str(), Nanos::ZERO, |world, is_late| {
+                attempt_operation(world, kind, is_late)
+            })?;
         }
     }
     Ok(())
@@ -40,26 +42,28 @@ pub fn check_remaining_operations(world: &mut World<'_>) -> Result<(), Stop> {
 /// no client is available or that write fails, because the operation itself is then not to blame.
 fn attempt_operation(
     world: &mut World<'_>,
-    kind: Kind,
+    kind: KeyOperation,
     wants_new_connections: bool,
-) -> Result<Result<(), Failed<OperationError>>, Stop> {
+) -> Result<Result<(), CallFailure<OperationError>>, Stop> {
     let client = query_client(world, kind, wants_new_connections)?;
     let Some(client) = client.filter(|client| key_clients(world).supports(*client, kind)) else {
-        return Ok(Err(Failed::Before));
+        return Ok(Err(CallFailure::Preparation));
     };
 
     let key = key_name(0);
     let mut written = None;
-    if key_clients(world).supports(client, Kind::Write) {
-        let Ok(value) = request_on_any_node(world, client, Kind::Write, &key)? else { return Ok(Err(Failed::Before)) };
+    if key_clients(world).supports(client, KeyOperation::Write) {
+        let Ok(value) = request_on_any_node(world, client, KeyOperation::Write, &key)? else {
+            return Ok(Err(CallFailure::Preparation));
+        };
         written = Some(value);
     }
 
     let reply = match kind {
-        Kind::Cas => cas_on_any_node(world, client, &key, written)?,
+        KeyOperation::Cas => cas_on_any_node(world, client, &key, written)?,
         _ => request_on_any_node(world, client, kind, &key)?.map(drop),
     };
-    Ok(reply.map_err(Failed::Itself))
+    Ok(reply.map_err(CallFailure::Function))
 }
 
 /// Tries a compare-and-set of `key` from `expected` to a new value on each node that stores data, until one succeeds.
@@ -71,7 +75,7 @@ fn cas_on_any_node(
     expected: Option<String>,
 ) -> Result<Result<(), OperationError>, Stop> {
     let mut reply = Ok(());
-    for node in world.machines().holders() {
+    for node in world.machines().data_nodes() {
         reply = request_cas(world, client, key, expected.clone(), node)?;
         if reply.is_ok() {
             break;

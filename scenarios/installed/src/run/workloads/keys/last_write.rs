@@ -12,22 +12,22 @@ use super::{
     sufficiency::has_acknowledged_write,
 };
 use crate::{
-    check::ledger::{plain, quoted},
-    client::orders::{Kind, What},
+    check::ledger::{normalize_value, quoted},
+    client::orders::{KeyOperation, RequestAction},
     facts::{
-        Fact, Function,
+        Fact, KeyFunction,
         frozen::{self, FrozenText, NoRecovery},
     },
     run::{
         core::{Stop, fail},
-        parts::clients::{ANSWER_MAX, OperationError},
+        parts::clients::{CLIENT_RESPONSE_TIMEOUT, OperationError},
         script::{
-            recovery::silent,
-            requests::{dismiss, request_one},
+            recovery::report_no_recovery,
+            requests::{kill_client, request_one},
         },
         world::World,
     },
-    spec::obligations::Sort,
+    spec::obligations::ObligationKind,
 };
 
 /// The reason why the write after the last fault did not work.
@@ -56,7 +56,7 @@ impl FrozenText for LastWriteError {
 /// Reports a violation unless a write succeeds within the recovery time after the faults. Does nothing if the clients
 /// never write. With `linearizable = true`, it then also tests that `cas` rejects a wrong value.
 pub fn check_final_write(world: &mut World<'_>) -> Result<(), Stop> {
-    let result = if key_clients(world).any_supports(Kind::Write) {
+    let result = if key_clients(world).any_supports(KeyOperation::Write) {
         write_and_read_back(world)?
     } else if has_acknowledged_write(world) {
         rerun_program_until_write(world)?.map_err(LastWriteError::Write)
@@ -64,12 +64,17 @@ pub fn check_final_write(world: &mut World<'_>) -> Result<(), Stop> {
         return Ok(());
     };
 
-    let first_node = world.machines().holders()[0];
+    let first_node = world.machines().data_nodes()[0];
     if let Err(error) = result {
         let frozen = NoRecovery::write_fails(error.frozen_text());
-        return silent(world, first_node, format!("no write works although all faults have ended: {error}"), &frozen);
+        return report_no_recovery(
+            world,
+            first_node,
+            format!("no write works although all faults have ended: {error}"),
+            &frozen,
+        );
     }
-    world.fact(first_node, Fact::Ready {});
+    world.record_fact(first_node, Fact::Ready {});
 
     if world.system().client.is_linearizable {
         try_mismatching_cas(world)?;
@@ -82,26 +87,26 @@ pub fn check_final_write(world: &mut World<'_>) -> Result<(), Stop> {
 fn write_and_read_back(world: &mut World<'_>) -> Result<Result<(), LastWriteError>, Stop> {
     let key = key_name(0);
     let write = |world: &mut World<'_>, is_late| {
-        let writer = query_client(world, Kind::Write, is_late)?.expect("a client can write");
+        let writer = query_client(world, KeyOperation::Write, is_late)?.expect("a client can write");
         key_clients_mut(world).set_recorded(writer, true);
-        request_on_any_node(world, writer, Kind::Write, &key)
+        request_on_any_node(world, writer, KeyOperation::Write, &key)
     };
-    let mut written_values = match world.persist(write)? {
+    let mut written_values = match world.retry(write)? {
         Ok(value) => vec![value],
         Err(error) => return Ok(Err(LastWriteError::Write(error))),
     };
 
-    let can_read = query_client(world, Kind::Read, false)?.is_some();
-    world.persist(|world, is_late| {
-        let reader = if can_read { query_client(world, Kind::Read, is_late)? } else { None };
+    let can_read = query_client(world, KeyOperation::Read, false)?.is_some();
+    world.retry(|world, is_late| {
+        let reader = if can_read { query_client(world, KeyOperation::Read, is_late)? } else { None };
         if let Some(reader) = reader {
             key_clients_mut(world).set_recorded(reader, false);
         }
 
         let mut last_error = None;
         let mut may_be_overwritten = false;
-        for node in world.machines().holders() {
-            match read_value(world, reader, &key, node)?.map(|value| plain(&value)) {
+        for node in world.machines().data_nodes() {
+            match read_value(world, reader, &key, node)?.map(|value| normalize_value(&value)) {
                 Ok(value) if written_values.contains(&value) => return Ok(Ok(())),
                 Ok(value) => {
                     may_be_overwritten |= is_allowed_value(world, &key, &value);
@@ -129,7 +134,9 @@ fn read_value(
     node: usize,
 ) -> Result<Result<String, ReadError>, Stop> {
     match reader {
-        Some(reader) => Ok(request_on_node(world, reader, Kind::Read, key, node)?.map_err(ReadError::Operation)),
+        Some(reader) => {
+            Ok(request_on_node(world, reader, KeyOperation::Read, key, node)?.map_err(ReadError::Operation))
+        }
         None => match run_dump(world, node)? {
             Ok(output) => Ok(Ok(parse_dump(world, &output)?.remove(key).unwrap_or_default())),
             Err(error) => Ok(Err(ReadError::Dump(error))),
@@ -142,28 +149,28 @@ fn read_value(
 /// Most generated `cas` operations expect the latest value, so they would also succeed without a comparison. The system
 /// has recovered at this point, so a rejection is evidence of a comparison, and not the effect of a fault.
 fn try_mismatching_cas(world: &mut World<'_>) -> Result<(), Stop> {
-    let Some(client) = query_client(world, Kind::Cas, false)? else { return Ok(()) };
+    let Some(client) = query_client(world, KeyOperation::Cas, false)? else { return Ok(()) };
     key_clients_mut(world).set_recorded(client, true);
-    world.witness().declare(Sort::Comparison.named(""));
+    world.obligations().declare(ObligationKind::Comparison.named(""));
 
     let rejections_before = failed_cas_count(world);
-    for node in world.machines().holders() {
+    for node in world.machines().data_nodes() {
         let generator = key_clients_mut(world).generator();
         let value = Some(generator.unique_value(client));
         let never_written = Some(generator.unique_value(client));
-        let what = What::Key { kind: Kind::Cas, key: key_name(0), value, old: never_written };
+        let what = RequestAction::Key { kind: KeyOperation::Cas, key: key_name(0), value, old: never_written };
         // The response is added to the history, where the checker sees it.
         let _ = request_one(world, client_id(client), what, node)?;
     }
     if failed_cas_count(world) > rejections_before {
-        world.witness().meet(Sort::Comparison.named(""));
+        world.obligations().meet(ObligationKind::Comparison.named(""));
     }
     Ok(())
 }
 
 /// The number of `cas` operations in the history that definitely failed, or `None` if the history contains no `cas`.
 fn failed_cas_count(world: &World<'_>) -> Option<u64> {
-    let (_, counts) = operation_counts(world.clients()).find(|(function, _)| *function == Function::Cas)?;
+    let (_, counts) = operation_counts(world.clients()).find(|(function, _)| *function == KeyFunction::Cas)?;
     Some(counts.failed)
 }
 
@@ -175,24 +182,24 @@ fn failed_cas_count(world: &World<'_>) -> Option<u64> {
 fn rerun_program_until_write(world: &mut World<'_>) -> Result<Result<(), OperationError>, Stop> {
     let mut attempts = 0;
     let mut has_tried_to_write = false;
-    let result = world.persist(|world, _| {
+    let result = world.retry(|world, _| {
         attempts += 1;
         let mut program = client_program(world.machines(), 0);
         let seed = world.plan().seed.wrapping_add(attempts).to_string();
         program.environment.extend([("SECONDS_TO_RUN".to_owned(), "2".to_owned()), ("SEED".to_owned(), seed)]);
-        let (state, mut context) = world.lend::<KeyClients>();
+        let (state, mut context) = world.state_with_context::<KeyClients>();
         let client = state.start(&mut context, 0, program)?;
         let id = client_id(client);
 
-        let until_ns = world.after(ANSWER_MAX);
-        world.go_on(until_ns, &|world| {
+        let until_ns = world.deadline_after(CLIENT_RESPONSE_TIMEOUT);
+        world.run_until(until_ns, &|world| {
             world.clients().get(id).is_gone() || key_clients(world).write_result(client).is_some_and(Result::is_ok)
         })?;
 
         let write_result = key_clients(world).write_result(client).cloned();
         has_tried_to_write |= write_result.is_some();
-        let result = write_result.unwrap_or_else(|| Err(world.clients().get(id).trouble().into()));
-        dismiss(world, id);
+        let result = write_result.unwrap_or_else(|| Err(world.clients().get(id).down_error().into()));
+        kill_client(world, id);
         Ok(result)
     })?;
 

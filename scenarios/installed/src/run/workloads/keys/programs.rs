@@ -8,10 +8,10 @@ use machine::Program;
 use super::bursts::BurstGenerator;
 use crate::{
     client::{
-        Commands,
-        orders::{Kind, Order},
+        ClientCommands,
+        orders::{KeyOperation, Order},
     },
-    run::parts::commands::{of_client, own_client},
+    run::parts::commands::{builtin_client_program, client_shell_program},
     spec::machines::Machines,
 };
 
@@ -19,19 +19,18 @@ use crate::{
 /// otherwise the built-in client that runs the user's shell commands.
 pub fn client_program(machines: &Machines<'_>, number: usize) -> Program {
     match &machines.system.client.command {
-        Some(command) => of_client(machines, command, number),
+        Some(command) => client_shell_program(machines, command, number),
         None => shell_command_client(machines, number, Vec::new()),
     }
 }
 
-// RENAME operations_without_a_run -> standalone_client_program
 /// Returns the program for a key-value client that `bench` runs on the real kernel. No simulated run sends orders
 /// there, so the built-in client receives all of its operations up front.
-pub fn operations_without_a_run(machines: &Machines<'_>, number: usize) -> Program {
+pub fn standalone_client_program(machines: &Machines<'_>, number: usize) -> Program {
     if machines.system.client.command.is_some() {
         return client_program(machines, number);
     }
-    let kinds: Vec<Kind> = shell_commands(machines).into_iter().map(|(kind, _)| kind).collect();
+    let kinds: Vec<KeyOperation> = shell_commands(machines).into_iter().map(|(kind, _)| kind).collect();
     let orders = BurstGenerator::new(machines.plan).orders_for_whole_run(machines, number, &kinds);
     shell_command_client(machines, number, orders)
 }
@@ -39,17 +38,17 @@ pub fn operations_without_a_run(machines: &Machines<'_>, number: usize) -> Progr
 /// Returns Reenact's built-in client, which performs key operations by running the `write`, `read`, `remove` and `cas`
 /// commands of `[client]`. `orders` are built into the program, and are empty if the run sends the orders.
 pub fn shell_command_client(machines: &Machines<'_>, number: usize, orders: Vec<Order>) -> Program {
-    own_client(machines, number, Commands::Keys(shell_commands(machines)), Some(orders))
+    builtin_client_program(machines, number, ClientCommands::Keys(shell_commands(machines)), Some(orders))
 }
 
 /// Returns each kind of key operation for which `[client]` defines a shell command, with that command.
-fn shell_commands(machines: &Machines<'_>) -> Vec<(Kind, String)> {
+fn shell_commands(machines: &Machines<'_>) -> Vec<(KeyOperation, String)> {
     let config = &machines.system.client;
     let commands = [
-        (Kind::Write, &config.write),
-        (Kind::Read, &config.read),
-        (Kind::Remove, &config.remove),
-        (Kind::Cas, &config.cas),
+        (KeyOperation::Write, &config.write),
+        (KeyOperation::Read, &config.read),
+        (KeyOperation::Remove, &config.remove),
+        (KeyOperation::Cas, &config.cas),
     ];
     commands.into_iter().filter_map(|(kind, command)| Some((kind, command.clone()?))).collect()
 }

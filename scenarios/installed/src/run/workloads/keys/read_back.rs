@@ -9,14 +9,14 @@ use super::{
     requests::{query_client, request_on_node},
 };
 use crate::{
-    check::ledger::{Contents, entries, plain},
-    client::orders::Kind,
+    check::ledger::{Contents, encode_entries, normalize_value},
+    client::orders::KeyOperation,
     facts::{
         Fact,
         frozen::{FrozenText as _, NoRecovery},
     },
-    run::{core::Stop, parts::clients::OperationError, script::recovery::silent, world::World},
-    spec::{settings::Holds, terms::Gap},
+    run::{core::Stop, parts::clients::OperationError, script::recovery::report_no_recovery, world::World},
+    spec::{settings::StoredData, terms::CoverageGap},
 };
 
 /// Reads each key of a sharded system through a client, retrying wrong and failed reads for the recovery time, and
@@ -24,25 +24,25 @@ use crate::{
 ///
 /// Does nothing for a system without shards, or without `dump`, where the final reads already went through a client.
 pub fn check_sharded_reads(world: &mut World<'_>) -> Result<(), Stop> {
-    let is_shard = |node: &usize| world.system().nodes[*node].holds == Holds::Part;
-    let shards: Vec<usize> = world.machines().holders().into_iter().filter(is_shard).collect();
+    let is_shard = |node: &usize| world.system().nodes[*node].stores == StoredData::Part;
+    let shards: Vec<usize> = world.machines().data_nodes().into_iter().filter(is_shard).collect();
     if shards.is_empty() || world.system().client.dump.is_none() || !key_clients(world).has_history() {
         return Ok(());
     }
 
-    let reader = query_client(world, Kind::Read, false)?;
-    let can_read = reader.is_some_and(|reader| key_clients(world).supports(reader, Kind::Read));
+    let reader = query_client(world, KeyOperation::Read, false)?;
+    let can_read = reader.is_some_and(|reader| key_clients(world).supports(reader, KeyOperation::Read));
     let keys = if can_read { keys_correct_in_dumps(world)? } else { None };
     let Some(mut remaining_keys) = keys else {
-        world.gap(Gap::ReadBack);
+        world.record_gap(CoverageGap::ReadBack);
         return Ok(());
     };
 
     let mut values = Contents::new();
     let mut last_error = None;
     // The checker reports the values that stay wrong, so it does not matter here whether the retries succeed.
-    let _ = world.persist(|world, is_late| {
-        let reader = query_client(world, Kind::Read, is_late)?.expect("a client can read");
+    let _ = world.retry(|world, is_late| {
+        let reader = query_client(world, KeyOperation::Read, is_late)?.expect("a client can read");
         last_error = None;
         for key in std::mem::take(&mut remaining_keys) {
             match read_through_each_shard(world, reader, &key, &shards)? {
@@ -61,13 +61,18 @@ pub fn check_sharded_reads(world: &mut World<'_>) -> Result<(), Stop> {
         Ok(if remaining_keys.is_empty() { Ok(()) } else { Err(()) })
     })?;
 
-    world.fact(world.machines().client(0), Fact::ReadBack { entries: entries(&values) });
+    world.record_fact(world.machines().client(0), Fact::ReadBack { entries: encode_entries(&values) });
     if world.recorder().has_violation() {
         return Err(Stop::Violated);
     }
     if let Some(error) = last_error {
         let frozen = NoRecovery::read_fails("read", error.frozen_text());
-        return silent(world, shards[0], format!("`read` fails although all faults have ended: {error}"), &frozen);
+        return report_no_recovery(
+            world,
+            shards[0],
+            format!("`read` fails although all faults have ended: {error}"),
+            &frozen,
+        );
     }
     Ok(())
 }
@@ -76,7 +81,7 @@ pub fn check_sharded_reads(world: &mut World<'_>) -> Result<(), Stop> {
 /// The other keys cannot be checked: `verify`, or a client that exited or started, may have changed them since the
 /// final reads.
 fn keys_correct_in_dumps(world: &mut World<'_>) -> Result<Option<Vec<String>>, Stop> {
-    let mut reader = ReplicaReader::new(&ReadMethod::Dump, world.machines().holders());
+    let mut reader = ReplicaReader::new(&ReadMethod::Dump, world.machines().data_nodes());
     if reader.read(world, &ReadMethod::Dump, ReadFrom::Client { restarts_on_failure: false })?.is_err() {
         return Ok(None);
     }
@@ -85,7 +90,7 @@ fn keys_correct_in_dumps(world: &mut World<'_>) -> Result<Option<Vec<String>>, S
     let correct_keys = world.recorder().with_state(|ledger| {
         let mut keys = ledger.keys();
         for (_, contents) in &replicas {
-            for (key, result) in ledger.judge(contents, "") {
+            for (key, result) in ledger.check_contents(contents, "") {
                 if result.is_err() {
                     keys.remove(key.as_str());
                 }
@@ -108,7 +113,8 @@ fn read_through_each_shard(
 ) -> Result<Result<String, OperationError>, Stop> {
     let mut replies = Vec::new();
     for &shard in shards {
-        replies.push(request_on_node(world, reader, Kind::Read, key, shard)?.map(|value| plain(&value)));
+        replies
+            .push(request_on_node(world, reader, KeyOperation::Read, key, shard)?.map(|value| normalize_value(&value)));
     }
     let rank = |reply: &Result<String, OperationError>| match reply {
         Err(_) => 0,

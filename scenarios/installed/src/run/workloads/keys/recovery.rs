@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     check::ledger,
-    client::orders::Kind,
+    client::orders::KeyOperation,
     facts::{
         Fact,
         frozen::{self, FrozenText, NoRecovery},
@@ -21,16 +21,16 @@ use crate::{
     run::{
         core::{CommandError, Stop, fail},
         parts::{
-            clients::{ANSWER_MAX, has_asked},
-            commands::of_client,
+            clients::{CLIENT_RESPONSE_TIMEOUT, any_client_contacted},
+            commands::client_shell_program,
         },
         script::{
-            recovery::{lose_if_damaged, silent},
+            recovery::{remove_if_damaged, report_no_recovery},
             requests::QueryError,
         },
         world::World,
     },
-    spec::obligations::Sort,
+    spec::obligations::ObligationKind,
 };
 
 /// The number of highest-numbered keys that the final reads include even if no operation used them, when there is no
@@ -53,10 +53,10 @@ impl FrozenText for VerifyError {
 pub fn wait_for_clients(world: &mut World<'_>) -> Result<(), Stop> {
     let system = world.system();
     // If the fault phase ended early, the clients' last orders may still last until its planned end.
-    let planned_end_ns = world.core().began_ns().saturating_add(world.core().time().0);
+    let planned_end_ns = world.core().faults_began_ns().saturating_add(world.core().fault_phase_length().0);
     let end_ns = world.now_ns().max(planned_end_ns);
     let until_ns = end_ns.saturating_add(system.client.timeout.0).saturating_add(system.limits.recovery.0);
-    world.go_on(until_ns, &|world| key_clients(world).are_all_idle(world.clients()))?;
+    world.run_until(until_ns, &|world| key_clients(world).are_all_idle(world.clients()))?;
 
     let state = key_clients(world);
     let Some(busy_client) = state.indices().find(|client| !world.clients().get(client_id(*client)).is_idle()) else {
@@ -69,7 +69,7 @@ pub fn wait_for_clients(world: &mut World<'_>) -> Result<(), Stop> {
     } else {
         "it must end by itself after `$SECONDS_TO_RUN`"
     };
-    let name = world.name(world.clients().get(client_id(busy_client)).host());
+    let name = world.machine_name(world.clients().get(client_id(busy_client)).host());
     let time = system.limits.time;
     fail("client-ends", format!("`{name}` still runs long after the {time} of the run; {remedy}"))
 }
@@ -81,23 +81,31 @@ pub fn check_final_contents(world: &mut World<'_>) -> Result<(), Stop> {
     match read_until_converged(world, &method)? {
         Ok(replicas) => {
             if matches!(method, ReadMethod::Dump) && key_clients(world).has_history() {
-                world.witness().meet(Sort::Dump.named(""));
+                world.obligations().meet(ObligationKind::Dump.named(""));
             }
             record_differences(world, &replicas);
             for (node, contents) in replicas {
-                world.fact(node, Fact::Contents { machine: world.name(node), entries: ledger::entries(&contents) });
+                world.record_fact(
+                    node,
+                    Fact::Contents { machine: world.machine_name(node), entries: ledger::encode_entries(&contents) },
+                );
             }
             // This stops the run if a checker reported a violation.
-            world.pause(Nanos::ZERO)
+            world.run_for(Nanos::ZERO)
         }
         Err(QueryError { node, error }) => {
-            if lose_if_damaged(world, node)? {
+            if remove_if_damaged(world, node)? {
                 // The damaged node has left the system, so start over with the others.
                 return check_final_contents(world);
             }
             let command = method.command_name();
             let frozen = NoRecovery::read_fails(command, error.frozen_text());
-            silent(world, node, format!("`{command}` fails although all faults have ended: {error}"), &frozen)
+            report_no_recovery(
+                world,
+                node,
+                format!("`{command}` fails although all faults have ended: {error}"),
+                &frozen,
+            )
         }
     }
 }
@@ -109,7 +117,7 @@ fn final_read_method(world: &mut World<'_>) -> Result<Option<ReadMethod>, Stop> 
     if config.dump.is_some() {
         return Ok(config.has_program().then_some(ReadMethod::Dump));
     }
-    if !key_clients(world).has_history() || query_client(world, Kind::Read, false)?.is_none() {
+    if !key_clients(world).has_history() || query_client(world, KeyOperation::Read, false)?.is_none() {
         return Ok(None);
     }
 
@@ -124,15 +132,15 @@ fn final_read_method(world: &mut World<'_>) -> Result<Option<ReadMethod>, Stop> 
 /// Tells the key-value clients that take orders to exit, and waits for them. With `linearizable = true`, it then tells
 /// the checker that the history is complete.
 pub fn shut_down_clients(world: &mut World<'_>) -> Result<(), Stop> {
-    let (state, context) = world.lend::<KeyClients>();
+    let (state, context) = world.state_with_context::<KeyClients>();
     for client in state.indices().filter(|client| state.takes_orders(*client)) {
-        context.clients.order(client_id(client), None)?;
+        context.clients.send_order(client_id(client), None)?;
     }
     // The run's own queries must not count as evidence that a client contacted the system.
     world.cluster().wire.forget_contacts();
     wait_for_clients(world)?;
     if world.system().client.is_linearizable {
-        world.fact(0, Fact::HistoryEnded {});
+        world.record_fact(0, Fact::HistoryEnded {});
     }
     Ok(())
 }
@@ -142,11 +150,11 @@ pub fn shut_down_clients(world: &mut World<'_>) -> Result<(), Stop> {
 pub fn verify(world: &mut World<'_>) -> Result<(), Stop> {
     let Some(command) = &world.system().client.verify else { return Ok(()) };
     let host = world.machines().client(0);
-    let program = of_client(world.machines(), command, 0);
-    let verdict = world.ask(host, &program, ANSWER_MAX)?.map(drop).map_err(VerifyError);
+    let program = client_shell_program(world.machines(), command, 0);
+    let verdict = world.run_command(host, &program, CLIENT_RESPONSE_TIMEOUT)?.map(drop).map_err(VerifyError);
 
-    world.witness().meet(Sort::Verify.named(""));
-    let has_contacted_node = world.machines().nodes().any(|node| has_asked(world.core(), node));
-    world.note_test(has_contacted_node);
+    world.obligations().meet(ObligationKind::Verify.named(""));
+    let has_contacted_node = world.machines().nodes().any(|node| any_client_contacted(world.core(), node));
+    world.note_test_activity(has_contacted_node);
     world.record_verdict(host, verdict)
 }

@@ -7,11 +7,11 @@ use super::{
     state::{KeyClients, QueryClient},
 };
 use crate::{
-    client::orders::{Kind, What},
-    facts::text,
+    client::orders::{KeyOperation, RequestAction},
+    facts::json_to_text,
     run::{
         core::Stop,
-        parts::clients::{ANSWER_MAX, OperationError},
+        parts::clients::{CLIENT_RESPONSE_TIMEOUT, OperationError},
         script::requests::request_one,
         world::World,
     },
@@ -22,14 +22,15 @@ use crate::{
 pub fn request_on_node(
     world: &mut World<'_>,
     client: usize,
-    kind: Kind,
+    kind: KeyOperation,
     key: &str,
     node: usize,
 ) -> Result<Result<String, OperationError>, Stop> {
-    let value = if kind == Kind::Write { Some(key_clients_mut(world).generator().unique_value(client)) } else { None };
-    let what = What::Key { kind, key: key.to_owned(), value, old: None };
+    let value =
+        if kind == KeyOperation::Write { Some(key_clients_mut(world).generator().unique_value(client)) } else { None };
+    let what = RequestAction::Key { kind, key: key.to_owned(), value, old: None };
     let reply = request_one(world, client_id(client), what, node)?;
-    Ok(reply.map(|value| text(&value)))
+    Ok(reply.map(|value| json_to_text(&value)))
 }
 
 /// Tries a read, write or removal of `key` on each node that stores data, until one succeeds, because replicas may
@@ -37,11 +38,11 @@ pub fn request_on_node(
 pub fn request_on_any_node(
     world: &mut World<'_>,
     client: usize,
-    kind: Kind,
+    kind: KeyOperation,
     key: &str,
 ) -> Result<Result<String, OperationError>, Stop> {
     let mut first_error = None;
-    for node in world.machines().holders() {
+    for node in world.machines().data_nodes() {
         match request_on_node(world, client, kind, key, node)? {
             Ok(value) => return Ok(Ok(value)),
             Err(error) => first_error = first_error.or(Some(error)),
@@ -60,7 +61,7 @@ pub fn request_cas(
     node: usize,
 ) -> Result<Result<(), OperationError>, Stop> {
     let value = Some(key_clients_mut(world).generator().unique_value(client));
-    let what = What::Key { kind: Kind::Cas, key: key.to_owned(), value, old: expected };
+    let what = RequestAction::Key { kind: KeyOperation::Cas, key: key.to_owned(), value, old: expected };
     let reply = request_one(world, client_id(client), what, node)?;
     Ok(reply.map(drop))
 }
@@ -69,12 +70,16 @@ pub fn request_cas(
 /// program supports it. If a client has to be started, waits a limited time for it to take orders.
 ///
 /// `wants_new_connections` restarts the user's program, in case faults broke its connections.
-pub fn query_client(world: &mut World<'_>, kind: Kind, wants_new_connections: bool) -> Result<Option<usize>, Stop> {
-    let (state, mut context) = world.lend::<KeyClients>();
+pub fn query_client(
+    world: &mut World<'_>,
+    kind: KeyOperation,
+    wants_new_connections: bool,
+) -> Result<Option<usize>, Stop> {
+    let (state, mut context) = world.state_with_context::<KeyClients>();
     match state.find_or_start_query_client(&mut context, kind, wants_new_connections)? {
         Some(QueryClient::Starting(client)) => {
-            let until_ns = world.after(ANSWER_MAX);
-            world.go_on(until_ns, &|world| world.clients().get(client_id(client)).is_idle())?;
+            let until_ns = world.deadline_after(CLIENT_RESPONSE_TIMEOUT);
+            world.run_until(until_ns, &|world| world.clients().get(client_id(client)).is_idle())?;
             Ok(Some(client))
         }
         Some(QueryClient::Ready(client)) => Ok(Some(client)),

@@ -22,21 +22,21 @@ use super::{
     programs,
 };
 use crate::{
-    check::evidence::KEYS,
-    client::orders::{Kind, Notice, Start},
-    facts::{Answer, Function, OTHER_VALUE, Operation, text},
-    last_words::shown,
+    check::evidence::KEY_WORKLOAD,
+    client::orders::{KeyOperation, Notice, OrderStart},
+    facts::{CAS_MISMATCH, Completion, KeyFunction, Operation, json_to_text},
+    log_tail::display_line,
     run::{
         core::{Core, Phase, Stop, fail},
         parts::{
-            clients::{self, Clients, Counts, OperationError, judged},
-            programs::{is_not_found, not_found},
-            successes::Call,
+            clients::{self, Clients, OperationCounts, OperationError, record_verdict},
+            programs::{fail_command_not_found, is_command_not_found},
+            successes::FinishedCall,
             traffic,
         },
-        world::workload::{Around, Printed},
+        world::workload::{OutputLine, WorkloadContext},
     },
-    spec::{Installed, obligations::Sort, steps},
+    spec::{Installed, obligations::ObligationKind, steps},
 };
 
 /// The number of unfinished orders that a client is topped up to. With a second one queued, it never waits for work.
@@ -63,7 +63,7 @@ pub struct KeyClients {
 #[derive(Default)]
 struct KeyClient {
     /// The kinds of operations that the client announced it can perform. `None` unless it takes orders.
-    supported_kinds: Option<Vec<Kind>>,
+    supported_kinds: Option<Vec<KeyOperation>>,
     /// The operations in flight, by the `process` field of their events.
     pending: BTreeMap<String, PendingOperation>,
     /// `Ok` once a write succeeded, and until then the error of the latest write. Only writes that end outside the
@@ -85,7 +85,7 @@ struct KeyClient {
 struct PendingOperation {
     /// The operation's number in the history, or `None` if it is not recorded.
     number: Option<u64>,
-    function: Function,
+    function: KeyFunction,
     /// Whether the operation is a write of `null`, which removes the key.
     is_removal: bool,
     began_ns: u64,
@@ -152,7 +152,7 @@ impl KeyClients {
     }
 
     /// The kinds of operations that a client can be ordered to perform. `None` unless it takes orders.
-    pub fn supported_kinds(&self, client: usize) -> Option<&[Kind]> {
+    pub fn supported_kinds(&self, client: usize) -> Option<&[KeyOperation]> {
         self.clients[client].supported_kinds.as_deref()
     }
 
@@ -162,12 +162,12 @@ impl KeyClients {
     }
 
     /// Whether the run can order a client to perform this kind of operation.
-    pub fn supports(&self, client: usize, kind: Kind) -> bool {
+    pub fn supports(&self, client: usize, kind: KeyOperation) -> bool {
         self.supported_kinds(client).is_some_and(|kinds| kinds.contains(&kind))
     }
 
     /// Whether any client, running or not, announced that it takes orders for this kind of operation.
-    pub fn any_supports(&self, kind: Kind) -> bool {
+    pub fn any_supports(&self, kind: KeyOperation) -> bool {
         self.indices().any(|client| self.supports(client, kind))
     }
 
@@ -207,11 +207,11 @@ impl KeyClients {
     /// Returns a log line that may explain why the clients do not work: an error, or else the last line, from the first
     /// client that has one.
     pub fn first_log_tail(&self, clients: &Clients) -> Option<String> {
-        self.indices().find_map(|client| clients.get(client_id(client)).reason())
+        self.indices().find_map(|client| clients.get(client_id(client)).error_line())
     }
 
     /// Starts the `count` clients that `[client]` asks for, one on each client machine.
-    pub fn start_workload_clients(&mut self, context: &mut Around<'_, '_>) -> Result<(), Stop> {
+    pub fn start_workload_clients(&mut self, context: &mut WorkloadContext<'_, '_>) -> Result<(), Stop> {
         context.core.cluster.wire.forget_contacts();
         for number in 0..context.core.system.client.count as usize {
             self.start(context, number, programs::client_program(&context.core.machines, number))?;
@@ -225,7 +225,7 @@ impl KeyClients {
     /// Does nothing unless the workload clients take orders.
     ///
     /// Call this before the first write, because a program may do more than connect when it starts.
-    pub fn start_extra_clients(&mut self, context: &mut Around<'_, '_>) -> Result<(), Stop> {
+    pub fn start_extra_clients(&mut self, context: &mut WorkloadContext<'_, '_>) -> Result<(), Stop> {
         if !self.do_workload_clients_take_orders() {
             return Ok(());
         }
@@ -240,7 +240,7 @@ impl KeyClients {
         if steps::has_check(context.core.plan)
             && context.core.machines.has_operator()
             && config.dump.is_none()
-            && (config.read.is_some() || self.any_supports(Kind::Read))
+            && (config.read.is_some() || self.any_supports(KeyOperation::Read))
         {
             let program = match config.read {
                 Some(_) => programs::shell_command_client(&context.core.machines, 0, Vec::new()),
@@ -254,7 +254,12 @@ impl KeyClients {
 
     /// Starts `program` as a new client on the client machine with the number `machine`, and returns its index. Its
     /// operations are not recorded yet.
-    pub fn start(&mut self, context: &mut Around<'_, '_>, machine: usize, program: Program) -> Result<usize, Stop> {
+    pub fn start(
+        &mut self,
+        context: &mut WorkloadContext<'_, '_>,
+        machine: usize,
+        program: Program,
+    ) -> Result<usize, Stop> {
         let client = self.clients.len();
         let host = context.core.machines.client(machine);
         context.clients.start(context.core, context.programs, (client_id(client), host), program, None)?;
@@ -270,13 +275,13 @@ impl KeyClients {
     /// fault.
     pub fn find_or_start_query_client(
         &mut self,
-        context: &mut Around<'_, '_>,
-        kind: Kind,
+        context: &mut WorkloadContext<'_, '_>,
+        kind: KeyOperation,
         wants_new_connections: bool,
     ) -> Result<Option<QueryClient>, Stop> {
         let config = &context.core.system.client;
         let query_program = match (kind, &config.read, &config.command) {
-            (Kind::Read, Some(_), Some(_)) => QueryProgram::ReadCommand,
+            (KeyOperation::Read, Some(_), Some(_)) => QueryProgram::ReadCommand,
             _ => QueryProgram::WorkloadClient,
         };
         let is_capable = |client: &usize| match query_program {
@@ -300,7 +305,7 @@ impl KeyClients {
         }
 
         if let Some(previous) = previous {
-            context.clients.dismiss(context.core, client_id(previous));
+            context.clients.kill(context.core, client_id(previous));
         }
         let machines = &context.core.machines;
         let program = match query_program {
@@ -317,32 +322,33 @@ impl KeyClients {
     pub fn send_orders(&mut self, core: &mut Core<'_>, clients: &mut Clients, client: usize) -> Result<(), Stop> {
         let id = client_id(client);
         let now_ns = core.now_ns();
-        let is_fault_phase = core.phase() == Phase::Work && now_ns - core.began_ns() < core.time().0;
+        let is_fault_phase =
+            core.phase() == Phase::Work && now_ns - core.faults_began_ns() < core.fault_phase_length().0;
         let state = &self.clients[client];
         let Some(kinds) = state.supported_kinds.as_deref() else { return Ok(()) };
         if !is_fault_phase || !state.is_workload_client || kinds.is_empty() {
             return Ok(());
         }
 
-        let phase = FaultPhase { began_ns: core.began_ns(), length: core.time() };
+        let phase = FaultPhase { began_ns: core.faults_began_ns(), length: core.fault_phase_length() };
         if self.generator.uses_rounds() {
-            let reachable = traffic::reached(core, clients.get(id).host());
+            let reachable = traffic::reachable_data_nodes(core, clients.get(id).host());
             let reachable_nodes = &core.machines.names_of(reachable);
             loop {
-                let unfinished_orders = clients.get(id).unfinished();
+                let unfinished_orders = clients.get(id).unfinished_orders();
                 let recipient = RoundClient { index: client, kinds, reachable_nodes, unfinished_orders };
                 let Some(orders) = self.generator.next_round(&core.machines, recipient, phase, now_ns) else { break };
                 for order in &orders {
-                    clients.order(id, Some(order))?;
+                    clients.send_order(id, Some(order))?;
                 }
             }
         } else {
-            while clients.get(id).unfinished() < QUEUED_ORDERS {
+            while clients.get(id).unfinished_orders() < QUEUED_ORDERS {
                 let mut order = self.generator.next_burst(&core.machines, client, kinds, phase, now_ns);
-                if clients.get(id).unfinished() == 0 {
-                    order.start = Start::Pause(0.0);
+                if clients.get(id).unfinished_orders() == 0 {
+                    order.start = OrderStart::Pause(0.0);
                 }
-                clients.order(id, Some(&order))?;
+                clients.send_order(id, Some(&order))?;
             }
         }
         Ok(())
@@ -359,15 +365,15 @@ impl KeyClients {
         client: usize,
         status: ExitStatus,
     ) -> Result<(), Stop> {
-        let has_talked = clients.has_talked(core);
+        let has_talked = clients.ever_contacted_node(core);
         let has_succeeded = operation_counts(clients).any(|(_, counts)| counts.succeeded > 0);
         if !self.clients[client].is_workload_client {
             return Ok(());
         }
         let process = clients.get(client_id(client));
-        let exit = process.trouble();
-        if is_not_found(status) && !has_succeeded {
-            return not_found("`command` of the client", &exit.to_string());
+        let exit = process.down_error();
+        if is_command_not_found(status) && !has_succeeded {
+            return fail_command_not_found("`command` of the client", &exit.to_string());
         }
 
         let is_user_program = core.system.client.command.is_some();
@@ -380,7 +386,7 @@ impl KeyClients {
             return Ok(());
         }
         let verdict = if status.success() { Ok(()) } else { Err(exit) };
-        judged(core, process.host(), verdict)
+        record_verdict(core, process.host(), verdict)
     }
 
     /// Handles a line of a client's output, which may report an operation or be a message of the order protocol.
@@ -390,7 +396,7 @@ impl KeyClients {
         core: &mut Core<'_>,
         clients: &mut Clients,
         client: usize,
-        printed: &Printed<'_>,
+        printed: &OutputLine<'_>,
     ) -> Result<bool, Stop> {
         let Some(event) = event_line::parse(printed.line)? else {
             return self.handle_notice(core, clients, client, printed);
@@ -407,7 +413,7 @@ impl KeyClients {
             Some(answer) => self.end_operation(core, clients, client, answer, event, printed)?,
         };
         if let Some(operation) = operation {
-            core.operation(clients.get(client_id(client)).host(), printed.at_ns, operation);
+            core.record_operation(clients.get(client_id(client)).host(), printed.at_ns, operation);
         }
         Ok(true)
     }
@@ -419,9 +425,9 @@ impl KeyClients {
         core: &mut Core<'_>,
         clients: &mut Clients,
         client: usize,
-        printed: &Printed<'_>,
+        printed: &OutputLine<'_>,
     ) -> Result<bool, Stop> {
-        let Some(notice) = clients.hear(client_id(client), printed.line, printed.at_ns) else {
+        let Some(notice) = clients.handle_line(client_id(client), printed.line, printed.at_ns) else {
             return Ok(printed.line.is_empty());
         };
         if let Notice::Can { kinds } = notice {
@@ -446,18 +452,18 @@ impl KeyClients {
         clients: &mut Clients,
         client: usize,
         event: Line,
-        &Printed { line, at_ns, .. }: &Printed<'_>,
+        &OutputLine { line, at_ns, .. }: &OutputLine<'_>,
         is_calm: bool,
     ) -> Result<Option<Operation>, Stop> {
         let function = event.function;
-        if event.value.is_none() && function != Function::Read {
+        if event.value.is_none() && function != KeyFunction::Read {
             return event_line::reject(line, "it has no `value`; a removal has `null`");
         }
 
         let state = &mut self.clients[client];
         state.has_operations = true;
         let number = state.is_recorded.then_some(self.recorded_operations + 1);
-        let is_removal = function == Function::Write && event.value == Some(Value::Null);
+        let is_removal = function == KeyFunction::Write && event.value == Some(Value::Null);
         let pending = PendingOperation { number, function, is_removal, began_ns: at_ns, is_calm };
         if state.pending.insert(event.process.to_string(), pending).is_some() {
             return event_line::reject(line, "the last operation of this process has not ended");
@@ -466,7 +472,7 @@ impl KeyClients {
         let Some(number) = number else { return Ok(None) };
         self.recorded_operations = number;
         clients.count_begin(counter_key(function), is_calm);
-        let key = to_history_json(event.key, Function::Read, line);
+        let key = to_history_json(event.key, KeyFunction::Read, line);
         let value = to_history_json(event.value.unwrap_or_default(), function, line);
         Ok(Some(Operation::Begins { number, function, key, value }))
     }
@@ -478,9 +484,9 @@ impl KeyClients {
         core: &mut Core<'_>,
         clients: &mut Clients,
         client: usize,
-        answer: Answer,
+        answer: Completion,
         event: Line,
-        &Printed { line, at_ns, .. }: &Printed<'_>,
+        &OutputLine { line, at_ns, .. }: &OutputLine<'_>,
     ) -> Result<Option<Operation>, Stop> {
         let state = &mut self.clients[client];
         let id = client_id(client);
@@ -489,66 +495,67 @@ impl KeyClients {
         let Some(pending) = pending.filter(|pending| pending.function == function) else {
             return event_line::reject(line, "this operation has not begun");
         };
-        if event.value.is_none() && function == Function::Read && answer == Answer::Ok {
+        if event.value.is_none() && function == KeyFunction::Read && answer == Completion::Ok {
             return event_line::reject(line, "it has no `value`; a key that does not exist has `null`");
         }
         // One client's lines are always in the right order, but ordering those of several clients needs true times.
-        if pending.began_ns == at_ns && answer == Answer::Ok && core.system.client.count > 1 {
+        if pending.began_ns == at_ns && answer == Completion::Ok && core.system.client.count > 1 {
             return event_line::reject(line, "it came together with its `invoke`; flush the output after each line");
         }
 
         let is_mismatch = event.is_cas_mismatch();
         self.has_cas_mismatch |= is_mismatch;
         let value = event.value.unwrap_or_default();
-        let error = (answer != Answer::Ok && !event.error.is_null()).then(|| shown(&text(&event.error)));
+        let error =
+            (answer != Completion::Ok && !event.error.is_null()).then(|| display_line(&json_to_text(&event.error)));
 
         // During the fault phase, the run only waits for the reads of a `check` step.
         let is_check_reader = self.check_reader == Some(client);
         if core.phase() != Phase::Work || is_check_reader {
-            let reply = if answer == Answer::Ok {
+            let reply = if answer == Completion::Ok {
                 Ok(value.clone())
             } else {
-                let explanation = error.clone().or(clients.get(id).reason());
+                let explanation = error.clone().or(clients.get(id).error_line());
                 Err(explanation.map_or(OperationError::Unexplained, OperationError::Reported))
             };
-            if function != Function::Read && !matches!(state.write_result, Some(Ok(()))) {
+            if function != KeyFunction::Read && !matches!(state.write_result, Some(Ok(()))) {
                 state.write_result = Some(reply.clone().map(drop));
             }
-            clients.reply(id, reply);
+            clients.push_reply(id, reply);
         }
         if let Some(error) = &error {
-            core.log(Some(clients.get(id).host()), || format!("<{} fails> {error}", function.as_str()));
+            core.print_log_line(Some(clients.get(id).host()), || format!("<{} fails> {error}", function.as_str()));
         }
 
         // The reads of a `check` step say nothing about whether the workload clients still work.
         if !is_check_reader {
-            let name = if pending.is_removal { Kind::Remove.as_str() } else { function.as_str() };
+            let name = if pending.is_removal { KeyOperation::Remove.as_str() } else { function.as_str() };
             let has_worked = counter_key(function).has_worked(answer);
-            let call = Call { began_ns: pending.began_ns, is_calm: pending.is_calm, has_worked };
-            clients.count_call(core, Sort::Function.of(name, KEYS), &call);
+            let call = FinishedCall { began_ns: pending.began_ns, was_healthy: pending.is_calm, has_worked };
+            clients.count_call(core, ObligationKind::Function.qualified(name, KEY_WORKLOAD), &call);
         }
 
         let Some(number) = pending.number else { return Ok(None) };
         clients.count_end(counter_key(function), pending.is_calm, answer, error);
-        let value = if is_mismatch { OTHER_VALUE.to_owned() } else { to_history_json(value, function, line) };
+        let value = if is_mismatch { CAS_MISMATCH.to_owned() } else { to_history_json(value, function, line) };
         Ok(Some(Operation::Ends { number, answer, value, function: Some(function) }))
     }
 }
 
 /// Returns the key under which [`Clients`], which all workloads share, counts the calls of a key operation.
-fn counter_key(function: Function) -> clients::Function {
-    clients::Function {
-        workload: KEYS,
+fn counter_key(function: KeyFunction) -> clients::ClientFunction {
+    clients::ClientFunction {
+        workload: KEY_WORKLOAD,
         position: function as u8,
         name: function.as_str(),
-        is_write: function != Function::Read,
-        may_refuse: function == Function::Cas,
+        is_write: function != KeyFunction::Read,
+        may_refuse: function == KeyFunction::Cas,
     }
 }
 
 /// Returns how many operations began, succeeded and failed, for each kind of key operation that is in the history.
-pub fn operation_counts(clients: &Clients) -> impl Iterator<Item = (Function, &Counts)> {
-    [Function::Read, Function::Write, Function::Cas, Function::Append]
+pub fn operation_counts(clients: &Clients) -> impl Iterator<Item = (KeyFunction, &OperationCounts)> {
+    [KeyFunction::Read, KeyFunction::Write, KeyFunction::Cas, KeyFunction::Append]
         .into_iter()
         .filter_map(|function| Some((function, clients.counts().get(&counter_key(function))?)))
 }

@@ -6,16 +6,16 @@ use super::{
     trial::{describe_failing_operation, require_way_to_read},
 };
 use crate::{
-    check::evidence::KEYS,
-    client::orders::Kind,
-    facts::Function,
-    last_words::shown,
+    check::evidence::KEY_WORKLOAD,
+    client::orders::KeyOperation,
+    facts::KeyFunction,
+    log_tail::display_line,
     run::{
         core::{Stop, fail},
-        script::{evidence, proof::unarmed},
+        script::{evidence, sufficiency::fail_as_unarmed},
         world::World,
     },
-    spec::terms::{Gap, Why},
+    spec::terms::{CoverageGap, UnmetReason},
 };
 
 /// Stops the run without a pass if the key-value clients tested too little: they never contacted a server, their writes
@@ -25,7 +25,7 @@ pub fn check_sufficient(world: &mut World<'_>) -> Result<(), Stop> {
     let has_client = config.count > 0 && !world.system().has_only_operations();
     if has_client && !world.have_clients_talked() {
         let log_tail = key_clients(world).first_log_tail(world.clients());
-        let quote = log_tail.map(|line| format!("; it printed `{}`", shown(&line))).unwrap_or_default();
+        let quote = log_tail.map(|line| format!("; it printed `{}`", display_line(&line))).unwrap_or_default();
         let problem = "the client never talked to a machine, so the run proves nothing";
         return fail("client-works", format!("{problem}{quote}"));
     }
@@ -41,7 +41,7 @@ pub fn check_sufficient(world: &mut World<'_>) -> Result<(), Stop> {
     if configured_clients.any(|client| !state.takes_orders(client))
         && let Some(problem) = describe_failing_operation(world)
     {
-        return unarmed(problem);
+        return fail_as_unarmed(problem);
     }
     Ok(())
 }
@@ -54,25 +54,31 @@ pub fn record_gaps(world: &mut World<'_>) {
     let was_used = |wanted| operation_counts(world.clients()).any(|(function, _)| function == wanted);
     let has_operations = state.has_history();
     let has_writes = has_acknowledged_write(world);
-    let has_reads = was_used(Function::Read) || state.any_supports(Kind::Read);
+    let has_reads = was_used(KeyFunction::Read) || state.any_supports(KeyOperation::Read);
     let has_failed_cas =
-        operation_counts(world.clients()).any(|(function, counts)| function == Function::Cas && counts.failed > 0);
+        operation_counts(world.clients()).any(|(function, counts)| function == KeyFunction::Cas && counts.failed > 0);
     let has_only_verify = config.verify.is_some() && world.system().workload_tables.is_empty();
 
     let gaps = [
-        ((config.has_program() || has_only_verify) && !has_operations, Gap::NoOperations),
-        (has_operations && !has_writes, Gap::NoWrites),
-        (has_operations && config.dump.is_none(), Gap::UnknownKeys),
-        (has_reads && !config.is_linearizable && !config.are_reads_fresh, Gap::StaleReads),
-        (config.command.is_some() && (config.write.is_some() || config.remove.is_some()), Gap::ReplacedCommands),
-        (has_failed_cas && config.is_linearizable && !state.has_cas_mismatch(), Gap::FailedCas),
-        (was_used(Function::Append) && !config.is_linearizable, Gap::Appends),
-        (has_operations && world.recorder().with_state(|ledger| ledger.first().is_none()), Gap::FirstValue),
-        (has_writes && !state.any_supports(Kind::Write), Gap::LastWrite),
+        ((config.has_program() || has_only_verify) && !has_operations, CoverageGap::NoOperations),
+        (has_operations && !has_writes, CoverageGap::NoWrites),
+        (has_operations && config.dump.is_none(), CoverageGap::UnknownKeys),
+        (has_reads && !config.is_linearizable && !config.are_reads_fresh, CoverageGap::StaleReads),
+        (
+            config.command.is_some() && (config.write.is_some() || config.remove.is_some()),
+            CoverageGap::ReplacedCommands,
+        ),
+        (has_failed_cas && config.is_linearizable && !state.has_cas_mismatch(), CoverageGap::FailedCas),
+        (was_used(KeyFunction::Append) && !config.is_linearizable, CoverageGap::Appends),
+        (
+            has_operations && world.recorder().with_state(|ledger| ledger.initial_contents().is_none()),
+            CoverageGap::FirstValue,
+        ),
+        (has_writes && !state.any_supports(KeyOperation::Write), CoverageGap::LastWrite),
     ];
     for (applies, gap) in gaps {
         if applies {
-            world.gap(gap);
+            world.record_gap(gap);
         }
     }
 }
@@ -80,21 +86,21 @@ pub fn record_gaps(world: &mut World<'_>) {
 /// Records, for each key operation that the clients support, whether it kept working after the trial. A campaign passes
 /// only if some run shows that. `is_complete_run` says whether the run got through all of its phases.
 pub fn add_evidence(world: &mut World<'_>, is_complete_run: bool) {
-    for kind in [Kind::Write, Kind::Read, Kind::Remove, Kind::Cas] {
+    for kind in [KeyOperation::Write, KeyOperation::Read, KeyOperation::Remove, KeyOperation::Cas] {
         if key_clients(world).any_supports(kind) {
-            world.witness().declare_operation(kind.as_str());
+            world.obligations().declare_operation(kind.as_str());
         }
     }
-    evidence::functions(world, KEYS, is_complete_run);
+    evidence::record_client_functions(world, KEY_WORKLOAD, is_complete_run);
 
     // A program that only does its own checks must still have been working after the first fault.
     let is_only_writer = world.statuses().filter(|status| status.changes_data).count() == 1;
     if is_complete_run && world.system().client.has_program() && is_only_writer {
-        evidence::own_test(world, Why::TestEndsEarly);
+        evidence::record_test_under_faults(world, UnmetReason::TestEndsEarly);
     }
 }
 
 /// Whether the history contains a successful write, removal, `cas` or append of a key.
 pub fn has_acknowledged_write(world: &World<'_>) -> bool {
-    operation_counts(world.clients()).any(|(function, counts)| function != Function::Read && counts.succeeded > 0)
+    operation_counts(world.clients()).any(|(function, counts)| function != KeyFunction::Read && counts.succeeded > 0)
 }

@@ -17,17 +17,17 @@ use super::{
     state::{KeyClients, operation_counts},
 };
 use crate::{
-    check::ledger::{self, Contents, plain, quoted},
-    client::orders::Kind,
-    facts::{Fact, Function},
-    last_words::shown,
+    check::ledger::{self, Contents, normalize_value, quoted},
+    client::orders::KeyOperation,
+    facts::{Fact, KeyFunction},
+    log_tail::display_line,
     run::{
-        core::{LOOK, Stop, fail},
-        parts::clients::Counts,
+        core::{BACKGROUND_POLL_INTERVAL, Stop, fail},
+        parts::clients::OperationCounts,
         script::requests::QueryError,
         world::World,
     },
-    spec::settings::Holds,
+    spec::settings::StoredData,
 };
 
 /// The longest time that the trial waits for the first operations of a client program that chooses its own.
@@ -53,7 +53,7 @@ pub fn run_trial(world: &mut World<'_>) -> Result<(), Stop> {
         record_initial_contents(world, Some(&Contents::new()));
     }
 
-    let (state, mut context) = world.lend::<KeyClients>();
+    let (state, mut context) = world.state_with_context::<KeyClients>();
     state.start_workload_clients(&mut context)?;
     wait_until_client_forms_are_known(world)?;
     let state = key_clients(world);
@@ -61,7 +61,10 @@ pub fn run_trial(world: &mut World<'_>) -> Result<(), Stop> {
         state.indices().partition(|client| state.takes_orders(*client));
     start_extra_clients_and_wait(world)?;
 
-    if system.client.dump.is_none() && !taking_orders.is_empty() && query_client(world, Kind::Read, false)?.is_some() {
+    if system.client.dump.is_none()
+        && !taking_orders.is_empty()
+        && query_client(world, KeyOperation::Read, false)?.is_some()
+    {
         let reads_all_keys = has_setup && system.client.keys <= INITIAL_READS_MAX;
         let key_count = if reads_all_keys { system.client.keys } else { 1 };
         read_initial_contents(world, ReadMethod::EachKey((0..key_count).map(key_name).collect()))?;
@@ -82,12 +85,12 @@ pub fn run_trial(world: &mut World<'_>) -> Result<(), Stop> {
 /// Starts the clients that the plan needs beyond those of the system file. If there are any, waits at most the recovery
 /// time until all clients take orders or have exited.
 fn start_extra_clients_and_wait(world: &mut World<'_>) -> Result<(), Stop> {
-    let (state, mut context) = world.lend::<KeyClients>();
+    let (state, mut context) = world.state_with_context::<KeyClients>();
     let count_before = state.indices().len();
     state.start_extra_clients(&mut context)?;
     if state.indices().len() != count_before {
-        let until_ns = world.after(world.system().limits.recovery);
-        world.go_on(until_ns, &|world| key_clients(world).are_all_idle(world.clients()))?;
+        let until_ns = world.deadline_after(world.system().limits.recovery);
+        world.run_until(until_ns, &|world| key_clients(world).are_all_idle(world.clients()))?;
     }
     Ok(())
 }
@@ -95,9 +98,9 @@ fn start_extra_clients_and_wait(world: &mut World<'_>) -> Result<(), Stop> {
 /// Tells the checkers which keys exist before the first write. `None` means that they are unknown. A later call
 /// replaces an earlier one.
 fn record_initial_contents(world: &mut World<'_>, contents: Option<&Contents>) {
-    let entries = contents.map(ledger::entries);
+    let entries = contents.map(ledger::encode_entries);
     let are_reads_fresh = world.system().client.are_reads_fresh;
-    world.fact(0, Fact::FirstContents { entries, are_reads_fresh });
+    world.record_fact(0, Fact::FirstContents { entries, are_reads_fresh });
 }
 
 /// Reads the keys of each node that stores data before the first write, and records them for the checkers.
@@ -106,7 +109,7 @@ fn record_initial_contents(world: &mut World<'_>, contents: Option<&Contents>) {
 /// system must be empty.
 fn read_initial_contents(world: &mut World<'_>, method: ReadMethod) -> Result<(), Stop> {
     // The only contents that can be recorded at this point are the empty ones of a system without `setup`.
-    let must_be_empty = world.recorder().with_state(|ledger| ledger.first().is_some());
+    let must_be_empty = world.recorder().with_state(|ledger| ledger.initial_contents().is_some());
     let command = method.command_name();
     let without_faults = "although no fault occurred";
     let stores_hint = "if a machine stores only part of the data or none, say so with `stores`";
@@ -114,21 +117,22 @@ fn read_initial_contents(world: &mut World<'_>, method: ReadMethod) -> Result<()
         Ok(replicas) => replicas,
         Err(QueryError { node, error }) => {
             let hint = if world.system().nodes.len() > 1 { format!("; {stores_hint}") } else { String::new() };
-            let message = format!("`{command}` fails for `{}`, {without_faults}: {error}{hint}", world.name(node));
+            let message =
+                format!("`{command}` fails for `{}`, {without_faults}: {error}{hint}", world.machine_name(node));
             return fail("client-works", message);
         }
     };
 
     let (first_node, initial) = &replicas[0];
     if let Some((other_node, _)) = replicas.iter().find(|(_, contents)| contents != initial) {
-        let first = world.name(*first_node);
-        let other = world.name(*other_node);
+        let first = world.machine_name(*first_node);
+        let other = world.machine_name(*other_node);
         let message = format!("`{command}` differs for `{first}` and `{other}`, {without_faults}; {stores_hint}");
         return fail("client-works", message);
     }
     if must_be_empty && let Some((key, value)) = initial.first_key_value() {
         let key = quoted(key);
-        let value = shown(&quoted(value));
+        let value = display_line(&quoted(value));
         let remedy = "for a key that does not exist, it must print nothing, or return `None`";
         return fail("client-works", format!("`read` gives {value} for {key} before any write; {remedy}"));
     }
@@ -146,11 +150,11 @@ fn first_operation_wait(world: &World<'_>) -> Nanos {
 /// none of these for a while, which suggests a program that only does its own checks.
 fn wait_until_client_forms_are_known(world: &mut World<'_>) -> Result<(), Stop> {
     let uses_shell_commands = world.system().client.command.is_none();
-    let mut operation_deadline_ns = world.after(first_operation_wait(world));
-    let orders_deadline_ns = world.after(world.system().limits.recovery);
+    let mut operation_deadline_ns = world.deadline_after(first_operation_wait(world));
+    let orders_deadline_ns = world.deadline_after(world.system().limits.recovery);
     loop {
         if world.have_clients_talked() {
-            operation_deadline_ns = operation_deadline_ns.min(world.after(WAIT_AFTER_CONTACT_MAX));
+            operation_deadline_ns = operation_deadline_ns.min(world.deadline_after(WAIT_AFTER_CONTACT_MAX));
         }
         let now_ns = world.now_ns();
         let is_form_known = |client: usize| {
@@ -163,7 +167,7 @@ fn wait_until_client_forms_are_known(world: &mut World<'_>) -> Result<(), Stop> 
         if key_clients(world).indices().all(is_form_known) {
             return Ok(());
         }
-        world.pause(LOOK)?;
+        world.run_for(BACKGROUND_POLL_INTERVAL)?;
     }
 }
 
@@ -171,27 +175,27 @@ fn wait_until_client_forms_are_known(world: &mut World<'_>) -> Result<(), Stop> 
 /// in the expected format. Stops the run without a verdict if any of that fails.
 fn try_each_operation(world: &mut World<'_>, client: usize) -> Result<(), Stop> {
     let supports = |world: &World<'_>, kind| key_clients(world).supports(client, kind);
-    if key_clients(world).supported_kinds(client).is_some_and(<[Kind]>::is_empty) {
+    if key_clients(world).supported_kinds(client).is_some_and(<[KeyOperation]>::is_empty) {
         return fail("client-works", "`reenact.run` has no function; give it `write` and `read`");
     }
-    let can_write = supports(world, Kind::Write);
+    let can_write = supports(world, KeyOperation::Write);
     require_way_to_read(world, can_write)?;
 
-    if supports(world, Kind::Cas) {
+    if supports(world, KeyOperation::Cas) {
         try_cas(world, client)?;
     }
-    if supports(world, Kind::Remove) {
+    if supports(world, KeyOperation::Remove) {
         if can_write {
-            require_success(world, client, Kind::Write, &key_name(0))?;
+            require_success(world, client, KeyOperation::Write, &key_name(0))?;
         }
-        require_success(world, client, Kind::Remove, &key_name(0))?;
+        require_success(world, client, KeyOperation::Remove, &key_name(0))?;
     }
 
     // The first client's write is never overwritten, so that even a fault at the very start has something to lose.
     let write_once_key = if client == 0 { key_clients_mut(world).generator().take_write_once_key() } else { None };
     let key = write_once_key.unwrap_or_else(|| key_name(0));
-    let written = if can_write { Some(require_success(world, client, Kind::Write, &key)?) } else { None };
-    if supports(world, Kind::Read) {
+    let written = if can_write { Some(require_success(world, client, KeyOperation::Write, &key)?) } else { None };
+    if supports(world, KeyOperation::Read) {
         try_read(world, client, &key, written.as_deref())?;
     }
     if client == 0
@@ -204,8 +208,8 @@ fn try_each_operation(world: &mut World<'_>, client: usize) -> Result<(), Stop> 
 
 /// Retries an operation on `key` until it succeeds on some node, and returns the value that was read or written. Stops
 /// the run without a verdict if it still fails after the recovery time.
-fn require_success(world: &mut World<'_>, client: usize, kind: Kind, key: &str) -> Result<String, Stop> {
-    let reply = world.persist(|world, _| request_on_any_node(world, client, kind, key))?;
+fn require_success(world: &mut World<'_>, client: usize, kind: KeyOperation, key: &str) -> Result<String, Stop> {
+    let reply = world.retry(|world, _| request_on_any_node(world, client, kind, key))?;
     reply.or_else(|error| {
         fail("client-works", format!("no {} succeeded, although no fault occurred: {error}", kind.as_str()))
     })
@@ -215,14 +219,14 @@ fn require_success(world: &mut World<'_>, client: usize, kind: Kind, key: &str) 
 /// not added to the history, so that such text does not count as a violation.
 fn try_read(world: &mut World<'_>, client: usize, key: &str, written: Option<&str>) -> Result<(), Stop> {
     key_clients_mut(world).set_recorded(client, false);
-    let found = plain(&require_success(world, client, Kind::Read, key)?);
+    let found = normalize_value(&require_success(world, client, KeyOperation::Read, key)?);
     key_clients_mut(world).set_recorded(client, true);
 
     if let Some(written) = written
         && found.contains(written)
         && found != written
     {
-        let found = shown(&quoted(&found));
+        let found = display_line(&quoted(&found));
         let written = quoted(written);
         let message = format!("`read` gives {found} for the value {written}; it must give the value alone");
         return fail("client-works", message);
@@ -233,13 +237,13 @@ fn try_read(world: &mut World<'_>, client: usize, key: &str, written: Option<&st
 /// Checks that a `cas` that expects the current value succeeds on some node. Otherwise, a `cas` that never stores
 /// anything would look like one that always finds a different value.
 fn try_cas(world: &mut World<'_>, client: usize) -> Result<(), Stop> {
-    if !key_clients(world).supports(client, Kind::Write) {
+    if !key_clients(world).supports(client, KeyOperation::Write) {
         return fail("client-works", "the client has `cas`, but no `write` that gives a key its first value");
     }
     let key = key_name(0);
     let mut last_error = None;
-    for node in world.machines().holders() {
-        let current = require_success(world, client, Kind::Write, &key)?;
+    for node in world.machines().data_nodes() {
+        let current = require_success(world, client, KeyOperation::Write, &key)?;
         match request_cas(world, client, &key, Some(current), node)? {
             Ok(()) => return Ok(()),
             Err(error) => last_error = Some(error),
@@ -255,7 +259,7 @@ fn try_dump(world: &mut World<'_>, key: &str, value: &str) -> Result<(), Stop> {
     if world.system().client.dump.is_none() {
         return Ok(());
     }
-    let Ok(output) = run_dump(world, world.machines().holders()[0])? else { return Ok(()) };
+    let Ok(output) = run_dump(world, world.machines().data_nodes()[0])? else { return Ok(()) };
     let dumped = parse_dump(world, &output)?;
 
     let has_unknown_key = world.recorder().with_state(|ledger| {
@@ -271,11 +275,11 @@ fn try_dump(world: &mut World<'_>, key: &str, value: &str) -> Result<(), Stop> {
             r#"it must print only lines `KEY VALUE`, or `{"key": …, "value": …}`, with the keys as `write` got them"#;
         let key = quoted(key);
         let value = quoted(value);
-        let output = shown(&quoted(output.trim()));
+        let output = display_line(&quoted(output.trim()));
         return fail("client-works", format!("after a write of {value} to {key}, `dump` prints {output}; {remedy}"));
     }
 
-    let stores_all_keys = world.system().nodes[world.machines().holders()[0]].holds == Holds::All;
+    let stores_all_keys = world.system().nodes[world.machines().data_nodes()[0]].stores == StoredData::All;
     if stores_all_keys && !dumped.contains_key(key) {
         check_dump_omits_no_keys(world, key)?;
     }
@@ -288,14 +292,14 @@ fn try_dump(world: &mut World<'_>, key: &str, value: &str) -> Result<(), Stop> {
 /// The replica may lag, or the system may lose all writes. But if the key stays missing while a later write to another
 /// key shows up, then `dump` omits keys.
 fn check_dump_omits_no_keys(world: &mut World<'_>, missing_key: &str) -> Result<(), Stop> {
-    let node = world.machines().holders()[0];
+    let node = world.machines().data_nodes()[0];
     let other_key = key_name(0);
     let has_appeared = retry_dump_until(world, node, |dumped| dumped.contains_key(missing_key))?.is_some();
     if has_appeared || missing_key == other_key {
         return Ok(());
     }
 
-    let other_value = require_success(world, 0, Kind::Write, &other_key)?;
+    let other_value = require_success(world, 0, KeyOperation::Write, &other_key)?;
     let dumped = retry_dump_until(world, node, |dumped| dumped.get(&other_key) == Some(&other_value))?;
     if dumped.is_some_and(|dumped| !dumped.contains_key(missing_key)) {
         let later = quoted(&other_key);
@@ -316,7 +320,7 @@ fn retry_dump_until(
     node: usize,
     is_wanted: impl Fn(&Contents) -> bool,
 ) -> Result<Option<Contents>, Stop> {
-    let result = world.persist(|world, _| {
+    let result = world.retry(|world, _| {
         let dumped = match run_dump(world, node)? {
             Ok(output) => parse_dump(world, &output)?,
             Err(_) => Contents::new(),
@@ -336,13 +340,13 @@ fn wait_for_self_driven_operations(world: &mut World<'_>) -> Result<(), Stop> {
     };
 
     // Give the program a short time to attempt both a write and a read.
-    let until_ns = world.after(first_operation_wait(world));
-    world.go_on(until_ns, &|world| {
-        are_clients_done(world) || (has_succeeded(world, Function::Write) && has_succeeded(world, Function::Read))
+    let until_ns = world.deadline_after(first_operation_wait(world));
+    world.run_until(until_ns, &|world| {
+        are_clients_done(world) || (has_succeeded(world, KeyFunction::Write) && has_succeeded(world, KeyFunction::Read))
     })?;
 
-    let until_ns = world.after(world.system().limits.recovery);
-    world.go_on(until_ns, &|world| are_clients_done(world) || describe_failing_operation(world).is_none())?;
+    let until_ns = world.deadline_after(world.system().limits.recovery);
+    world.run_until(until_ns, &|world| are_clients_done(world) || describe_failing_operation(world).is_none())?;
     if let Some(problem) = describe_failing_operation(world) {
         return fail("client-works", format!("although no fault occurred, {problem}"));
     }
@@ -350,9 +354,9 @@ fn wait_for_self_driven_operations(world: &mut World<'_>) -> Result<(), Stop> {
     let first_key = world.recorder().with_state(|ledger| ledger.keys().first().map(|key| (*key).to_owned()));
     if let Some(key) = first_key
         && world.system().client.dump.is_none()
-        && let Some(reader) = query_client(world, Kind::Read, false)?
+        && let Some(reader) = query_client(world, KeyOperation::Read, false)?
     {
-        require_success(world, reader, Kind::Read, &key)?;
+        require_success(world, reader, KeyOperation::Read, &key)?;
     }
     Ok(())
 }
@@ -360,12 +364,13 @@ fn wait_for_self_driven_operations(world: &mut World<'_>) -> Result<(), Stop> {
 /// Returns a message about the first kind of key operation that was attempted but never worked, with the client's
 /// error. A rejected `cas` counts as working.
 pub fn describe_failing_operation(world: &World<'_>) -> Option<String> {
-    let has_worked =
-        |function, counts: &Counts| counts.succeeded > 0 || (function == Function::Cas && counts.failed > 0);
+    let has_worked = |function, counts: &OperationCounts| {
+        counts.succeeded > 0 || (function == KeyFunction::Cas && counts.failed > 0)
+    };
     let (function, counts) =
         operation_counts(world.clients()).find(|(function, counts)| !has_worked(*function, counts))?;
-    let error = counts.error.clone().or_else(|| key_clients(world).first_log_tail(world.clients()));
-    let error = error.map_or_else(|| "the client names no error".to_owned(), |error| shown(&error));
+    let error = counts.last_error.clone().or_else(|| key_clients(world).first_log_tail(world.clients()));
+    let error = error.map_or_else(|| "the client names no error".to_owned(), |error| display_line(&error));
     Some(format!("no {} succeeded: {error}", function.as_str()))
 }
 
@@ -373,7 +378,11 @@ pub fn describe_failing_operation(world: &World<'_>) -> Option<String> {
 /// Those writes would never be checked.
 pub fn require_way_to_read(world: &World<'_>, has_writes: bool) -> Result<(), Stop> {
     let config = &world.system().client;
-    if has_writes && config.dump.is_none() && config.read.is_none() && !key_clients(world).any_supports(Kind::Read) {
+    if has_writes
+        && config.dump.is_none()
+        && config.read.is_none()
+        && !key_clients(world).any_supports(KeyOperation::Read)
+    {
         let remedy = "add `read` or `dump` to [client], or give `reenact.run` a function `read`";
         return fail("data-judged", format!("the client writes, but no key can be read at the end; {remedy}"));
     }

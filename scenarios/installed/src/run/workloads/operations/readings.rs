@@ -18,20 +18,20 @@ use super::{
     tracker, tracker_mut,
 };
 use crate::{
-    check::state::{Difference, Leeway, Lines, listing, other_groups},
-    facts::{Change, Fact, excuse::Excused},
+    check::state::{Exemptions, LineDifference, StateLines, format_differences, other_groups},
+    facts::{Fact, LineChange, excuse::Excused},
     run::{
         core::{CommandError, Core, Phase, Stop, Task, fail},
-        parts::invariants::{OBJECTION, nodes_to_ask},
-        script::{comeback::await_programs, recovery::lose_if_damaged, requests::QueryError},
+        parts::invariants::{VIOLATION_EXIT_CODE, nodes_to_query},
+        script::{recovery::remove_if_damaged, requests::QueryError, server_recovery::await_servers},
         world::World,
     },
     spec::{
-        obligations::Sort,
-        operator::{Property, State},
-        settings::Holds,
+        obligations::ObligationKind,
+        operator::{Property, StateInvariant},
+        settings::StoredData,
         steps::Action,
-        terms::{Gap, Relaxed},
+        terms::{CoverageGap, ExcuseTerm},
     },
 };
 
@@ -58,18 +58,18 @@ struct Mismatch {
     shard: Option<usize>,
     /// Names the other side of the comparison for the failure message, as in "the copy on db-1".
     compared_with: String,
-    differences: Vec<Difference>,
+    differences: Vec<LineDifference>,
 }
 
 /// Reads and saves the state of each `survives` invariant before the first fault. If a command keeps failing, the setup
 /// is wrong, and the run stops without a verdict.
 pub fn read_initial_states(world: &mut World<'_>) -> Result<(), Stop> {
     for state in &world.system().operator.states {
-        match world.persist(|world, _| read_once(world, state))? {
+        match world.retry(|world, _| read_once(world, state))? {
             Ok(reading) => tracker_mut(world).push_initial_state(reading.replicas),
             Err(QueryError { node, error }) => {
                 let name = &state.invariant.name;
-                let machine = world.name(node);
+                let machine = world.machine_name(node);
                 let problem = format!("before any fault, the invariant `{name}` of `{machine}` fails: {error}");
                 return fail("invariant-works", problem);
             }
@@ -117,7 +117,7 @@ pub fn read_until_settled(
                 }
             },
         };
-        world.pause(pause)?;
+        world.run_for(pause)?;
     }
 }
 
@@ -146,7 +146,7 @@ fn grade_reading(
     if let Some(earlier_time) = wrong_since.take()
         && !find_mismatches(world, invariant, &reading.replicas, earlier_time, allowed).is_empty()
     {
-        world.gap(Gap::ExpiredLines.with(&[&state.invariant.name]));
+        world.record_gap(CoverageGap::ExpiredLines.with(&[&state.invariant.name]));
     }
     Grade::Correct
 }
@@ -161,7 +161,8 @@ pub fn check_reading(
     allowed: Option<&AllowedStates>,
 ) -> Result<(), Stop> {
     let state = &world.system().operator.states[invariant];
-    let has_same_fingerprint = |one: &Difference, other: &Difference| one.kind == other.kind && one.how == other.how;
+    let has_same_fingerprint =
+        |one: &LineDifference, other: &LineDifference| one.kind == other.kind && one.how == other.how;
     // Ignoring some lines can uncover further differences, so compare again until none is left.
     loop {
         let mismatches = find_mismatches(world, invariant, &reading.replicas, reading.unix_time, allowed);
@@ -181,13 +182,13 @@ pub fn check_reading(
 /// The number of faults, admin tasks and program starts so far. While it stays the same, nothing has happened that a
 /// state would have to survive.
 pub fn activity_count(world: &World<'_>) -> u64 {
-    let starts: u64 = world.machines().nodes().map(|node| u64::from(world.core().starts(node))).sum();
+    let starts: u64 = world.machines().nodes().map(|node| u64::from(world.core().start_count(node))).sum();
     disturbance_count(world) + starts
 }
 
 /// The number of faults that were injected and of admin tasks that were started so far.
 fn disturbance_count(world: &World<'_>) -> u64 {
-    world.faults().count() + tracker(world).admin_count()
+    world.faults().injected_count() + tracker(world).admin_count()
 }
 
 /// After a fault interrupted an operation, checks whether some node shows the state before it in one invariant, and the
@@ -212,39 +213,39 @@ pub fn has_node_in_mixed_state(world: &World<'_>, readings: &[InvariantReading],
 
 /// Whether a node has `stores = "part"`, so that it stores only some of the data.
 fn is_shard(core: &Core<'_>, node: usize) -> bool {
-    core.system.nodes[node].holds == Holds::Part
+    core.system.nodes[node].stores == StoredData::Part
 }
 
 /// Returns the node under which the lines of all shards are merged into one replica, because a line may move between
 /// shards. Returns `None` if there are no shards, or if all machines must print the same lines for this invariant.
-fn merged_shards_node(core: &Core<'_>, state: &State) -> Option<usize> {
-    if state.has_equal_copies() { None } else { core.machines.nodes().find(|node| is_shard(core, *node)) }
+fn merged_shards_node(core: &Core<'_>, state: &StateInvariant) -> Option<usize> {
+    if state.requires_equal_replicas() { None } else { core.machines.nodes().find(|node| is_shard(core, *node)) }
 }
 
 /// Parses each node's output of a `survives` invariant into lines, and merges those of the shards. Lines that match
 /// `ignore` are dropped, and counted for the summary.
-pub fn parse_outputs(world: &mut World<'_>, state: &State, outputs: &NodeOutputs) -> ReplicaLines {
+pub fn parse_outputs(world: &mut World<'_>, state: &StateInvariant, outputs: &NodeOutputs) -> ReplicaLines {
     let merged_node = merged_shards_node(world.core(), state);
     let mut replicas = ReplicaLines::new();
     for (&node, output) in outputs {
-        let (lines, ignored_kinds) = Lines::parse(output, &state.ignore);
+        let (lines, ignored_kinds) = StateLines::parse(output, &state.ignore);
         for kind in &ignored_kinds {
-            world.count_excuse(Relaxed::IgnoredLines.with(&[&state.invariant.name, kind]));
+            world.count_excuse(ExcuseTerm::IgnoredLines.with(&[&state.invariant.name, kind]));
         }
         if output.contains(char::REPLACEMENT_CHARACTER) {
-            world.gap(Gap::NoText.with(&[&state.invariant.name]));
+            world.record_gap(CoverageGap::NoText.with(&[&state.invariant.name]));
         }
         if let Some(merged_node) = merged_node
             && is_shard(world.core(), node)
         {
-            replicas.entry(merged_node).or_default().add_part(node, lines);
+            replicas.entry(merged_node).or_default().merge_shard(node, lines);
         } else {
             replicas.insert(node, lines);
         }
     }
 
     // If a shard did not respond, its lines would seem lost, so the shards cannot be compared.
-    let queried_nodes = nodes_to_ask(world.machines(), &state.invariant);
+    let queried_nodes = nodes_to_query(world.machines(), &state.invariant);
     let lacks_shard = queried_nodes.iter().any(|node| is_shard(world.core(), *node) && !outputs.contains_key(node));
     if lacks_shard && let Some(merged_node) = merged_node {
         replicas.remove(&merged_node);
@@ -256,17 +257,17 @@ pub fn parse_outputs(world: &mut World<'_>, state: &State, outputs: &NodeOutputs
 /// gives the running servers up to a second to open their ports.
 fn wait_until_undisturbed(world: &mut World<'_>) -> Result<(), Stop> {
     let is_undisturbed = |world: &World<'_>| {
-        let is_restart_pending = world.core().tasks().any(|(_, task)| matches!(task, Task::Start(_)));
-        let has_fault = world.phase() == Phase::Work && (world.faults().lasts() || is_restart_pending);
-        !(has_fault || world.servers().is_any_stopping() || world.operator().has_commands())
+        let is_restart_pending = world.core().tasks().any(|(_, task)| matches!(task, Task::StartServer(_)));
+        let has_fault = world.phase() == Phase::Work && (world.faults().any_active() || is_restart_pending);
+        !(has_fault || world.servers().is_any_stopping() || world.operator().has_running_commands())
     };
     // A program in a crash loop always has a restart pending.
-    world.go_on(u64::MAX, &|world| is_undisturbed(world) || world.servers().crash_loop().is_some())?;
+    world.run_until(u64::MAX, &|world| is_undisturbed(world) || world.servers().node_in_crash_loop().is_some())?;
 
-    let until_ns = world.after(SETTLE_TIME);
+    let until_ns = world.deadline_after(SETTLE_TIME);
     let is_starting = |world: &mut World<'_>, node| world.servers().is_up(node) && world.is_listening(node).is_err();
     while world.now_ns() < until_ns && world.machines().members().into_iter().any(|node| is_starting(world, node)) {
-        world.pause(FIRST_PAUSE)?;
+        world.run_for(FIRST_PAUSE)?;
     }
     Ok(())
 }
@@ -275,14 +276,17 @@ fn wait_until_undisturbed(world: &mut World<'_>) -> Result<(), Stop> {
 ///
 /// During the fault phase, a node whose files were damaged may fail, and is left out. Once the steps have begun, exit
 /// status 99 reports a violation.
-fn read_once(world: &mut World<'_>, state: &State) -> Result<Result<InvariantReading, QueryError<CommandError>>, Stop> {
+fn read_once(
+    world: &mut World<'_>,
+    state: &StateInvariant,
+) -> Result<Result<InvariantReading, QueryError<CommandError>>, Stop> {
     let mut outputs = NodeOutputs::new();
-    for node in nodes_to_ask(world.machines(), &state.invariant) {
-        let result = match world.start_command(&state.invariant.command, node)? {
+    for node in nodes_to_query(world.machines(), &state.invariant) {
+        let result = match world.start_operator_command(&state.invariant.command, node)? {
             Ok(program) => {
-                let result = world.wait_for(program, STATE_COMMAND_TIMEOUT)?;
+                let result = world.wait_for_command(program, STATE_COMMAND_TIMEOUT)?;
                 if let Err(error) = &result
-                    && world.programs().status(program) == Some(OBJECTION)
+                    && world.programs().exit_code(program) == Some(VIOLATION_EXIT_CODE)
                     && world.phase() >= Phase::Work
                 {
                     return world.fail_invariant(&state.invariant, node, error);
@@ -311,7 +315,7 @@ fn latest_node_clock(world: &mut World<'_>) -> f64 {
     let mut ahead_ns = EXPIRY_TOLERANCE.0 as f64;
     for (position, step) in core.plan.steps.iter().enumerate() {
         if let Action::Clock { by: jump, drift: drift_ppm, .. } = &step.action
-            && core.has_had_effect(position)
+            && core.took_effect(position)
         {
             ahead_ns += jump.0.max(0) as f64 + now_ns as f64 * (*drift_ppm).max(0) as f64 / 1e6;
         }
@@ -321,17 +325,19 @@ fn latest_node_clock(world: &mut World<'_>) -> f64 {
 
 /// Whether a state could still change after this reading: a paused client may have a request in flight, or the replicas
 /// differ during the fault phase, which this invariant allows, and one of them may be catching up.
-fn may_still_change(world: &World<'_>, state: &State, reading: &InvariantReading) -> bool {
+fn may_still_change(world: &World<'_>, state: &StateInvariant, reading: &InvariantReading) -> bool {
     if world.has_clients() && tracker(world).are_clients_paused() {
         return true;
     }
     let mut neighbours = reading.replicas.values().zip(reading.replicas.values().skip(1));
-    !state.has_equal_copies() && world.phase() == Phase::Work && neighbours.any(|(one, next)| !one.has_lines_of(next))
+    !state.requires_equal_replicas()
+        && world.phase() == Phase::Work
+        && neighbours.any(|(one, next)| !one.has_same_lines_as(next))
 }
 
 /// Stops the run without a verdict, because an invariant prints lines that keep changing while the clients are paused.
 /// `changes` is a diff of those lines.
-fn fail_unstable_state<T>(state: &State, changes: &str) -> Result<T, Stop> {
+fn fail_unstable_state<T>(state: &StateInvariant, changes: &str) -> Result<T, Stop> {
     let name = &state.invariant.name;
     let remedy = "leave such lines out, or name them in `ignore`";
     fail("invariant-works", format!("`{name}` keeps changing while the clients stand still; {remedy}:{changes}"))
@@ -341,14 +347,14 @@ fn fail_unstable_state<T>(state: &State, changes: &str) -> Result<T, Stop> {
 /// files, removes it from the system and returns `Ok`. Otherwise reports a violation.
 fn handle_unreadable_node(
     world: &mut World<'_>,
-    state: &State,
+    state: &StateInvariant,
     failure: &QueryError<CommandError>,
 ) -> Result<(), Stop> {
-    if lose_if_damaged(world, failure.node)? {
+    if remove_if_damaged(world, failure.node)? {
         return Ok(());
     }
     // A server that does not come back is the better explanation, so check that first.
-    await_programs(world)?;
+    await_servers(world)?;
     world.fail_invariant(&state.invariant, failure.node, &failure.error)
 }
 
@@ -361,9 +367,9 @@ fn find_mismatches(
     unix_time: f64,
     allowed: Option<&AllowedStates>,
 ) -> Vec<Mismatch> {
-    let must_replicas_agree = world.system().operator.states[invariant].has_equal_copies();
+    let must_replicas_agree = world.system().operator.states[invariant].requires_equal_replicas();
     let no_keys = BTreeSet::new();
-    let leeway = Leeway { now: unix_time, keys: tracker(world).skipped_keys(invariant).unwrap_or(&no_keys) };
+    let leeway = Exemptions { now: unix_time, known_keys: tracker(world).skipped_keys(invariant).unwrap_or(&no_keys) };
 
     let mut mismatches = Vec::new();
     if let Some(allowed) = allowed {
@@ -375,7 +381,7 @@ fn find_mismatches(
     let reference = tracker(world).reference_node().and_then(|node| replicas.get_key_value(&node));
     if must_replicas_agree && let Some((&reference_node, reference_lines)) = reference.or(replicas.first_key_value()) {
         for (&node, lines) in replicas.iter().filter(|(node, _)| **node != reference_node) {
-            let compared_with = format!("the copy on {}", world.name(reference_node));
+            let compared_with = format!("the copy on {}", world.machine_name(reference_node));
             let differences = lines.differences(&[reference_lines], leeway);
             mismatches.push(Mismatch { node, shard: None, compared_with, differences });
         }
@@ -391,9 +397,9 @@ fn compare_with_allowed(
     allowed: &AllowedStates,
     invariant: usize,
     node: usize,
-    lines: &Lines,
+    lines: &StateLines,
     must_replicas_agree: bool,
-    leeway: Leeway<'_>,
+    leeway: Exemptions<'_>,
 ) -> Mismatch {
     // If the state after an interrupted operation has random words, accept the values that this node has for them.
     let adapted;
@@ -408,17 +414,17 @@ fn compare_with_allowed(
     let mut differences = lines.differences(&alternatives, leeway);
     if allowed.is_partly_applied {
         for difference in &mut differences {
-            difference.how = Change::HalfDone;
+            difference.how = LineChange::HalfDone;
         }
     }
     let shard = differences
         .first()
-        .and_then(|first| alternatives.iter().chain([&lines]).find_map(|candidate| candidate.holder(first)));
+        .and_then(|first| alternatives.iter().chain([&lines]).find_map(|candidate| candidate.source_node(first)));
     Mismatch { node, shard, compared_with: allowed.description.clone(), differences }
 }
 
 /// Whether the system file has a `known` entry that may accept each of these differences in an invariant's lines.
-fn may_all_be_known(core: &Core<'_>, state: &State, mismatches: &[Mismatch]) -> bool {
+fn may_all_be_known(core: &Core<'_>, state: &StateInvariant, mismatches: &[Mismatch]) -> bool {
     let differences = mismatches.iter().flat_map(|mismatch| &mismatch.differences);
     let fingerprints: BTreeSet<String> =
         differences.map(|difference| difference.fingerprint(&state.invariant.name)).collect();
@@ -431,25 +437,25 @@ fn may_all_be_known(core: &Core<'_>, state: &State, mismatches: &[Mismatch]) -> 
 /// whole run shows whether it matches, so the report is postponed to the end.
 fn report_differences(
     world: &mut World<'_>,
-    state: &State,
+    state: &StateInvariant,
     mismatch: &Mismatch,
-    group: &[Difference],
+    group: &[LineDifference],
 ) -> Result<(), Stop> {
     let name = &state.invariant.name;
     let first = &group[0];
     let node = mismatch.shard.unwrap_or(mismatch.node);
     let machine = match mismatch.shard {
-        Some(_) => format!("all parts together, first on {},", world.name(node)),
-        None => world.name(node),
+        Some(_) => format!("all parts together, first on {},", world.machine_name(node)),
+        None => world.machine_name(node),
     };
     let compared_with = &mismatch.compared_with;
     let summary = match first.how {
-        Change::HalfDone => {
+        LineChange::HalfDone => {
             format!("`{name}` of {machine} has only a part of an operation; compared with {compared_with}")
         }
         _ => format!("`{name}` of {machine} differs from {compared_with}"),
     };
-    let lines = listing(group);
+    let lines = format_differences(group);
     let fact = Fact::StateDiffers {
         name: Text::from(&name[..]),
         kind: Text::from(&first.kind[..]),
@@ -466,7 +472,7 @@ fn report_differences(
     } else if may_accept(known, &fingerprint) {
         tracker_mut(world).defer_difference(fingerprint, node, fact);
     } else {
-        world.fact(node, fact);
+        world.record_fact(node, fact);
         return Err(Stop::Violated);
     }
     Ok(())
@@ -484,35 +490,35 @@ fn record_passed_check(
 ) {
     let state = &world.system().operator.states[invariant];
     let name = &state.invariant.name;
-    let were_replicas_compared = state.has_equal_copies() && reading.replicas.len() > 1;
+    let were_replicas_compared = state.requires_equal_replicas() && reading.replicas.len() > 1;
     let was_disturbed = allowed.is_some_and(|allowed| allowed.activity_count != Some(activity_count(world)));
     tracker_mut(world).record_whether_empty(invariant, &reading.replicas);
 
     for (&node, lines) in &reading.replicas {
         let alternatives =
-            allowed.and_then(|allowed| allowed.lines_for_node(invariant, node, state.has_equal_copies()));
+            allowed.and_then(|allowed| allowed.lines_for_node(invariant, node, state.requires_equal_replicas()));
         if allowed.is_some() && alternatives.is_none() {
-            world.gap(Gap::StateOfNewDisk.with(&[name]));
+            world.record_gap(CoverageGap::StateOfNewDisk.with(&[name]));
         }
 
-        let has_lines = lines.has_any_after(reading.unix_time);
+        let has_lines = lines.has_unexpired_lines(reading.unix_time);
         if was_disturbed && let Some(alternatives) = &alternatives {
             if has_lines {
-                world.witness().meet(Sort::Invariant.of(name, Property::Survives.as_str()));
+                world.obligations().meet(ObligationKind::Invariant.qualified(name, Property::Survives.as_str()));
             }
             // After an interrupted operation, the comparison looked for the lines of both alternatives.
-            let kinds = alternatives.iter().flat_map(|lines| lines.kinds(reading.unix_time));
+            let kinds = alternatives.iter().flat_map(|lines| lines.unexpired_kinds(reading.unix_time));
             tracker_mut(world).record_compared_kinds(invariant, kinds);
         }
         if were_replicas_compared {
             if has_lines {
-                world.witness().meet(Sort::Invariant.of(name, Property::EqualAtRest.as_str()));
+                world.obligations().meet(ObligationKind::Invariant.qualified(name, Property::EqualAtRest.as_str()));
             }
-            tracker_mut(world).record_compared_kinds(invariant, lines.kinds(reading.unix_time));
+            tracker_mut(world).record_compared_kinds(invariant, lines.unexpired_kinds(reading.unix_time));
         }
 
         if alternatives.is_some() || were_replicas_compared {
-            world.fact(node, Fact::StateSurvived { name: Text::from(&name[..]), lines: lines.count() });
+            world.record_fact(node, Fact::StateSurvived { name: Text::from(&name[..]), lines: lines.count() });
         }
     }
 }

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use harness::plan::Nanos;
 
 use super::state::ReplicaLines;
-use crate::check::state::{Leeway, listing};
+use crate::check::state::{Exemptions, format_differences};
 
 /// The pause between the first two readings of a state.
 pub const FIRST_PAUSE: Nanos = Nanos::millis(50);
@@ -177,12 +177,12 @@ impl RereadPolicy {
 
 /// Returns a diff for the first node whose state lines changed since the `earlier` reading, or `None` if none did.
 fn describe_changes(reading: &GradedReading<'_>, earlier: &ReplicaLines) -> Option<String> {
-    let leeway = Leeway { now: reading.unix_time, keys: &BTreeSet::new() };
+    let leeway = Exemptions { now: reading.unix_time, known_keys: &BTreeSet::new() };
     for (node, lines) in reading.replicas {
         let Some(earlier_lines) = earlier.get(node) else { continue };
         let differences = lines.differences(&[earlier_lines], leeway);
         if !differences.is_empty() {
-            return Some(listing(&differences));
+            return Some(format_differences(&differences));
         }
     }
     None
@@ -191,7 +191,7 @@ fn describe_changes(reading: &GradedReading<'_>, earlier: &ReplicaLines) -> Opti
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::state::Lines;
+    use crate::check::state::StateLines;
 
     const RECOVERY: Nanos = Nanos::secs(10);
     const NO_ACTIVITY: Activity = Activity { disturbances: 0, total: 0 };
@@ -203,7 +203,7 @@ mod tests {
         let mut now = Nanos::ZERO;
         loop {
             let (activity, output, grade) = system(now);
-            let replicas = ReplicaLines::from([(0, Lines::parse(&output, &[]).0)]);
+            let replicas = ReplicaLines::from([(0, StateLines::parse(&output, &[]).0)]);
             policy.begin_reading(now.0, activity);
             let reading = GradedReading { replicas: &replicas, unix_time: 0.0, grade, must_settle };
             match policy.decide(activity.disturbances, &reading) {

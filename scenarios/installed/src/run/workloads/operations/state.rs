@@ -12,47 +12,41 @@ use harness::evidence::{Ending, Row};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    check::state::{Lines, Varying},
+    check::state::{StateLines, VaryingLines},
     facts::Fact,
     run::core::Core,
-    spec::{obligations::Sort, operations, operator::Admin, terms::Relaxed},
+    spec::{obligations::ObligationKind, operations, operator::Admin, terms::ExcuseTerm},
 };
 
 /// The unparsed output of one `survives` invariant's command, by node.
 pub type NodeOutputs = BTreeMap<usize, String>;
 
-// RENAME Reading -> StateOutputs
 /// The unparsed output of every `survives` invariant on every node, in the order of the invariants.
-pub type Reading = Vec<NodeOutputs>;
+pub type StateOutputs = Vec<NodeOutputs>;
 
 /// The parsed state lines of one `survives` invariant, by node. The shards of a sharded system share one entry.
-pub type ReplicaLines = BTreeMap<usize, Lines>;
+pub type ReplicaLines = BTreeMap<usize, StateLines>;
 
 /// The words in the result of an interrupted operation that differ from run to run, such as random ids and timestamps,
 /// by the indices of the invariant and the node.
-pub type VaryingWords = BTreeMap<(usize, usize), Varying>;
+pub type VaryingWords = BTreeMap<(usize, usize), VaryingLines>;
 
-// RENAME Foresight -> ExpectedState
 /// The state that the operation of each `begin` step produces if no fault interrupts it.
 ///
 /// A `begin` step starts an operation so that a fault can hit it halfway, and the system must then show all of its
 /// effect or none. Reenact has no model of that effect, so it first learns it from a control run: the same plan, with
 /// the faults ending at that step. This type passes those results to a run, and also tells a control run what to do.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Foresight {
-    // RENAME results -> after_operation
+pub struct ExpectedState {
     /// The invariants' output after the uninterrupted operation, by the position of its `begin` step in the plan.
-    pub results: BTreeMap<usize, Reading>,
-    // RENAME others -> after_reseeded_operation
+    pub after_operation: BTreeMap<usize, StateOutputs>,
     /// The invariants' output after each `begin` step in a second control run, with another seed and a later start.
     /// Words that differ between the two controls may have any value. Empty unless the run failed without this.
-    pub others: BTreeMap<usize, Reading>,
-    // RENAME is_late -> delays_operation
+    pub after_reseeded_operation: BTreeMap<usize, StateOutputs>,
     /// Whether this run is a second control run, which starts its operation later so that timestamps differ.
-    pub is_late: bool,
-    // RENAME wanted -> control_step
+    pub delays_operation: bool,
     /// In a control run, the position of the `begin` step whose result it must find. The run stops after that step.
-    pub wanted: Option<usize>,
+    pub control_step: Option<usize>,
 }
 
 /// The state of the `operations` workload during a run: the lines that the `survives` invariants must print next, the
@@ -82,7 +76,7 @@ pub struct StateTracker {
     unknown_operations: u64,
     /// The latest reason why `apply` had no node to run for, or failed although no fault or restart came in between.
     apply_error: Option<String>,
-    expected_state: Foresight,
+    expected_state: ExpectedState,
     /// The kinds of lines that were compared across a fault or between replicas, each with its invariant's index.
     compared_kinds: BTreeSet<(usize, String)>,
     /// The indices of the invariants that printed at least one line in a reading that passed its check.
@@ -109,7 +103,7 @@ pub struct AllowedStates {
 }
 
 impl StateTracker {
-    pub fn new(expected_state: Foresight) -> Self {
+    pub fn new(expected_state: ExpectedState) -> Self {
         Self { expected_state, ..Self::default() }
     }
 
@@ -185,7 +179,7 @@ impl StateTracker {
         let latest = self.allowed.as_ref().and_then(|allowed| allowed.alternatives.last());
         if latest.is_some_and(|states| !have_same_lines(states, &self.initial_states)) {
             self.has_state_changed = true;
-            core.witness.meet(Sort::Workload.named(operations::NAME));
+            core.obligations.meet(ObligationKind::Workload.named(operations::NAME));
         }
     }
 
@@ -243,7 +237,7 @@ impl StateTracker {
     }
 
     /// The results that control runs found for the operations of the plan's `begin` steps.
-    pub fn expected_state(&mut self) -> &mut Foresight {
+    pub fn expected_state(&mut self) -> &mut ExpectedState {
         &mut self.expected_state
     }
 
@@ -253,7 +247,7 @@ impl StateTracker {
         self.admin_count += 1;
         if admin.changes_state && self.allowed.is_some() {
             self.allowed = None;
-            core.relax(Relaxed::ChangedState.with(&[&admin.name]));
+            core.count_excuse(ExcuseTerm::ChangedState.with(&[&admin.name]));
         }
     }
 
@@ -312,14 +306,14 @@ impl AllowedStates {
     ///
     /// A node that was not read before, or whose disk was wiped since, must have the lines that all replicas had. If
     /// those differed although they were allowed to, nothing is known about the node, and the result is `None`.
-    pub fn lines_for_node(&self, invariant: usize, node: usize, must_replicas_agree: bool) -> Option<Vec<&Lines>> {
+    pub fn lines_for_node(&self, invariant: usize, node: usize, must_replicas_agree: bool) -> Option<Vec<&StateLines>> {
         let mut allowed = Vec::new();
         for states in &self.alternatives {
             let replicas = &states[invariant];
             let first = replicas.values().next()?;
             match replicas.get(&node) {
                 Some(lines) if !self.wiped_nodes.contains(&node) => allowed.push(lines),
-                _ if must_replicas_agree || replicas.values().all(|lines| lines.has_lines_of(first)) => {
+                _ if must_replicas_agree || replicas.values().all(|lines| lines.has_same_lines_as(first)) => {
                     allowed.push(first)
                 }
                 _ => return None,
@@ -333,6 +327,6 @@ impl AllowedStates {
 /// ignored.
 pub fn have_same_lines(states: &[ReplicaLines], other_states: &[ReplicaLines]) -> bool {
     states.iter().zip(other_states).all(|(replicas, other_replicas)| {
-        replicas.iter().all(|(node, lines)| other_replicas.get(node).is_none_or(|other| lines.has_lines_of(other)))
+        replicas.iter().all(|(node, lines)| other_replicas.get(node).is_none_or(|other| lines.has_same_lines_as(other)))
     })
 }

@@ -11,24 +11,24 @@ use machine::cluster::ProgramId;
 
 use super::{
     readings::{self, InvariantReading, activity_count},
-    state::{AllowedStates, Reading, ReplicaLines, StateTracker, VaryingWords, have_same_lines},
+    state::{AllowedStates, ReplicaLines, StateOutputs, StateTracker, VaryingWords, have_same_lines},
     tracker, tracker_mut,
 };
 use crate::{
-    check::{evidence::Evidence::Against, state::Varying},
+    check::{evidence::ObligationStatus::Against, state::VaryingLines},
     facts::{Fact, frozen::FrozenText as _},
-    last_words::{cause_with_files, shown},
+    log_tail::{cause_with_files, display_line},
     run::{
         core::{NoEffect, Phase, Stop, fail},
-        parts::{commands::of_client, invariants::OBJECTION, programs::Owner},
-        script::{comeback::await_programs, proof::unarmed},
-        world::{World, steps::begin_step, targets::target, workload::Stage},
+        parts::{commands::client_shell_program, invariants::VIOLATION_EXIT_CODE, programs::Owner},
+        script::{server_recovery::await_servers, sufficiency::fail_as_unarmed},
+        world::{World, steps::begin_step, targets::resolve_target, workload::Stage},
     },
     spec::{
-        operations::{Line, Table},
+        operations::{Line, OperationsTable},
         operator::Property,
         steps::Action,
-        terms::{Gap, Relaxed, Sort, Why},
+        terms::{CoverageGap, ExcuseTerm, ObligationKind, UnmetReason},
     },
 };
 
@@ -51,7 +51,7 @@ const SECOND_CONTROL_DELAY: Nanos = Nanos::secs(2);
 /// disturbed since the states were last read, they are compared first.
 pub fn execute_step(world: &mut World<'_>, position: usize) -> Result<(), Stop> {
     let action = &world.plan().steps[position].action;
-    let unpausable = world.statuses().find_map(|status| status.unpausable);
+    let unpausable = world.statuses().find_map(|status| status.unpausable_programs);
     if let Some(programs) = unpausable {
         begin_step(world, position);
         world.end_step(position, Err(NoEffect::ProgramsNotPausable { programs }));
@@ -89,7 +89,7 @@ pub fn execute_step(world: &mut World<'_>, position: usize) -> Result<(), Stop> 
 /// compares the states. Then resumes the clients.
 pub fn compare_after_faults(world: &mut World<'_>) -> Result<(), Stop> {
     if tracker(world).allowed().is_some() {
-        await_programs(world)?;
+        await_servers(world)?;
         compare_states(world)?;
     }
     resume_clients(world)
@@ -109,7 +109,7 @@ pub fn check_at_rest(world: &mut World<'_>) -> Result<(), Stop> {
 /// Compares the states a last time if any server restarted, because a program may lose data some time after it starts.
 /// Then reports one of the differences whose report was postponed to the end of the run, if there are any.
 pub fn check_at_end(world: &mut World<'_>) -> Result<(), Stop> {
-    let has_restarted = world.machines().members().into_iter().any(|node| world.core().starts(node) > 1);
+    let has_restarted = world.machines().members().into_iter().any(|node| world.core().start_count(node) > 1);
     // The user's test may have changed the states since they were last read.
     if has_restarted && !world.statuses().any(|status| status.changes_data_at_rest) {
         compare_states(world)?;
@@ -117,7 +117,7 @@ pub fn check_at_end(world: &mut World<'_>) -> Result<(), Stop> {
 
     let seed = world.plan().seed;
     let Some((node, difference)) = tracker_mut(world).take_deferred_difference(seed) else { return Ok(()) };
-    world.fact(node, difference);
+    world.record_fact(node, difference);
     Err(Stop::Violated)
 }
 
@@ -128,8 +128,8 @@ pub fn check_sufficient(world: &mut World<'_>) -> Result<(), Stop> {
     for (invariant, state) in world.system().operator.states.iter().enumerate() {
         let was_compared = tracker(world).compared_kinds().iter().any(|(compared, _)| *compared == invariant);
         if applied > 0 && !tracker(world).has_printed_lines(invariant) && !was_compared {
-            let obligation = Sort::Invariant.of(&state.invariant.name, Property::Survives.as_str());
-            world.witness().show(obligation, Against(Why::NoLine.into()));
+            let obligation = ObligationKind::Invariant.qualified(&state.invariant.name, Property::Survives.as_str());
+            world.obligations().set_status(obligation, Against(UnmetReason::NoLine.into()));
         }
     }
 
@@ -139,7 +139,7 @@ pub fn check_sufficient(world: &mut World<'_>) -> Result<(), Stop> {
         return fail("apply-works", format!("`apply` never succeeded: {error}"));
     }
     if applied >= INEFFECTIVE_OPERATIONS_LIMIT && !tracker(world).has_state_changed() {
-        return unarmed(format!("{applied} operations never changed a line of a state"));
+        return fail_as_unarmed(format!("{applied} operations never changed a line of a state"));
     }
     Ok(())
 }
@@ -154,8 +154,8 @@ fn is_comparison_due(world: &World<'_>) -> bool {
 fn pause_clients(world: &mut World<'_>) -> Result<(), Stop> {
     if world.has_clients() && !tracker(world).are_clients_paused() {
         tracker_mut(world).set_clients_paused(true);
-        world.play(Stage::Interrupt)?;
-        world.hold_clients(true);
+        world.run_stage(Stage::Interrupt)?;
+        world.set_clients_paused(true);
     }
     Ok(())
 }
@@ -169,13 +169,13 @@ fn resume_clients(world: &mut World<'_>) -> Result<(), Stop> {
     }
     tracker.set_clients_paused(false);
     tracker.take_allowed();
-    world.hold_clients(false);
-    world.play(Stage::Resume)
+    world.set_clients_paused(false);
+    world.run_stage(Stage::Resume)
 }
 
 /// Records whether the operations applied so far changed any state from what it was before the first fault.
 fn record_effect_of_operations(world: &mut World<'_>) {
-    let (tracker, context) = world.lend::<StateTracker>();
+    let (tracker, context) = world.state_with_context::<StateTracker>();
     tracker.check_operations_had_effect(context.core);
 }
 
@@ -204,7 +204,7 @@ fn capture_states(world: &mut World<'_>) -> Result<(), Stop> {
 
 /// Makes `states`, which were just read, the only ones that the next comparison accepts.
 fn allow_only(world: &mut World<'_>, states: Vec<ReplicaLines>) {
-    let read_at = Nanos::millis((world.now_ns() - world.core().began_ns()) / 1_000_000);
+    let read_at = Nanos::millis((world.now_ns() - world.core().faults_began_ns()) / 1_000_000);
     let allowed = AllowedStates {
         alternatives: vec![states],
         description: format!("what it was at {read_at}"),
@@ -242,7 +242,7 @@ fn compare_states(world: &mut World<'_>) -> Result<(), Stop> {
 }
 
 /// Returns the system file's `[workload.operations]` table. A plan with `apply` or `begin` steps always has one.
-fn operations_table<'a>(world: &World<'a>) -> &'a Table {
+fn operations_table<'a>(world: &World<'a>) -> &'a OperationsTable {
     world.system().operator.operations.as_ref().expect("the parser demands the table")
 }
 
@@ -263,7 +263,7 @@ fn apply_operations(world: &mut World<'_>, position: usize, operations: &[Line])
     }
     // If a fault came before the new states were read, it may have lost some effects unnoticed.
     if outcome.is_err() || activity_count(world) != activity_before {
-        world.gap(Gap::FailedApply);
+        world.record_gap(CoverageGap::FailedApply);
     }
     Ok(outcome)
 }
@@ -274,9 +274,9 @@ fn apply_operations(world: &mut World<'_>, position: usize, operations: &[Line])
 /// If this is the control run for that step, it suspends the faults instead, saves the resulting states, and stops.
 fn apply_interruptible_operation(world: &mut World<'_>, position: usize, operation: &Line) -> Result<(), Stop> {
     let expected_state = tracker_mut(world).expected_state();
-    let is_control = expected_state.wanted == Some(position);
-    if is_control && expected_state.is_late {
-        world.pause(SECOND_CONTROL_DELAY)?;
+    let is_control = expected_state.control_step == Some(position);
+    if is_control && expected_state.delays_operation {
+        world.run_for(SECOND_CONTROL_DELAY)?;
     }
 
     let started = start_apply_command(world, position, std::slice::from_ref(operation))?;
@@ -287,9 +287,9 @@ fn apply_interruptible_operation(world: &mut World<'_>, position: usize, operati
         world.suspend_faults(CONTROL_FAULT_SUSPENSION);
     }
 
-    let faults_before = world.faults().count();
+    let faults_before = world.faults().injected_count();
     let before = tracker_mut(world).take_allowed();
-    let outcome = wait_for_apply_command(world, program, 1, &|world| world.faults().count() != faults_before)?;
+    let outcome = wait_for_apply_command(world, program, 1, &|world| world.faults().injected_count() != faults_before)?;
     if is_control {
         return finish_control_run(world, position, outcome.is_ok());
     }
@@ -309,21 +309,21 @@ fn allow_outcomes_of_operation(
     before: Option<AllowedStates>,
     has_succeeded: bool,
 ) {
-    let control_outputs = tracker_mut(world).expected_state().results.remove(&position);
+    let control_outputs = tracker_mut(world).expected_state().after_operation.remove(&position);
     let (Some(before), Some(control_outputs)) = (before, control_outputs) else {
-        world.gap(Gap::UnknownResult);
+        world.record_gap(CoverageGap::UnknownResult);
         return;
     };
     let after = parse_states(world, &control_outputs);
 
     // A server may finish an interrupted operation when it restarts, and then pick other random values.
     let mut varying_words = VaryingWords::new();
-    let reseeded_outputs = tracker_mut(world).expected_state().others.remove(&position);
+    let reseeded_outputs = tracker_mut(world).expected_state().after_reseeded_operation.remove(&position);
     if !has_succeeded && let Some(reseeded_outputs) = reseeded_outputs {
         varying_words = find_varying_words(&before, &after, &parse_states(world, &reseeded_outputs));
     }
     if !varying_words.is_empty() {
-        world.gap(Gap::VaryingWords);
+        world.record_gap(CoverageGap::VaryingWords);
     }
 
     let mut alternatives = if has_succeeded {
@@ -331,13 +331,13 @@ fn allow_outcomes_of_operation(
     } else if operations_table(world).is_atomic(&operation.0) {
         before.alternatives
     } else {
-        world.count_excuse(Relaxed::NotAtomic.into());
+        world.count_excuse(ExcuseTerm::NotAtomic.into());
         return;
     };
     alternatives.push(after);
     tracker_mut(world).set_allowed(AllowedStates {
         alternatives,
-        description: format!("the state after `{}`", shown(&operation.0)),
+        description: format!("the state after `{}`", display_line(&operation.0)),
         // `after` comes from the control run, so compare with it even if no fault follows.
         activity_count: None,
         wiped_nodes: before.wiped_nodes,
@@ -348,7 +348,7 @@ fn allow_outcomes_of_operation(
 }
 
 /// Parses the output of all `survives` invariants that a control run saved.
-fn parse_states(world: &mut World<'_>, outputs: &Reading) -> Vec<ReplicaLines> {
+fn parse_states(world: &mut World<'_>, outputs: &StateOutputs) -> Vec<ReplicaLines> {
     let states = world.system().operator.states.iter().zip(outputs);
     states.map(|(state, node_outputs)| readings::parse_outputs(world, state, node_outputs)).collect()
 }
@@ -362,7 +362,7 @@ fn find_varying_words(before: &AllowedStates, after: &[ReplicaLines], after_rese
         for (&node, lines) in replicas {
             let Some(lines_before) = before[invariant].get(&node) else { continue };
             let Some(reseeded_lines) = after_reseeded[invariant].get(&node) else { continue };
-            let varying = Varying::new(lines_before, lines, reseeded_lines);
+            let varying = VaryingLines::new(lines_before, lines, reseeded_lines);
             if !varying.is_empty() {
                 varying_words.insert((invariant, node), varying);
             }
@@ -379,9 +379,9 @@ fn finish_control_run(world: &mut World<'_>, position: usize, has_succeeded: boo
         for invariant in 0..world.system().operator.states.len() {
             outputs.push(readings::read_until_settled(world, invariant, None)?.outputs);
         }
-        tracker_mut(world).expected_state().results.insert(position, outputs);
+        tracker_mut(world).expected_state().after_operation.insert(position, outputs);
     }
-    Err(Stop::Observed)
+    Err(Stop::ObserverDone)
 }
 
 /// Starts the user's `apply` command on the operator's machine, with the operations on its standard input, once the
@@ -392,15 +392,15 @@ fn start_apply_command(
     operations: &[Line],
 ) -> Result<Result<ProgramId, NoEffect>, Stop> {
     // Reading the states waits for the system, and also ensures that no client has a request in flight.
-    if tracker(world).allowed().is_none() && (world.has_clients() || world.faults().has_faulted()) {
+    if tracker(world).allowed().is_none() && (world.has_clients() || world.faults().any_injected()) {
         capture_states(world)?;
     }
 
     let table = operations_table(world);
     let machines = world.machines();
-    let default_node = machines.holders().into_iter().chain(machines.members()).next().unwrap_or(0);
+    let default_node = machines.data_nodes().into_iter().chain(machines.members()).next().unwrap_or(0);
     let node = match &table.node {
-        Some(name) => world.persist(|world, _| target(world, position, name))?,
+        Some(name) => world.retry(|world, _| resolve_target(world, position, name))?,
         None => Ok(default_node),
     };
     let node = match node {
@@ -411,19 +411,22 @@ fn start_apply_command(
         }
     };
     tracker_mut(world).set_reference_node(node);
-    world.fact(node, Fact::Applies { operations: operations.len() as u64, first: quote_first_operations(operations) });
+    world.record_fact(
+        node,
+        Fact::Applies { operations: operations.len() as u64, first: quote_first_operations(operations) },
+    );
 
-    let mut program = of_client(world.machines(), &table.apply, 0);
+    let mut program = client_shell_program(world.machines(), &table.apply, 0);
     program.input = operations.iter().flat_map(|line| [&line.0, "\n"]).collect();
-    program.environment.push(("NODE".to_owned(), world.name(node)));
+    program.environment.push(("NODE".to_owned(), world.machine_name(node)));
     let host = world.machines().operator();
-    world.run(host, Owner::Harness, &program).map(Ok)
+    world.spawn(host, Owner::Harness, &program).map(Ok)
 }
 
 /// Formats the first few operations of a step for the timeline, with an ellipsis if there are more.
 fn quote_first_operations(operations: &[Line]) -> String {
     let quoted: Vec<String> =
-        operations.iter().take(QUOTED_OPERATIONS_MAX).map(|line| format!("`{}`", shown(&line.0))).collect();
+        operations.iter().take(QUOTED_OPERATIONS_MAX).map(|line| format!("`{}`", display_line(&line.0))).collect();
     let ellipsis = if operations.len() > QUOTED_OPERATIONS_MAX { ", …" } else { "" };
     quoted.join(", ") + ellipsis
 }
@@ -440,17 +443,17 @@ fn wait_for_apply_command(
 ) -> Result<Result<(), NoEffect>, Stop> {
     let timeout = operations_table(world).timeout;
     let activity_before = activity_count(world);
-    let until_ns = world.after(timeout);
-    world.go_on(until_ns, &|world| world.programs().has_ended(program) || is_interrupted(world))?;
-    let result = world.result(program, timeout)?;
+    let until_ns = world.deadline_after(timeout);
+    world.run_until(until_ns, &|world| world.programs().has_exited(program) || is_interrupted(world))?;
+    let result = world.take_command_result(program, timeout)?;
     tracker_mut(world).count_operations(operation_count as u64, result.is_ok());
     let Err(error) = result else { return Ok(Ok(())) };
 
-    if world.programs().status(program) == Some(OBJECTION) && world.phase() >= Phase::Work {
+    if world.programs().exit_code(program) == Some(VIOLATION_EXIT_CODE) && world.phase() >= Phase::Work {
         let node = tracker(world).reference_node().unwrap_or(0);
         let site = format!("apply: {}", cause_with_files(&error.frozen_text()));
-        let why = format!("on {}: {error}", world.name(node)).into();
-        world.fact(node, Fact::Objected { name: "apply".into(), why, site });
+        let why = format!("on {}: {error}", world.machine_name(node)).into();
+        world.record_fact(node, Fact::Objected { name: "apply".into(), why, site });
         return Err(Stop::Violated);
     }
     if activity_count(world) == activity_before {

@@ -19,14 +19,14 @@ use crate::{
     facts::frozen::{self, FrozenText, NoRecovery},
     run::{
         core::{Stop, fail},
-        parts::clients::{ClientDown, has_asked},
+        parts::clients::{ClientDown, any_client_contacted},
         script::{
-            recovery::{lose_if_damaged, silent},
-            requests::{QueryError, dismiss, request_one},
+            recovery::{remove_if_damaged, report_no_recovery},
+            requests::{QueryError, kill_client, request_one},
         },
         world::World,
     },
-    spec::{terms::Gap, workloads::Function},
+    spec::{terms::CoverageGap, workloads::Function},
 };
 
 /// The reason why the write or the reads after the last fault did not work.
@@ -75,10 +75,10 @@ struct CounterRange {
 /// Waits, at most for the client timeout, for the calls that are in flight when the faults end. Then kills the workers,
 /// which frees their leases and their unacknowledged messages.
 pub fn finish_random_operations(world: &mut World<'_>) -> Result<(), Stop> {
-    let until_ns = world.after(world.system().client.timeout);
-    world.go_on(until_ns, &|world| world.state::<WorkerPool>().pending_function().is_none())?;
+    let until_ns = world.deadline_after(world.system().client.timeout);
+    world.run_until(until_ns, &|world| world.state::<WorkerPool>().pending_function().is_none())?;
     if let Some(function) = pool(world).pending_function() {
-        world.gap(Gap::OpenCall.with(&[function.as_str()]));
+        world.record_gap(CoverageGap::OpenCall.with(&[function.as_str()]));
     }
     kill_all_workers(world);
     Ok(())
@@ -95,12 +95,12 @@ pub fn complete_and_check_history(world: &mut World<'_>) -> Result<Option<Failur
 
     // If an acknowledgement had no effect, its message may be delivered again long after the queue was empty. Likewise,
     // a job that was done just before a fault may be done again. So wait, and look once more.
-    let must_watch_for_redelivery = table.kind == Kind::Queue && table.promise.is_once;
+    let must_watch_for_redelivery = table.kind == Kind::Queue && table.guarantees.is_once;
     let must_watch_for_repeated_jobs =
-        table.kind == Kind::Jobs && world.faults().has_faulted() && !pool(world).are_final_reads_incomplete();
+        table.kind == Kind::Jobs && world.faults().any_injected() && !pool(world).are_final_reads_incomplete();
     if must_watch_for_redelivery || must_watch_for_repeated_jobs {
         kill_all_workers(world);
-        world.pause(world.system().limits.recovery)?;
+        world.run_for(world.system().limits.recovery)?;
         make_final_write_and_reads(world)?;
     }
     if table.kind == Kind::Lease {
@@ -108,10 +108,10 @@ pub fn complete_and_check_history(world: &mut World<'_>) -> Result<Option<Failur
     }
     kill_all_workers(world);
 
-    let (pool, context) = world.lend::<WorkerPool>();
+    let (pool, context) = world.state_with_context::<WorkerPool>();
     let report = pool.end_history(context.core)?;
     for gap in &report.gaps {
-        world.gap(Term::of_words(gap));
+        world.record_gap(Term::of_words(gap));
     }
     if world.recorder().has_violation() {
         return Err(Stop::Violated);
@@ -140,13 +140,13 @@ fn inconclusive_reason(kind: Kind, report: &Report) -> Option<Failure> {
 /// The history's checker would miss that, because additions that were allowed to be lost but survived can make up for
 /// later ones that really are lost. If the system does not respond, this leaves it to the final reads to report that.
 fn check_counter_increases(world: &mut World<'_>) -> Result<(), Stop> {
-    let Ok((worker, mut before)) = world.persist(|world, _| read_counter_and_add(world))? else {
-        world.gap(Gap::CounterAfterLoss);
+    let Ok((worker, mut before)) = world.retry(|world, _| read_counter_and_add(world))? else {
+        world.record_gap(CoverageGap::CounterAfterLoss);
         return Ok(());
     };
 
     let mut did_last_read_succeed = false;
-    let increase = world.persist(|world, _| {
+    let increase = world.retry(|world, _| {
         let current = read_counter(world, worker)?;
         did_last_read_succeed = current.is_some();
         let Some(current) = current else { return Ok(Err(())) };
@@ -163,12 +163,12 @@ fn check_counter_increases(world: &mut World<'_>) -> Result<(), Stop> {
     })?;
 
     if !did_last_read_succeed {
-        world.gap(Gap::CounterAfterLoss);
+        world.record_gap(CoverageGap::CounterAfterLoss);
     } else if increase.is_err() {
-        let first_node = world.machines().holders()[0];
+        let first_node = world.machines().data_nodes()[0];
         let problem = "an `add` was confirmed, but the sum does not rise";
         let frozen = NoRecovery::workload_fails(frozen::COUNTER_STUCK.to_owned());
-        return silent(world, first_node, format!("although all faults have ended, {problem}"), &frozen);
+        return report_no_recovery(world, first_node, format!("although all faults have ended, {problem}"), &frozen);
     }
     Ok(())
 }
@@ -183,14 +183,14 @@ fn read_counter_and_add(world: &mut World<'_>) -> Result<Result<(usize, CounterR
     {
         return Ok(Ok((worker, before)));
     }
-    dismiss(world, worker_id(worker));
+    kill_client(world, worker_id(worker));
     Ok(Err(()))
 }
 
 /// Has a worker read the counter on each node that stores data. Returns `None` if any of those reads fails.
 fn read_counter(world: &mut World<'_>, worker: usize) -> Result<Option<CounterRange>, Stop> {
     let mut totals = Vec::new();
-    for node in world.machines().holders() {
+    for node in world.machines().data_nodes() {
         let read = pool(world).generator().read_operation();
         let Ok(total) = request_one(world, worker_id(worker), read, node)? else { return Ok(None) };
         totals.push(total.as_i64().unwrap_or(0));
@@ -204,12 +204,12 @@ fn read_counter(world: &mut World<'_>, worker: usize) -> Result<Option<CounterRa
 ///
 /// These reads are left out of the history, because final reads that break off would look as if entries were lost.
 pub fn can_read_whole_log(world: &mut World<'_>, node: usize) -> Result<bool, Stop> {
-    if pool(world).table().kind != Kind::Log || !world.machines().holders().contains(&node) {
+    if pool(world).table().kind != Kind::Log || !world.machines().data_nodes().contains(&node) {
         return Ok(true);
     }
     let probe = start_worker(world, WorkerRole::Probe)?;
     let has_read_failed = wait_for_worker(world, probe)?.is_ok() && read_all_data(world, probe, node)?.is_err();
-    dismiss(world, worker_id(probe));
+    kill_client(world, worker_id(probe));
     Ok(!has_read_failed)
 }
 
@@ -230,9 +230,9 @@ fn contend_for_lease(world: &mut World<'_>) -> Result<(), Stop> {
 fn make_final_write_and_reads(world: &mut World<'_>) -> Result<(), Stop> {
     let table = pool(world).table();
     // The run killed the holder of a lease, so the lease has to expire first.
-    let time_limit = Nanos(world.system().limits.recovery.0.saturating_add(table.promise.ttl_ns));
+    let time_limit = Nanos(world.system().limits.recovery.0.saturating_add(table.guarantees.ttl_ns));
     let mut has_written = false;
-    let result = world.persist_for(time_limit, |world, is_late| {
+    let result = world.retry_for(time_limit, |world, is_late| {
         let mut worker = pool(world).newest_worker();
         if world.clients().get(worker_id(worker)).is_gone() {
             worker = start_worker(world, WorkerRole::Client(0))?;
@@ -242,20 +242,25 @@ fn make_final_write_and_reads(world: &mut World<'_>) -> Result<(), Stop> {
         // at once, because an `acquire` without a response may have left it holding the lease.
         let has_call_failed = matches!(result, Err(RetryReason::CallFailed { .. }));
         if has_call_failed && (is_late || table.kind == Kind::Lease) {
-            dismiss(world, worker_id(worker));
+            kill_client(world, worker_id(worker));
         }
         Ok(result)
     })?;
 
     let Err(RetryReason::CallFailed { error, unreadable_node }) = result else { return Ok(()) };
     if let Some(node) = unreadable_node
-        && lose_if_damaged(world, node)?
+        && remove_if_damaged(world, node)?
     {
         // The damaged node has left the system, so start over with the others.
         return make_final_write_and_reads(world);
     }
     let frozen = NoRecovery::workload_fails(error.frozen_text());
-    silent(world, world.machines().holders()[0], format!("although all faults have ended, {error}"), &frozen)
+    report_no_recovery(
+        world,
+        world.machines().data_nodes()[0],
+        format!("although all faults have ended, {error}"),
+        &frozen,
+    )
 }
 
 /// Makes one attempt at the final write and the final reads with `worker`. `has_written` carries over between attempts,
@@ -298,7 +303,7 @@ fn attempt_final_write(world: &mut World<'_>, worker: usize) -> Result<Result<()
     if let Err(source) = call_on_any_node(world, worker, function)? {
         return Ok(Err(FinalCallError::Write { function, source }));
     }
-    if !world.machines().nodes().any(|node| has_asked(world.core(), node)) {
+    if !world.machines().nodes().any(|node| any_client_contacted(world.core(), node)) {
         return fail("client-works", format!("`{}` succeeds, although it talks to no machine", function.as_str()));
     }
     Ok(Ok(()))
@@ -310,8 +315,8 @@ fn attempt_final_reads(world: &mut World<'_>, worker: usize) -> Result<Result<()
     let kind = pool(world).table().kind;
     let mut has_read_any_node = false;
     let mut first_drain_error = None;
-    for node in world.machines().holders() {
-        let machine = world.name(node);
+    for node in world.machines().data_nodes() {
+        let machine = world.machine_name(node);
         // A client cannot read the replicas of a queue separately, so it is enough if one machine empties it.
         let replica_name = if kind == Kind::Queue { String::new() } else { machine.clone() };
         pool(world).set_final_read_target(worker, replica_name);
@@ -320,12 +325,12 @@ fn attempt_final_reads(world: &mut World<'_>, worker: usize) -> Result<Result<()
         match read_all_data(world, worker, node)? {
             Ok(_) => {
                 has_read_any_node = true;
-                if kind != Kind::Lease && !has_asked(world.core(), node) {
-                    world.gap(Gap::CopyWithoutWorkload.with(&[&machine, kind.as_str()]));
+                if kind != Kind::Lease && !any_client_contacted(world.core(), node) {
+                    world.record_gap(CoverageGap::CopyWithoutWorkload.with(&[&machine, kind.as_str()]));
                 }
             }
             Err(source) if kind == Kind::Queue => {
-                world.gap(Gap::CopyWithoutTake.with(&[&machine]));
+                world.record_gap(CoverageGap::CopyWithoutTake.with(&[&machine]));
                 first_drain_error.get_or_insert(QueryError { node, error: FinalCallError::Drain { machine, source } });
             }
             Err(source) => return Ok(Err(QueryError { node, error: FinalCallError::Read { machine, source } })),

@@ -11,13 +11,13 @@ use super::{
     worker_id,
 };
 use crate::{
-    client::{orders::What, results::has_content},
+    client::{orders::RequestAction, results::has_content},
     run::{
         core::Stop,
         parts::programs::ClientId,
         script::{
-            last_calls::{Failed, demand},
-            requests::{dismiss, request_one},
+            last_calls::{CallFailure, require_function},
+            requests::{kill_client, request_one},
         },
         world::World,
     },
@@ -35,10 +35,10 @@ struct LeaseHolder {
 /// can be acquired. Each may take the recovery time plus `ttl`, the time after which a lease expires.
 pub fn check_renew_and_release(world: &mut World<'_>, ttl: Nanos) -> Result<(), Stop> {
     // The run killed the last holder. Until its lease expires, each attempt would only waste the start of a program.
-    world.pause(ttl)?;
+    world.run_for(ttl)?;
     let mut holder = None;
     for function in [Function::Renew, Function::Release] {
-        demand(world, function.as_str(), ttl, |world, _| attempt_call(world, &mut holder, function))?;
+        require_function(world, function.as_str(), ttl, |world, _| attempt_call(world, &mut holder, function))?;
     }
     Ok(())
 }
@@ -49,14 +49,14 @@ fn attempt_call(
     world: &mut World<'_>,
     holder: &mut Option<LeaseHolder>,
     function: Function,
-) -> Result<Result<(), Failed<CallError>>, Stop> {
+) -> Result<Result<(), CallFailure<CallError>>, Stop> {
     if holder.is_none() {
         *holder = acquire_with_new_worker(world)?;
     }
-    let Some(LeaseHolder { worker, node }) = *holder else { return Ok(Err(Failed::Before)) };
+    let Some(LeaseHolder { worker, node }) = *holder else { return Ok(Err(CallFailure::Preparation)) };
 
     let operation = match function {
-        Function::Release => What::Release { crashes: false },
+        Function::Release => RequestAction::Release { crashes: false },
         _ => pool(world).generator().write_operation(),
     };
     let result = match request_one(world, worker, operation, node)? {
@@ -67,10 +67,10 @@ fn attempt_call(
 
     // After a failure or a release, the worker's next request would call `acquire` instead.
     if result.is_err() || function == Function::Release {
-        dismiss(world, worker);
+        kill_client(world, worker);
         *holder = None;
     }
-    Ok(result.map_err(Failed::Itself))
+    Ok(result.map_err(CallFailure::Function))
 }
 
 /// Starts a worker, and has it ask each node that stores data for the lease. If none grants it, for example because the
@@ -79,13 +79,13 @@ fn acquire_with_new_worker(world: &mut World<'_>) -> Result<Option<LeaseHolder>,
     let index = start_worker(world, WorkerRole::Probe)?;
     let worker = worker_id(index);
     if wait_for_worker(world, index)?.is_ok() {
-        for node in world.machines().holders() {
+        for node in world.machines().data_nodes() {
             let acquire = pool(world).generator().write_operation();
             if request_one(world, worker, acquire, node)?.is_ok_and(|grant| has_content(&grant)) {
                 return Ok(Some(LeaseHolder { worker, node }));
             }
         }
     }
-    dismiss(world, worker);
+    kill_client(world, worker);
     Ok(None)
 }

@@ -19,13 +19,13 @@ use super::{
 };
 use crate::{
     client::results::has_content,
-    facts::excuse::{Excused, Kept},
+    facts::excuse::{Excused, RetainedData},
     run::{
         core::{Phase, Stop},
-        script::{loss::has_time, requests::dismiss},
-        world::{World, data::Data, workload::Stage},
+        script::{loss::has_time_left, requests::kill_client},
+        world::{World, data::DataAccess, workload::Stage},
     },
-    spec::terms::Gap,
+    spec::terms::CoverageGap,
 };
 
 /// The number of attempts to read the data that a procedure must keep, before the run gives up on checking it. An
@@ -41,7 +41,7 @@ const AGREEMENT_POLL_INTERVAL: Nanos = Nanos::millis(500);
 /// A machine's log counts as fully read once it has returned no new entry for this long.
 const LOG_IDLE_TIME: Nanos = Nanos::millis(1500);
 
-impl Data for TableWorkload {
+impl DataAccess for TableWorkload {
     fn has_reads(&self, world: &World<'_>) -> bool {
         readable_kind(world).is_some()
     }
@@ -55,16 +55,16 @@ impl Data for TableWorkload {
         }
         let read_group = read_data_to_keep(world, kind, admin_name, nodes)?;
         if must_stop_clients {
-            world.play(Stage::Resume)?;
+            world.run_stage(Stage::Resume)?;
         }
         Ok(read_group)
     }
 
-    fn excuse_loss(&self, world: &mut World<'_>, admin_name: &str, kept: &Kept) -> Result<(), Stop> {
+    fn excuse_loss(&self, world: &mut World<'_>, admin_name: &str, kept: &RetainedData) -> Result<(), Stop> {
         let Some(kind) = world.find_state::<WorkerPool>().map(|pool| pool.table().kind) else { return Ok(()) };
         if kept.reads.is_empty() {
-            let gap = if self.has_reads(world) { Gap::KeptWithoutReads } else { Gap::KeptUnreadable };
-            world.gap(gap.with(&[admin_name, kind.as_str()]));
+            let gap = if self.has_reads(world) { CoverageGap::KeptWithoutReads } else { CoverageGap::KeptUnreadable };
+            world.record_gap(gap.with(&[admin_name, kind.as_str()]));
         }
         pool(world).allow_loss(&kept.reads)
     }
@@ -72,26 +72,26 @@ impl Data for TableWorkload {
     /// Lists the workload as not checked in this step of a procedure, because its workers stopped at the earlier loss.
     fn forbid_later_loss(&self, world: &mut World<'_>, admin_name: &str) {
         if world.find_state::<WorkerPool>().is_some() {
-            world.gap(Gap::WorkloadInLaterSteps.with(&[admin_name]));
+            world.record_gap(CoverageGap::WorkloadInLaterSteps.with(&[admin_name]));
         }
     }
 
-    fn await_copies(&self, world: &mut World<'_>, admin_name: &str, stale: &BTreeSet<usize>) -> Result<(), Stop> {
+    fn await_replicas(&self, world: &mut World<'_>, admin_name: &str, stale: &BTreeSet<usize>) -> Result<(), Stop> {
         let began_ns = world.now_ns();
         let mut has_waited = false;
-        while readable_kind(world).is_some() && world.machines().holders().iter().any(|node| stale.contains(node)) {
+        while readable_kind(world).is_some() && world.machines().data_nodes().iter().any(|node| stale.contains(node)) {
             let probe = start_worker(world, WorkerRole::Probe)?;
             let do_agree = wait_for_worker(world, probe)?.is_ok() && do_replicas_agree(world, probe)?;
-            dismiss(world, worker_id(probe));
-            if do_agree || !has_time(world, began_ns) {
+            kill_client(world, worker_id(probe));
+            if do_agree || !has_time_left(world, began_ns) {
                 break;
             }
-            world.pause(AGREEMENT_POLL_INTERVAL)?;
+            world.run_for(AGREEMENT_POLL_INTERVAL)?;
             has_waited = true;
         }
         // If the wait outlasted the fault phase, the clients never resume.
         if has_waited && world.phase() == Phase::Healed {
-            world.gap(Gap::WorkloadAfterLoss.with(&[admin_name]));
+            world.record_gap(CoverageGap::WorkloadAfterLoss.with(&[admin_name]));
         }
         Ok(())
     }
@@ -108,7 +108,7 @@ fn readable_kind(world: &World<'_>) -> Option<Kind> {
 /// all reads succeeded and returned the same items.
 fn do_replicas_agree(world: &mut World<'_>, probe: usize) -> Result<bool, Stop> {
     let mut distinct_replicas = BTreeSet::new();
-    for node in world.machines().holders() {
+    for node in world.machines().data_nodes() {
         if world.core().is_excused(node, Excused::Silence) {
             continue;
         }
@@ -139,9 +139,9 @@ fn read_data_to_keep(
             has_succeeded = has_succeeded && read_node_data(world, reader, node, began_ns, &mut results)?;
         }
         if has_succeeded && !results.iter().any(|result| contains_written_data(kind, result)) {
-            world.gap(Gap::KeptNoWrite.with(&[admin_name, kind.as_str()]));
+            world.record_gap(CoverageGap::KeptNoWrite.with(&[admin_name, kind.as_str()]));
         }
-        dismiss(world, worker_id(reader));
+        kill_client(world, worker_id(reader));
         if has_succeeded {
             return Ok(Some(read_group));
         }
@@ -150,7 +150,7 @@ fn read_data_to_keep(
         if attempts >= READ_ATTEMPTS && !should_wait_for_missing_writes(world, began_ns) {
             return Ok(None);
         }
-        world.pause(REREAD_PAUSE)?;
+        world.run_for(REREAD_PAUSE)?;
     }
 }
 
@@ -166,13 +166,13 @@ fn read_node_data(
     all_results: &mut Vec<Value>,
 ) -> Result<bool, Stop> {
     // The commands of invariants run on the same machine, so their traffic would be mistaken for the reader's.
-    world.go_on(u64::MAX, &|world| !world.questions().are_open())?;
+    world.run_until(u64::MAX, &|world| !world.invariant_queries().any_pending())?;
     world.forget_contacts();
 
     // If there is no other replica, this one must contain every acknowledged write, just as in the final reads.
-    let is_only_replica = world.machines().holders() == [node];
+    let is_only_replica = world.machines().data_nodes() == [node];
     if is_only_replica {
-        let node_name = world.name(node);
+        let node_name = world.machine_name(node);
         pool(world).set_final_read_target(reader, node_name);
     }
 
@@ -186,7 +186,7 @@ fn read_node_data(
             return Ok(false);
         }
         if is_first_read || !results.is_empty() {
-            idle_until_ns = world.after(idle_time);
+            idle_until_ns = world.deadline_after(idle_time);
         }
         is_first_read = false;
         all_results.extend(results);
@@ -194,7 +194,7 @@ fn read_node_data(
         if world.now_ns() >= idle_until_ns && !should_wait_for_missing_writes(world, began_ns) {
             return Ok(true);
         }
-        world.pause(REREAD_PAUSE)?;
+        world.run_for(REREAD_PAUSE)?;
     }
 }
 
@@ -204,13 +204,13 @@ fn has_operator_contacted_only(world: &World<'_>, node: usize) -> bool {
     let machines = world.machines();
     let wire = &world.core().cluster.wire;
     let was_contacted = |other: &usize| wire.have_talked(machines.operator() as HostId, *other as HostId);
-    machines.holders().into_iter().filter(was_contacted).eq([node])
+    machines.data_nodes().into_iter().filter(was_contacted).eq([node])
 }
 
 /// Whether the reads of a system's only replica lack an acknowledged write, and the replica still has time to return
 /// it. That time lasts for the recovery time after both `began_ns` and the end of the faults.
 fn should_wait_for_missing_writes(world: &mut World<'_>, began_ns: u64) -> bool {
-    has_time(world, began_ns) && pool(world).are_final_reads_incomplete()
+    has_time_left(world, began_ns) && pool(world).are_final_reads_incomplete()
 }
 
 /// Whether the result of a read contains any data, as opposed to empty lists, a counter at 0, or a bank without

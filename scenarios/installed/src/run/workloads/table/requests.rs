@@ -16,11 +16,11 @@ use super::{
 };
 use crate::{
     client::{
-        orders::What,
-        results::{has_content, position},
+        orders::RequestAction,
+        results::{has_content, normalize_position},
     },
     facts::frozen::{self, FrozenText},
-    last_words::shown,
+    log_tail::display_line,
     run::{
         core::Stop,
         parts::clients::{ClientDown, OperationError},
@@ -63,22 +63,22 @@ impl FrozenText for CallError {
 /// Starts a process that calls the workload's functions, and returns its index. Use [`wait_for_worker`] before sending
 /// it a request.
 pub fn start_worker(world: &mut World<'_>, role: WorkerRole) -> Result<usize, Stop> {
-    let (pool, mut context) = world.lend::<WorkerPool>();
+    let (pool, mut context) = world.state_with_context::<WorkerPool>();
     pool.start(&mut context, role)
 }
 
 /// Waits until a worker process is ready for an order. The inner error says why it is not: it exited, or the recovery
 /// time ran out.
 pub fn wait_for_worker(world: &mut World<'_>, worker: usize) -> Result<Result<(), ClientDown>, Stop> {
-    let until_ns = world.after(world.system().limits.recovery);
-    world.go_on(until_ns, &|world| world.clients().get(worker_id(worker)).is_idle())?;
+    let until_ns = world.deadline_after(world.system().limits.recovery);
+    world.run_until(until_ns, &|world| world.clients().get(worker_id(worker)).is_idle())?;
     let process = world.clients().get(worker_id(worker));
-    Ok(if process.is_idle() && !process.is_gone() { Ok(()) } else { Err(process.trouble()) })
+    Ok(if process.is_idle() && !process.is_gone() { Ok(()) } else { Err(process.down_error()) })
 }
 
 /// Kills all of the workload's worker processes, and stops replacing them. Their calls in flight have unknown outcomes.
 pub fn kill_all_workers(world: &mut World<'_>) {
-    let (pool, mut context) = world.lend::<WorkerPool>();
+    let (pool, mut context) = world.state_with_context::<WorkerPool>();
     pool.kill_all(&mut context);
 }
 
@@ -88,7 +88,7 @@ pub fn update_accounts(world: &mut World<'_>, balances: &Value) -> bool {
     let mut richest_first: Vec<(&String, &Value)> = balances.as_object().into_iter().flatten().collect();
     richest_first.sort_by_key(|(_, balance)| Reverse(balance.as_i64()));
     // JSON keys are strings, so this turns an account that is a number back into one.
-    let accounts = richest_first.iter().map(|(account, _)| position(&account.as_str().into())).collect();
+    let accounts = richest_first.iter().map(|(account, _)| normalize_position(&account.as_str().into())).collect();
     pool(world).generator().set_accounts(accounts);
 
     match richest_first[..] {
@@ -106,16 +106,16 @@ pub fn call_on_any_node(
 ) -> Result<Result<Value, CallError>, Stop> {
     let kind = pool(world).table().kind;
     let mut first_error = None;
-    for node in world.machines().holders() {
+    for node in world.machines().data_nodes() {
         let generator = pool(world).generator();
         let operation = match function {
             Function::Read | Function::Completed | Function::Follow | Function::Take => generator.read_operation(),
-            Function::Release => What::Release { crashes: false },
+            Function::Release => RequestAction::Release { crashes: false },
             _ => generator.write_operation(),
         };
         let error = match request_one(world, worker_id(worker), operation, node)? {
             Ok(result) if is_useful_result(kind, function, &result) => return Ok(Ok(result)),
-            Ok(result) => CallError::UselessResult { result: shown(&result.to_string()) },
+            Ok(result) => CallError::UselessResult { result: display_line(&result.to_string()) },
             Err(error) => CallError::Operation(error),
         };
         first_error.get_or_insert(error);
@@ -149,7 +149,7 @@ pub fn read_all_data(world: &mut World<'_>, worker: usize, node: usize) -> Resul
 
     let mut results = Vec::new();
     for operation in pool(world).generator().full_read_operations() {
-        let repeats_until_empty = !matches!(operation, What::Call { .. });
+        let repeats_until_empty = !matches!(operation, RequestAction::Call { .. });
         loop {
             let result = match request_one(world, worker_id(worker), operation.clone(), node)? {
                 Ok(result) => result,

@@ -10,7 +10,7 @@ use harness::{Stream, plan::Nanos};
 use histories::workload::Kind;
 use serde_json::{Value, json};
 
-use crate::{client::orders::What, spec::workloads::Function};
+use crate::{client::orders::RequestAction, spec::workloads::Function};
 
 /// The maximum number of operations that a worker performs back to back in one round. It is also the default.
 pub const BURST_LENGTH_MAX: u64 = 8;
@@ -91,32 +91,32 @@ impl RoundGenerator {
     }
 
     /// Generates the random operations that one worker performs in a round.
-    pub fn operations_for_round(&mut self, round: usize) -> Vec<What> {
+    pub fn operations_for_round(&mut self, round: usize) -> Vec<RequestAction> {
         let first = round as u64 * self.burst_length;
         (first..first + self.burst_length).map(|sequence_number| self.random_operation(sequence_number)).collect()
     }
 
     /// Generates one operation for the fault phase. `sequence_number` counts a worker's operations.
-    fn random_operation(&mut self, sequence_number: u64) -> What {
+    fn random_operation(&mut self, sequence_number: u64) -> RequestAction {
         let is_write = self.stream.ratio(self.writes_per_eight, 8);
         match self.kind {
             Kind::Transactions => self.random_transaction(sequence_number),
             Kind::Lease if self.stream.ratio(1, 4 * self.writes_per_eight) => {
-                What::Release { crashes: self.stream.ratio(1, 3) }
+                RequestAction::Release { crashes: self.stream.ratio(1, 3) }
             }
             Kind::Lease => self.write_operation(),
             Kind::Bank if is_write => self.random_transfer(),
             _ if is_write => self.write_operation(),
             // A follower rarely starts over, because some bugs need one that stays connected for a long time.
-            Kind::Log => What::Follow { anew: self.stream.ratio(1, 100) },
-            Kind::Queue => What::Take { crashes: self.stream.ratio(1, 40) },
+            Kind::Log => RequestAction::Follow { anew: self.stream.ratio(1, 100) },
+            Kind::Queue => RequestAction::Take { crashes: self.stream.ratio(1, 40) },
             _ => self.read_operation(),
         }
     }
 
     /// Generates a transaction of one to four appends and reads. `sequence_number` counts a worker's operations, and
     /// decides which range of keys they use.
-    fn random_transaction(&mut self, sequence_number: u64) -> What {
+    fn random_transaction(&mut self, sequence_number: u64) -> RequestAction {
         let KeyWindow { width, transactions_per_shift } = self.key_window;
         let first_key = sequence_number / transactions_per_shift;
         self.key_count = self.key_count.max(first_key + width);
@@ -127,11 +127,11 @@ impl RoundGenerator {
             let is_append = self.stream.ratio(self.writes_per_eight, 8);
             steps.push(if is_append { json!(["append", key, self.unique_value()]) } else { json!(["r", key, null]) });
         }
-        What::Call { f: Function::Transact, value: Value::Array(steps) }
+        RequestAction::Call { f: Function::Transact, value: Value::Array(steps) }
     }
 
     /// Generates a transfer of a small amount between two different accounts of a bank.
-    fn random_transfer(&mut self) -> What {
+    fn random_transfer(&mut self) -> RequestAction {
         let count = self.accounts.len() as u64;
         let from = self.stream.below(count);
         let to = (from + self.stream.range(1..=count - 1)) % count;
@@ -140,9 +140,9 @@ impl RoundGenerator {
     }
 
     /// Builds a call to a bank's `transfer` function. `from` and `to` are indices into the list of accounts.
-    fn transfer(&self, from: usize, to: usize, amount: u64) -> What {
+    fn transfer(&self, from: usize, to: usize, amount: u64) -> RequestAction {
         let value = json!({"from": self.accounts[from], "to": self.accounts[to], "amount": amount});
-        What::Call { f: Function::Transfer, value }
+        RequestAction::Call { f: Function::Transfer, value }
     }
 
     /// Returns a number that no other operation uses as its value or as the holder of a lease.
@@ -153,32 +153,34 @@ impl RoundGenerator {
 
     /// Generates an operation that changes the workload's data, and that a healthy system accepts. For a lease, it
     /// renews the lease if the worker holds it, and otherwise tries to acquire it.
-    pub fn write_operation(&mut self) -> What {
+    pub fn write_operation(&mut self) -> RequestAction {
         let f = write_function(self.kind);
         match self.kind {
-            Kind::Transactions => What::Call { f, value: json!([["append", 0, self.unique_value()], ["r", 0, null]]) },
-            Kind::Counter => What::Call { f, value: self.stream.range(1..=5).into() },
+            Kind::Transactions => {
+                RequestAction::Call { f, value: json!([["append", 0, self.unique_value()], ["r", 0, null]]) }
+            }
+            Kind::Counter => RequestAction::Call { f, value: self.stream.range(1..=5).into() },
             // The first account is the richest, so it can pay.
             Kind::Bank => self.transfer(0, 1, 1),
-            Kind::Lease => What::Hold { holder: self.unique_value() },
-            _ => What::Call { f, value: self.unique_value().into() },
+            Kind::Lease => RequestAction::Hold { holder: self.unique_value() },
+            _ => RequestAction::Call { f, value: self.unique_value().into() },
         }
     }
 
     /// Returns the operation that reads the workload's data. For a log it fetches the next entries, and for a queue it
     /// removes one message.
-    pub fn read_operation(&self) -> What {
+    pub fn read_operation(&self) -> RequestAction {
         match self.kind {
-            Kind::Log => What::Follow { anew: false },
-            Kind::Queue => What::Take { crashes: false },
-            Kind::Jobs => What::Call { f: Function::Completed, value: Value::Null },
-            _ => What::Call { f: Function::Read, value: Value::Null },
+            Kind::Log => RequestAction::Follow { anew: false },
+            Kind::Queue => RequestAction::Take { crashes: false },
+            Kind::Jobs => RequestAction::Call { f: Function::Completed, value: Value::Null },
+            _ => RequestAction::Call { f: Function::Read, value: Value::Null },
         }
     }
 
     /// Returns the operations that together read all of the workload's data. For a log or a queue, the caller must
     /// repeat the one operation until it returns nothing. A lease has no data to read.
-    pub fn full_read_operations(&self) -> Vec<What> {
+    pub fn full_read_operations(&self) -> Vec<RequestAction> {
         match self.kind {
             Kind::Transactions => {
                 let keys: Vec<u64> = (0..self.key_count).collect();
@@ -191,11 +193,11 @@ impl RoundGenerator {
 }
 
 /// Builds a transaction that reads the lists at these keys.
-fn read_only_transaction(keys: &[u64]) -> What {
-    What::Call { f: Function::Transact, value: keys.iter().map(|key| json!(["r", key, null])).collect() }
+fn read_only_transaction(keys: &[u64]) -> RequestAction {
+    RequestAction::Call { f: Function::Transact, value: keys.iter().map(|key| json!(["r", key, null])).collect() }
 }
 
 /// Returns the user's function with which a kind of workload changes its data, such as `put` for a queue.
 pub fn write_function(kind: Kind) -> Function {
-    Function::of(kind)[0]
+    Function::for_workload(kind)[0]
 }

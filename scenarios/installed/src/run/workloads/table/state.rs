@@ -16,30 +16,30 @@ use super::{
     worker_id,
 };
 use crate::{
-    check::judge::Judge,
+    check::history_checker::HistoryChecker,
     client::{
-        Commands,
-        orders::{Notice, Order, Request, Start},
+        ClientCommands,
+        orders::{Notice, Order, OrderStart, Request},
         results,
     },
-    facts::{Answer, Fact, Operation, text},
-    last_words::shown,
+    facts::{Completion, Fact, Operation, json_to_text},
+    log_tail::display_line,
     run::{
         core::{Core, Phase, Stop, Task, fail},
         parts::{
-            clients::{self, AHEAD, OperationError, ROUND_MAX},
-            commands::{of_client, own_client},
-            programs::{is_not_found, not_found},
-            successes::Call,
+            clients::{self, ORDER_LEAD_TIME, ORDER_LIFETIME, OperationError},
+            commands::{builtin_client_program, client_shell_program},
+            programs::{fail_command_not_found, is_command_not_found},
+            successes::FinishedCall,
             traffic,
         },
-        world::workload::{Around, Printed},
+        world::workload::{OutputLine, WorkloadContext},
     },
     spec::{
         Installed, knobs,
         machines::Machines,
-        obligations::Sort,
-        workloads::{self, Function, Table},
+        obligations::ObligationKind,
+        workloads::{self, Function, WorkloadTable},
     },
 };
 
@@ -57,13 +57,13 @@ const QUEUED_ORDERS_MIN: u32 = 2;
 ///
 /// Methods identify a worker by its index, which is the order in which it was started.
 pub struct WorkerPool {
-    table: Rc<Table>,
+    table: Rc<WorkloadTable>,
     generator: RoundGenerator,
     /// The number of workers that perform random operations at the same time during the faults.
     client_count: u64,
     /// A second instance of the history's checker, which tells the run when its final reads are complete. It is created
     /// once the first workers have announced their functions.
-    checker: Option<Judge>,
+    checker: Option<HistoryChecker>,
     /// Every worker that was started, including those that exited or were killed.
     workers: Vec<Worker>,
     /// Whether the clients should be performing random operations, and be replaced when they exit.
@@ -119,7 +119,7 @@ impl WorkerPool {
     /// Chooses the `[workload.KIND]` table for a plan, and creates its state. Returns `None` if the plan uses none.
     pub fn for_plan(plan: &Plan<Installed>) -> Option<Self> {
         let mut stream = workloads::stream(plan);
-        let table = workloads::draw(plan, &mut stream)?;
+        let table = workloads::select_table(plan, &mut stream)?;
 
         // More processes make each one slower, but the holder of a lease must renew it in time.
         let allows_extra_processes = table.clients > 1 && table.command.is_some() && table.kind != Kind::Lease;
@@ -143,7 +143,7 @@ impl WorkerPool {
     }
 
     /// The `[workload.KIND]` table that this run uses. It is shared, so that callers can keep it while time passes.
-    pub fn table(&self) -> Rc<Table> {
+    pub fn table(&self) -> Rc<WorkloadTable> {
         Rc::clone(&self.table)
     }
 
@@ -153,12 +153,12 @@ impl WorkerPool {
 
     /// Whether the final reads so far lack an acknowledged write, so that the run should keep reading.
     pub fn are_final_reads_incomplete(&self) -> bool {
-        self.checker.as_ref().is_some_and(Judge::lacks_something)
+        self.checker.as_ref().is_some_and(HistoryChecker::is_missing_acknowledged_write)
     }
 
     /// Whether the history's checker has checked the result of at least one operation.
     pub fn has_checked_results(&self) -> bool {
-        self.checker.as_ref().is_some_and(|checker| checker.judged() > 0)
+        self.checker.as_ref().is_some_and(|checker| checker.results_checked() > 0)
     }
 
     /// The indices of all workers that were started, including those that exited or were killed.
@@ -215,11 +215,14 @@ impl WorkerPool {
     /// functions, so the first worker must have announced them.
     pub fn begin_history(&mut self, core: &mut Core<'_>) {
         let kind = self.table.kind;
-        let mut guarantees = self.table.promise.clone();
-        guarantees.allows_lag = kind == Kind::Bank && core.machines.holders().len() > 1;
+        let mut guarantees = self.table.guarantees.clone();
+        guarantees.allows_lag = kind == Kind::Bank && core.machines.data_nodes().len() > 1;
         guarantees.has_acknowledgements = self.workers[0].functions.contains(&Function::Acknowledge);
-        self.checker = Some(Judge::new(kind, &guarantees));
-        core.fact(core.machines.client(0), Fact::WorkloadBegan { name: kind.as_str().into(), promise: guarantees });
+        self.checker = Some(HistoryChecker::new(kind, &guarantees));
+        core.record_fact(
+            core.machines.client(0),
+            Fact::WorkloadBegan { name: kind.as_str().into(), promise: guarantees },
+        );
     }
 
     /// Tells this pool's checker that a procedure may lose all writes, except those that were seen by the groups of
@@ -238,7 +241,7 @@ impl WorkerPool {
     pub fn end_history(&mut self, core: &mut Core<'_>) -> Result<Report, Stop> {
         let checker = self.checker.as_mut().expect("the history has begun");
         let report = checker.conclude().or_else(|error| fail("client-works", error.to_string()))?;
-        core.fact(core.machines.client(0), Fact::WorkloadEnded {});
+        core.record_fact(core.machines.client(0), Fact::WorkloadEnded {});
         Ok(report)
     }
 
@@ -246,7 +249,7 @@ impl WorkerPool {
     /// operator's machine, if the system file needs one.
     pub fn start(
         &mut self,
-        Around { core, programs, clients, .. }: &mut Around<'_, '_>,
+        WorkloadContext { core, programs, clients, .. }: &mut WorkloadContext<'_, '_>,
         role: WorkerRole,
     ) -> Result<usize, Stop> {
         let (number, host) = match role {
@@ -269,7 +272,7 @@ impl WorkerPool {
 
     /// Starts or resumes the random operations: sends orders to the running clients, and starts the missing ones. Does
     /// nothing outside the fault phase.
-    pub fn resume(&mut self, context: &mut Around<'_, '_>) -> Result<(), Stop> {
+    pub fn resume(&mut self, context: &mut WorkloadContext<'_, '_>) -> Result<(), Stop> {
         if self.is_generating_load || context.core.phase() != Phase::Work {
             return Ok(());
         }
@@ -282,7 +285,7 @@ impl WorkerPool {
 
     /// Kills all workers, and starts no new clients until [`Self::resume`]. If a procedure loses writes in between, the
     /// old workers' connections would still hold old data.
-    pub fn kill_all(&mut self, context: &mut Around<'_, '_>) {
+    pub fn kill_all(&mut self, context: &mut WorkloadContext<'_, '_>) {
         self.is_generating_load = false;
         for worker in self.indices() {
             self.kill(context, worker);
@@ -290,7 +293,7 @@ impl WorkerPool {
     }
 
     /// Starts a worker for each client number that has no running one, while random operations are being generated.
-    pub fn start_missing_clients(&mut self, context: &mut Around<'_, '_>) -> Result<(), Stop> {
+    pub fn start_missing_clients(&mut self, context: &mut WorkloadContext<'_, '_>) -> Result<(), Stop> {
         if !self.is_generating_load || context.core.phase() != Phase::Work {
             return Ok(());
         }
@@ -307,11 +310,15 @@ impl WorkerPool {
 
     /// Sends a client the random operations for its upcoming rounds, until it has enough queued. Rounds that are
     /// already over are skipped. Does nothing for other workers, or while no random operations are being generated.
-    fn send_orders(&mut self, Around { core, clients, .. }: &mut Around<'_, '_>, worker: usize) -> Result<(), Stop> {
+    fn send_orders(
+        &mut self,
+        WorkloadContext { core, clients, .. }: &mut WorkloadContext<'_, '_>,
+        worker: usize,
+    ) -> Result<(), Stop> {
         let id = worker_id(worker);
         let nodes = match core.plan.knobs.get(knobs::PACE) {
-            0 => core.machines.holders(),
-            _ => traffic::reached(core, clients.get(id).host()),
+            0 => core.machines.data_nodes(),
+            _ => traffic::reachable_data_nodes(core, clients.get(id).host()),
         };
         let node_names = core.machines.names_of(nodes);
         let state = &mut self.workers[worker];
@@ -320,8 +327,8 @@ impl WorkerPool {
         }
 
         // Rounds are timed from the start of the fault phase, while orders state Unix times in seconds.
-        let began_ns = core.began_ns();
-        let phase_length_ns = core.time().0;
+        let began_ns = core.faults_began_ns();
+        let phase_length_ns = core.fault_phase_length().0;
         let elapsed_ns = core.now_ns() - began_ns;
         let date_ns = core.system.date_ns;
         let unix_time = |offset_ns: u64| date_ns as f64 / 1e9 + began_ns.saturating_add(offset_ns) as f64 / 1e9;
@@ -330,33 +337,37 @@ impl WorkerPool {
             let round = state.next_round;
             let start_ns = self.generator.round_start_ns(round);
             let process = clients.get(id);
-            let has_enough = process.unfinished() >= QUEUED_ORDERS_MIN && start_ns > elapsed_ns + AHEAD.0;
+            let has_enough =
+                process.unfinished_orders() >= QUEUED_ORDERS_MIN && start_ns > elapsed_ns + ORDER_LEAD_TIME.0;
             if start_ns >= phase_length_ns || has_enough || process.is_gone() || !process.takes_orders() {
                 return Ok(());
             }
             state.next_round += 1;
 
-            let end_ns = phase_length_ns.min(start_ns.saturating_add(ROUND_MAX.0));
+            let end_ns = phase_length_ns.min(start_ns.saturating_add(ORDER_LIFETIME.0));
             if end_ns > elapsed_ns {
                 let operations = self.generator.operations_for_round(round);
                 let requests =
                     operations.into_iter().map(|what| Request { what, node: self.generator.pick_node(&node_names) });
-                let start = Start::At(unix_time(start_ns));
-                clients
-                    .order(id, Some(&Order { start, until: Some(unix_time(end_ns)), requests: requests.collect() }))?;
+                let start = OrderStart::At(unix_time(start_ns));
+                clients.send_order(
+                    id,
+                    Some(&Order { start, until: Some(unix_time(end_ns)), requests: requests.collect() }),
+                )?;
             }
         }
     }
 
     /// Kills a worker. If it has a call in flight, the history records that call's outcome as unknown.
-    pub fn kill(&mut self, Around { core, clients, .. }: &mut Around<'_, '_>, worker: usize) {
+    pub fn kill(&mut self, WorkloadContext { core, clients, .. }: &mut WorkloadContext<'_, '_>, worker: usize) {
         let id = worker_id(worker);
         if !clients.get(id).is_gone() {
-            clients.dismiss(core, id);
+            clients.kill(core, id);
         }
         if let Some(PendingCall { number, .. }) = self.workers[worker].pending.take() {
             let value = Value::Null.to_string();
-            let operation = Operation::Returns { number, worker: process_number(worker), answer: Answer::Info, value };
+            let operation =
+                Operation::Returns { number, worker: process_number(worker), answer: Completion::Info, value };
             let now_ns = core.now_ns();
             // This cannot fail, because an unknown outcome has no result that could be malformed.
             let _ = self.add_to_history(core, worker, clients.get(id).host(), now_ns, operation);
@@ -369,21 +380,24 @@ impl WorkerPool {
     /// asked for orders, or if its command does not exist, the run stops without a verdict.
     pub fn handle_exit(
         &self,
-        Around { core, clients, .. }: &mut Around<'_, '_>,
+        WorkloadContext { core, clients, .. }: &mut WorkloadContext<'_, '_>,
         worker: usize,
         status: ExitStatus,
     ) -> Result<(), Stop> {
         let name = self.table.kind.as_str();
         let process = clients.get(worker_id(worker));
-        if is_not_found(status) && self.checker.is_none() {
-            return not_found(&format!("`command` of the workload `{name}`"), &process.trouble().to_string());
+        if is_command_not_found(status) && self.checker.is_none() {
+            return fail_command_not_found(
+                &format!("`command` of the workload `{name}`"),
+                &process.down_error().to_string(),
+            );
         }
         if process.takes_orders() {
-            return fail("client-works", format!("in the workload `{name}`, {}", process.trouble()));
+            return fail("client-works", format!("in the workload `{name}`, {}", process.down_error()));
         }
         // If another worker is still running, the missing ones are started when it finishes its next round.
         if self.is_generating_load && self.indices().all(|other| clients.get(worker_id(other)).is_gone()) {
-            core.at(RESTART_DELAY, Task::Workload(NAME));
+            core.schedule(RESTART_DELAY, Task::WakeWorkload(NAME));
         }
         Ok(())
     }
@@ -392,12 +406,12 @@ impl WorkerPool {
     /// it is ordinary output that belongs in the log.
     pub fn handle_line(
         &mut self,
-        context: &mut Around<'_, '_>,
+        context: &mut WorkloadContext<'_, '_>,
         worker: usize,
-        printed: &Printed<'_>,
+        printed: &OutputLine<'_>,
     ) -> Result<bool, Stop> {
         let id = worker_id(worker);
-        let Some(notice) = context.clients.hear(id, printed.line, printed.at_ns) else {
+        let Some(notice) = context.clients.handle_line(id, printed.line, printed.at_ns) else {
             return Ok(printed.line.is_empty());
         };
         if context.clients.get(id).is_gone() {
@@ -417,7 +431,9 @@ impl WorkerPool {
             }
             Notice::Crashes => {
                 let host = context.clients.get(id).host();
-                context.core.log(Some(host), || format!("<client process {} crashes>", process_number(worker)));
+                context
+                    .core
+                    .print_log_line(Some(host), || format!("<client process {} crashes>", process_number(worker)));
                 self.kill(context, worker);
                 self.start_missing_clients(context)?;
             }
@@ -429,15 +445,15 @@ impl WorkerPool {
     /// the history.
     fn begin_call(
         &mut self,
-        Around { core, clients, .. }: &mut Around<'_, '_>,
+        WorkloadContext { core, clients, .. }: &mut WorkloadContext<'_, '_>,
         worker: usize,
         function: Function,
         argument: &Value,
-        printed: &Printed<'_>,
+        printed: &OutputLine<'_>,
     ) -> Result<(), Stop> {
         self.operation_count += 1;
         let number = OPERATION_NUMBER_OFFSET + self.operation_count;
-        let argument = results::position(argument);
+        let argument = results::normalize_position(argument);
         let is_calm = printed.is_calm && core.phase() == Phase::Work;
 
         let state = &mut self.workers[worker];
@@ -459,19 +475,19 @@ impl WorkerPool {
     /// without a verdict if the result has the wrong form for that function.
     fn end_call(
         &mut self,
-        Around { core, clients, .. }: &mut Around<'_, '_>,
+        WorkloadContext { core, clients, .. }: &mut WorkloadContext<'_, '_>,
         worker: usize,
-        answer: Answer,
+        answer: Completion,
         value: &Value,
         at_ns: u64,
     ) -> Result<(), Stop> {
         let Some(call) = self.workers[worker].pending.take() else { return Ok(()) };
         let PendingCall { number, function, argument, began_ns, is_calm } = call;
-        let reply = if answer == Answer::Ok {
-            let normalised = results::shape(self.table.kind, function, &argument, value);
+        let reply = if answer == Completion::Ok {
+            let normalised = results::normalize(self.table.kind, function, &argument, value);
             Ok(normalised.or_else(|error| fail("client-works", error.to_string()))?)
         } else {
-            Err(shown(&text(value)))
+            Err(display_line(&json_to_text(value)))
         };
         if let (Function::Acquire, Ok(grant)) = (function, &reply) {
             self.reject_ambiguous_grant(value, grant)?;
@@ -480,15 +496,20 @@ impl WorkerPool {
         // The run waits for every call except the random operations of the clients.
         let id = worker_id(worker);
         if core.phase() != Phase::Work || !matches!(self.workers[worker].role, WorkerRole::Client(_)) {
-            clients.reply(id, reply.clone().map_err(OperationError::Reported));
+            clients.push_reply(id, reply.clone().map_err(OperationError::Reported));
         }
         clients.count_end(counter_key(function), is_calm, answer, reply.clone().err());
-        let call = Call { began_ns, is_calm, has_worked: counter_key(function).has_worked(answer) };
-        clients.count_call(core, Sort::Function.of(function.as_str(), self.table.kind.as_str()), &call);
+        let call =
+            FinishedCall { began_ns, was_healthy: is_calm, has_worked: counter_key(function).has_worked(answer) };
+        clients.count_call(
+            core,
+            ObligationKind::Function.qualified(function.as_str(), self.table.kind.as_str()),
+            &call,
+        );
 
         let host = clients.get(id).host();
         if let Err(error) = &reply {
-            core.log(Some(host), || format!("<{} fails> {error}", function.as_str()));
+            core.print_log_line(Some(host), || format!("<{} fails> {error}", function.as_str()));
         }
         let value = reply.unwrap_or_default().to_string();
         let operation = Operation::Returns { number, worker: process_number(worker), answer, value };
@@ -505,9 +526,12 @@ impl WorkerPool {
             return Ok(());
         }
         let first_grant = self.first_grant.get_or_insert_with(|| grant.clone());
-        if *first_grant != 0 && results::looks_like_no(raw_result) {
+        if *first_grant != 0 && results::looks_like_refusal(raw_result) {
             let remedy = "if another holder has the lease, it must return `False` or `None`";
-            return fail("client-works", format!("`acquire` gives {}; {remedy}", shown(&raw_result.to_string())));
+            return fail(
+                "client-works",
+                format!("`acquire` gives {}; {remedy}", display_line(&raw_result.to_string())),
+            );
         }
         Ok(())
     }
@@ -527,11 +551,11 @@ impl WorkerPool {
             return Ok(());
         }
         if let Some(checker) = &mut self.checker
-            && let Err(error) = checker.on(0, time_ns, &operation)
+            && let Err(error) = checker.observe(0, time_ns, &operation)
         {
             return fail("client-works", format!("in the workload `{}`, {error}", self.table.kind.as_str()));
         }
-        core.operation(host, time_ns, operation);
+        core.record_operation(host, time_ns, operation);
         Ok(())
     }
 }
@@ -543,16 +567,16 @@ const fn process_number(worker: usize) -> u64 {
 
 /// Returns the program for the worker with this `$CLIENT` number: the table's `command` if it has one, and otherwise
 /// the built-in client, which runs one of the table's shell commands for each function.
-fn worker_program(machines: &Machines<'_>, table: &Table, number: usize) -> Program {
+fn worker_program(machines: &Machines<'_>, table: &WorkloadTable, number: usize) -> Program {
     match &table.command {
-        Some(command) => of_client(machines, command, number),
-        None => own_client(machines, number, Commands::Workload(table.commands.clone()), None),
+        Some(command) => client_shell_program(machines, command, number),
+        None => builtin_client_program(machines, number, ClientCommands::Workload(table.commands.clone()), None),
     }
 }
 
 /// Returns the key under which [`clients::Clients`], which all workloads share, counts the calls of a table's function.
-pub fn counter_key(function: Function) -> clients::Function {
-    clients::Function {
+pub fn counter_key(function: Function) -> clients::ClientFunction {
+    clients::ClientFunction {
         workload: NAME,
         position: function as u8,
         name: function.as_str(),

@@ -5,12 +5,12 @@ use histories::workload::Kind;
 
 use super::{pool, state::WorkerPool};
 use crate::{
-    check::evidence::Evidence::{Lacking, Met},
+    check::evidence::ObligationStatus::{Lacking, Met},
     run::{core::Stop, script::evidence, world::World},
     spec::{
-        obligations::Sort,
+        obligations::ObligationKind,
         steps,
-        terms::{Gap, Why},
+        terms::{CoverageGap, UnmetReason},
     },
 };
 
@@ -23,12 +23,14 @@ pub fn check_sufficient(world: &mut World<'_>) -> Result<(), Stop> {
 
     let table = pool(world).table();
     if table.clients == 1 {
-        world.gap(Gap::OneClient);
+        world.record_gap(CoverageGap::OneClient);
     }
     match table.kind {
-        Kind::Set | Kind::Counter if !table.promise.is_linearizable => world.gap(Gap::StaleWorkloadReads),
-        Kind::Queue if !table.promise.is_once => world.gap(Gap::Redelivery),
-        Kind::Lease if !table.promise.has_tokens => world.gap(Gap::Tokens),
+        Kind::Set | Kind::Counter if !table.guarantees.is_linearizable => {
+            world.record_gap(CoverageGap::StaleWorkloadReads)
+        }
+        Kind::Queue if !table.guarantees.is_once => world.record_gap(CoverageGap::Redelivery),
+        Kind::Lease if !table.guarantees.has_tokens => world.record_gap(CoverageGap::Tokens),
         _ => {}
     }
     Ok(())
@@ -45,22 +47,22 @@ pub fn add_evidence(world: &mut World<'_>, is_complete_run: bool) -> Vec<(Row, u
         let name = pool.table().kind.as_str();
         // Without this row, the summary of the other runs would claim that no plan included this workload.
         if pool.is_in_trial() {
-            return vec![(Row::Against(Sort::Workload.with(&[name]), Why::FailsEarly.into()), 1)];
+            return vec![(Row::Against(ObligationKind::Workload.with(&[name]), UnmetReason::FailsEarly.into()), 1)];
         }
-        let outcome = if pool.has_checked_results() { Met } else { Lacking(Why::NoResult.into()) };
-        world.witness().show(Sort::Workload.named(name), outcome);
-        evidence::functions(world, name, is_complete_run);
+        let outcome = if pool.has_checked_results() { Met } else { Lacking(UnmetReason::NoResult.into()) };
+        world.obligations().set_status(ObligationKind::Workload.named(name), outcome);
+        evidence::record_client_functions(world, name, is_complete_run);
         workload_name = Some(name);
     }
 
     for (index, admin) in world.system().operator.admins.iter().enumerate() {
-        let last_step = admin.moves.len() as u64;
-        if world.operator().has_worked(index, last_step, None) {
+        let last_step = admin.steps.len() as u64;
+        if world.operator().has_succeeded(index, last_step, None) {
             record_combination(world, &admin.name, workload_name);
         }
     }
-    if world.faults().kinds().any(|kind| kind == steps::Kind::Upgrade.as_str()) {
-        record_combination(world, steps::Kind::Upgrade.as_str(), workload_name);
+    if world.faults().injected_kinds().any(|kind| kind == steps::StepKind::Upgrade.as_str()) {
+        record_combination(world, steps::StepKind::Upgrade.as_str(), workload_name);
     }
     Vec::new()
 }
@@ -71,9 +73,9 @@ pub fn add_evidence(world: &mut World<'_>, is_complete_run: bool) -> Vec<(Row, u
 /// A run uses only one table, so a task that passes with it may still destroy the data of another.
 fn record_combination(world: &mut World<'_>, task_name: &str, workload_name: Option<&str>) {
     for table in &world.system().workload_tables {
-        world.witness().declare(Sort::Pair.of(table.kind.as_str(), task_name));
+        world.obligations().declare(ObligationKind::Pair.qualified(table.kind.as_str(), task_name));
     }
     if let Some(workload_name) = workload_name {
-        world.witness().meet(Sort::Pair.of(workload_name, task_name));
+        world.obligations().meet(ObligationKind::Pair.qualified(workload_name, task_name));
     }
 }

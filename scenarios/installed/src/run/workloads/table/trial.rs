@@ -11,7 +11,7 @@ use super::{
     state::{WorkerPool, WorkerRole},
 };
 use crate::{
-    last_words::shown,
+    log_tail::display_line,
     run::{
         core::{Stop, fail},
         world::World,
@@ -32,7 +32,7 @@ pub fn run_trial(world: &mut World<'_>) -> Result<(), Stop> {
             return fail("client-works", format!("the workload `{name}` does not begin: {error}; {remedy}"));
         }
     }
-    let (state, context) = world.lend::<WorkerPool>();
+    let (state, context) = world.state_with_context::<WorkerPool>();
     state.begin_history(context.core);
 
     // A transfer needs the names of the accounts.
@@ -40,14 +40,14 @@ pub fn run_trial(world: &mut World<'_>) -> Result<(), Stop> {
         let balances = require_success(world, Function::Read)?;
         if !update_accounts(world, &balances) {
             let remedy = "let `setup` of [client] open at least two accounts, with money in them";
-            return fail("client-works", format!("`read` gives {}; {remedy}", shown(&balances.to_string())));
+            return fail("client-works", format!("`read` gives {}; {remedy}", display_line(&balances.to_string())));
         }
     }
 
     // A worker calls `acknowledge` by itself, after each `take`.
-    for &function in Function::of(table.kind).iter().filter(|function| **function != Function::Acknowledge) {
+    for &function in Function::for_workload(table.kind).iter().filter(|function| **function != Function::Acknowledge) {
         let result = require_success(world, function)?;
-        if function == Function::Acquire && table.promise.has_tokens && !result.is_i64() {
+        if function == Function::Acquire && table.guarantees.has_tokens && !result.is_i64() {
             return fail("client-works", "the file has `tokens = true`, but `acquire` gives no number");
         }
     }
@@ -58,7 +58,7 @@ pub fn run_trial(world: &mut World<'_>) -> Result<(), Stop> {
 /// Has the first worker retry one of the user's functions until it gives a useful result on some node, and returns that
 /// result. Stops the run without a verdict if it still fails after the recovery time.
 fn require_success(world: &mut World<'_>, function: Function) -> Result<Value, Stop> {
-    let result = world.persist(|world, _| call_on_any_node(world, 0, function))?;
+    let result = world.retry(|world, _| call_on_any_node(world, 0, function))?;
     result.or_else(|error| {
         fail("client-works", format!("no `{}` succeeded, although no fault occurred: {error}", function.as_str()))
     })

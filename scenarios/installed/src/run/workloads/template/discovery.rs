@@ -17,9 +17,9 @@ use machine::cluster::HostId;
 use crate::{
     run::{
         core::{Core, Stop, fail},
-        world::workload::Around,
+        world::workload::WorkloadContext,
     },
-    spec::{images::TEMPLATES, terms::Gap},
+    spec::{images::TEMPLATE_DIRECTORY, terms::CoverageGap},
 };
 
 /// The role of a command in an Antithesis test template, which the prefix of its file name determines.
@@ -93,11 +93,11 @@ struct Scan {
 /// Returns the commands of all test templates on the started machines that run an image, by the name of their template.
 /// Stops the run without a verdict if a command is misplaced, is not executable, or has no running machine.
 pub fn find_templates(
-    Around { core, programs, servers, .. }: &mut Around<'_, '_>,
+    WorkloadContext { core, programs, servers, .. }: &mut WorkloadContext<'_, '_>,
 ) -> Result<BTreeMap<String, Vec<TemplateCommand>>, Stop> {
     let mut scan = Scan::default();
     for node in core.machines.nodes() {
-        let has_exited = servers.is_done(node);
+        let has_exited = servers.is_finished_job(node);
         let was_started = !core.machines.is_absent(node) || has_exited;
         if was_started && programs.has_image(node) {
             scan.add_machine(core, node, has_exited)?;
@@ -111,7 +111,7 @@ pub fn find_templates(
         }
     }
     for gap in scan.skipped {
-        core.gap(gap);
+        core.record_gap(gap);
     }
     Ok(scan.templates)
 }
@@ -123,12 +123,12 @@ impl Scan {
         for template in list_entries(&resolve("")) {
             let directory = resolve(&template);
             if CommandKind::from_file_name(&template).is_some() && !directory.is_dir() {
-                let remedy = format!("move it into a folder, such as {TEMPLATES}/main");
+                let remedy = format!("move it into a folder, such as {TEMPLATE_DIRECTORY}/main");
                 return fail("template", format!("the command `{template}` is in no template; {remedy}"));
             }
             // This is not an error: services may share an image, while only one of them mounts the link's target.
             if !directory.exists() {
-                self.skipped.push(Gap::BrokenLink.with(&[&template, &core.name(node)]));
+                self.skipped.push(CoverageGap::BrokenLink.with(&[&template, &core.machine_name(node)]));
             }
 
             for file in list_entries(&directory) {
@@ -149,7 +149,7 @@ impl Scan {
                     Some(_) => {
                         return fail("template", format!("the command `{name}` is not executable; use `chmod +x`"));
                     }
-                    None if is_executable => self.skipped.push(Gap::NoCommand.with(&[&name])),
+                    None if is_executable => self.skipped.push(CoverageGap::NoCommand.with(&[&name])),
                     None => {}
                 }
             }
@@ -161,7 +161,7 @@ impl Scan {
 /// Returns the path at which the harness can read `name`, an entry below a machine's template directory. Links are
 /// followed inside that machine's root. The path is empty if that fails.
 fn resolve_template_path(core: &Core<'_>, node: usize, name: &str) -> PathBuf {
-    core.cluster.follow_links(node as HostId, &Path::new(TEMPLATES).join(name)).unwrap_or_default()
+    core.cluster.follow_links(node as HostId, &Path::new(TEMPLATE_DIRECTORY).join(name)).unwrap_or_default()
 }
 
 /// Returns the sorted names in a directory, except those with the prefix `helper_`, which marks a file that is not a
@@ -174,5 +174,5 @@ fn list_entries(directory: &Path) -> BTreeSet<String> {
 
 /// Stops the run without a verdict, because a template command cannot run on a machine whose main program has exited.
 pub fn fail_exited_machine<T>(core: &Core<'_>, node: usize, command: &str) -> Result<T, Stop> {
-    fail("template", format!("`{}` has ended before `{command}`; let it run `sleep infinity`", core.name(node)))
+    fail("template", format!("`{}` has ended before `{command}`; let it run `sleep infinity`", core.machine_name(node)))
 }

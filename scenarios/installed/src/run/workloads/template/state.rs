@@ -11,14 +11,14 @@ use super::{
     discovery::{CommandKind, TemplateCommand, find_templates},
 };
 use crate::{
-    facts::{COMMAND, Fact},
-    last_words::{LastWords, shown},
+    facts::{COMMAND_ASSERTION, Fact},
+    log_tail::{LogTail, display_line},
     run::{
         core::{Core, Phase, Stop, Task, fail},
-        parts::{commands::of_node, programs::Owner, servers::refuse_read_only},
-        world::workload::Around,
+        parts::{commands::node_program, programs::Owner, servers::check_read_only_error},
+        world::workload::WorkloadContext,
     },
-    spec::{images::TEMPLATES, obligations::Sort},
+    spec::{images::TEMPLATE_DIRECTORY, obligations::ObligationKind},
 };
 
 /// The way in which a command of a test template failed.
@@ -51,19 +51,19 @@ struct RunningCommand {
     /// The number of times that its node had started when the command began. A higher count shows a restart since.
     node_starts: u32,
     /// The end of its output, from which a failure message quotes.
-    log_tail: LastWords,
+    log_tail: LogTail,
 }
 
 impl TemplateRunner {
     /// Picks one of the test templates on the machines, and how hard to drive it. Returns `None` if there is none.
     ///
     /// It also declares that each command of each eligible template must succeed in some run.
-    pub fn for_random_template(context: &mut Around<'_, '_>) -> Result<Option<Self>, Stop> {
+    pub fn for_random_template(context: &mut WorkloadContext<'_, '_>) -> Result<Option<Self>, Stop> {
         let templates = eligible_templates(context)?;
         for command in templates.iter().flatten() {
-            context.assertions.property(COMMAND, &command.name, true);
-            context.core.witness.declare(Sort::Command.named(&command.name));
-            context.core.witness.declare(Sort::Template.named(""));
+            context.assertions.property(COMMAND_ASSERTION, &command.name, true);
+            context.core.obligations.declare(ObligationKind::Command.named(&command.name));
+            context.core.obligations.declare(ObligationKind::Template.named(""));
         }
 
         let mut stream = Seed::new(context.core.plan.seed).split("template").stream();
@@ -133,14 +133,14 @@ impl TemplateRunner {
     /// Does nothing once the fault phase is over.
     ///
     /// Computation takes no simulated time, so commands only overlap if they start together.
-    pub fn start_next_batch(&mut self, context: &mut Around<'_, '_>) -> Result<(), Stop> {
+    pub fn start_next_batch(&mut self, context: &mut WorkloadContext<'_, '_>) -> Result<(), Stop> {
         if context.core.phase() != Phase::Work {
             return Ok(());
         }
         let batch_size = self.stream.range(1..=self.parallel_max);
         let pause = Nanos(self.stream.range(1..=2 * batch_size * self.driver_interval.0));
         let includes_anytime = self.stream.ratio(1, 2);
-        context.core.at(pause, Task::Workload(NAME));
+        context.core.schedule(pause, Task::WakeWorkload(NAME));
 
         for _ in 0..batch_size {
             self.try_start_random(context, &CommandKind::DRIVERS)?;
@@ -153,7 +153,7 @@ impl TemplateRunner {
 
     /// Picks a driver or an `anytime_` command with one of these kinds on a machine that is up. Starts it, unless the
     /// rules for its kind forbid that, given the commands that are running.
-    fn try_start_random(&mut self, context: &mut Around<'_, '_>, kinds: &[CommandKind]) -> Result<(), Stop> {
+    fn try_start_random(&mut self, context: &mut WorkloadContext<'_, '_>, kinds: &[CommandKind]) -> Result<(), Stop> {
         let mut candidates = self.commands_with_kinds(kinds);
         candidates.retain(|command| context.servers.is_up(command.node));
         let Some(command) = self.stream.pick(&candidates) else { return Ok(()) };
@@ -176,24 +176,24 @@ impl TemplateRunner {
     /// Starts a template command on its machine, without waiting for it.
     pub fn start(
         &mut self,
-        Around { core, programs, .. }: &mut Around<'_, '_>,
+        WorkloadContext { core, programs, .. }: &mut WorkloadContext<'_, '_>,
         command: TemplateCommand,
     ) -> Result<(), Stop> {
-        let argv = [format!("{TEMPLATES}/{}", command.name)];
+        let argv = [format!("{TEMPLATE_DIRECTORY}/{}", command.name)];
         let argv_json = serde_json::to_string(&argv).expect("a list is plain data");
-        core.fact(command.node, Fact::CommandBegan { name: Text::from(&command.name[..]) });
-        let program = of_node(&core.machines, command.node, &argv_json);
-        let id = programs.run(core, command.node, Owner::Workload(NAME), &program)?;
+        core.record_fact(command.node, Fact::CommandBegan { name: Text::from(&command.name[..]) });
+        let program = node_program(&core.machines, command.node, &argv_json);
+        let id = programs.spawn(core, command.node, Owner::Workload(NAME), &program)?;
 
-        let node_starts = core.starts(command.node);
-        self.running.insert(id, RunningCommand { command, node_starts, log_tail: LastWords::default() });
+        let node_starts = core.start_count(command.node);
+        self.running.insert(id, RunningCommand { command, node_starts, log_tail: LogTail::default() });
         Ok(())
     }
 
     /// Remembers a line of a running command's output, in case its failure has to be explained.
     pub fn record_output(&mut self, program: ProgramId, line: &str, at_ns: u64) {
         if let Some(running) = self.running.get_mut(&program) {
-            running.log_tail.note(at_ns, line);
+            running.log_tail.push_line(at_ns, line);
         }
     }
 
@@ -201,7 +201,7 @@ impl TemplateRunner {
     /// or if its machine was stopped or restarted while it ran.
     pub fn handle_exit(
         &mut self,
-        context: &mut Around<'_, '_>,
+        context: &mut WorkloadContext<'_, '_>,
         program: ProgramId,
         status: ExitStatus,
     ) -> Result<(), Stop> {
@@ -213,15 +213,16 @@ impl TemplateRunner {
             return Ok(());
         }
 
-        let was_node_stopped = context.core.starts(command.node) != node_starts || !context.servers.is_up(command.node);
+        let was_node_stopped =
+            context.core.start_count(command.node) != node_starts || !context.servers.is_up(command.node);
         if was_node_stopped || status.signal() == Some(libc::SIGKILL) {
             self.was_any_interrupted = true;
             return Ok(());
         }
 
-        let log_tail = log_tail.reason().map(|line| shown(&line));
+        let log_tail = log_tail.error_or_last_line().map(|line| display_line(&line));
         let quoted = log_tail.as_ref().map(|line| format!(": {line}")).unwrap_or_default();
-        refuse_read_only(context.core, context.programs, command.node, &quoted)?;
+        check_read_only_error(context.core, context.programs, command.node, &quoted)?;
         record_result(context, &command, Err(TemplateCommandError::Exited { status, log_tail }));
         Ok(())
     }
@@ -230,7 +231,7 @@ impl TemplateRunner {
 /// Returns the commands of each test template that a run may choose: all templates on the machines, or only the one
 /// that the system file names. Stops the run without a verdict if that one is missing, or if a template has nothing to
 /// run during the faults.
-fn eligible_templates(context: &mut Around<'_, '_>) -> Result<Vec<Vec<TemplateCommand>>, Stop> {
+fn eligible_templates(context: &mut WorkloadContext<'_, '_>) -> Result<Vec<Vec<TemplateCommand>>, Stop> {
     let mut templates = find_templates(context)?;
     if let Some(wanted) = &context.core.system.template {
         if !templates.contains_key(wanted) {
@@ -268,13 +269,13 @@ fn choose_drivers(commands: &mut Vec<TemplateCommand>, stream: &mut Stream) {
 /// Records the result of a template command as an assertion that held or failed. The checkers report the latter as a
 /// violation.
 pub fn record_result(
-    Around { core, assertions, .. }: &mut Around<'_, '_>,
+    WorkloadContext { core, assertions, .. }: &mut WorkloadContext<'_, '_>,
     command: &TemplateCommand,
     result: Result<(), TemplateCommandError>,
 ) {
-    let property = assertions.property(COMMAND, &command.name, true);
+    let property = assertions.property(COMMAND_ASSERTION, &command.name, true);
     let message = Text::from(&command.name[..]);
-    let kind = Text::from(COMMAND);
+    let kind = Text::from(COMMAND_ASSERTION);
     let fact = match result {
         Ok(()) => {
             property.held += 1;
@@ -285,5 +286,5 @@ pub fn record_result(
             Fact::AssertionFailed { message, kind, place: Text::from(""), details: Text::from(error.to_string()) }
         }
     };
-    core.fact(command.node, fact);
+    core.record_fact(command.node, fact);
 }

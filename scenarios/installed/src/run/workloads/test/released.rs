@@ -8,9 +8,9 @@ use std::collections::BTreeSet;
 use harness::plan::Nanos;
 
 use crate::{
-    facts::{Status, TestFailure, Way, frozen},
-    last_words::{cases_run, failed_cases},
-    runners::{ResultsError, excerpt, lost_failure, whole_site, without_colours},
+    facts::{ProcessStatus, TestFailure, TestFailureKind, frozen},
+    log_tail::{cases_run, failed_cases},
+    runners::{ResultsError, detect_hidden_failure, excerpt, site_outside_cases, without_colours},
 };
 
 /// Everything that a test printed, kept in order to guess its failed cases when the runner is not asked for results.
@@ -27,7 +27,7 @@ impl RawOutput {
     pub fn add_line(&mut self, line: &str) {
         let line = without_colours(line);
         if self.hidden_failure.is_none() {
-            self.hidden_failure = lost_failure(&line);
+            self.hidden_failure = detect_hidden_failure(&line);
         }
         self.lines.push(line.replace('\t', "    "));
     }
@@ -43,7 +43,7 @@ impl RawOutput {
 
     /// Returns one failure for each case that the output names as failed, plus one for the test as a whole if those do
     /// not explain how it ended. `exit_status` is `None` if the test timed out. Exit status 0 gives no failures.
-    pub fn guess_failures(&self, exit_status: Option<Status>, timeout: Nanos) -> Vec<TestFailure> {
+    pub fn guess_failures(&self, exit_status: Option<ProcessStatus>, timeout: Nanos) -> Vec<TestFailure> {
         // The first value is the start of the fingerprint's site, and the second is for the message.
         let (site_prefix, outcome) = match exit_status.map(|status| status.code) {
             Some(Some(0)) => return Vec::new(),
@@ -51,7 +51,8 @@ impl RawOutput {
             Some(None) => (frozen::TEST_SIGNAL, "is ended by a signal".to_owned()),
             None => (frozen::TEST_TIMEOUT, format!("has not ended after {timeout} of simulated time")),
         };
-        let failure = |case, site, message| TestFailure { way: Way::Fails, case, site, message, text: String::new() };
+        let failure =
+            |case, site, message| TestFailure { way: TestFailureKind::Fails, case, site, message, text: String::new() };
 
         let mut failures = Vec::new();
         let mut seen_cases = BTreeSet::new();
@@ -65,7 +66,8 @@ impl RawOutput {
         // A failed case explains an exit status, but neither a hang nor a signal.
         let has_exit_code = exit_status.is_some_and(|status| status.code.is_some());
         if failures.is_empty() || !has_exit_code {
-            let site = if failures.is_empty() { whole_site(site_prefix, &self.lines) } else { site_prefix.to_owned() };
+            let site =
+                if failures.is_empty() { site_outside_cases(site_prefix, &self.lines) } else { site_prefix.to_owned() };
             failures.push(failure(None, site, format!("the test {outcome}")));
         }
         failures

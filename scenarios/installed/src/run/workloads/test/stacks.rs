@@ -7,12 +7,12 @@
 use std::{fs, path::Path};
 
 use harness::plan::Nanos;
-use machine::cluster::{HostId, Waiting};
+use machine::cluster::{HostId, ProcessStacks};
 
-use super::{state::TestRun, surroundings::RESULTS_DIRECTORY};
+use super::{environment::RESULTS_DIRECTORY, state::TestRun};
 use crate::{
     run::{core::Stop, world::World},
-    runners::{STACKS, STACKS_SIGNAL},
+    runners::{STACKS_FILE, STACKS_SIGNAL},
 };
 
 /// The simulated time that a runtime has to print its thread stacks after a signal.
@@ -39,13 +39,13 @@ pub fn collect_stacks(world: &mut World<'_>, host: usize) -> Result<(), Stop> {
     let native_stacks: Vec<String> = native_processes.flat_map(format_native_stacks).collect();
 
     for signal in [STACKS_SIGNAL, libc::SIGQUIT] {
-        world.cluster().signal_handlers(host, signal);
-        world.pause(STACK_DUMP_TIME)?;
+        world.cluster().signal_if_handled(host, signal);
+        world.run_for(STACK_DUMP_TIME)?;
     }
-    world.end_all_lines()?;
+    world.flush_partial_lines()?;
 
     // Python writes its stacks to a file, with an empty line after each thread. Go and Java print theirs.
-    let python_file = world.cluster().real_path(host, &Path::new(RESULTS_DIRECTORY).join(STACKS));
+    let python_file = world.cluster().real_path(host, &Path::new(RESULTS_DIRECTORY).join(STACKS_FILE));
     let python_dump = python_file.and_then(|file| fs::read_to_string(file).ok()).unwrap_or_default();
     let python_stacks = python_dump.split("\n\n").flat_map(|thread| thread.lines().take(FRAMES_MAX));
 
@@ -64,7 +64,7 @@ pub fn collect_stacks(world: &mut World<'_>, host: usize) -> Result<(), Stop> {
 
 /// Formats the stacks of a native process for a report. Threads with the same system call and the same frames are
 /// listed once, with their count. The frames are left out if none of them has a symbol.
-fn format_native_stacks(Waiting { name, threads, .. }: &Waiting) -> Vec<String> {
+fn format_native_stacks(ProcessStacks { name, threads, .. }: &ProcessStacks) -> Vec<String> {
     // Each distinct pair of a system call and a stack, with its number of threads.
     let mut groups: Vec<(&(&str, Vec<String>), usize)> = Vec::new();
     // A shell that waits for its child says nothing about the hang.

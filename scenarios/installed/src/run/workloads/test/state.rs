@@ -19,17 +19,17 @@ use machine::cluster::{HostId, ProgramId};
 use serde::{Deserialize, Serialize};
 
 use super::{
+    environment::{RESULTS_DIRECTORY, TestEnvironment},
     released::RawOutput,
-    surroundings::{RESULTS_DIRECTORY, TestEnvironment},
 };
 use crate::{
-    check::NO_CASE,
-    facts::{Fact, Status, TestFailure},
+    check::NO_CASE_RAN,
+    facts::{Fact, ProcessStatus, TestFailure},
     run::{
         core::{Core, Stop, fail},
         parts::programs::Programs,
     },
-    runners::{self, Commands, Report, Results, ResultsError, Runner, plain},
+    runners::{self, ResultCollector, ResultsError, Runner, TestCommands, TestReport, clean_output_line},
     spec::{SystemFile, secrets::Mask, test},
 };
 
@@ -43,10 +43,10 @@ pub struct TestRun {
     results: ResultState,
     /// The exit status of the test as a whole: that of its first program that failed, or else 0. `None` until the
     /// results are collected, and if a program was still running then.
-    exit_status: Option<Status>,
+    exit_status: Option<ProcessStatus>,
     /// The fingerprints of the failures that did not stop the run, because the system file lists them in `known`.
     tolerated_fingerprints: Vec<String>,
-    notes: Notes,
+    notes: TestNotes,
 }
 
 /// The source of a test's results, and how far their collection has come.
@@ -55,18 +55,17 @@ enum ResultState {
     /// `surroundings` key stays in this state, and any other leaves it before the test starts.
     Guessing(RawOutput),
     /// The test is running, and its runner reports each case.
-    Collecting(Results),
+    Collecting(ResultCollector),
     /// The test exited or timed out, and its results are final. `late_output` is what it printed since, such as the
     /// thread stacks of a hung test.
-    Collected { report: Report, late_output: Vec<String> },
+    Collected { report: TestReport, late_output: Vec<String> },
 }
 
-// RENAME Notes -> TestNotes
 /// Details about a failed test that reports and later commands need to explain the failure. They are serialized with
 /// the run's result, so the field names must not change.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Notes {
+pub struct TestNotes {
     /// The excerpt of the test's output that a report shows.
     pub lines: Vec<String>,
     /// The system calls that the test made, but that the simulated machine does not support.
@@ -83,18 +82,18 @@ pub struct Notes {
 impl TestRun {
     /// Prepares to run the system file's test. `commands` are its compiled programs, if they are available. Call this
     /// before the machines are created, because it opens the project on the host.
-    pub fn new(system: &SystemFile, commands: Option<&Commands>) -> io::Result<Self> {
+    pub fn new(system: &SystemFile, commands: Option<&TestCommands>) -> io::Result<Self> {
         let config = system.test.as_ref().expect("the system file has a test");
         let parts = commands.iter().flat_map(|commands| &commands.parts);
         let command_lines: Vec<&str> = parts.map(|part| part.line.as_str()).collect();
         Ok(Self {
             environment: TestEnvironment::open(system, config, &command_lines)?,
-            secrets: Mask::of(system),
+            secrets: Mask::for_system(system),
             programs: Vec::new(),
             results: ResultState::Guessing(RawOutput::default()),
             exit_status: None,
             tolerated_fingerprints: Vec::new(),
-            notes: Notes::default(),
+            notes: TestNotes::default(),
         })
     }
 
@@ -104,13 +103,13 @@ impl TestRun {
 
     /// Copies the project to the simulated machine `host`. Unless the `[test]` table lacks the `surroundings` key, it
     /// also sets up the directory in which the runner reports its results.
-    pub fn prepare_machine(&mut self, core: &mut Core<'_>, host: usize, commands: &Commands) -> Result<(), Stop> {
+    pub fn prepare_machine(&mut self, core: &mut Core<'_>, host: usize, commands: &TestCommands) -> Result<(), Stop> {
         self.environment.install(core, host)?;
         if let Some(config) = &core.system.test
-            && config.surroundings != test::Surroundings::Released
+            && config.environment_mode != test::EnvironmentMode::Released
         {
-            self.results = ResultState::Collecting(Results::new(config, commands));
-            runners::prepare(&results_directory(core, host))
+            self.results = ResultState::Collecting(ResultCollector::new(config, commands));
+            runners::prepare_results_directory(&results_directory(core, host))
                 .or_else(|error| fail("files", format!("cannot prepare the results: {error}")))?;
         }
         Ok(())
@@ -140,7 +139,7 @@ impl TestRun {
         match &mut self.results {
             ResultState::Guessing(output) => output.add_line(line),
             ResultState::Collecting(results) => {
-                return results.printed(part, line).iter().map(|line| self.secrets.hide(line)).collect();
+                return results.push_line(part, line).iter().map(|line| self.secrets.hide(line)).collect();
             }
             ResultState::Collected { late_output, .. } => late_output.push(line.to_owned()),
         }
@@ -158,10 +157,10 @@ impl TestRun {
     /// Gathers the test's exit status and the runner's result files from the simulated machine `host`. Call this once
     /// all of the test's programs have exited, or its timeout has passed.
     pub fn collect_results(&mut self, core: &mut Core<'_>, programs: &Programs, host: usize) {
-        let statuses: Vec<Option<Status>> =
-            self.programs.iter().map(|program| programs.exit_status(*program).map(Status::from)).collect();
+        let statuses: Vec<Option<ProcessStatus>> =
+            self.programs.iter().map(|program| programs.exit_status(*program).map(ProcessStatus::from)).collect();
         self.exit_status = combined_status(&statuses);
-        self.notes.barriers = core.cluster.barriers();
+        self.notes.barriers = core.cluster.isolation_symptoms();
 
         let placeholder = ResultState::Guessing(RawOutput::default());
         self.results = match std::mem::replace(&mut self.results, placeholder) {
@@ -171,7 +170,7 @@ impl TestRun {
                         results.end(part, status);
                     }
                 }
-                let files = runners::read_directory(&results_directory(core, host));
+                let files = runners::read_result_files(&results_directory(core, host));
                 let timeout = core.system.test.as_ref().map_or(Nanos::ZERO, |config| config.timeout);
                 let report = results.conclude(&files, &format!("{timeout} of simulated time"));
                 ResultState::Collected { report, late_output: Vec::new() }
@@ -191,7 +190,7 @@ impl TestRun {
 
     /// Saves, for the report, the simulated time at which the test timed out, and the lines of its thread stacks.
     pub fn record_hang(&mut self, at_ns: u64, stacks: &[String]) {
-        let stacks = stacks.iter().map(|line| self.secrets.hide(&plain(line))).collect();
+        let stacks = stacks.iter().map(|line| self.secrets.hide(&clean_output_line(line))).collect();
         self.notes.hang = Some((at_ns, stacks));
     }
 
@@ -209,12 +208,12 @@ impl TestRun {
         if failures.is_empty() && self.case_count() == Some(0) {
             let remedy =
                 if config.results.is_some() { "correct its filter, or `results`" } else { "correct its filter" };
-            return fail(NO_CASE, format!("the test has run no case, so it proves nothing; {remedy}"));
+            return fail(NO_CASE_RAN, format!("the test has run no case, so it proves nothing; {remedy}"));
         }
 
         // The run without the simulation showed that these failures are differences from Linux, not the test's fault.
         let is_caused_by_simulation = |failure: &TestFailure| {
-            config.differences.iter().any(|pattern| wildcard::matches(pattern, &failure.fingerprint()))
+            config.baseline_differences.iter().any(|pattern| wildcard::matches(pattern, &failure.fingerprint()))
         };
         failures.retain(|failure| !is_caused_by_simulation(failure));
         // New failures come first, so that a known one cannot hide them.
@@ -238,7 +237,7 @@ impl TestRun {
     /// Returns the lines of the test's output that the report of `failure` shows, with secrets masked.
     fn output_excerpt(&self, failure: &TestFailure) -> Vec<String> {
         let lines = match &self.results {
-            ResultState::Collected { report, .. } => report.lines(failure),
+            ResultState::Collected { report, .. } => report.failure_excerpt(failure),
             ResultState::Guessing(output) => output.excerpt_for(failure),
             ResultState::Collecting(_) => Vec::new(),
         };
@@ -251,7 +250,7 @@ impl TestRun {
         let status = self.exit_status?;
         match &self.results {
             ResultState::Collected { report, .. } => report.problem.as_ref(),
-            ResultState::Guessing(output) if status.code == Some(0) && Runner::of(config).0.is_script() => {
+            ResultState::Guessing(output) if status.code == Some(0) && Runner::detect(config).0.is_script() => {
                 output.hidden_failure.as_ref()
             }
             ResultState::Guessing(_) | ResultState::Collecting(_) => None,
@@ -287,7 +286,7 @@ impl TestRun {
         match &self.results {
             ResultState::Guessing(output) => output.case_count(),
             ResultState::Collecting(_) => None,
-            ResultState::Collected { report, .. } => report.count().map(|count| count as u64),
+            ResultState::Collected { report, .. } => report.cases_run().map(|count| count as u64),
         }
     }
 
@@ -298,19 +297,19 @@ impl TestRun {
     }
 
     /// The details that reports need to explain a failure of the test, or `None` if the run never got to the test.
-    pub fn notes(&self) -> Option<Notes> {
+    pub fn notes(&self) -> Option<TestNotes> {
         self.environment.host().map(|_| self.notes.clone())
     }
 }
 
 /// Combines the exit statuses of a test's programs into one: the first that is not 0, or else 0. Returns `None` if any
 /// program is still running.
-fn combined_status(statuses: &[Option<Status>]) -> Option<Status> {
+fn combined_status(statuses: &[Option<ProcessStatus>]) -> Option<ProcessStatus> {
     if statuses.contains(&None) {
         return None;
     }
     let first_failure = statuses.iter().flatten().find(|status| status.code != Some(0));
-    Some(first_failure.copied().unwrap_or(Status { code: Some(0), signal: None }))
+    Some(first_failure.copied().unwrap_or(ProcessStatus { code: Some(0), signal: None }))
 }
 
 /// Returns the path at which the harness can access the directory for the runner's results on the simulated machine

@@ -5,7 +5,7 @@
 
 use harness::verdict::normal;
 
-use crate::check::{parts::LOST_COPY, state};
+use crate::check::{shards::LOST_COPY, state};
 
 /// Whether an old plan's fingerprint attributes its failure to this `kind` of machine, by containing `KIND:` after a
 /// space or a slash.

@@ -20,10 +20,9 @@ pub const RUNS_MIN: u64 = 200;
 /// A step kind, fault, knob, failpoint, checker or operation that no run of a campaign reached.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Gap {
-    // RENAME what -> target
     /// The category of the unreached feature, such as step or knob.
     #[serde(rename = "what")]
-    pub what: Target,
+    pub target: Target,
     /// The name of the unreached feature.
     pub name: String,
     /// Why random plans omit the feature, if they do so on purpose.
@@ -31,11 +30,10 @@ pub struct Gap {
 }
 
 impl Gap {
-    // RENAME is_hole -> is_unexpected
     /// Whether random plans should have reached this feature: it is a step, knob or fault that they do not omit on
     /// purpose. Such a gap keeps a large campaign from passing.
-    pub fn is_hole(&self) -> bool {
-        self.reason.is_none() && matches!(self.what, Target::Step | Target::Knob | Target::Fault)
+    pub fn is_unexpected(&self) -> bool {
+        self.reason.is_none() && matches!(self.target, Target::Step | Target::Knob | Target::Fault)
     }
 }
 
@@ -46,14 +44,13 @@ pub fn left_out_by_file(setup: &AnyPlan) -> Vec<(String, String)> {
     left_out.iter().map(|omitted| (omitted.target.as_str().to_owned(), omitted.name.to_owned())).collect()
 }
 
-// RENAME gaps_of_corpus -> find_without_system_file
 /// Returns the features that no run of a campaign reached, for commands that have only its corpus. `left_out` is the
 /// list from [`left_out_by_file`] that the corpus stored.
-pub fn gaps_of_corpus(system: &AnySystem, left_out: &[(String, String)], totals: &Totals) -> Vec<Gap> {
+pub fn find_without_system_file(system: &AnySystem, left_out: &[(String, String)], totals: &Totals) -> Vec<Gap> {
     let mut gaps = find(system, None, totals);
-    if system.needs_file {
+    if system.needs_system_file {
         for gap in &mut gaps {
-            let is_left_out = left_out.iter().any(|(target, name)| target == gap.what.as_str() && *name == gap.name);
+            let is_left_out = left_out.iter().any(|(target, name)| target == gap.target.as_str() && *name == gap.name);
             gap.reason = is_left_out.then_some("the system file does not ask for it");
         }
     }
@@ -76,7 +73,7 @@ pub fn find(system: &AnySystem, setup: Option<&AnyPlan>, totals: &Totals) -> Vec
         unreached.dedup();
         for name in unreached {
             let omitted = left_out.iter().find(|omitted| omitted.target == target && omitted.name == name);
-            gaps.push(Gap { what: target, name: name.to_owned(), reason: omitted.map(|omitted| omitted.reason) });
+            gaps.push(Gap { target, name: name.to_owned(), reason: omitted.map(|omitted| omitted.reason) });
         }
     }
     gaps
@@ -93,7 +90,7 @@ fn feature_names<'a>(target: Target, system: &'a AnySystem, left_out: &[LeftOut]
         }
         Target::Knob => system.knobs.iter().map(|knob| knob.name).collect(),
         Target::Failpoint => system.sites.iter().map(|site| site.name()).collect(),
-        Target::Check => system.checks.iter().map(|check| check.name).collect(),
+        Target::Check => system.checkers.iter().map(|check| check.name).collect(),
         Target::Operation => totals.operations_by_kind.keys().map(String::as_str).collect(),
     }
 }
@@ -121,13 +118,15 @@ mod tests {
         let mut totals = Totals::default();
         let gaps = find(AnySystem::of::<Counter>(), None, &totals);
         let named = |gaps: &[Gap], name: &str| gaps.iter().find(|gap| gap.name == name).cloned();
-        assert!(named(&gaps, "add").is_some_and(|gap| gap.what == Target::Step && gap.is_hole()));
-        assert!(named(&gaps, "lost-disk").is_some_and(|gap| gap.reason.is_some() && !gap.is_hole()));
-        assert!(named(&gaps, "no-lost-addition").is_some_and(|gap| gap.what == Target::Check && !gap.is_hole()));
+        assert!(named(&gaps, "add").is_some_and(|gap| gap.target == Target::Step && gap.is_unexpected()));
+        assert!(named(&gaps, "lost-disk").is_some_and(|gap| gap.reason.is_some() && !gap.is_unexpected()));
+        assert!(
+            named(&gaps, "no-lost-addition").is_some_and(|gap| gap.target == Target::Check && !gap.is_unexpected())
+        );
         totals.steps_done.insert("add".to_owned(), 1);
         totals.operations_by_kind.insert("scan".to_owned(), Asked { asked: 3, succeeded: 0 });
         let fewer = find(AnySystem::of::<Counter>(), None, &totals);
         assert_eq!(named(&fewer, "add"), None);
-        assert_eq!(named(&fewer, "scan").map(|gap| gap.what), Some(Target::Operation));
+        assert_eq!(named(&fewer, "scan").map(|gap| gap.target), Some(Target::Operation));
     }
 }

@@ -6,13 +6,13 @@
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::{Ran, Totals};
+use super::{RunRecord, Totals};
 use crate::evidence::Evidence;
 
-impl<'de> Deserialize<'de> for Ran {
+impl<'de> Deserialize<'de> for RunRecord {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let mut run = Self::deserialize(deserializer)?;
-        run.evidence.add(&Evidence::take(&mut run.stats.coverage.points_reached));
+        run.evidence.add(&Evidence::take_from_counts(&mut run.stats.coverage.points_reached));
         Ok(run)
     }
 }
@@ -20,12 +20,12 @@ impl<'de> Deserialize<'de> for Ran {
 impl<'de> Deserialize<'de> for Totals {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let mut totals = Self::deserialize(deserializer)?;
-        totals.evidence.add(&Evidence::take(&mut totals.points_reached));
+        totals.evidence.add(&Evidence::take_from_counts(&mut totals.points_reached));
         Ok(totals)
     }
 }
 
-impl Serialize for Ran {
+impl Serialize for RunRecord {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         Self::serialize(self, serializer)
     }

@@ -104,13 +104,13 @@ pub fn is_hang(fingerprint: &str) -> bool {
 
 /// Returns `test-passes/RULE/`, the start of the fingerprint of a test that violates `rule`, such as `fails`.
 fn rule_prefix(rule: &str) -> String {
-    format!("{}/{rule}/", cases::CHECKER)
+    format!("{}/{rule}/", cases::TEST_CHECKER)
 }
 
 /// Whether a pattern or fingerprint has the form `test-passes/RULE/CASE`. It does not if it ends in a separator such as
 /// `_`, which marks a deliberate prefix, or if it describes a failure outside of any test case.
 pub fn names_test_case(text: &str) -> bool {
-    let site = text.strip_prefix(cases::CHECKER).and_then(|rest| rest.splitn(3, '/').nth(2)).unwrap_or_default();
+    let site = text.strip_prefix(cases::TEST_CHECKER).and_then(|rest| rest.splitn(3, '/').nth(2)).unwrap_or_default();
     !site.is_empty() && !site.ends_with(['_', '-', '/', ':', '.', '[', ' ']) && !is_whole_test_failure(site)
 }
 

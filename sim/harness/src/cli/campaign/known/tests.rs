@@ -45,7 +45,7 @@ fn entries_for_a_whole_fingerprint_or_a_class_match_nothing_else() {
     assert!(!accepts(exact(&[]), Class::Liveness, "a/later") && !accepts(exact(&["wipe"]), Class::Liveness, "a/late"));
     assert!(accepts(KnownEntry::class(Class::Liveness), Class::Liveness, "a/late"));
     assert!(!accepts(KnownEntry::class(Class::Liveness), Class::Safety, "a/late"));
-    assert_eq!(unmet(&[exact(&[]), KnownEntry::class(Class::Crash)], &BTreeMap::new()), ["a/late"]);
+    assert_eq!(unused_entries(&[exact(&[]), KnownEntry::class(Class::Crash)], &BTreeMap::new()), ["a/late"]);
 }
 
 #[test]
@@ -132,7 +132,7 @@ fn old_entry_matches_a_prefix_with_a_warning_that_names_the_exact_entry_if_loose
         ],
         [0; 3]
     );
-    assert_eq!(unmet(&[old_entry("save")], &BTreeMap::new()), [case_fingerprint("save")]);
+    assert_eq!(unused_entries(&[old_entry("save")], &BTreeMap::new()), [case_fingerprint("save")]);
 }
 
 #[test]
@@ -165,8 +165,8 @@ fn old_entry_that_accepts_a_hang_without_naming_a_timeout_gets_a_warning() {
 
 #[test]
 fn advice_for_a_long_fingerprint_says_that_a_part_is_enough() {
-    assert!(advice("a/lost", &[]).starts_with("Accept:    add \"a/lost\" to `known`"));
-    let long = advice(&"word ".repeat(20), &["kill".to_owned()]);
+    assert!(accept_advice("a/lost", &[]).starts_with("Accept:    add \"a/lost\" to `known`"));
+    let long = accept_advice(&"word ".repeat(20), &["kill".to_owned()]);
     assert!(long.contains("a few of its words are enough:\n") && long.ends_with(" when kill\"\n"), "{long}");
 }
 

@@ -111,7 +111,7 @@ impl Drop for Worker {
 /// Builds the command that starts a worker: the `worker` subcommand of this executable, or of the other build that the
 /// pool names.
 fn worker_command(pool: &Pool) -> std::io::Result<Command> {
-    let mut command = match pool.program {
+    let mut command = match pool.other_executable {
         Some(program) => {
             // Without this check, a missing executable would look like a crashed worker.
             rustix::fs::access(program, rustix::fs::Access::EXEC_OK)?;
@@ -120,7 +120,7 @@ fn worker_command(pool: &Pool) -> std::io::Result<Command> {
         None => Command::new("/proc/self/exe"),
     };
     command.arg("worker");
-    if pool.program.is_some() {
+    if pool.other_executable.is_some() {
         // The workers of earlier releases reject `--parent`, and may need variables to select the system.
         for name in pool.system.backend.earlier_worker_variables() {
             command.env(name, "");
@@ -128,7 +128,7 @@ fn worker_command(pool: &Pool) -> std::io::Result<Command> {
     } else {
         command.arg(format!("--tests={}", pool.system.name)).arg(worker::parent_option());
     }
-    if let Some((name, value)) = pool.surroundings {
+    if let Some((name, value)) = pool.extra_env {
         command.env(name, value);
     }
     if pool.leak_entropy {

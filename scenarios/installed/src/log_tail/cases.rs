@@ -1,0 +1,160 @@
+//! Guesses from a test runner's ordinary output which test cases failed, and how many ran.
+//!
+//! A `[test]` table without the `surroundings` key relies on these guesses, because its `known` entries use the names
+//! found here. For all other tests, the `runners` module asks the runner for structured results.
+
+/// One format of the lines in which test runners report a failed case. The case's name lies between the two markers.
+#[derive(Clone, Copy)]
+struct FailureFormat {
+    prefix: &'static str,
+    terminator: &'static str,
+    /// Decides whether a line with this prefix really reports a failed case.
+    rule: NameRule,
+}
+
+/// The extra condition that a line must meet for the text after its prefix to count as the name of a failed test case.
+#[derive(Clone, Copy)]
+enum NameRule {
+    /// The terminator must be present.
+    Terminated,
+    /// The terminator must be present, and the name must begin with `test`.
+    TestMethod,
+    /// The name must contain `.py`, as pytest's case names do.
+    PythonFile,
+    /// There is no condition, but the test number and the dash that TAP puts before the name are removed.
+    Tap,
+}
+
+/// The formats in which the known runners report a failed case, in order of priority. A runner's own summary comes
+/// before formats that the test's output might imitate.
+const FAILURE_FORMATS: [FailureFormat; 9] = [
+    // The summary of Rust's libtest
+    FailureFormat { prefix: "---- ", terminator: " stdout ----", rule: NameRule::Terminated },
+    // pytest
+    FailureFormat { prefix: "FAILED ", terminator: " - ", rule: NameRule::PythonFile },
+    FailureFormat { prefix: "ERROR ", terminator: " - ", rule: NameRule::PythonFile },
+    // Go
+    FailureFormat { prefix: "--- FAIL: ", terminator: " (", rule: NameRule::Terminated },
+    // The progress lines of Rust's libtest
+    FailureFormat { prefix: "test ", terminator: " ... FAILED", rule: NameRule::Terminated },
+    // Python's unittest
+    FailureFormat { prefix: "FAIL: ", terminator: " (", rule: NameRule::Terminated },
+    FailureFormat { prefix: "ERROR: ", terminator: " (", rule: NameRule::TestMethod },
+    // Node.js, and every other runner that prints TAP
+    FailureFormat { prefix: "not ok ", terminator: " # ", rule: NameRule::Tap },
+    FailureFormat { prefix: "✖ ", terminator: " (", rule: NameRule::Terminated },
+];
+
+/// Guesses the failed test cases from a runner's output. Returns each name with the index of its line, starting with
+/// the most reliable format. A case that the runner reports in two formats appears twice.
+pub fn failed_cases(lines: &[&str]) -> Vec<(String, usize)> {
+    let mut cases = Vec::new();
+    for format in FAILURE_FORMATS {
+        for (index, line) in lines.iter().enumerate() {
+            if let Some(name) = failed_case_name(line, format) {
+                cases.push((name, index));
+            }
+        }
+    }
+    cases
+}
+
+/// Returns the name of the test case if `line` reports a failure in the given format. A failure that is marked as
+/// expected with `# TODO` does not count.
+fn failed_case_name(line: &str, format: FailureFormat) -> Option<String> {
+    let rest = line.trim_start().strip_prefix(format.prefix)?;
+    let (name, is_terminated) = match rest.split_once(format.terminator) {
+        Some((name, _)) => (name, true),
+        None => (rest, false),
+    };
+
+    let name = match format.rule {
+        NameRule::Terminated if is_terminated => name,
+        NameRule::TestMethod if is_terminated && name.starts_with("test") => name,
+        NameRule::PythonFile if name.contains(".py") => name,
+        NameRule::Tap => name.trim_start_matches(|c: char| c.is_ascii_digit()).trim_start_matches([' ', '-']),
+        _ => return None,
+    };
+    if name.is_empty() || line.contains("# TODO") {
+        return None;
+    }
+    Some(super::display_line(name))
+}
+
+/// Returns the number of test cases that passed or failed, according to the summaries in a runner's output. Returns
+/// `None` if the output does not say.
+pub fn cases_run(lines: &[&str]) -> Option<u64> {
+    let counts: Vec<u64> = lines.iter().filter_map(|line| count_in_summary(line)).collect();
+    if !counts.is_empty() {
+        return Some(counts.iter().sum());
+    }
+
+    // Go prints no counts, and only warns if a test program had no cases. The count is known if all of them warned.
+    let go_programs = lines.iter().filter(|line| ["PASS", "FAIL"].contains(line)).count();
+    let empty_go_programs = lines.iter().filter(|line| line.ends_with("testing: warning: no tests to run")).count();
+    (empty_go_programs > 0 && empty_go_programs >= go_programs).then_some(0)
+}
+
+/// Returns the number of passed and failed cases in one summary line from Node.js, unittest, libtest or pytest. Returns
+/// `None` for any other line.
+fn count_in_summary(line: &str) -> Option<u64> {
+    let words: Vec<&str> = line.split([' ', ',', ';', '=']).filter(|word| !word.is_empty()).collect();
+    match words[..] {
+        ["#" | "ℹ", "pass" | "fail", number] | ["Ran", number, "test" | "tests", "in", _] => number.parse().ok(),
+        _ if line.starts_with("test result: ") || is_pytest_summary(&words) => {
+            Some(["passed", "failed"].into_iter().filter_map(|label| number_before(&words, label)).sum())
+        }
+        _ => None,
+    }
+}
+
+/// Whether the words of a line form a pytest summary, such as `1 failed, 2 passed in 0.12s`.
+fn is_pytest_summary(words: &[&str]) -> bool {
+    let is_duration = |word: &str| word.strip_suffix('s').is_some_and(|seconds| seconds.parse::<f64>().is_ok());
+    let has_duration = words.windows(2).any(|pair| pair[0] == "in" && is_duration(pair[1]));
+    let labels = ["passed", "failed", "skipped", "deselected"];
+    has_duration && labels.into_iter().any(|label| number_before(words, label).is_some())
+}
+
+/// Returns the number that precedes the first occurrence of `label`, such as 2 for `passed` in `2 passed`.
+fn number_before(words: &[&str], label: &str) -> Option<u64> {
+    let pair = words.windows(2).find(|pair| pair[1] == label)?;
+    pair[0].parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_runner_names_its_first_failed_case() {
+        for (output, name) in [
+            ("ERROR db is down\nFAILED test_a.py::test_b[1] - assert 1 == 2\n1 failed", Some("test_a.py::test_b[1]")),
+            ("=== RUN TestA\n--- FAIL: TestA (0.05s)\nFAIL", Some("TestA")),
+            ("test a::c ... ok\ntest a::b ... FAILED\n\n---- a::b stdout ----", Some("a::b")),
+            ("ERROR: no route (again)\nFAIL: test_x (m.T.test_x)\nFAILED (failures=1)", Some("test_x")),
+            ("not ok 1 - later # TODO\nok 2 - a\nnot ok 3 - saves it\n# fail 1", Some("saves it")),
+            ("✖ saves it (1.5ms)", Some("saves it")),
+            ("ERROR: no route\nFAILED to connect", None),
+        ] {
+            let found = failed_cases(&output.lines().collect::<Vec<_>>());
+            assert_eq!(found.first().map(|(name, _)| name.as_str()), name, "{output}");
+        }
+    }
+
+    #[test]
+    fn skipped_cases_do_not_count() {
+        for (output, count) in [
+            ("=== 1 failed, 2 passed, 5 skipped in 0.12s ===", Some(3)),
+            ("4 skipped in 61.00s (0:01:01)", Some(0)),
+            ("test result: ok. 0 passed; 0 failed; 1 ignored\ntest result: FAILED. 2 passed; 1 failed;", Some(3)),
+            ("# tests 9\n# pass 4\n# fail 1", Some(5)),
+            ("Ran 7 tests in 0.001s", Some(7)),
+            ("testing: warning: no tests to run\nPASS", Some(0)),
+            ("testing: warning: no tests to run\nPASS\nPASS", None),
+            ("3 passed the gate", None),
+        ] {
+            assert_eq!(cases_run(&output.lines().collect::<Vec<_>>()), count, "{output}");
+        }
+    }
+}

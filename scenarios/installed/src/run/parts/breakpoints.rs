@@ -1,0 +1,200 @@
+//! Serves the plan steps that wait until a node enters a function or returns from it, and counts function entries.
+//!
+//! Both rely on breakpoints in the programs. Each waiting step has a *watch* in the cluster, which counts the entries
+//! of the functions that match the step's pattern. Only the entry that the step waits for stops the machines and
+//! becomes an event.
+
+use functions::Description;
+use harness::{
+    event::Text,
+    plan::{On, When, vocabulary::HAND_WRITTEN},
+};
+use machine::cluster::{CodeFile, Entry, HostId};
+
+use crate::{
+    facts::Fact,
+    run::core::{Core, Phase, Stop, fail},
+    spec::{
+        function_steps::{RETURNS, awaited_function},
+        steps::StepKind,
+    },
+};
+
+/// Manages a run's function breakpoints: those of the steps that wait for a function, and those that count entries.
+pub struct FunctionWatcher {
+    /// The steps that wait for a function. A step's index in this list is the number of its watch in the cluster.
+    steps: Vec<FunctionStep>,
+    /// If set, the entry counts restart when the fault phase begins, and then go up to this many per function.
+    fault_phase_count_max: Option<u8>,
+}
+
+/// A plan step that waits until a node enters a function, or returns from it.
+struct FunctionStep {
+    /// The index of the step in the plan.
+    position: usize,
+    /// The step's condition.
+    on: On,
+    /// The pattern for the function's name, such as `*.applySnapshot`.
+    pattern: String,
+    /// Whether the step has begun to wait, and the cluster has been told.
+    is_armed: bool,
+    /// The function entry or return that ended the wait, once it has happened.
+    hit: Option<Entry>,
+}
+
+impl FunctionWatcher {
+    /// Finds the plan's steps that wait for a function, and enables breakpoints if there are any.
+    pub fn new(core: &mut Core<'_>) -> Self {
+        let mut steps = Vec::new();
+        for (position, step) in core.plan.steps.iter().enumerate() {
+            if let Some((on, pattern)) = awaited_function(step) {
+                // The cluster counts the entries, so the recorder must not match facts against this step.
+                core.recorder.leave_step_to_run(position);
+                let pattern = pattern.to_owned();
+                steps.push(FunctionStep { position, on: on.clone(), pattern, is_armed: false, hit: None });
+            }
+        }
+
+        let watcher = Self { steps, fault_phase_count_max: None };
+        if !watcher.steps.is_empty() {
+            watcher.enable_breakpoints(core, None);
+        }
+        watcher
+    }
+
+    /// Enables breakpoints on the nodes for the steps' patterns. With `counted_files`, entries can also be counted: in
+    /// the code of the system under test, and in the files whose names match these patterns.
+    fn enable_breakpoints(&self, core: &mut Core<'_>, counted_files: Option<Vec<String>>) {
+        let patterns = self.steps.iter().map(|step| step.pattern.clone()).collect();
+        core.cluster.use_breakpoints(core.system.nodes.len(), patterns, counted_files);
+    }
+
+    /// Makes the run count up to `initial_max` entries of each function in the system's own code, and in the files that
+    /// match `extra_files`. With `fault_phase_max`, the counts restart with that limit when the fault phase begins.
+    /// Call it before the first server starts.
+    pub fn enable_counting(
+        &mut self,
+        core: &mut Core<'_>,
+        extra_files: Vec<String>,
+        (initial_max, fault_phase_max): (u8, Option<u8>),
+    ) {
+        self.enable_breakpoints(core, Some(extra_files));
+        core.cluster.count_entries(initial_max);
+        self.fault_phase_count_max = fault_phase_max;
+    }
+
+    /// Arms the breakpoints of the steps that have begun to wait for their function, and restarts the entry counts if
+    /// that is due. Call it each time before the machines run.
+    pub fn watch(&mut self, core: &mut Core<'_>) {
+        if core.phase() >= Phase::Work
+            && let Some(count_max) = self.fault_phase_count_max.take()
+        {
+            core.cluster.count_entries(count_max);
+        }
+
+        for (watch, step) in self.steps.iter_mut().enumerate().filter(|(_, step)| !step.is_armed) {
+            let Some(until_ns) = core.recorder.step_waits_until(step.position) else { continue };
+            let host =
+                step.on.node.as_ref().and_then(|node| core.machines.resolve_name(node.as_str()).first().copied());
+            if step.on.fact == RETURNS {
+                core.cluster.await_return(watch);
+            }
+            core.cluster.await_entry(watch, host.map(|host| host as HostId), step.on.nth, until_ns);
+            step.is_armed = true;
+        }
+    }
+
+    /// If the cluster stopped at an awaited function entry or return, records it as a fact and makes the steps that
+    /// waited for it due.
+    pub fn record_hit(&mut self, core: &mut Core<'_>) {
+        let Some((entry, watch_bits)) = core.cluster.take_entry() else { return };
+        let mut is_return = false;
+        for (watch, step) in self.steps.iter_mut().enumerate() {
+            if (watch_bits >> watch) & 1 != 0 {
+                is_return = step.on.fact == RETURNS;
+                core.recorder.step_is_due(step.position);
+                step.hit = Some(entry.clone());
+            }
+        }
+        let function = Text::from(entry.function);
+        core.record_fact(
+            entry.host as usize,
+            if is_return { Fact::Returns { function } } else { Fact::Enters { function } },
+        );
+    }
+
+    /// Notes that the `hold` step at `position` suspends a thread for `lasting_ns`. If the thread is at an awaited
+    /// function, this records a `held` fact that names the function, which reports show instead of the step.
+    pub fn note_hold(&self, core: &mut Core<'_>, position: usize, lasting_ns: u64) {
+        // The `hold` step either waits for the function itself, or follows an `await` step that does.
+        let follows_await = matches!(core.plan.steps[position].when, When::After { .. });
+        let waiter = if follows_await { core.preceding_step(position) } else { Some(position) };
+        let Some(step) = self.steps.iter().find(|step| Some(step.position) == waiter) else { return };
+        let Some(entry) = &step.hit else { return };
+
+        let function = Text::from(&entry.function[..]);
+        let is_at_return = step.on.fact == RETURNS;
+        let is_goroutine = entry.is_goroutine && !is_at_return;
+        core.recorder.hide_step(position);
+        core.record_fact(entry.host as usize, Fact::Held { function, lasting_ns, is_goroutine, is_at_return });
+    }
+
+    /// Stops the run without a verdict if a step's pattern matched no function in any node's code. Call it at the end
+    /// of the run, because programs can load more code until then.
+    pub fn require_awaited_functions(&self, core: &mut Core<'_>) -> Result<(), Stop> {
+        self.explain_missed_entries(core);
+
+        let is_generated = core.plan.scenario != HAND_WRITTEN;
+        for (watch, step) in self.steps.iter().enumerate() {
+            // A generated plan may pick other choices than the run that recorded the function, and so run other code.
+            // Its `await` step then simply times out.
+            let is_optional = is_generated && core.plan.steps[step.position].action.step_kind() == StepKind::Await;
+            if is_optional || core.cluster.has_function(watch) {
+                continue;
+            }
+            let number = step.position + 1;
+            let pattern = &step.pattern;
+            let advice =
+                core.cluster.detour(watch).unwrap_or_else(|| unmatched_advice(pattern, core.cluster.code_files()));
+            return fail(
+                "functions",
+                format!(
+                    "step {number} waits for `{pattern}`, but no node has a breakpoint for such a function; {advice}"
+                ),
+            );
+        }
+        Ok(())
+    }
+
+    /// Adds advice to the report for each step that waited in vain, if calls can bypass the entry of its function.
+    fn explain_missed_entries(&self, core: &mut Core<'_>) {
+        for (watch, step) in self.steps.iter().enumerate().filter(|(_, step)| step.is_armed && step.hit.is_none()) {
+            if let Some(advice) = core.cluster.detour(watch) {
+                core.recorder.advise_step(step.position, &advice);
+            }
+        }
+    }
+}
+
+/// Returns advice for a function pattern that matches nothing in the executables and libraries `files`. It points out
+/// a stale address or an inlined function, or else suggests similar names.
+fn unmatched_advice(pattern: &str, files: &[CodeFile]) -> String {
+    if pattern.contains("+0x") {
+        return "an address holds for one build only; take it from `list functions`, or search again".to_owned();
+    }
+
+    let descriptions: Vec<Description> = files.iter().map(CodeFile::describe).collect();
+    let mut inlined = descriptions.iter().flat_map(|file| &file.inlined);
+    // Debug information may lack the namespace.
+    let matches = |name: &&String| functions::matches(pattern, name) || pattern.ends_with(&format!("::{name}"));
+    if let Some(name) = inlined.find(matches) {
+        return format!("the compiler has inlined `{name}`, so wait for its caller, or for a function that it calls");
+    }
+
+    let names = descriptions.iter().flat_map(|file| &file.functions).flat_map(|function| &function.names);
+    let similar: Vec<String> =
+        functions::near(pattern, names.map(String::as_str)).iter().map(|name| format!("`{name}`")).collect();
+    let hint =
+        "`list functions` shows the names; it lacks functions that are inlined, stripped or selected by the loader";
+    if similar.is_empty() { hint.to_owned() } else { format!("did you mean {}? {hint}", similar.join(" or ")) }
+}

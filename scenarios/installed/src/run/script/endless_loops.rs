@@ -1,0 +1,45 @@
+//! Reports a server that is stuck in an endless loop as a liveness violation.
+//!
+//! The simulator detects a busy loop by its CPU time, and aborts the run. A loop that waits for another thread looks
+//! the same, although it would end on a real Linux. If that explanation is possible, the run has no verdict.
+
+use harness::{event::Text, plan::Nanos, run::Failure};
+
+use crate::{
+    facts::{Fact, frozen},
+    log_tail::display_line,
+    run::{core::Phase, parts::programs::Owner, world::World},
+};
+
+/// A busy loop counts as endless once the other threads have run for this much simulated time without ending it.
+pub const ENDLESS_AFTER: Nanos = Nanos::secs(10);
+
+/// Converts the `failure` that aborted a run into a liveness violation, if its cause is an endless loop in a server.
+///
+/// It returns `failure` unchanged if the loop may not be a bug, because it occurred during the first startup or an
+/// active fault. It does the same if the run already has a violation.
+pub fn report(world: &mut World<'_>, failure: Failure) -> Result<(), Failure> {
+    let Some(busy_loop) = world.cluster().endless_loop().cloned() else { return Err(failure) };
+    let Some(program) = busy_loop.program else { return Err(failure) };
+    let (Owner::Server(node), _) = world.programs().owner_and_host(program) else { return Err(failure) };
+
+    let may_await_end_of_fault = world.faults().any_active();
+    let is_starting = world.phase() == Phase::Start;
+    if !busy_loop.is_endless || may_await_end_of_fault || is_starting || world.recorder().has_violation() {
+        return Err(failure);
+    }
+
+    let location = busy_loop.location.map(|place| format!(", and was last seen in {place}")).unwrap_or_default();
+    let message = format!(
+        "the program is stuck in a loop: `{}` computes without end{location}",
+        display_line(&busy_loop.process)
+    );
+    let fact = Fact::Silent {
+        why: Text::from(message),
+        site: world.core().machine_kind(node),
+        missing_file: None,
+        headline: Some(frozen::ENDLESS_LOOP.to_owned()),
+    };
+    world.record_fact(node, fact);
+    Ok(())
+}

@@ -1,0 +1,80 @@
+//! Decides whether a run without a violation tested enough to count as a pass, and records what it could not check.
+
+use harness::{run::Failure, verdict::Class};
+
+use crate::{
+    run::{
+        core::Stop,
+        parts::{
+            clients::OperationCounts,
+            successes::{CALLS_PER_SUCCESS_MAX, HEALTHY_CALLS_MIN},
+        },
+        world::{World, workload::Stage},
+    },
+    spec::terms::CoverageGap,
+};
+
+/// Stops a run that found no violation, but tested too little to count as a pass. For example, a log file never
+/// appeared, or nearly all calls of a client function failed. Otherwise, it records what the run could not check.
+pub fn require_sufficient_testing(world: &mut World<'_>) -> Result<(), Stop> {
+    if !world.system().has_servers() {
+        return Ok(());
+    }
+    world.logs().require_log_files(world.core())?;
+    world.require_awaited_functions()?;
+    world.run_stage(Stage::Sufficiency)?;
+    require_successful_operations(world)?;
+    record_gaps(world);
+    Ok(())
+}
+
+/// Stops the run as `unarmed` if nearly all calls of some client function failed while no fault was active.
+fn require_successful_operations(world: &World<'_>) -> Result<(), Stop> {
+    for (function, counts) in world.clients().counts() {
+        let OperationCounts { begun_while_healthy: attempted, succeeded_while_healthy: succeeded, .. } = *counts;
+        if attempted >= HEALTHY_CALLS_MIN && succeeded * CALLS_PER_SUCCESS_MAX < attempted {
+            let name = function.name;
+            let error = counts.last_error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
+            return fail_as_unarmed(format!(
+                "while no fault lasted, only {succeeded} of {attempted} {name}s succeeded{error}"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Stops the run with the verdict `unarmed`, which is neither a pass nor a violation, because too few of its operations
+/// worked. `detail` is the message.
+pub fn fail_as_unarmed(detail: String) -> Result<(), Stop> {
+    Err(Stop::Failed(Failure { class: Class::Unarmed, check: "operations-succeed", detail }))
+}
+
+/// Records what this run could not check, regardless of its workloads: for example, the data if there is no client, or
+/// alarms if a server logged nothing.
+fn record_gaps(world: &mut World<'_>) {
+    if !world.statuses().any(|status| status.has_checks) {
+        world.record_gap(CoverageGap::NoClient);
+    }
+    if world.plan().steps.is_empty() {
+        world.record_gap(CoverageGap::NoFaults);
+    }
+
+    // For clients that take their operations from the run, `Stage::LastCalls` has already covered these functions.
+    let failing_functions: Vec<_> = world
+        .clients()
+        .successes()
+        .stuck_functions()
+        .map(|function| CoverageGap::AfterFaults.with(&[&function.name]))
+        .collect();
+    for gap in failing_functions {
+        world.record_gap(gap);
+    }
+
+    if !world.system().alarms.is_empty() {
+        for node in world.machines().members() {
+            if !world.logs().has_printed(node) {
+                world.record_gap(CoverageGap::SilentLog.with(&[&world.machine_name(node)]));
+            }
+        }
+    }
+}

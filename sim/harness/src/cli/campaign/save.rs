@@ -1,0 +1,123 @@
+//! Saves a failure to disk: its plan with the recorded outcome, a text report, an HTML report, and the state in which
+//! the run failed.
+//!
+//! Every file is first written under a temporary name and then renamed, so it is either complete or absent. Other
+//! modules use [`write_atomically`] for their files, too.
+
+use std::{
+    fs::{File, OpenOptions},
+    io::Write,
+    path::{Path, PathBuf},
+};
+
+use anyhow::Context;
+
+use crate::{
+    any::AnyPlan,
+    cli::{campaign::pool::FinishedJob, output::any_failure, report},
+    plan::{Nanos, vocabulary::HAND_WRITTEN},
+    report::page::Others,
+};
+
+/// The extension of the temporary file that [`write_atomically`] fills before it renames it. A killed process can leave
+/// such a file behind.
+pub const PARTIAL_EXTENSION: &str = "partial";
+
+/// The paths of the files that were saved for a failure.
+#[derive(Clone, Debug)]
+pub struct FailureFiles {
+    /// The plan, with its outcome in `[recorded]`.
+    pub plan: PathBuf,
+    /// The text report.
+    pub report: PathBuf,
+    /// The HTML report, unless the run collected no data for it.
+    pub page: Option<PathBuf>,
+    /// The state in which the run failed, if the `open` command can start the system from it.
+    pub state: Option<PathBuf>,
+    /// The time to pass to `replay --stop-at`, if the failure is a hang.
+    pub hangs_at: Option<Nanos>,
+}
+
+/// Writes the plan, reports and state of a failed run to `out_dir`, and creates that directory if necessary.
+///
+/// The files are named after the plan's scenario, seed and defects, so they replace those of an earlier run of it.
+pub fn save_failure(out_dir: &Path, plan: &AnyPlan, done: &FinishedJob, build: &str) -> anyhow::Result<FailureFiles> {
+    let FinishedJob { result, history, blame, .. } = done;
+    let backend = plan.system.backend;
+    std::fs::create_dir_all(out_dir).with_context(|| format!("cannot create the directory {}", out_dir.display()))?;
+
+    let defects: String = plan.defects.iter().chain(&plan.test_defects).map(|defect| format!("-{defect}")).collect();
+    let name = if plan.is_recording && plan.scenario == HAND_WRITTEN { "recording" } else { &plan.scenario };
+    let stem = format!("{name}-{}{defects}", plan.seed);
+    let file = |extension: &str| out_dir.join(format!("{stem}.{extension}"));
+    let page = history.as_ref().map(|_| file("html"));
+    let state = if result.state.is_some() && backend.can_open(plan) { Some(file("state")) } else { None };
+    let hangs_at = backend.hangs_at_ns(result).map(|time_ns| {
+        // `--stop-at` counts from the time at which the plan's steps began.
+        let elapsed_ns = time_ns.saturating_sub(result.stats.began_ns);
+        Nanos::millis(elapsed_ns / Nanos::millis(1).0)
+    });
+    let files = FailureFiles { plan: file("toml"), report: file("txt"), page, state, hangs_at };
+
+    write_atomically(&files.plan, &plan.to_saved_text(result, build))?;
+    write_atomically(&files.report, &any_failure::full_report_with_control(plan, done))?;
+    if let (Some(page), Some(history)) = (&files.page, history) {
+        report::write_html(page, &files.plan, plan, result, history, &Others::default(), blame.as_ref())?;
+    }
+    if let (Some(path), Some(state)) = (&files.state, &result.state) {
+        write_atomically(path, state)?;
+    }
+    Ok(files)
+}
+
+/// Creates or replaces a file atomically and durably. If writing fails, for example because the disk is full, the old
+/// content remains. Symbolic links are followed, and pipes and devices are written directly.
+pub fn write_atomically(path: &Path, text: &str) -> anyhow::Result<()> {
+    let resolved = std::fs::canonicalize(path);
+    let path = resolved.as_deref().unwrap_or(path);
+    if path.metadata().is_ok_and(|existing| !existing.is_file()) {
+        let written = OpenOptions::new().write(true).open(path).and_then(|mut file| file.write_all(text.as_bytes()));
+        return written.with_context(|| format!("cannot write {}", path.display()));
+    }
+
+    let partial = path.with_extension(format!("{}.{PARTIAL_EXTENSION}", std::process::id()));
+    let written = write_and_sync(&partial, text).and_then(|()| std::fs::rename(&partial, path));
+    if written.is_err() {
+        // Ignore a failed cleanup, so that the original error is reported.
+        let _ = std::fs::remove_file(&partial);
+    }
+    written.with_context(|| format!("cannot write {}", path.display()))?;
+    sync_parent_dir(path)
+}
+
+/// Creates or truncates a file, writes `text` to it, and waits until that is on disk.
+fn write_and_sync(path: &Path, text: &str) -> std::io::Result<()> {
+    let mut file = File::create(path)?;
+    file.write_all(text.as_bytes())?;
+    file.sync_all()
+}
+
+/// Syncs the directory that contains `path`, so that a newly created or renamed entry survives a power loss.
+pub fn sync_parent_dir(path: &Path) -> anyhow::Result<()> {
+    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    File::open(dir).and_then(|dir| dir.sync_all()).with_context(|| format!("cannot sync {}", dir.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn atomic_write_does_not_replace_links_or_devices() {
+        let dir = tempfile::tempdir().expect("a temporary folder");
+        let file = dir.path().join("file");
+        let link = dir.path().join("link");
+        std::fs::write(&file, "before").expect("the folder is writable");
+        std::os::unix::fs::symlink(&file, &link).expect("the folder is writable");
+        write_atomically(&link, "after").expect("the link leads to a writable file");
+        assert!(link.is_symlink());
+        assert_eq!(std::fs::read_to_string(&file).expect("the file exists"), "after");
+        write_atomically(Path::new("/dev/null"), "text").expect("the device accepts any text");
+        assert!(!Path::new("/dev/null").is_file());
+    }
+}

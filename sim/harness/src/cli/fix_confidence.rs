@@ -1,0 +1,102 @@
+//! The statistics that decide whether a failure is fixed, for `confirm` and for the corpus.
+//!
+//! Suppose that a failure occurred with k of N seeds, and then with none of M further seeds. If nothing changed, each
+//! of the k failures was equally likely to occur with any of the N + M seeds. So the probability that all of them fell
+//! among the first N is at most (N / (N + M))^k. This bound holds for every failure rate, and also if the first phase
+//! stops at the k-th failure.
+
+/// The highest probability that passes are mere luck at which `confirm` reports `fixed`, and `corpus prune` removes the
+/// last plan of a failure's cause.
+pub const FIXED_THRESHOLD: f64 = 1.0 / 128.0;
+
+/// The highest probability that passes are mere luck at which a corpus marks a failure as resolved. The next campaign
+/// can reverse that.
+pub const RESOLVED_THRESHOLD: f64 = 0.05;
+
+/// The significance level for the upper bound on the remaining failure rate: a bug with that rate would pass all seeds
+/// with this probability. It gives 95% confidence.
+const SIGNIFICANCE: f64 = 0.05;
+
+/// How often one cause of a failure occurred, and how many seeds passed afterwards.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize)]
+pub struct Sightings {
+    /// The number of seeds that failed.
+    pub failures: u64,
+    /// The number of seeds that ran to produce these failures, including the failing ones.
+    pub seeds: u64,
+    /// The number of later seeds that passed.
+    pub passes: u64,
+}
+
+impl Sightings {
+    /// Returns an upper bound on the probability that the passes are mere luck, and the failure is as frequent as
+    /// before.
+    pub fn luck(self) -> f64 {
+        let share = self.seeds.max(1) as f64 / (self.seeds.max(1) + self.passes) as f64;
+        share.powi(i32::try_from(self.failures).unwrap_or(i32::MAX))
+    }
+
+    /// Returns a clause that says how likely the passes are without a fix.
+    pub fn luck_in_words(self) -> String {
+        /// Odds beyond one in a million are printed as one in a million.
+        const ODDS_MAX: f64 = 1e6;
+
+        format!("without a fix, the chance of that is at most 1 in {}", (1.0 / self.luck()).min(ODDS_MAX) as u64)
+    }
+
+    /// Returns a clause that states the failure rate which the passes rule out with 95% confidence. Reports include it
+    /// because a fix may only have made the bug rarer.
+    pub fn ruled_out_rate_in_words(self) -> String {
+        let rate = 1.0 - SIGNIFICANCE.powf(1.0 / self.passes.max(1) as f64);
+        match (1.0 / rate) as u64 {
+            0 | 1 => "there are too few passes to estimate a failure rate".to_owned(),
+            one_in => {
+                format!("with 95% confidence, fewer than 1 in {one_in} seeds still fail; a rarer bug is not ruled out")
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn sightings(failures: u64, seeds: u64, passes: u64) -> Sightings {
+        Sightings { failures, seeds, passes }
+    }
+
+    #[test]
+    fn one_sighting_needs_nineteen_times_as_many_passes() {
+        assert_eq!(sightings(1, 100, 300).luck(), 0.25);
+        assert!(
+            sightings(1, 100, 1899).luck() > RESOLVED_THRESHOLD && sightings(1, 100, 1900).luck() <= RESOLVED_THRESHOLD
+        );
+        assert_eq!(sightings(7, 49, 49).luck(), FIXED_THRESHOLD);
+        assert_eq!([sightings(0, 9, 900).luck(), sightings(7, 7, 0).luck()], [1.0; 2]);
+    }
+
+    /// Sums the binomial distribution of the sightings, for rates from 1 in 10,000 to nearly 1.
+    #[test]
+    fn an_unfixed_bug_is_rarely_called_resolved_at_any_failure_rate() {
+        for (seeds, passes) in [(20, 4), (20, 20), (20, 400), (200, 100), (200, 4000)] {
+            for rate in (0..90).map(|step| 1e-4 * 1.1_f64.powi(step)) {
+                let mut chance = (1.0 - rate).powi(seeds);
+                let mut wrong = 0.0;
+                for failures in 1..=seeds {
+                    chance *= f64::from(seeds - failures + 1) / f64::from(failures) * rate / (1.0 - rate);
+                    if sightings(failures as u64, seeds as u64, passes as u64).luck() <= RESOLVED_THRESHOLD {
+                        wrong += chance * (1.0 - rate).powi(passes);
+                    }
+                }
+                assert!(wrong <= RESOLVED_THRESHOLD, "{seeds} seeds, {passes} passes, rate {rate}: {wrong}");
+            }
+        }
+    }
+
+    #[test]
+    fn more_passes_rule_out_a_lower_rate() {
+        assert!(sightings(7, 7, 200).ruled_out_rate_in_words().contains("fewer than 1 in 67 seeds"));
+        assert!(sightings(7, 7, 8).ruled_out_rate_in_words().contains("fewer than 1 in 3 seeds"));
+        assert!(sightings(7, 7, 0).ruled_out_rate_in_words().contains("too few passes"));
+    }
+}

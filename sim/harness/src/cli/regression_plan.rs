@@ -1,0 +1,256 @@
+//! Runs a saved plan as a regression test for a later build.
+//!
+//! A pass alone does not show that a bug is fixed: the step that triggered it may have had no effect this time, or the
+//! checker that caught it may be turned off. So a saved plan records the conditions of its failure, its *needs*.
+//!
+//! `replay`, `confirm` and `fuzz` wrap the plan in a [`RegressionPlan`], and pass each result through
+//! [`RegressionPlan::validate_pass`] before they count it. A `replay` that only compares a run with its recorded
+//! outcome skips that.
+
+use crate::{
+    any::AnyPlan,
+    cli::{campaign::known, input::Refused, output::text::inline, tested::Paths},
+    evidence::{Row, Term},
+    plan::{Needs, RecordedFailure},
+    result::RunResult,
+    verdict::{Class, Verdict},
+};
+
+/// The checker name in the verdict of a run that did not meet the conditions of its plan's recorded failure. No real
+/// checker has this name.
+pub const NEEDS_MET: &str = "needs-met";
+
+/// The maximum number of other seeds to try for a saved plan if, with its own seed, a step that the failure needed had
+/// no effect. That is common after a fix, which changes all timing.
+pub const RETRY_SEEDS: usize = 5;
+
+/// The advice that ends the verdict's message if a run passed without meeting the conditions of its plan's recorded
+/// failure.
+const UNMET_NEEDS_ADVICE: &str =
+    "adapt the plan, or remove what the failure does not need from its steps or its `[recorded.needs]`";
+
+/// The advice that ends the verdict's message if a pass does not count because the system file changed a setting that
+/// may hide the recorded failure.
+const CHANGED_SETTINGS_ADVICE: &str = "if the change cannot hide the failure, make it in the `system` of the plan, too";
+
+/// Whether [`RegressionPlan::validate_pass`] found that this run may have hit the recorded bug without reporting it,
+/// for example because a checker was newly relaxed or an entry of `known` accepted the failure.
+pub fn may_hide_failure(result: &RunResult) -> bool {
+    result.evidence.count(&Row::Hidden) > 0
+}
+
+/// A saved plan that is ready to run on the build under test, together with its recorded failure and the conditions
+/// that a pass must meet.
+#[derive(Clone)]
+pub struct RegressionPlan {
+    /// The plan to run, without its recorded outcome.
+    pub plan: AnyPlan,
+    /// The recorded violation, and the conditions under which it occurred. If this is `None`, every pass counts.
+    pub failure: Option<(RecordedFailure, Needs)>,
+    /// A sentence for each difference between the saved plan and `plan`, if it was moved to another system file.
+    pub differences: Vec<String>,
+    /// The settings that differ in the new system file, and that may hide the failure. If there are any, no pass
+    /// counts.
+    pub changed_settings: Vec<Term>,
+}
+
+/// The reason why a run does not count as a test of a saved plan's failure.
+struct Rejection {
+    /// The message for the run's new verdict.
+    detail: String,
+    /// Whether the run may have hit the bug without reporting it, rather than merely missing it.
+    may_hide_failure: bool,
+}
+
+impl RegressionPlan {
+    /// Prepares a saved plan to run with the system file, images and releases that it was saved with.
+    pub fn pinned(plan: &AnyPlan) -> Self {
+        let failure = Some(plan.recorded_failure()).filter(|failure| failure.verdict.class.is_violation());
+        let failure = failure.map(|failure| (failure, plan.recorded_needs()));
+        Self {
+            plan: AnyPlan { recorded: None, ..plan.clone() },
+            failure,
+            differences: Vec::new(),
+            changed_settings: Vec::new(),
+        }
+    }
+
+    /// Prepares a saved plan as a regression test for another build. Unlike [`Self::pinned`], it also sets conditions
+    /// for a pass if the plan has no recorded outcome, by deriving them from the plan's text.
+    fn for_other_build(plan: &AnyPlan) -> Self {
+        let mut regression = Self::pinned(plan);
+        if plan.recorded.is_none() {
+            regression.failure = Some((plan.recorded_failure(), plan.recorded_needs()));
+        }
+        regression
+    }
+
+    /// Prepares a saved plan to run with the current container images, and with the release directories in `paths`.
+    pub fn with_current_images(plan: &AnyPlan, paths: &Paths) -> Result<Self, Refused> {
+        let regression = Self::for_other_build(plan);
+        Ok(Self { plan: paths.renew(&regression.plan)?, ..regression })
+    }
+
+    /// Prepares a saved plan to run with another system file, given as the plan `setup`. The error says why the plan
+    /// does not suit that file, for example because a step names something that the file lacks.
+    pub fn with_system_file(plan: &AnyPlan, setup: &AnyPlan) -> Result<Self, String> {
+        let regression = Self::for_other_build(plan);
+        let system = plan.system;
+        if !setup.system.is(system) {
+            return Err("it tests another kind of system".to_owned());
+        }
+
+        let (moved, differences) = system.backend.rebase(&regression.plan, setup);
+        // Parsing the moved plan checks its steps against the new system file.
+        let plan = system.typed.parse(system, &moved.to_string()).map_err(|error| error.problem.to_string())?;
+        let changed_settings = match &regression.failure {
+            Some((failure, _)) => system.backend.changed_settings(&regression.plan, &plan, failure),
+            None => Vec::new(),
+        };
+        Ok(Self { plan, differences, changed_settings, ..regression })
+    }
+
+    /// Drops the conditions for a pass that another reproduction of the failure did without. `other` holds the
+    /// conditions of that reproduction.
+    ///
+    /// Plans from earlier releases record no needed steps. They adopt the steps of the first reproduction, which
+    /// `is_first` marks.
+    pub fn narrow_needs(&mut self, other: Needs, is_first: bool) {
+        let Some((_, needs)) = &mut self.failure else { return };
+        if is_first && needs.steps.is_empty() {
+            needs.steps.clone_from(&other.steps);
+        }
+        needs.narrow(&other);
+    }
+
+    /// Returns an indented line for each difference between the saved plan and the one that runs.
+    pub fn difference_lines(&self) -> String {
+        self.differences.iter().map(|difference| format!("  {}\n", inline(difference))).collect()
+    }
+
+    /// Returns a copy of the plan with another seed.
+    pub fn with_seed(&self, seed: u64) -> AnyPlan {
+        AnyPlan { seed, ..self.plan.clone() }
+    }
+
+    /// Returns a line for each thing that a passing run does not show about the recorded failure. The text is empty if
+    /// the run did not pass, or there is no such failure.
+    pub fn caveats(&self, result: &RunResult) -> String {
+        if self.failure.is_none() || result.verdict.class != Class::Pass {
+            return String::new();
+        }
+        let caveats = self.plan.system.backend.caveats(&self.plan, result);
+        caveats.iter().map(|sentence| format!("{}\n", inline(sentence))).collect()
+    }
+
+    /// Returns the seeds from 1 upwards, skipping the plan's own.
+    pub fn other_seeds(&self) -> impl Iterator<Item = u64> + use<> {
+        let own_seed = self.plan.seed;
+        (1..).filter(move |seed| *seed != own_seed)
+    }
+
+    /// Whether a run with this verdict reproduced the recorded failure.
+    pub fn is_reproduced_by(&self, verdict: &Verdict) -> bool {
+        self.failure.as_ref().is_some_and(|(failure, _)| failure.verdict.matches_fingerprint(verdict))
+    }
+
+    /// Whether a run is unarmed (proves nothing), and a step that the recorded failure needed had no effect in it.
+    /// Another seed may then do better. Call `validate_pass` on the result first.
+    pub fn missed_needed_step(&self, result: &RunResult) -> bool {
+        let is_needed = |step: &usize| self.failure.as_ref().is_some_and(|(_, needs)| needs.steps.contains(step));
+        result.verdict.class == Class::Unarmed && result.stats.idle_steps.iter().any(|idle| is_needed(&idle.step))
+    }
+
+    /// Changes a run's verdict to `unarmed` if it says nothing about whether the recorded failure is fixed. The new
+    /// verdict's message explains why.
+    ///
+    /// That applies to a pass that did not meet the failure's conditions, or in which `known` accepted the recorded
+    /// failure, and to a run that a different known failure ended early.
+    pub fn validate_pass(&self, result: &mut RunResult) {
+        let Some((failure, needs)) = &self.failure else { return };
+        let rejection = if result.verdict.class == Class::Pass {
+            self.check_pass(failure, needs, result)
+        } else {
+            self.check_other_failure(failure, result)
+        };
+        let Some(Rejection { detail, may_hide_failure }) = rejection else { return };
+
+        // A run that misses a step is only a lost opportunity. But a run that may hide the failure could be the very
+        // one that hit the bug, so passes with other seeds do not make up for it.
+        if may_hide_failure {
+            result.evidence.set(Row::Hidden, 1);
+        }
+        let Verdict { step, time_ns, trace, .. } = result.verdict;
+        result.set_verdict(Verdict::new(Class::Unarmed, NEEDS_MET, detail, step, time_ns, trace));
+    }
+
+    /// Returns why a passing run does not count as a test of the recorded failure, or `None` if it does. Also stores
+    /// the unmet conditions in `result.unmet_needs`.
+    fn check_pass(&self, failure: &RecordedFailure, needs: &Needs, result: &mut RunResult) -> Option<Rejection> {
+        let fingerprint = &failure.verdict.fingerprint;
+        if result.evidence.count(&Row::Known(fingerprint.clone())) > 0 {
+            let detail = format!("the run has its recorded failure, but `known` accepts it: {fingerprint}");
+            return Some(Rejection { detail, may_hide_failure: true });
+        }
+
+        let excuses = self.new_excuses(failure, needs, result);
+        let has_new_excuse = !excuses.is_empty();
+        result.unmet_needs = self.plan.system.backend.unmet_needs(&self.plan, result, needs);
+        result.unmet_needs.extend(self.changed_settings.iter().cloned());
+        let reasons = [self.unmet_conditions(needs, result), excuses].concat().join("; ");
+        if reasons.is_empty() {
+            return None;
+        }
+
+        let remedy = if self.changed_settings.is_empty() { UNMET_NEEDS_ADVICE } else { CHANGED_SETTINGS_ADVICE };
+        let detail = format!("the run passes, but proves nothing about the failure of its plan: {reasons}; {remedy}");
+        // A test case may be skipped or retried in exactly those runs in which it would fail.
+        let may_lack_test_case = result.cases.is_some() && !result.unmet_needs.is_empty();
+        Some(Rejection { detail, may_hide_failure: has_new_excuse || may_lack_test_case })
+    }
+
+    /// Rejects a run that ended in a known failure other than the recorded one, because it may have stopped before
+    /// reaching the bug. Returns `None` for any other run that did not pass.
+    fn check_other_failure(&self, failure: &RecordedFailure, result: &RunResult) -> Option<Rejection> {
+        let known = &self.plan.body.known_failures;
+        if self.is_reproduced_by(&result.verdict) || !known::accepts(known, &self.plan, result) {
+            return None;
+        }
+        let fingerprint = &result.verdict.fingerprint;
+        Some(Rejection {
+            detail: format!("a known failure has ended the run, and may hide the recorded one: {fingerprint}"),
+            may_hide_failure: known::share_an_entry(known, &failure.verdict.fingerprint, fingerprint),
+        })
+    }
+
+    /// Describes each excuse (an event that relaxes a checker) that could hide the recorded failure, and that occurred
+    /// in this run but not in the recorded one.
+    fn new_excuses(&self, failure: &RecordedFailure, needs: &Needs, result: &RunResult) -> Vec<String> {
+        let system = self.plan.system;
+        let new = result.evidence.excuses().filter(|excuse| !needs.excused.contains(excuse));
+        let hiding = new.filter(|excuse| system.backend.can_hide(excuse, failure));
+        hiding.map(|excuse| format!("it newly excused {}", system.describe_term(excuse))).collect()
+    }
+
+    /// Describes each condition of the recorded failure that a passing run did not meet: a needed step that had no
+    /// effect or is missing, a checker that checked nothing, and the entries of `result.unmet_needs`.
+    fn unmet_conditions(&self, needs: &Needs, result: &RunResult) -> Vec<String> {
+        let stats = &result.stats;
+        let mut clauses = Vec::new();
+        for idle in stats.idle_steps.iter().filter(|idle| needs.steps.contains(&idle.step)) {
+            clauses.push(format!("step {} (`{}`) did nothing: {}", idle.step, idle.kind, idle.why));
+        }
+        for step in needs.steps.iter().filter(|step| **step > self.plan.body.steps.len()) {
+            clauses.push(format!("the plan has no step {step}"));
+        }
+        if let Some(check) = &needs.check
+            && !stats.checks_reached.contains(check)
+        {
+            clauses.push(format!("`{check}` checked nothing"));
+        }
+        for term in &result.unmet_needs {
+            clauses.push(format!("it lacked {}", self.plan.system.describe_term(term)));
+        }
+        clauses
+    }
+}

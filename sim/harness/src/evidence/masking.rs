@@ -1,0 +1,90 @@
+//! Rewrites the strings in a run's result that may contain output of the programs under test.
+//!
+//! The `installed` crate uses this to mask secrets, so that they do not reach reports or saved plans.
+
+use super::{Assertion, Row, Term};
+use crate::{
+    failure::SubjectKind,
+    result::{RunResult, Story},
+    run::Outcome,
+};
+
+/// Applies `change` to each string in an outcome that may contain a program's output, for example to mask secrets. The
+/// `history` and `state` fields are left unchanged.
+pub fn change_texts(outcome: &mut Outcome, change: &dyn Fn(&str) -> String) {
+    let mut result = RunResult::from(outcome.clone());
+    result.change_texts(change);
+    *outcome = result.into();
+}
+
+impl RunResult {
+    /// Applies `change` to each string that may contain a program's output, for example to mask secrets. The `history`,
+    /// `state` and `notes` fields are left unchanged.
+    pub fn change_texts(&mut self, change: &dyn Fn(&str) -> String) {
+        let Self { verdict, failures, evidence, last_events, timeline, stats, cases, story, .. } = self;
+        let rewrite = |text: &mut String| *text = change(text);
+
+        if let Some(Story { timeline, subject, lines, .. }) = story.as_deref_mut() {
+            for line in timeline.iter_mut().chain(lines) {
+                rewrite(line);
+            }
+            rewrite(subject);
+        }
+        for line in last_events.iter_mut().chain(timeline) {
+            rewrite(line);
+        }
+        for idle_step in &mut stats.idle_steps {
+            rewrite(&mut idle_step.why);
+        }
+        for case in cases.iter_mut().flatten() {
+            rewrite(&mut case.name);
+        }
+
+        rewrite(&mut verdict.detail);
+        change_fingerprint(&mut verdict.fingerprint, &verdict.check, change);
+        for failure in failures {
+            change_fingerprint(&mut failure.fingerprint, &failure.check, change);
+            // The names of admin tables and invariants come from the system file, which the plan contains anyway.
+            if let Some(subject) = &mut failure.details.subject
+                && !matches!(subject.kind, SubjectKind::Admin | SubjectKind::Invariant)
+            {
+                rewrite(&mut subject.name);
+            }
+            rewrite(&mut failure.message);
+            rewrite(&mut failure.quoted);
+        }
+
+        let rows = std::mem::take(&mut evidence.0);
+        evidence.extend(rows.into_iter().map(|(row, count)| (change_row(row, change), count)));
+    }
+}
+
+/// Applies `change` to the part of a fingerprint after the checker's name. That name comes from Reenact, so it contains
+/// no secret. A fingerprint that does not start with it is left unchanged.
+fn change_fingerprint(fingerprint: &mut String, check: &str, change: &dyn Fn(&str) -> String) {
+    if let Some(rest) = fingerprint.strip_prefix(check) {
+        *fingerprint = format!("{check}{}", change(rest));
+    }
+}
+
+/// Applies `change` to the parts of an evidence row that may contain a program's output: the reason for an unmet
+/// obligation, the message of an assertion, or the fingerprint of a known failure.
+fn change_row(row: Row, change: &dyn Fn(&str) -> String) -> Row {
+    match row {
+        Row::Lacking(subject, why) => Row::Lacking(subject, change_names(why, change)),
+        Row::Against(subject, why) => Row::Against(subject, change_names(why, change)),
+        Row::Assertion(assertion, result) => {
+            Row::Assertion(Assertion { name: change(&assertion.name), ..assertion }, result)
+        }
+        Row::Known(fingerprint) => Row::Known(change(&fingerprint)),
+        other => other,
+    }
+}
+
+/// Applies `change` to each name in a term, but not to its kind.
+fn change_names(mut term: Term, change: &dyn Fn(&str) -> String) -> Term {
+    for name in term.0.iter_mut().skip(1) {
+        *name = change(name);
+    }
+    term
+}

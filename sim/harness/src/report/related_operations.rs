@@ -1,0 +1,39 @@
+//! Lists the client operations that are related to a violation, for the terminal.
+//!
+//! The last events of a run are not enough to explain a failure, because most of them are about other keys.
+
+use super::history::{Kind, Moment, RunHistory};
+
+/// The most client operations that the terminal lists for a violation.
+const OPERATIONS_MAX: usize = 8;
+
+/// Returns a line for each of the latest client operations that the violation contradicts, or that involve the same key
+/// or element. The lines are in time order.
+pub fn lines(history: &RunHistory) -> Vec<String> {
+    // If the violation names no object, every event counts as related, so the flag means nothing.
+    let is_related = |moment: &Moment| moment.related && !history.focus.is_empty();
+    let mut moments: Vec<&Moment> = history.moments.iter().filter(|moment| moment.kind == Kind::Client).collect();
+    moments.retain(|moment| moment.contradicted.is_some() || is_related(moment));
+
+    // Prefer contradicted operations, and after that the latest ones. This relies on a stable sort.
+    moments.reverse();
+    moments.sort_by_key(|moment| moment.contradicted.is_none());
+    moments.truncate(OPERATIONS_MAX);
+
+    moments.reverse();
+    moments.sort_by_key(|moment| moment.time_ns);
+    moments.into_iter().map(|moment| format_line(history, moment)).collect()
+}
+
+/// Formats a client event as a terminal line: its time, its client, its description, and why the violation contradicts
+/// it, if it does.
+fn format_line(history: &RunHistory, moment: &Moment) -> String {
+    let time = match moment.time_ns.checked_sub(history.began_ns) {
+        Some(elapsed_ns) => format!("{}.{:03}s", elapsed_ns / 1_000_000_000, elapsed_ns / 1_000_000 % 1000),
+        None => "set-up".to_owned(),
+    };
+    let lane = moment.lane.and_then(|lane| history.lanes.get(usize::from(lane)));
+    let client = lane.map_or("", |lane| &lane.name);
+    let why = moment.contradicted.as_ref().map_or_else(String::new, |why| format!(" ({why})"));
+    format!("{time:>9}  {client}: {}{why}", moment.text)
+}
