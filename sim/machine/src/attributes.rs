@@ -10,8 +10,8 @@ use crate::{
     kernel::user::{self, ATTRIBUTES},
 };
 
-/// Creates the files of `disk` in `directory`, as [`Disk::lay_out`] does, and moves their extended attributes from the
-/// old inodes to the new ones. Returns the disk with the new inodes.
+/// Writes the files of the disk model `disk` to the real `directory`, as [`Disk::lay_out`] does, and moves their
+/// extended attributes from the old inodes to the new ones. Returns the disk with the new inodes.
 pub fn lay_out(mut disk: Disk, directory: &Path) -> io::Result<Disk> {
     fs::create_dir_all(ATTRIBUTES)?;
     for entry in fs::read_dir(ATTRIBUTES)? {

@@ -1,7 +1,8 @@
 //! A single simulated machine, which runs one program per boot.
 //!
-//! Tests of storage libraries use it directly: they install a disk, boot the machine, and pass the resulting record to
-//! the disk model to find out what a power loss leaves. A [`Cluster`](crate::cluster::Cluster) uses it only for setup.
+//! Tests of storage libraries use it directly: they install a disk, boot the machine, and pass the recorded file
+//! operations to the disk model to find out what a power loss leaves. A [`Cluster`](crate::cluster::Cluster) uses it
+//! only for setup.
 
 use std::{
     fs::{self, File, OpenOptions, Permissions},
@@ -33,7 +34,7 @@ use crate::{
     root::{self, etc::RealEtc},
 };
 
-/// The most system calls in one boot.
+/// The most system calls in one boot. A program that makes more ends with [`Ended::TooLong`].
 const CALLS_MAX: u64 = 3_000_000;
 
 /// The most simulated time that one boot may take. It stops programs that poll forever.
@@ -63,7 +64,7 @@ pub enum Ended {
     TooLong,
     /// The program ran for too long without making a system call.
     Stuck,
-    /// The record, or one of the kernel model's fixed-size tables, filled up.
+    /// The log of file operations and output, or one of the kernel model's fixed-size tables, filled up.
     Full,
 }
 
@@ -72,7 +73,7 @@ pub enum Ended {
 pub struct Boot {
     /// The reason why the boot ended.
     pub ended: Ended,
-    /// The program's file operations, notes and output, in order.
+    /// The program's file operations, its output, and the notes that it wrote for the harness, in order.
     pub record: Vec<Entry>,
     /// The program's standard output and standard error, preceded by the shim's error message if it failed.
     pub output: String,
@@ -105,26 +106,30 @@ pub struct BootOptions {
 
 /// A simulated machine that runs one program at a time. An isolated process can create only one.
 pub struct Machine {
+    /// The kernel model, in the memory that the harness shares with the programs.
     pub(crate) memory: Memory,
+    /// The host's `/etc`, which the machine's root directory hides.
     pub(crate) real_etc: RealEtc,
     /// The files on the installed disk that do not belong to root, each with its owner's user ID.
     owners: Vec<(Inode, u32)>,
+    /// The version of the kernel model, which selects the fixes that apply.
     kernel_version: u32,
 }
 
 impl Machine {
-    /// Creates the machine. The calling process must be an isolated process, with the role `Control`.
+    /// Creates the machine. The caller must be the isolated process that [`run_isolated`](crate::run_isolated) starts.
     pub fn new() -> Result<Self, MachineError> {
         Self::with_files(&[])
     }
 
-    /// Creates a machine whose programs see the given files and directories in `/here`, read-only. The calling process
-    /// must be an isolated process, with the role `Control`.
+    /// Creates a machine whose programs see the given files and directories in `/here`, read-only. The caller must be
+    /// the isolated process that [`run_isolated`](crate::run_isolated) starts.
     pub fn with_files(here: &[PathBuf]) -> Result<Self, MachineError> {
         isolate::probe_syscall_user_dispatch().context("intercept system calls, which needs Linux 5.12 or newer")?;
         crate::needs::probe_seccomp().context("filter system calls")?;
 
-        let real_etc = root::build(here, true).context("make the file system of the machine")?;
+        let is_simulated = true;
+        let real_etc = root::build(here, is_simulated).context("make the file system of the machine")?;
         let machine_dir = Path::new(MACHINE_DIR);
         fs::write(machine_dir.join("shim"), shim::IMAGE).context("write the shim")?;
         for name in ["notes", "output", "errors"] {
@@ -159,7 +164,8 @@ impl Machine {
         self.kernel_version = version;
     }
 
-    /// Replaces the machine's disk. The files get new inodes, so the disk is returned with those.
+    /// Replaces the machine's files with those of `disk`. Returns `disk` with the real inodes that its files now have,
+    /// so that it matches the file operations of the next boot.
     pub fn install(&mut self, disk: Disk) -> Result<Disk, MachineError> {
         let mount_point = root::mount_empty_disk().context("mount the disk")?;
         let disk = disk.lay_out(mount_point).context("lay out the disk")?;
@@ -184,7 +190,8 @@ impl Machine {
         program.start(PROGRAM_PID, ("input", Input::Text), None)?;
         let process = PidFd::open(PROGRAM_PID).context("watch the program")?;
         let has_exited = |_now_ns| process.exits_within(Duration::ZERO);
-        let is_stuck = self.memory.wait([Duration::ZERO, SPIN_CHECK_INTERVAL], has_exited).is_err();
+        let grace = Duration::ZERO;
+        let is_stuck = self.memory.wait([grace, SPIN_CHECK_INTERVAL], has_exited).is_err();
 
         // Mapped files are tracked by inode, and the next disk reuses the same inodes.
         *self.memory.mapped_files() = Default::default();
@@ -274,6 +281,7 @@ pub fn kernel_settings(options: &BootOptions) -> Result<Settings, MachineError> 
     })
 }
 
+/// Reads a file's metadata, for callers that need its device or inode number.
 fn stat(path: impl AsRef<Path>) -> Result<fs::Metadata, MachineError> {
     fs::metadata(path).context("read a file's inode")
 }

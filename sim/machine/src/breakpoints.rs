@@ -1,8 +1,8 @@
 //! Chooses the functions that get a breakpoint at their entry.
 //!
-//! A function needs one for either of two reasons: a step waits for a pattern that matches its name, or the run counts
-//! how often the functions of the system under test are entered. The shim asks for the list when a process maps a code
-//! file for the first time in a run, and then sets the breakpoints itself.
+//! A function needs one for either of two reasons: a plan step waits for a function with a matching name, or the run
+//! counts how often the functions of the system under test are entered. The shim asks for the list when a process maps
+//! a code file for the first time in a run, and then sets the breakpoints itself.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -39,10 +39,11 @@ const RUNTIME_LIBRARY_PREFIXES: [&str; 7] =
 /// over them to continue from a breakpoint.
 const UNSTEPPABLE_INSTRUCTIONS: [&[u8]; 2] = [b"\x0f\x05", b"\xcc"];
 
-/// Chooses the function breakpoints in each code file that a run's programs map, and remembers what they stand for.
+/// Chooses the function breakpoints in each code file that a run's programs map, and remembers the function that each
+/// breakpoint belongs to.
 #[derive(Default)]
 pub struct BreakpointSelector {
-    /// The function name pattern of each *watch*, which is a step that waits for a function to be entered.
+    /// The function name pattern of each *watch*, which is a plan step that waits for a function to be entered.
     pub patterns: Vec<String>,
     /// Name patterns for the files in which function entries are counted, in addition to the system under test's own
     /// files. `None` if the run counts no entries at all.
@@ -99,7 +100,7 @@ impl CodeFile {
         isolate::with_mapped_file(&self.file, describe).unwrap_or_default()
     }
 
-    /// Returns the name by which steps refer to a function in this file.
+    /// Returns the name by which plan steps refer to a function in this file.
     ///
     /// A function without a symbol is named by its address and the file's hash, as in `server+0x1a40@5c1f09e2`, because
     /// another build may have a different function at that address.

@@ -39,6 +39,7 @@ impl Cluster {
         self.clock(host).set_drift(drift_ppm, now_ns);
     }
 
+    /// Returns the kernel model's clock for one machine.
     fn clock(&mut self, host: HostId) -> &mut Clock {
         &mut self.memory.net().clocks[host as usize]
     }

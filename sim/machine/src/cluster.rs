@@ -21,7 +21,7 @@
 //! | `libraries` | adds libraries to `/usr/lib` |
 //! | `programs`, `forks` | start programs, and report their exits |
 //! | `processes` | signals, kills and pauses processes |
-//! | `dispatch` | reads what programs did from the shim's record, and passes each entry on |
+//! | `dispatch` | reads the shim's log of what programs did, and passes each entry on |
 //! | `notes` | collects the lines that programs write to `/machine/notes` |
 //! | `watches` | stops the run right after file operations, messages and output |
 //! | `function_entries` | stops the run at function entries, or counts them |
@@ -117,7 +117,7 @@ pub type HostId = u32;
 pub type ProgramId = usize;
 
 /// A thread that uses this much CPU time without a system call is interrupted, to check whether it is spinning in a
-/// loop that waits for another thread. The check costs more than most programs compute between two calls.
+/// loop that waits for another thread. The check takes longer than most programs compute between two system calls.
 const SPIN_CHECK_INTERVAL: Duration = Duration::from_millis(8);
 
 /// The extra CPU time that a thread may use without a system call before it is first checked for spinning. Java often
@@ -132,11 +132,12 @@ const INITIAL_PID: u32 = 100;
 /// Add machines with [`Cluster::host`], and start programs with [`Cluster::start`]. Then call [`Cluster::go_on`] to let
 /// them run, and collect the results with the `take_` methods. Faults are injected between those calls.
 pub struct Cluster {
+    /// The kernel model, in the memory that the harness shares with the programs.
     pub(super) memory: Memory,
     /// The simulated network.
     pub wire: Wire,
-    /// Whether the disks report syncs as successful without making anything durable. A test of a system must detect the
-    /// data loss that this causes.
+    /// Whether the disks report syncs as successful without making anything durable. This shows whether a test is able
+    /// to detect data loss.
     pub syncs_do_nothing: bool,
     /// The disk space and the real time that the run may use.
     pub limits: Limits,
@@ -151,8 +152,11 @@ pub struct Cluster {
     real_etc: RealEtc,
     /// The processes that died of a signal since the last call of [`Cluster::take_deaths`].
     deaths: Vec<Death>,
+    /// The lines that programs wrote to [`NOTES`].
     notes: notes::Notes,
+    /// The root directories, initial files and shared volumes of the machines that run container images.
     roots: roots::Roots,
+    /// The copies of the user's project, on the machines that run the user's tests.
     workspaces: workspaces::Workspaces,
     /// The thread delays that [`Cluster::take_delays`] has not returned yet, in order.
     delays: Vec<Delay>,
@@ -160,6 +164,7 @@ pub struct Cluster {
     pub(super) progress: crate::progress::ProgressReporter,
     /// The label bits for the next program that starts. See [`Cluster::label_next_program`].
     next_labels: u8,
+    /// The system calls that the caller asked to be told about, and has not taken yet.
     watch_reports: watches::WatchReports,
     seed: Seed,
     /// The simulated machines, indexed by [`HostId`].
@@ -227,11 +232,12 @@ impl Cluster {
         })
     }
 
-    /// Runs the programs and the network until the simulated time `until_ns`. Returns earlier if the caller has
-    /// something to take: an event, a death, a note, a watched call or an awaited function entry.
+    /// Runs the programs and the network until the simulated time `until_ns`. Returns earlier if one of the `take_`
+    /// methods has something to report: a program's output, exit or crash, a line in [`NOTES`], or a system call or
+    /// function entry that the caller is watching for.
     pub fn go_on(&mut self, until_ns: u64) -> Result<(), MachineError> {
         loop {
-            // Read the record first, so that a program's last output is reported before its exit.
+            // Read the shim's log first, so that a program's last output is reported before its exit.
             if self.memory.kernel().recorded > 0 {
                 self.drain_record();
             }
@@ -262,8 +268,8 @@ impl Cluster {
             || !self.notes.lines.is_empty()
     }
 
-    /// Blocks while programs run, until the harness gets the turn back. Fails if a thread gets stuck, if the run
-    /// exceeds one of its [`Limits`], or if a program needs something that the kernel model doesn't support.
+    /// Blocks while programs run, until the scheduler lets the harness run again. Fails if a thread gets stuck, if the
+    /// run exceeds one of its [`Limits`], or if a program needs something that the kernel model doesn't support.
     fn wait_for_harness_turn(&mut self) -> Result<(), MachineError> {
         let limits = self.limits;
         let now_ns = self.now_ns();
@@ -303,8 +309,8 @@ impl Cluster {
         self.memory.kernel().costs[host as usize]
     }
 
-    /// Kills all programs. Returns the real user and system CPU seconds that the harness and the programs used, and the
-    /// number of times that a thread was found spinning in a loop without system calls.
+    /// Kills all programs. Returns the real CPU seconds, as `[user, system]`, that the harness and the programs used,
+    /// and the number of times that a thread was found spinning in a loop without system calls.
     pub fn stop(&mut self) -> ([f64; 2], u64) {
         for host in 0..self.hosts.len() as HostId {
             self.kill(host);
@@ -313,7 +319,8 @@ impl Cluster {
         (isolate::cpu_seconds(), self.memory.kernel().spins)
     }
 
-    /// Turns on the fixes of a [kernel version](crate::kernel::version). Call it before the first program starts.
+    /// Selects a [version of the kernel model](crate::kernel::version), which turns on the fixes in that version. Call
+    /// it before the first program starts.
     ///
     /// Two fixes have their own methods, because old plans can turn them on individually: [`Self::serve_names`] and
     /// [`Self::wake_at_epoll_ctl`].

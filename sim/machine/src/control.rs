@@ -24,8 +24,8 @@ const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The environment variable that tells a new instance of this executable its [`Role`].
 pub const ROLE_VARIABLE: &str = "REENACT_MACHINE";
 
-/// The line that an isolated process prints just before its response. It is needed because the executable may be a test
-/// binary, and Rust's test harness prints lines of its own.
+/// The line that an isolated process prints just before its response, so that the parent can find where that starts. It
+/// is needed because the executable may be a test binary, and Rust's test harness prints lines of its own.
 const RESPONSE_MARKER: &str = "--- the answer of the machine ---\n";
 
 /// The purpose for which this instance of the executable was started.
@@ -163,7 +163,8 @@ pub fn ask<T: DeserializeOwned>(request: &impl Serialize, arguments: &[&str]) ->
     ask_with(request, &[], arguments).map(|(response, _)| response)
 }
 
-/// Like [`ask`], but both the request and the response can carry raw bytes that are too large for JSON.
+/// Starts an isolated process and sends it `request`, like [`ask`], but both sides can attach raw bytes that are too
+/// large for JSON. Returns the response and the bytes that were attached to it.
 ///
 /// The isolated process reads `bytes` with [`attached`], and sends its own with [`answer_with`].
 pub fn ask_with<T: DeserializeOwned>(
@@ -174,7 +175,8 @@ pub fn ask_with<T: DeserializeOwned>(
     ask_watched(request, bytes, arguments, Watcher::NONE)
 }
 
-/// Like [`ask_with`], but `watcher` receives the isolated process's progress lines and can cancel it.
+/// Starts an isolated process, sends it `request` and `bytes`, and returns its response and attached bytes, like
+/// [`ask_with`]. Meanwhile, `watcher` receives the process's progress lines and can cancel it.
 pub fn ask_watched<T: DeserializeOwned>(
     request: &impl Serialize,
     bytes: &[&[u8]],

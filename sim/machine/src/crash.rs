@@ -96,13 +96,15 @@ pub fn describe_address(pid: u32, address: u64) -> Option<String> {
 
 /// Returns a stack trace for a report, innermost frame first, of a thread that waits with these registers.
 ///
-/// Frames in the language runtime are left out. A frame without a symbol is shown as `file+offset`.
+/// Frames in the language runtime are left out. A frame without a symbol is shown as `file+offset`. Returns `None` if
+/// the process cannot be inspected.
 pub fn frame_names(pid: u32, registers: Registers) -> Option<Vec<String>> {
     let process = InspectedProcess::open(pid)?;
     Some(process.unwind(registers).iter().filter_map(Frame::name).collect())
 }
 
-/// Returns a stack trace like [`frame_names`], for a thread that is blocked in a system call.
+/// Returns the function names on the stack of a thread that is blocked in a system call, innermost first, as
+/// [`frame_names`] does. Returns `None` if the process cannot be inspected.
 pub fn blocked_frame_names(pid: u32, [rip, rsp, rbp]: Registers) -> Option<Vec<String>> {
     // If the shim has patched the call into a jump, the thread resumes in a stub outside the program's code. The stub
     // ends with `cmp rax, imm32` and a `jmp rel32` back into the program, so unwinding starts at that jump's target.
@@ -118,7 +120,8 @@ pub fn blocked_frame_names(pid: u32, [rip, rsp, rbp]: Registers) -> Option<Vec<S
 }
 
 impl InspectedProcess {
-    /// Reads a process's executable path and mappings from `/proc`, and opens its memory.
+    /// Reads a process's executable path and mappings from `/proc`, and opens its memory. Returns `None` if any of that
+    /// fails, for example because the process exited.
     pub fn open(pid: u32) -> Option<Self> {
         let proc_dir = root::real_proc_dir(pid)?;
         let program = proc_dir.join("exe").read_link().ok()?;

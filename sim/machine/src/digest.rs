@@ -34,7 +34,8 @@ const CHUNK_BYTES: usize = 1 << 17;
 pub struct Snapshot {
     /// The hash of those properties and of the files' contents, in hexadecimal.
     pub hash: String,
-    /// The hash of the files' inodes and ctimes. It makes two snapshots differ even after a change that was undone.
+    /// The hash of the files' inodes and ctimes. It makes two snapshots differ even if a file was changed and then
+    /// restored between them.
     stamps: String,
 }
 

@@ -35,7 +35,7 @@ impl Loss {
 }
 
 /// Returns the operations that a disk actually performs. If `lies` is set, the disk acknowledges syncs but ignores
-/// them, so they are removed.
+/// them, so the result contains no syncs.
 pub fn seen(operations: impl Iterator<Item = Timed>, lies: bool) -> Vec<Timed> {
     let performed = |(at_ns, operation): Timed| {
         let operation = if lies { operation.without_sync()? } else { operation };
@@ -50,7 +50,8 @@ pub fn lose_power(disk: Disk, operations: &[Timed], now_ns: u64, model: DiskMode
     lose_power_with_override(disk, operations, now_ns, (model, seed), (None, None))
 }
 
-/// Like [`lose_power`], with two options for the runs that explain a failure.
+/// Applies `operations` to `disk` and simulates a power loss, like [`lose_power`]. It has two more options, for the
+/// reruns that find out which lost changes caused a failure.
 ///
 /// If `forced` is given, it dictates the disk model and the lost changes, instead of `model` and `seed`. If
 /// `description` is given, it receives the number of pending changes and a description of each lost one.

@@ -83,10 +83,12 @@ pub fn inject_into_child(pid: u32) -> io::Result<()> {
     if !libc::WIFSTOPPED(status) {
         return Err(io::Error::other("it ended early"));
     }
-    inject(pid, true)
+    let is_first = true;
+    inject(pid, is_first)
 }
 
-/// Attaches with `ptrace` to a thread that is about to call `execve`. The thread is not stopped until then.
+/// Attaches with `ptrace` to a thread that is about to call `execve`, so that [`inject_after_exec`] can load the shim
+/// into the new program. The thread keeps running until that call.
 pub fn attach(tid: u32) -> io::Result<()> {
     let options = libc::PTRACE_O_TRACEEXEC | libc::PTRACE_O_EXITKILL;
     // SAFETY: the request takes no pointers.
@@ -103,7 +105,8 @@ pub fn inject_after_exec(tid: u32, pid: u32) -> io::Result<()> {
             return Err(io::Error::other("the process ended in it"));
         }
         if status >> 8 == EXEC_EVENT {
-            return inject(stopped_tid, false);
+            let is_first = false;
+            return inject(stopped_tid, is_first);
         }
 
         let signal = libc::WSTOPSIG(status);
@@ -146,8 +149,9 @@ fn wait(pid: pid_t, flags: i32) -> io::Result<i32> {
     Ok(status)
 }
 
-/// Copies the loader into a traced process that is stopped before its first instruction, makes it continue there, and
-/// detaches. `is_first` tells the shim that the harness started this program, rather than another program's `execve`.
+/// Copies the shim's loader into a traced process that is stopped before its first instruction, makes the process
+/// continue in the loader, and detaches. `is_first` tells the shim that the harness started this program, rather than
+/// another program's `execve`.
 fn inject(pid: pid_t, is_first: bool) -> io::Result<()> {
     // SAFETY: the structure consists of integers, for which zero is valid.
     let mut registers: user_regs_struct = unsafe { std::mem::zeroed() };
@@ -174,13 +178,15 @@ fn inject(pid: pid_t, is_first: bool) -> io::Result<()> {
     check_errno(unsafe { libc::ptrace(libc::PTRACE_DETACH, pid, 0, 0) })
 }
 
-/// Reads the address of the vDSO from the auxiliary vector on a new program's stack.
+/// Reads the address of the vDSO, over which the shim's loader is written, from the auxiliary vector on a new program's
+/// stack.
 ///
 /// The initial stack contains `argc`, the argument pointers and a null, the environment pointers and a null, and then
 /// the auxiliary vector's key-value pairs.
 fn find_vdso(pid: pid_t, stack_pointer: i64) -> io::Result<i64> {
     const AT_SYSINFO_EHDR: i64 = 33;
     let argument_count = peek(pid, stack_pointer)?;
+    // Skip `argc`, the argument pointers and their null.
     let mut address = stack_pointer + WORD_BYTES * (argument_count + 2);
 
     // Skip the environment.

@@ -43,6 +43,9 @@ pub use self::{
 };
 use crate::kernel::full::DESCRIPTORS;
 
+/// The user and group ID of root.
+const ROOT_ID: u32 = 0;
+
 /// The namespaces that a run gets in addition to its user namespace.
 const NAMESPACES: UnshareFlags = UnshareFlags::NEWNS
     .union(UnshareFlags::NEWNET)
@@ -66,11 +69,12 @@ pub fn isolate(command: &mut Command) {
     unsafe { command.pre_exec(enter) };
 }
 
-/// Like [`isolate`], but for commands on the real kernel, which keep the user's resource limits and umask. With
-/// `has_network`, the command stays in the host's network namespace.
+/// Makes `command` start as PID 1 in new namespaces, like [`isolate`], but keeps the user's resource limits and umask.
+/// It is for commands that run on the real kernel, without simulation. With `has_network`, the command stays in the
+/// host's network namespace.
 ///
-/// If the caller is root, no user namespace is created unless that is necessary, so all of the host's users remain
-/// available.
+/// If the caller is root, this creates a user namespace only if the other namespaces cannot be created without one. All
+/// of the host's users then usually remain available.
 pub fn isolate_for_user(command: &mut Command, has_network: bool) {
     let namespaces = if has_network { NAMESPACES.difference(UnshareFlags::NEWNET) } else { NAMESPACES };
     let parent = process::getpid();
@@ -78,7 +82,7 @@ pub fn isolate_for_user(command: &mut Command, has_network: bool) {
         // SAFETY: the flags do not include `CLONE_FILES`, so all file descriptors stay valid.
         let has_entered = process::getuid().is_root() && unsafe { thread::unshare_unsafe(namespaces) }.is_ok();
         if !has_entered {
-            enter_user_namespace(0, namespaces)?;
+            enter_user_namespace(ROOT_ID, namespaces)?;
         }
         become_init(parent)
     };
@@ -88,11 +92,11 @@ pub fn isolate_for_user(command: &mut Command, has_network: bool) {
 
 /// Moves this process into all the namespaces of a run, as root. Only its future children join the PID namespace.
 pub fn enter_namespaces() -> io::Result<()> {
-    enter_user_namespace(0, NAMESPACES)
+    enter_user_namespace(ROOT_ID, NAMESPACES)
 }
 
-/// Moves this process into a new user namespace, and into the `others`. The user namespace has a single user and a
-/// single group, both numbered `id`, which map to this process's current ones.
+/// Moves this process into a new user namespace, and into new namespaces of the kinds in `others`. The user namespace
+/// has a single user and a single group, both numbered `id`, which map to this process's current ones.
 fn enter_user_namespace(id: u32, others: UnshareFlags) -> io::Result<()> {
     let outer_user = process::getuid().as_raw();
     let outer_group = process::getgid().as_raw();
@@ -113,7 +117,7 @@ pub fn pretend_user(command: &mut Command, user: u32) {
 /// Forks, and returns only in the child, which is PID 1 of the PID namespace that this process has just created. The
 /// calling process stays behind, waits for the child, and exits with its exit code.
 ///
-/// Both are killed when `parent`, the process that spawned the caller, dies. Fails if that has happened already.
+/// Both are killed when `parent`, the process that spawned the caller, dies. Fails if `parent` is already dead.
 fn become_init(parent: Pid) -> io::Result<()> {
     // This must follow the creation of the user namespace, which would reset it.
     die_with_parent()?;
@@ -149,8 +153,8 @@ fn write_proc_file(path: &CStr, text: std::fmt::Arguments<'_>) -> io::Result<()>
     Ok(())
 }
 
-/// Restores the default action for `SIGCHLD` in `command`, so that it can wait for its children. It could not if it
-/// inherited an ignored `SIGCHLD` from whatever started this process.
+/// Restores the default action for `SIGCHLD` in `command`, so that it can wait for its children. Waiting would fail if
+/// the command inherited an ignored `SIGCHLD` from whatever started this process.
 pub fn notice_children(command: &mut Command) {
     // SAFETY: the closure only makes a system call and does not allocate, so it can run after `fork`.
     unsafe { command.pre_exec(|| reset_signals(libc::SIGCHLD..=libc::SIGCHLD)) };
@@ -171,8 +175,8 @@ fn reset_signals(signals: RangeInclusive<libc::c_int>) -> io::Result<()> {
     Ok(())
 }
 
-/// Resets the `SIGCHLD` action and the umask, which would change how programs behave, and arranges for all inherited
-/// descriptors except the standard streams to be closed, so that programs cannot reach them.
+/// Resets the `SIGCHLD` action and the umask, because inherited values would change how programs behave. Also makes
+/// `execve` close all inherited descriptors except the standard streams, so that programs cannot reach them.
 fn reset_inherited_state() -> io::Result<()> {
     reset_signals(libc::SIGCHLD..=libc::SIGCHLD)?;
     process::umask(Mode::WGRP | Mode::WOTH);

@@ -31,9 +31,9 @@
 //! | `memory` | gives the harness access to the kernel model, and passes the turn to and from programs |
 //! | `mapped` | finds the pages of a memory-mapped file that may have changed |
 //! | `watchdog` | decides when to interrupt a thread that makes no system calls, and when to give up on it |
-//! | [`record`] | parses the record |
+//! | [`record`] | parses the log of file operations and output |
 //! | `output` | decodes the programs' output as UTF-8 |
-//! | [`disk`] | applies the record to the disk model in the `disks` crate |
+//! | [`disk`] | applies the logged file operations to the disk model in the `disks` crate |
 //! | `attributes` | preserves extended attributes across a power loss |
 //! | `root` | builds the file system that programs see |
 //! | `workspace` | gives a test a copy of the user's project, and the rest of its environment |

@@ -4,8 +4,9 @@
 //! mapping, and compares the two from time to time. For a large mapping, it asks the harness which pages are worth
 //! comparing: those that may have changed and are not holes in the file.
 //!
-//! The list may be longer on one host than on another, but it never misses a changed page, so the record is the same on
-//! all hosts. Holes are found with `lseek`. `mincore` would not need a descriptor, but it misses swapped-out pages.
+//! The list may be longer on one host than on another, but it never misses a changed page, so the recorded writes are
+//! the same on all hosts. Holes are found with `lseek`. `mincore` would not need a descriptor, but it misses
+//! swapped-out pages.
 //!
 //! | module | contents |
 //! |---|---|
@@ -32,6 +33,7 @@ use crate::{
     root,
 };
 
+/// The size of a memory page. This module numbers the pages of files and of memory in this unit.
 const PAGE_BYTES: u64 = 4096;
 
 /// A page range that covers the whole of any file.
@@ -48,6 +50,7 @@ pub struct MappedFiles {
     /// The inodes of the files whose holes are compared like data. An inode stays here for good, because the harness no
     /// longer knows which of the file's pages once held data.
     holes_unknown: BTreeSet<u64>,
+    /// The pages of each mapping that may have changed since the shim last compared them with its copy.
     changes: ChangeTracker,
 }
 
@@ -60,7 +63,9 @@ struct OpenFile {
 }
 
 impl MappedFiles {
-    /// Handles the request that the shim in process `pid` has put in `pages`, and writes any response there.
+    /// Handles the request that the shim in process `pid` put in `pages`, and writes any response there. The shim
+    /// reports when a file is mapped, unmapped or changed, and asks which pages it must compare with its copy to find
+    /// writes through `mmap`.
     pub fn handle_request(&mut self, pages: &mut Pages, pid: u32) {
         let inode = pages.inode;
         let range = pages.range[0]..pages.range[1];
@@ -102,7 +107,7 @@ impl MappedFiles {
     }
 
     /// Opens a file through the `descriptor` with which process `pid` is mapping it, so that its holes can be found.
-    /// Does nothing if the descriptor is -1, if too many files are open, or if it is too late to track the holes.
+    /// Does nothing if the descriptor is -1, if too many files are open, or if the file is already in `holes_unknown`.
     fn keep_open(&mut self, inode: u64, pid: u32, descriptor: i32) {
         if descriptor < 0 {
             return;
@@ -118,8 +123,8 @@ impl MappedFiles {
         }
     }
 
-    /// Responds to a `List` or `ListMore` request with as many as fit of the pages that the shim must compare, and
-    /// marks them as compared.
+    /// Responds to a `List` or `ListMore` request with the pages that may have changed, which the shim must compare
+    /// with its copy. Lists as many as fit in `pages`, and marks those as compared.
     fn list_pages_to_compare(&mut self, pages: &mut Pages) {
         let inode = pages.inode;
         let [start, end] = pages.range;
@@ -154,7 +159,7 @@ impl OpenFile {
 }
 
 /// Finds the first run of pages in `file` that hold data, searching the pages `start..end`. The run may extend past
-/// `end`.
+/// `end`. Returns `None` if those pages are all holes, or if the search fails.
 fn next_data_extent(file: &File, start: u64, end: u64) -> Option<Range<u64>> {
     let data_offset = seek(file, SeekFrom::Data(start * PAGE_BYTES)).ok()?;
     let first_page = data_offset / PAGE_BYTES;

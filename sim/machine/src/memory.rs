@@ -1,8 +1,8 @@
 //! The harness's access to the kernel model, which lives in memory that it shares with every simulated process.
 //!
 //! There are no locks. Instead, only one party runs at a time: the one that has *the turn*. The harness may use the
-//! model while it has the turn, while no program exists, or while the thread with the turn waits for it to handle a
-//! request.
+//! model in three cases: while it has the turn, while no program exists, and while the running thread is waiting for
+//! the harness to handle a request.
 //!
 //! | module | contents |
 //! |---|---|
@@ -56,8 +56,8 @@ use crate::{
 pub struct Memory {
     /// The start of the mapping, which contains a whole [`Layout`] and is never unmapped.
     shared: *mut Shared,
-    /// The file that receives the transcript of system calls, or the first error from writing to it. `None` if no
-    /// transcript was requested.
+    /// The file that receives the *transcript*, a line of text for each system call, or the first error from writing to
+    /// it. `None` if no transcript was requested.
     transcript_file: Option<io::Result<File>>,
     breakpoint_selector: BreakpointSelector,
     mapped_files: MappedFiles,
@@ -156,8 +156,8 @@ impl Memory {
         unsafe { (&mut (*self.shared).kernel, &mut (*self.shared).net) }
     }
 
-    /// The atomic state of the thread in `slot`, including the futex word on which it waits for the turn. This may be
-    /// used while programs are running.
+    /// The atomic state of the thread in `slot`, including the futex word on which it sleeps until it may run. This may
+    /// be used while programs are running.
     pub fn shared_thread(&self, slot: u32) -> &SharedThread {
         // SAFETY: the mapping is valid, and all of the fields are atomic.
         unsafe { &(*self.shared).turns[slot as usize] }
@@ -199,13 +199,14 @@ impl Memory {
         unsafe { &mut (*self.layout()).delays }
     }
 
-    /// The settings and the log for stalling threads before individual instructions.
+    /// The settings and the log for suspending threads before individual instructions, which exposes races.
     pub fn stalls(&mut self) -> &mut Stalls {
         // SAFETY: the mapping is valid, and no program is running.
         unsafe { &mut (*self.layout()).stalls }
     }
 
-    /// A recording run's notes on which stall points access memory that several threads share.
+    /// The data that shows, for each instruction before which a thread can stall, whether it accessed memory that
+    /// several threads share. Only a run that records this fills it in.
     pub fn sharing(&mut self) -> &mut Sharing {
         // SAFETY: the mapping is valid, and no program is running.
         unsafe { &mut (*self.layout()).sharing }
@@ -230,8 +231,8 @@ impl Memory {
         &mut self.mapped_files
     }
 
-    /// Returns `[rip, rsp, rbp]` and the system call number of the thread in `slot`, from when it last gave up the
-    /// turn.
+    /// Returns `[rip, rsp, rbp]` and the system call number of the thread in `slot`, from when it last stopped running.
+    /// The registers are enough to unwind its stack.
     pub fn blocked_call(&mut self, slot: usize) -> ([u64; 3], usize) {
         // SAFETY: the mapping is valid, and no program is running.
         unsafe { &(*self.layout()).crash }.wait_sites[slot]
@@ -243,9 +244,9 @@ impl Memory {
         self.crash_stacks.remove(&process).unwrap_or_default()
     }
 
-    /// Tells the kernel model that the files of a freshly laid out disk are allocated up to their full length, even
-    /// where their trailing zeros were left as a hole. Otherwise a log that a program filled with zeros would lose its
-    /// blocks. Does nothing on kernel versions that do not track blocks.
+    /// Tells the kernel model that the files of a disk that was just written out are allocated up to their full length,
+    /// even where their trailing zeros were left as a hole. Otherwise a log that a program filled with zeros would lose
+    /// its blocks. Does nothing in old versions of the kernel model, which do not track blocks.
     pub(crate) fn mark_blocks_allocated(&mut self, disk: &Disk) -> io::Result<()> {
         if !self.kernel().schedule.has_fix(Fix::AllocatedBlocks) {
             return Ok(());
@@ -270,8 +271,8 @@ impl Memory {
         transcript
     }
 
-    /// Moves the text in the shared transcript buffer to the transcript file. After a write error, the text is dropped,
-    /// and the error is kept for [`Memory::end_transcript`].
+    /// Moves the lines that the shim logged for system calls from the shared buffer to the transcript file. After a
+    /// write error, the text is dropped, and the error is kept for [`Memory::end_transcript`].
     fn flush_transcript(&mut self) {
         // SAFETY: the mapping is valid, and no program is running.
         let text = unsafe { &mut (*self.shared).transcript }.take();
@@ -282,7 +283,8 @@ impl Memory {
         }
     }
 
-    /// Writes the rest of the transcript and closes its file. Returns the first error from writing to that file.
+    /// Writes the remaining lines of the system call transcript, and closes its file. Returns the first error from
+    /// writing to that file.
     pub fn end_transcript(&mut self) -> io::Result<()> {
         self.flush_transcript();
         match self.transcript_file.take() {

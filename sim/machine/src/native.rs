@@ -35,7 +35,8 @@ impl RealKernel {
     /// Sets up the file system and the network for machines with the names `hosts`. Programs see the files `here` in
     /// `/here`. The calling process must have the role [`Control`](super::Role::Control).
     pub fn new(hosts: &[String], here: &[PathBuf]) -> Result<Self, MachineError> {
-        let real_etc = root::build(here, false).context("make the file system of the machine")?;
+        let is_simulated = false;
+        let real_etc = root::build(here, is_simulated).context("make the file system of the machine")?;
         root::mount_empty_disk().context("mount the disk")?;
         root::etc::write_hosts_file(&format!("127.0.0.1 {}\n", hosts.join(" ")))
             .context("write the names of the hosts")?;

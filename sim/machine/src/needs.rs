@@ -29,7 +29,7 @@ struct Need {
     probe: fn() -> io::Result<()>,
 }
 
-/// Identifies the needs for which a failed probe calls for a special remedy.
+/// Identifies the required kernel features for which a failed probe calls for a special remedy.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum NeedKind {
     /// Syscall user dispatch. If the call is unknown, the kernel is to blame, even in a container.
@@ -143,7 +143,8 @@ pub fn differences() -> Vec<String> {
     warnings
 }
 
-/// Runs the probes of `NEEDS[..=last]` in a new child process, and returns the first error.
+/// Tries the kernel features `NEEDS[..=last]` in a new child process, and returns the first error. The earlier probes
+/// are repeated because each probe may rely on their effects.
 fn run_probes_through(last: usize) -> io::Result<()> {
     // The command is never executed, because the hook either exits or fails.
     let mut command = Command::new("/");
@@ -211,6 +212,8 @@ struct HostRestrictions {
 }
 
 impl HostRestrictions {
+    /// Reads the restrictions from this process's environment, from the files that container engines create, and from
+    /// the kernel settings.
     fn detect() -> Self {
         Self {
             is_pod: std::env::var_os("KUBERNETES_SERVICE_HOST").is_some(),
@@ -224,7 +227,8 @@ impl HostRestrictions {
         }
     }
 
-    /// Tells the user what to change, after the probe for a `need` of this kind failed with `error`.
+    /// Returns advice on what the user should change, after the probe for a kernel feature of the kind `need` failed
+    /// with `error`.
     fn remedy(&self, need: NeedKind, error: &io::Error) -> String {
         let is_unknown_call = matches!(error.raw_os_error(), Some(libc::ENOSYS | libc::EINVAL));
         let is_containerised = self.is_pod || self.is_container;
@@ -286,18 +290,26 @@ mod tests {
             host.remedy(NEEDS[need_index].kind, &io::Error::from_raw_os_error(errno))
         };
 
+        // Indices into `NEEDS`.
+        const INTERCEPTION: usize = 0;
+        const NAMESPACES: usize = 1;
+        const CHOSEN_PIDS: usize = 6;
+        const PTRACE: usize = 8;
+
         let ubuntu = || HostRestrictions {
             sysctl_fixes: vec![format!("{}=0", APPARMOR_RESTRICTION.name)],
             ..HostRestrictions::default()
         };
         let sysctl = "run `sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0`";
-        assert_eq!(remedy(ubuntu(), 1, libc::EPERM), sysctl);
+        assert_eq!(remedy(ubuntu(), NAMESPACES, libc::EPERM), sysctl);
         let both = format!("start the container with `{CONTAINER_OPTIONS}`, and on its host {sysctl}");
-        assert_eq!(remedy(HostRestrictions { is_container: true, ..ubuntu() }, 1, libc::EPERM), both);
-        assert!(remedy(HostRestrictions { forbids_ptrace: true, ..ubuntu() }, 8, libc::EPERM).contains("ptrace_scope"));
+        assert_eq!(remedy(HostRestrictions { is_container: true, ..ubuntu() }, NAMESPACES, libc::EPERM), both);
+        assert!(
+            remedy(HostRestrictions { forbids_ptrace: true, ..ubuntu() }, PTRACE, libc::EPERM).contains("ptrace_scope")
+        );
 
         let pod = || HostRestrictions { is_pod: true, is_container: true, ..HostRestrictions::default() };
-        assert!(remedy(pod(), 6, libc::ENOSYS).contains("seccompProfile: {type: Unconfined}"));
-        assert!(remedy(pod(), 0, libc::EINVAL).contains("Linux 5.12"));
+        assert!(remedy(pod(), CHOSEN_PIDS, libc::ENOSYS).contains("seccompProfile: {type: Unconfined}"));
+        assert!(remedy(pod(), INTERCEPTION, libc::EINVAL).contains("Linux 5.12"));
     }
 }

@@ -34,7 +34,7 @@ impl Decoder {
         String::from_utf8_lossy(&bytes).into_owned()
     }
 
-    /// Forgets a writer that has exited. Returns the descriptors on which it left a character unfinished.
+    /// Forgets a process or program that exited. Returns the descriptors on which it left a character unfinished.
     pub fn finish_writer(&mut self, writer: usize) -> Vec<u64> {
         let unfinished = self.incomplete.extract_if((writer, 0)..=(writer, u64::MAX), |_, _| true);
         unfinished.map(|((_, descriptor), _)| descriptor).collect()

@@ -8,12 +8,14 @@ use crate::{
     record::Operation,
 };
 
-/// The limit on the memory for one run's payloads. Once it is reached, later payloads are dropped.
+/// The most memory that one run uses for copies of its TCP data and file writes. Once it is reached, later data is not
+/// kept.
 const BYTES_MAX: usize = 128 << 20;
 
 /// Copies of the TCP data that machines received from each other, and of the data that programs wrote to their disks.
 #[derive(Default)]
 pub(crate) struct Payloads {
+    /// Each message or write, with its bytes, in the order in which they were added.
     entries: Vec<(Sighting, Vec<u8>)>,
     /// The approximate memory that `entries` uses.
     used_bytes: usize,

@@ -82,8 +82,8 @@ impl Program {
     /// Starts the program as the process `pid`, with the shim loaded. It runs at once, so the kernel model must already
     /// name its thread as the one that may run.
     ///
-    /// Its standard input is created in `/machine`, under the name `input_name`. In a cluster, `view` provides the
-    /// mounts and the hostname of its machine.
+    /// Its standard input is a new file or pipe, as `input` says, named `input_name` in `/machine`. In a cluster,
+    /// `view` provides the mounts and the hostname of its machine.
     pub(crate) fn start(
         &self,
         pid: u32,

@@ -110,7 +110,8 @@ impl ProgressReporter {
     }
 
     /// Finds the simulated process that used the most CPU time since the last call, including the time of the children
-    /// that it reaped. Returns that time, and a description with the names of the process and its machine.
+    /// that it reaped. Returns that time, and a description such as "`etcd` on `db-1`". Returns `None` if no such
+    /// process is found.
     fn busiest_process(&self) -> Option<(Duration, String)> {
         let pid_namespace = |proc_dir: &Path| fs::read_link(proc_dir.join("ns/pid")).ok();
         let harness_pid = fs::read_link(Path::new(REAL_PROC).join("self")).ok()?;
@@ -141,7 +142,7 @@ impl ProgressReporter {
 }
 
 /// Reads a process's name from its directory in `/proc`, along with two CPU times: its own, and that of the children
-/// that it has reaped.
+/// that it has reaped. Returns `None` if its `stat` file cannot be read or parsed.
 pub fn cpu_times(proc_dir: &Path) -> Option<(String, [Duration; 2])> {
     /// The number of fields in `stat` between the name and `utime`, which is followed by `stime`, `cutime` and
     /// `cstime`.

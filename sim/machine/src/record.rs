@@ -17,7 +17,7 @@ use crate::{
     output::Decoder,
 };
 
-/// One entry of the record: an operation, with the time and the thread that performed it.
+/// One entry of the shim's log of what programs did: an operation, with the time and the thread that performed it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
     /// The simulated time.
@@ -141,7 +141,7 @@ pub enum Operation {
         /// How the call was affected.
         effect: Effect,
     },
-    /// A program wrote a note for the harness.
+    /// A program wrote text to `/machine/notes` for the harness, or the shim reported an event as text.
     Note(String),
     /// A program made a system call that the machine does not implement, and got an error. The text describes the call.
     Missing(String),
@@ -160,8 +160,8 @@ impl Operation {
         !matches!(self, Self::Note(_) | Self::Output { .. } | Self::Missing(_))
     }
 
-    /// Returns what is left of the operation on a disk that acknowledges syncs but ignores them. A sync disappears, and
-    /// a durable write becomes an ordinary one.
+    /// Returns what is left of the operation on a disk that acknowledges syncs but ignores them. A sync gives `None`,
+    /// and a durable write becomes an ordinary one.
     pub fn without_sync(self) -> Option<Self> {
         match self {
             Self::Sync { .. } | Self::SyncData { .. } | Self::SyncRange { .. } | Self::SyncAll => None,
@@ -188,7 +188,7 @@ impl Operation {
     }
 }
 
-/// Parses a complete record, and decodes the programs' output as UTF-8.
+/// Parses the shim's whole binary log of file operations and output, and decodes the programs' output as UTF-8.
 pub fn read(record: &[u8]) -> Vec<Entry> {
     let mut entries = read_with_raw_output(record);
     let mut decoder = Decoder::default();
@@ -214,7 +214,8 @@ pub fn read(record: &[u8]) -> Vec<Entry> {
     entries.into_iter().map(|(entry, _)| entry).collect()
 }
 
-/// Parses part of a record, without decoding the programs' output, because a character may continue in a later part.
+/// Parses part of the shim's binary log of file operations and output, without decoding the programs' output, because a
+/// character may continue in a later part.
 ///
 /// Each [`Operation::Output`] has an empty text, and is paired with its raw bytes, for the caller to pass to a
 /// [`Decoder`]. All other entries are paired with an empty vector.
@@ -237,7 +238,8 @@ pub(crate) fn read_with_raw_output(mut record: &[u8]) -> Vec<(Entry, Vec<u8>)> {
     entries
 }
 
-/// Builds an operation from the fields of a record entry. [`Kind`] documents what `a`, `b`, `c` and the payload mean.
+/// Builds an operation from the raw fields of an entry in the shim's log. [`Kind`] documents what `a`, `b`, `c` and the
+/// payload mean.
 fn parse_operation(kind: Kind, [a, b, c]: [u64; 3], payload: &[u8]) -> Operation {
     /// The bit in `c` of a write that was durable when the call returned.
     const DURABLE: u64 = 1;
@@ -341,6 +343,7 @@ mod tests {
 
     #[test]
     fn a_split_character_is_joined_and_an_unfinished_one_is_replaced() {
+        // Each entry writes one byte. "é" is 0xc3 0xa9, and standard error gets only its first half.
         let entry = |(descriptor, byte)| [Kind::Output as u64, 0, descriptor, 0, 0, 1, byte].map(u64::to_ne_bytes);
         let record = [(1, 0xc3), (2, 0xc3), (1, 0xa9)].map(entry).concat().concat();
         let found: Vec<_> = read(&record).into_iter().map(|entry| entry.operation).collect();

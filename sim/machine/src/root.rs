@@ -13,7 +13,7 @@
 //! | `per_machine` | the directories that each machine of a cluster has to itself |
 //! | `seal` | keeps programs on the real kernel away from the host's sockets, FIFOs and devices |
 //! | `disk_layers` | stores the writable layers of overlays on a disk, for Linux before 6.6 |
-//! | `confined` | a different root for builds and other confined commands: the host's own, sealed |
+//! | `confined` | a different root for builds and other confined commands: the host's own, behind overlays |
 //!
 //! The harness lives in this root too. It finds the real `/proc` at [`REAL_PROC`].
 
@@ -58,8 +58,8 @@ const SEAL_LAYERS_DIR: &str = "/machine/seals";
 /// The hostname of a machine that is not part of a cluster.
 const DEFAULT_HOSTNAME: &str = "machine";
 
-/// The top-level directories that a machine gets in its own version, instead of the host's. It sees all of the host's
-/// other top-level directories, because programs may be installed in any of them.
+/// The top-level directories for which a machine gets a replacement, instead of seeing the host's. It sees all of the
+/// host's other top-level directories, because programs may be installed in any of them.
 const REPLACED_DIRS: [&str; 10] = ["boot", "dev", "disk", "etc", "here", "machine", "proc", "run", "sys", "tmp"];
 
 /// The files in `/etc` whose contents the harness generates from the plan, such as the names of the machines.
@@ -80,13 +80,13 @@ pub fn depends_on_host(path: &Path) -> bool {
 /// in `/here`. Returns a handle to the host's `/etc`, which is hidden from then on.
 ///
 /// Unless `is_simulated`, programs will run on the real kernel. They then get the real `/proc` and the real random
-/// devices, and the host's directories are sealed.
+/// devices, and the sockets, FIFOs and devices in the host's directories are hidden from them.
 pub fn build(here: &[PathBuf], is_simulated: bool) -> io::Result<RealEtc> {
     build_with(here, is_simulated, |_| Ok(()))
 }
 
-/// Like [`build`], but calls `add_mounts` with the path of the new root just before switching to it, while all of the
-/// host's files are still reachable.
+/// Builds the machines' file system and makes it this process's root, like [`build`], but calls `add_mounts` with the
+/// path of the new root just before switching to it, while all of the host's files are still reachable.
 pub fn build_with(
     here: &[PathBuf],
     is_simulated: bool,
@@ -209,8 +209,8 @@ fn bind_current_executable(scratch_dir: &Path) -> io::Result<()> {
     fs::remove_file(copy)
 }
 
-/// Mounts the host's top-level directories in the staged root, read-only, and copies its top-level symlinks. Names in
-/// `except` are skipped. Returns the new mount points.
+/// Mounts the host's top-level directories, read-only, in the root that is being assembled, and copies its top-level
+/// symlinks. Names in `except` are skipped. Returns the new mount points.
 fn bind_host_directories(except: &[&str]) -> io::Result<Vec<PathBuf>> {
     let mut mount_points = Vec::new();
     for entry in fs::read_dir("/")? {
@@ -233,7 +233,7 @@ fn bind_host_directories(except: &[&str]) -> io::Result<Vec<PathBuf>> {
     Ok(mount_points)
 }
 
-/// Builds the staged root's read-only `/here`, with one entry for each of the user's `paths`.
+/// Builds the read-only `/here` in the root that is being assembled, with one entry for each of the user's `paths`.
 fn bind_user_files(paths: &[PathBuf]) -> io::Result<()> {
     let here_dir = staged(HERE);
     mount("none", &here_dir, "tmpfs", MountFlags::empty(), c"mode=755")?;
@@ -270,8 +270,8 @@ fn bind_user_path(path: &Path, here_dir: &Path) -> io::Result<()> {
     Ok(mount_bind_recursive(&resolved, &target)?)
 }
 
-/// Fills the staged root's `/dev` with a few harmless devices of the host, and the usual links to the standard streams.
-/// In a simulation, `/dev/random` and `/dev/urandom` are placeholders for the shim's seeded bytes.
+/// Fills `/dev` in the root that is being assembled with a few harmless devices of the host, and the usual links to the
+/// standard streams. In a simulation, `/dev/random` and `/dev/urandom` are placeholders for the shim's seeded bytes.
 fn create_devices(is_simulated: bool) -> io::Result<()> {
     let random_devices: &[_] = if is_simulated { &[] } else { &["/dev/random", "/dev/urandom"] };
     for device in ["/dev/null", "/dev/zero", "/dev/full", "/dev/tty"].iter().chain(random_devices) {
@@ -311,7 +311,7 @@ fn write_files<T: AsRef<[u8]>>(directory: &Path, files: impl IntoIterator<Item =
 /// Returns the directory of process `pid` in the real `/proc`.
 ///
 /// That `/proc` may belong to an outer PID namespace, where the process has a different PID. The `fdinfo` of a pidfd
-/// gives the right one.
+/// gives the right one. Returns `None` if the process is gone.
 pub fn real_proc_dir(pid: u32) -> Option<PathBuf> {
     let pidfd = isolate::PidFd::open(pid).ok()?;
     let fdinfo = fs::read_to_string(format!("{REAL_PROC}/self/fdinfo/{}", pidfd.as_raw_fd())).ok()?;

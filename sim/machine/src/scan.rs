@@ -50,8 +50,9 @@ struct ConstantLoad {
     register: u8,
 }
 
-/// Returns the patches that trap `cpuid` and `pthread_mutex_unlock` in `file`, each as an offset and a new byte. There
-/// are none unless it is an x86-64 ELF file.
+/// Returns the patches that make `cpuid` and `pthread_mutex_unlock` in `file` trap into the shim, which hides the
+/// host's CPU and detects wait loops. Each patch is an offset and a new byte. There are none unless `file` is an x86-64
+/// ELF file.
 pub fn find_patches(file: &[u8]) -> Vec<Change> {
     if !elf::is_x86_64(file) {
         return Vec::new();
@@ -93,7 +94,9 @@ pub fn find_patches(file: &[u8]) -> Vec<Change> {
 ///
 /// There are none if `file` is not a Go program, or if it has more functions than the shim has room for.
 pub fn find_go_preemption_patches(file: &[u8]) -> Vec<Change> {
+    /// Go aligns the start of each function to this many bytes.
     const FUNCTION_ALIGNMENT: usize = 32;
+    /// The most Go functions for whose patches the shim has room.
     const FUNCTIONS_MAX: usize = 24_000;
 
     if elf::section(file, ".go.buildinfo").is_none() {
@@ -131,6 +134,7 @@ fn overwrite<const N: usize>(offset: usize, bytes: [u8; N]) -> impl Iterator<Ite
 /// Returns the file offset of the first instruction of `pthread_mutex_unlock`, after any `endbr64`. Returns `None`
 /// unless `file` defines that function and it starts as it does in glibc. `symbol_names` is the contents of `.dynstr`.
 fn find_mutex_unlock(file: &[u8], symbol_names: &[u8]) -> Option<usize> {
+    /// The encoding of `endbr64`, which marks a function's entry if control-flow protection is enabled.
     const ENDBR64: &[u8] = b"\xf3\x0f\x1e\xfa";
     let address = elf::dynamic_symbol_address(file, symbol_names, b"pthread_mutex_unlock\0")?;
     let text = elf::section(file, ".text")?;
@@ -214,10 +218,12 @@ fn moves_cpuid_constant(instruction: &Instruction) -> bool {
 /// are unknown. Decoding never starts before `earliest_start`.
 ///
 /// Wherever an x86 decoder starts, it falls into step with the real instruction boundaries after a few instructions. So
-/// this decodes from several consecutive offsets, and all attempts that meet only ordinary instructions must arrive at
-/// a `cpuid`. The instructions after it must be ordinary too.
+/// this decodes from several consecutive offsets, and discards the attempts that meet an unusual instruction. All
+/// remaining attempts must arrive at a `cpuid`, and the instructions after it must be ordinary too.
 fn classify_heuristically(code: &[u8], earliest_start: usize, position: usize) -> Occurrence {
+    /// How far before the possible `cpuid` decoding starts.
     const LOOKBEHIND_BYTES: usize = 96;
+    /// How far after the possible `cpuid` the instructions must look ordinary, unless a `ret` comes first.
     const LOOKAHEAD_BYTES: usize = 32;
     /// The length of the longest x86 instruction. In real code, one of this many consecutive offsets is a boundary.
     const INSTRUCTION_BYTES_MAX: usize = 15;
@@ -228,13 +234,13 @@ fn classify_heuristically(code: &[u8], earliest_start: usize, position: usize) -
         let first_start = position - LOOKBEHIND_BYTES;
         first_start..first_start + INSTRUCTION_BYTES_MAX
     };
-    let readings: Vec<_> = starts.filter_map(|start| decode_up_to(code, start, position, is_ordinary)).collect();
-    let is_cpuid = if readings.is_empty() {
+    let decoded: Vec<_> = starts.filter_map(|start| decode_up_to(code, start, position, is_ordinary)).collect();
+    let is_cpuid = if decoded.is_empty() {
         // A function may start right after data. A preceding `xor eax, eax` or `mov eax, LEAF` then shows that it is
         // code.
         matches!(code[..position], [.., 0x31, 0xc0] | [.., 0xb8, 0..0x20, 0, 0, 0 | 0x40 | 0x80 | 0xc0])
     } else {
-        readings.iter().all(|instruction| instruction.mnemonic() == Cpuid)
+        decoded.iter().all(|instruction| instruction.mnemonic() == Cpuid)
     };
 
     let ends_lookahead =
@@ -267,7 +273,7 @@ fn is_valid(instruction: &Instruction) -> bool {
 }
 
 /// Whether an instruction is of a kind that compilers and people commonly write. Data that is decoded as code soon
-/// produces one that is not.
+/// produces an unusual instruction.
 fn is_ordinary(instruction: &Instruction) -> bool {
     #[rustfmt::skip]
     let is_rare = matches!(

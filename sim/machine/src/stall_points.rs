@@ -34,11 +34,12 @@ use crate::{
 /// about this size, which bounds the time for decoding.
 const DECODED_BYTES: usize = 1 << 20;
 
-/// Multithreaded programs that only build or launch tests, and therefore get no stall points.
+/// Multithreaded programs that only build or launch tests, so their threads are not stalled between instructions to
+/// look for races.
 const BUILD_TOOLS: [&str; 8] = ["cargo", "cargo-nextest", "rustc", "go", "ctest", "cmake", "make", "git"];
 
-/// The directories with Python's standard and third-party modules. Native modules in them get no stall points, because
-/// they are not part of the user's project.
+/// The directories with Python's standard and third-party modules. Threads are not stalled in the native modules there,
+/// because they are not part of the user's project.
 const PYTHON_PACKAGE_DIRS: [&str; 3] = ["lib-dynload", "site-packages", "dist-packages"];
 
 /// Decodes the code files of a run's processes to find the instructions before which threads can stall. It adds them to
@@ -47,12 +48,13 @@ const PYTHON_PACKAGE_DIRS: [&str; 3] = ["lib-dynload", "site-packages", "dist-pa
 pub struct StallPointFinder {
     /// The files that were decoded so far, in the order of their entries in the table.
     files: Vec<IndexedFile>,
-    /// Stall points to leave out of the table, because a recording run showed that they touch no shared memory.
+    /// Stall points to leave out of the table, because an earlier run showed that they touch no shared memory.
     pub excluded: PrivateStallPoints,
 }
 
-/// The stall points that accessed only thread-private memory in a recording run, and so are unlikely to be part of a
-/// race. It maps each file's path to the sorted offsets of those instructions.
+/// The instructions that accessed only thread-private memory in a run that recorded their accesses. They are unlikely
+/// to be part of a race, so threads need not stall there. It maps each file's path to the sorted offsets of those
+/// instructions.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct PrivateStallPoints(BTreeMap<String, Vec<u32>>);
 
@@ -63,7 +65,8 @@ impl PrivateStallPoints {
     }
 }
 
-/// A code file whose stall points have been added to the shared table.
+/// A code file whose stall points (the instructions before which threads can stall) were added to the table that the
+/// shim reads.
 struct IndexedFile {
     /// Identifies this version of the file: its device, inode, size, and the nanoseconds of its ctime.
     key: [u64; 4],
@@ -78,7 +81,8 @@ struct IndexedFile {
     python_state: Option<Range<usize>>,
 }
 
-/// The result of decoding a code file, before it is added to the shared table.
+/// The instructions in a code file before which threads can stall, before they are added to the table that the shim
+/// reads.
 #[derive(Default)]
 struct DecodedFile {
     /// The stall points, sorted by offset.
@@ -90,8 +94,9 @@ struct DecodedFile {
 }
 
 impl StallPointFinder {
-    /// Responds to the shim's request for the stall points of process `pid`. It adds the points of any new files to
-    /// `table`, and writes the process's mappings there, each with the range of points that lie in it.
+    /// Tells the shim before which instructions the threads of process `pid` can stall. It adds these stall points for
+    /// any new files to `table`, and writes the process's mappings there, each with the range of points that lie in it.
+    /// In a large file, `seed` chooses the functions that are decoded.
     pub fn handle_request(&mut self, table: &mut StallPointTable, pid: u32, seed: u64) {
         let mut response = Mappings::NONE;
         let (program, code_mappings) =
@@ -122,6 +127,7 @@ impl StallPointFinder {
     }
 
     /// Returns the file that contains the stall point at `index` in `table`, and the point's function and source line.
+    /// Returns `None` if there is no such point, or if the file cannot be read.
     pub fn source(&self, table: &StallPointTable, index: usize) -> Option<(&Path, Source)> {
         let file = self.files.iter().find(|file| file.points.contains(&index))?;
         let offset = table.points[index].offset as usize;
@@ -204,9 +210,9 @@ fn can_stall_in(file: &Path, program: &Path) -> bool {
     is_code_under_test(file, program) && !BUILD_TOOLS.iter().any(|tool| program.ends_with(Path::new("bin").join(tool)))
 }
 
-/// Finds the stall points in a compiled program or library. If it has more than [`DECODED_BYTES`] of code, `seed`
-/// chooses the functions. `pause` instructions are collected from all functions, including those of the standard
-/// library.
+/// Finds the instructions before which threads can stall in a compiled program or library. If it has more than
+/// [`DECODED_BYTES`] of code, `seed` chooses the functions. `pause` instructions are collected from all functions,
+/// including those of the standard library.
 fn decode_native(contents: &[u8], seed: u64) -> DecodedFile {
     let bodies = bodies::of(contents);
     let code_bytes: usize = bodies.ranges.iter().map(Range::len).sum();
@@ -222,8 +228,8 @@ fn decode_native(contents: &[u8], seed: u64) -> DecodedFile {
     }
 }
 
-/// Finds the stall points in CPython, which all lie in the function that interprets bytecode. Finds none if the file
-/// does not contain that function.
+/// Finds the instructions before which threads can stall in CPython. They all lie in the function that interprets
+/// bytecode. Finds none if the file does not contain that function.
 fn decode_python(contents: &[u8]) -> DecodedFile {
     let Some([eval_loop, state]) = bodies::of_python(contents) else { return DecodedFile::default() };
     let mut points = instructions::find_stall_points(contents, [eval_loop].into_iter(), false);

@@ -11,7 +11,7 @@ use std::time::Duration;
 /// The CPU time without a system call after which a thread counts as stuck.
 const STUCK_CPU_TIME: Duration = Duration::from_secs(10);
 
-/// The real time without any CPU time after which a thread counts as blocked for ever in a real system call.
+/// If a thread uses no CPU time for this much real time, it counts as blocked for ever in a real system call.
 const BLOCKED_REAL_TIME: Duration = Duration::from_secs(60);
 
 /// The next thing for the harness to do about a thread that makes no system calls.

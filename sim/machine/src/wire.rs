@@ -71,7 +71,7 @@ use crate::{
 /// network card that coalesces interrupts does the same.
 const COALESCE_NS: u64 = 90_000;
 
-/// The time of the next arrival if no packet or datagram is scheduled.
+/// Stands in for the time of the next arrival while no packet or datagram is in flight. No run ever reaches it.
 const NO_ARRIVAL_NS: u64 = u64::MAX - 1;
 
 /// Mixed into the run's seed to give the wire its own random stream. It spells "wire" in ASCII.
@@ -84,6 +84,7 @@ pub struct Wire {
     stream_listener: UnixListener,
     /// The shim connects each new UDP or Netlink socket to this listener, whose connections keep message boundaries.
     seqpacket_listener: UnixListener,
+    /// Reports the sockets that programs shut down or closed.
     hangups: HangupWatcher,
     /// The wire's side of each socket, indexed by slot.
     endpoints: Vec<Option<Box<Endpoint>>>,
@@ -100,10 +101,12 @@ pub struct Wire {
     segment_bytes: u64,
     /// The probability that a datagram between two machines is duplicated, in parts per million.
     duplicate_ppm: u32,
-    /// Whether the reset that a write to a closed socket provokes waits for that socket's data in flight.
+    /// Writing to a closed peer causes a reset. If this is set, the reset arrives only after the data that the peer
+    /// still has in flight.
     orders_resets: bool,
     /// The cluster's DNS server, if it has one.
     pub(crate) name_server: Option<NameServer>,
+    /// The open TCP connections to the DNS server.
     dns_sessions: Vec<DnsSession>,
     /// The pairs of machines whose connections the next call of [`Wire::work`] resets.
     pending_resets: Vec<(u32, u32)>,
@@ -117,6 +120,7 @@ pub struct Wire {
     /// The real inodes of the sockets that changed. [`Wire::work`] wakes the threads that block on them before it
     /// returns.
     sockets_to_wake: Vec<u64>,
+    /// The real sockets that the wire accessed, whose readiness for `poll` may therefore have changed.
     touched_sockets: TouchedSockets,
     /// The slots of *detached* sockets: their connection was aborted and their endpoint dropped, so the wire doesn't
     /// notice when the program closes them.
@@ -226,7 +230,7 @@ impl Wire {
     }
 
     /// Delivers all datagrams and TCP packets that are due, including those sent in response. Returns the time of the
-    /// next arrival.
+    /// next arrival, or [`NO_ARRIVAL_NS`] if nothing is scheduled.
     fn deliver_due_traffic(&mut self, memory: &mut Memory) -> io::Result<u64> {
         loop {
             let horizon_ns = memory.kernel().schedule.now_ns + COALESCE_NS;
@@ -320,8 +324,9 @@ impl Wire {
         self.sockets_to_wake.push(socket.inode);
     }
 
-    /// Adds a delivered or dropped TCP packet, or a reset, to the traffic counters, and to the log and the kept
-    /// payloads if those are on. `size` is the packet's size, and `data` is empty unless the packet was delivered.
+    /// Adds a delivered or dropped TCP packet, or a reset, to the traffic counters, and to the traffic log and the
+    /// copies of payloads if the run keeps those. `fate` says which of the three it is, `size` is the packet's size,
+    /// and `data` is empty unless the packet was delivered.
     fn record_packet(&mut self, sender: &Socket, timing: Timing, fate: MessageEnd, size: u64, data: &[u8]) {
         let Timing { sent_ns, arrival_ns } = timing;
         let from = sender.host;
@@ -364,7 +369,7 @@ impl Wire {
         (self.contacts[one as usize] >> other | self.contacts[other as usize] >> one) & 1 != 0
     }
 
-    /// Clears the record of which machines sent data to each other, which [`Wire::have_talked`] reads.
+    /// Forgets which machines sent data to each other, which [`Wire::have_talked`] reads.
     pub fn forget_contacts(&mut self) {
         self.contacts = [0; HOSTS];
     }

@@ -33,7 +33,9 @@ const TMP: &str = "/tmp";
 
 /// Everything that is needed to give a test a writable copy of the user's project, before that copy is made.
 pub struct Workspace {
+    /// The parts of the host that the test sees besides the project.
     environment: Environment,
+    /// Copies or mounts the project's files.
     pub(crate) copier: Copier,
     /// The real Unix time at which the workspace was opened. A file that is older was not changed by the run.
     pub(crate) began_ns: u64,
@@ -60,8 +62,8 @@ pub(crate) struct WorkspaceLayout {
     pub project_paths: Vec<PathBuf>,
     /// The source and target of each bind mount to apply, in order, in a process that sees the disk at [`DISK`].
     pub mounts: Vec<(PathBuf, PathBuf)>,
-    /// The paths on the disk at which directories from the host's `/tmp` are mounted. On the real kernel, they still
-    /// need to be sealed.
+    /// The paths on the disk at which directories from the host's `/tmp` are mounted. If programs run on the real
+    /// kernel, the caller must still hide the sockets, FIFOs and devices in them.
     pub host_tmp_mounts: Vec<PathBuf>,
     /// The shift that was applied to the files' modification times.
     pub dates: FileTimeMapping,
@@ -84,7 +86,8 @@ impl Workspace {
             host_tmp_dirs.push((path.clone(), Outside::open(path)?));
         }
         let environment = Environment::ReadOnlyHost { project_paths: places, host_tmp_dirs };
-        Ok(Self::new(environment, Copier::new(is_hidden, false)))
+        let is_for_shell = false;
+        Ok(Self::new(environment, Copier::new(is_hidden, is_for_shell)))
     }
 
     /// Prepares a copy of the project, for a test that sees what it would see in the user's shell.
@@ -92,12 +95,15 @@ impl Workspace {
     /// Files for which `is_hidden` returns true are left out of the copy. Call this before creating the machine, which
     /// hides some of the host's directories.
     pub fn for_shell(shell: Shell, is_hidden: fn(&Path) -> bool) -> io::Result<Self> {
-        let copier = Copier::new(is_hidden, true);
+        let is_for_shell = true;
+        let copier = Copier::new(is_hidden, is_for_shell);
         let selection = copier.select(&shell.project);
         let opened = shell.open(selection)?;
         Ok(Self::new(Environment::Shell(Box::new(opened)), copier))
     }
 
+    /// Creates the workspace, notes the real time, and creates a directory for overlay writes if they cannot be kept in
+    /// memory.
     fn new(environment: Environment, copier: Copier) -> Self {
         // File systems take their timestamps from this clock.
         let now = clock_gettime(ClockId::RealtimeCoarse);
@@ -105,14 +111,17 @@ impl Workspace {
         Self { environment, copier, began_ns, disk_layers: DiskLayers::create() }
     }
 
-    /// Returns the entries of [`HERE`] that a workspace from [`Workspace::open`] copies, rather than mounts.
+    /// Returns the entries of [`HERE`] that a workspace from [`Workspace::open`] copies to the machine's disk, rather
+    /// than mounts. A plan lists them as the host files that the test depends on.
     pub fn copied(is_hidden: fn(&Path) -> bool) -> Vec<PathBuf> {
-        let selection = Copier::new(is_hidden, false).select(Path::new(HERE));
+        let is_for_shell = false;
+        let selection = Copier::new(is_hidden, is_for_shell).select(Path::new(HERE));
         selection.copied().map(|(name, _)| Path::new(HERE).join(name)).collect()
     }
 
-    /// Returns the names of the project's top-level entries that this workspace copies, rather than mounts, and whether
-    /// each is a directory.
+    /// Returns the names of the project's top-level entries that this workspace copies to the machine's disk, rather
+    /// than mounts, and whether each is a directory. Before the test has run, they serve as the list of files that it
+    /// depends on.
     pub fn copied_names(&self) -> Vec<(PathBuf, bool)> {
         let copied_names = |selection: &CopySelection| {
             selection.copied().map(|(name, is_directory)| (name.into(), is_directory)).collect()
@@ -124,6 +133,7 @@ impl Workspace {
     }
 
     /// Creates the copy of the project, a `/tmp` and a home directory, on the disk that the harness finds at `disk`.
+    /// Returns the mounts that make them visible to programs.
     ///
     /// `machine_dirs` lists the machine's own writable directories, each as its path for the harness and its path for
     /// programs. If `date_ns` is given, the files' modification times are shifted to lie before that Unix time.
@@ -187,8 +197,8 @@ fn lay_out_on_read_only_host(
     }
     project_paths.push(HERE.into());
     project_paths.dedup();
-    // One path may lie inside the first, as for an earlier copy of the project. The first mount hides its mount point,
-    // so the copy needs one too.
+    // A later path may lie inside the first one, as for an earlier copy of the project. The first mount would hide that
+    // path's mount point, so the mount point is created in the copy too.
     for relative in project_paths.iter().filter_map(|path| path.strip_prefix(&project_paths[0]).ok()) {
         fs::create_dir_all(project_copy.join(relative))?;
     }

@@ -9,7 +9,8 @@ use super::Cluster;
 use crate::{ErrorContext as _, MachineError, kernel::trace};
 
 impl Cluster {
-    /// Returns the hash and the number of all system calls so far, and the number of switches between threads.
+    /// Returns a summary of all system calls so far (their hash and count), and the number of switches between threads.
+    /// If two runs of a plan return different values, they diverged.
     pub fn trace(&mut self) -> (trace::Trace, u64) {
         let kernel = self.memory.kernel();
         (kernel.trace, kernel.schedule.switches)

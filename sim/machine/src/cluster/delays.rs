@@ -22,7 +22,7 @@ pub struct Delay {
 }
 
 impl Delay {
-    /// Parses the note with which the shim reports a delay. Returns `None` for any other note.
+    /// Parses the text with which the shim reports a delay in its log. Returns `None` if `note` reports anything else.
     pub(super) fn from_note(note: &str, host: HostId, at_ns: u64) -> Option<Self> {
         let mut fields = note.strip_prefix(DELAYED)?.splitn(3, ' ');
         let call = delays::name(fields.next()?.parse().ok()?);
@@ -33,10 +33,10 @@ impl Delay {
 }
 
 impl Cluster {
-    /// From now on, delays some threads after system calls, by up to `longest_ns`.
+    /// From now on, selects some threads and delays them after system calls, by up to `longest_ns`.
     ///
-    /// `percent` is the chance of a delay at such a thread's first call of each kind. `part` selects a subset of the
-    /// delays, for bisection: 1 means all of them, and `2 * n` and `2 * n + 1` are the two halves of part `n`.
+    /// `percent` is the chance of a delay at a selected thread's first call of each kind. `part` selects a subset of
+    /// the delays, for bisection: 1 means all of them, and `2 * n` and `2 * n + 1` are the two halves of part `n`.
     pub fn set_delays(&mut self, longest_ns: u64, percent: u64, part: u64) {
         let delays = self.memory.delays();
         delays.longest_ns = longest_ns;

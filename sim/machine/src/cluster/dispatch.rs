@@ -11,7 +11,7 @@ use crate::{
     record::{self, Operation},
 };
 
-/// The note with which the shim reports that a process is dying of a signal.
+/// The shim's report that a process is dying of a signal, parsed from its log.
 struct DeathNote<'a> {
     signal: i32,
     /// The executable that the process was running.
@@ -21,7 +21,7 @@ struct DeathNote<'a> {
 }
 
 impl<'a> DeathNote<'a> {
-    /// Returns `None` for any other note.
+    /// Parses a note from the shim's log. Returns `None` unless it reports a process's death.
     fn parse(note: &'a str) -> Option<Self> {
         let (signal, rest) = note.strip_prefix(DIED)?.split_once(' ')?;
         let (path, function) = rest.split_once('\0').unwrap_or((rest, ""));
@@ -30,8 +30,8 @@ impl<'a> DeathNote<'a> {
 }
 
 impl Cluster {
-    /// Empties the log in which the shim records what programs did. Output becomes events, file operations are stored
-    /// for the disk model, and notes go to their handlers.
+    /// Empties the log in which the shim records what programs did. Output becomes events, and file operations are
+    /// stored for the disk model. Text entries, the *notes*, go to [`Cluster::dispatch_note`].
     pub(super) fn drain_record(&mut self) {
         let entries = record::read_with_raw_output(self.memory.record());
         self.memory.kernel().recorded = 0;
@@ -57,8 +57,9 @@ impl Cluster {
         }
     }
 
-    /// Handles a note from the process in slot `process`. It may report a delay, a message, a failable call, a fork or
-    /// a death. Anything else is text that the program wrote to [`NOTES`](super::NOTES).
+    /// Passes a text entry of the shim's log, which came from the process in slot `process`, to its handler. It may
+    /// report a thread delay, a network message, a system call that can be made to fail, a fork, or death by a signal.
+    /// Anything else is text that the program wrote to [`NOTES`](super::NOTES).
     fn dispatch_note(&mut self, host: HostId, process: u32, at_ns: u64, note: &str) {
         if let Some(delay) = Delay::from_note(note, host, at_ns) {
             self.delays.push(delay);
@@ -86,10 +87,10 @@ impl Cluster {
         }
     }
 
-    /// Handles a file operation of the process in slot `process`: reports it if it is watched, updates the machine's
-    /// file names and costs, and stores it for the disk model.
+    /// Handles a file operation of the process in slot `process`: reports it if the caller is watching for it, updates
+    /// the machine's file names and costs, and stores it for the disk model.
     fn dispatch_file_operation(&mut self, host: HostId, process: u32, at_ns: u64, operation: Operation) {
-        // These three need the file names from before the operation.
+        // Removals, watch reports and payloads need the file names from before the operation.
         self.record_removal(host, process, at_ns, &operation);
         let machine = &mut self.hosts[host as usize];
         self.watch_reports.add_file_operation(host, &machine.file_names, &operation);

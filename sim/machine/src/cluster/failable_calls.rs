@@ -20,13 +20,13 @@ pub struct CallAttempt {
 }
 
 impl CallAttempt {
-    /// Whether a note in the shim's record announces a call that can fail.
+    /// Whether a text entry in the shim's log announces a system call that the harness can make fail.
     pub(super) fn matches_note(note: &str) -> bool {
         note.starts_with(CALL_NOTE_PREFIX)
     }
 
     /// Parses the note with which the shim announces a call that can fail. After its prefix, one digit gives the kind
-    /// of call, and the rest is the subject.
+    /// of call, and the rest is the subject. Returns `None` for any other note.
     pub(super) fn from_note(note: &str, program: ProgramId) -> Option<Self> {
         let (digit, subject) = note.strip_prefix(CALL_NOTE_PREFIX)?.split_at_checked(1)?;
         let kind = *Failable::ALL.get(digit.parse::<usize>().ok()?)?;
@@ -36,14 +36,16 @@ impl CallAttempt {
 
 #[doc(hidden)]
 impl Cluster {
-    /// Selects the kinds of failable calls to report, on the machines that [`Cluster::watch`] selected. Both arguments
-    /// are bit sets of kinds. The calls in `awaited` are reported too, and [`Cluster::go_on`] returns right before each
-    /// of them.
+    /// Selects the system calls that [`Cluster::take_call_attempts`] reports, on the machines that [`Cluster::watch`]
+    /// selected. Both arguments have a bit for each kind of [`Failable`] call.
+    ///
+    /// The calls in `awaited` are reported too. [`Cluster::go_on`] also returns right before each of them, so that the
+    /// caller can make it fail.
     pub fn watch_calls(&mut self, reported: u16, awaited: u16) {
-        let failing = &mut self.memory.kernel().pace.failable_calls;
-        failing.reported_kinds = reported | awaited;
-        failing.awaited_kinds = awaited;
-        failing.waiting_tid = 0;
+        let failable_calls = &mut self.memory.kernel().pace.failable_calls;
+        failable_calls.reported_kinds = reported | awaited;
+        failable_calls.awaited_kinds = awaited;
+        failable_calls.waiting_tid = 0;
     }
 
     /// Returns the failable system calls that [`Cluster::watch_calls`] selected, since this was last called.
@@ -51,8 +53,8 @@ impl Cluster {
         std::mem::take(&mut self.watch_reports.call_attempts)
     }
 
-    /// Makes the awaited system call fail at which [`Cluster::go_on`] just returned. `host` must be the machine that
-    /// makes the call. Returns false if no thread is stopped before such a call.
+    /// Injects an error into the system call before which [`Cluster::go_on`] just stopped. `host` must be the machine
+    /// that makes the call. Returns false if no thread is stopped before a call that [`Cluster::watch_calls`] awaits.
     pub fn fail_call(&mut self, host: HostId) -> bool {
         let will_fail = self.memory.kernel().pace.failable_calls.fail_waiting_call();
         if will_fail {

@@ -1,6 +1,6 @@
 //! Injects faults into connections and disks: resets, failing or slow disk calls, and lost or damaged files.
 //!
-//! Power losses are in `power`. To cut or slow down a link, use [`Wire::link`](crate::wire::Wire::link).
+//! Power losses are in the `power` module. To cut or slow down a link, use [`Wire::link`](crate::wire::Wire::link).
 
 use std::{
     fs,
@@ -69,8 +69,8 @@ impl Cluster {
         *stalled_until_ns = until_ns.max(*stalled_until_ns);
     }
 
-    /// Kills a machine's programs, and resets its disk to the initial state. That is empty, unless [`Cluster::fill`]
-    /// gave it files.
+    /// Kills a machine's programs, and resets its disk to the initial state. The disk is then empty, unless
+    /// [`Cluster::fill`] gave it initial files.
     pub fn wipe(&mut self, host: HostId) -> Result<(), MachineError> {
         self.replace_disk(host, self.initial_disk(host))
     }

@@ -1,7 +1,7 @@
 //! Tracks the current names of the files on a machine's disk.
 //!
-//! The shim's record refers to files by inode, and to directory entries by the parent's inode and the last component.
-//! Events and reports need whole paths, so the harness mirrors the directory tree here.
+//! The shim's log of file operations refers to files by inode, and to directory entries by the parent's inode and the
+//! last component. Events and reports need whole paths, so the harness mirrors the directory tree here.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,6 +29,7 @@ impl FileNames {
         names
     }
 
+    /// Adds a directory entry, and makes it the most recent name of `inode`.
     fn insert(&mut self, name: &Name, inode: Inode) {
         self.name_by_inode.insert(inode, name.clone());
         self.inode_by_name.insert(name.clone(), inode);

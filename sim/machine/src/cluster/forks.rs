@@ -1,15 +1,15 @@
 //! Tracks programs that another program starts with `fork`, which saves the cost of starting a new interpreter.
 //!
 //! The harness reserves a [`ProgramId`] and passes it to the *fork server*, the program that does the forking. The new
-//! process claims that ID by writing a note. It is not a child of the harness, so the fork server reports its exit in
-//! another note.
+//! process claims that ID by writing a note to [`NOTES`](super::NOTES). It is not a child of the harness, so the fork
+//! server reports its exit in another note.
 
 use std::{os::unix::process::ExitStatusExt as _, process::ExitStatus};
 
 use super::{Cluster, HostId, ProgramId, programs::ProgramState};
 
-/// The prefix of the notes about forked programs. It is followed by `ID` when a new process starts, and by `ID STATUS`
-/// when it exits.
+/// The prefix of the text in [`NOTES`](super::NOTES) that reports on a program that another program forked. It is
+/// followed by `ID` when a new process starts, and by `ID STATUS` when it exits.
 const FORK_NOTE_PREFIX: &str = "\0fork ";
 
 /// The progress of a program that another program forks on the harness's behalf.
@@ -23,7 +23,7 @@ pub(super) enum ForkState {
     Started(u32),
 }
 
-/// A note that reports the start or the exit of a forked program.
+/// A report, written to [`NOTES`](super::NOTES), of the start or the exit of a program that another program forked.
 struct ForkNote {
     program: ProgramId,
     /// The program's exit status, or `None` if the note reports its start.
@@ -44,14 +44,15 @@ impl ForkNote {
 }
 
 impl Cluster {
-    /// Reserves the ID for a program that a process on this machine is about to fork.
+    /// Reserves and returns the ID for a program that a process on this machine is about to fork. The harness then
+    /// tracks the new process as a program of its own, although it did not start it.
     pub fn expect_fork(&mut self, host: HostId) -> ProgramId {
         self.programs.push(ProgramState { host, pid: 0, has_exited: false, fork: Some(ForkState::Expected) });
         self.programs.len() - 1
     }
 
-    /// Sends SIGCHLD to the first process of a forked program, which wakes a fork server that is waiting for work.
-    /// Returns false if that process has not started yet, or has exited.
+    /// Sends SIGCHLD to the first process of a forked program. If that process is itself waiting for requests to fork,
+    /// the signal wakes it. Returns false if the process has not started yet, or has exited.
     pub fn wake_fork(&mut self, program: ProgramId) -> bool {
         let Some(ForkState::Started(process)) = self.programs[program].fork else { return false };
         let is_alive = self.memory.kernel().schedule.processes[process as usize].is_alive;

@@ -31,14 +31,14 @@ pub struct Entry {
 impl Cluster {
     /// Enables function breakpoints on the first `hosts` machines. Call it before their programs start.
     ///
-    /// Each of the `patterns` gets a *watch* for [`Cluster::await_entry`], whose number is its index. If
-    /// `counted_files` is `Some`, [`Cluster::count_entries`] can count entries in the code of the system under test,
-    /// and in the files whose names match those patterns.
+    /// `patterns` match the names of the functions that [`Cluster::await_entry`] can wait for. Other methods take a
+    /// pattern's index as `watch`. If `counted_files` is `Some`, [`Cluster::count_entries`] can count entries in the
+    /// code of the system under test, and in the files whose names match one of `counted_files`.
     pub fn use_breakpoints(&mut self, hosts: usize, patterns: Vec<String>, counted_files: Option<Vec<String>>) {
-        let (breakpoints, lister) = self.memory.breakpoints();
+        let (breakpoints, selector) = self.memory.breakpoints();
         breakpoints.hosts = first_hosts_mask(hosts);
-        lister.patterns = patterns;
-        lister.extra_counted_files = counted_files;
+        selector.patterns = patterns;
+        selector.extra_counted_files = counted_files;
     }
 
     /// Makes [`Cluster::go_on`] return at the `nth` entry from now into a function that matches pattern number `watch`.
@@ -49,16 +49,16 @@ impl Cluster {
         breakpoints.watch(watch, hosts_mask, nth, until_ns);
     }
 
-    /// Makes the watch for pattern number `watch` stop the run when the awaited function call returns, instead of when
-    /// it begins.
+    /// Changes [`Cluster::await_entry`] for pattern number `watch`, so that it stops the run when the function returns,
+    /// instead of when it is entered.
     #[doc(hidden)]
     pub fn await_return(&mut self, watch: usize) {
         let (breakpoints, _) = self.memory.breakpoints();
         breakpoints.return_watches |= 1 << watch;
     }
 
-    /// Returns the awaited function entry at which [`Cluster::go_on`] just returned, if any, and a bit for each watch
-    /// that was waiting for it.
+    /// Returns the awaited function entry at which [`Cluster::go_on`] just returned, if any. The number has bit `n` set
+    /// if the caller was waiting for this entry with pattern number `n`.
     pub fn take_entry(&mut self) -> Option<(Entry, u64)> {
         let (breakpoints, _) = self.memory.breakpoints();
         let (entered, watches) = breakpoints.take_awaited()?;
@@ -81,27 +81,27 @@ impl Cluster {
 
     /// Returns the executables and libraries that were loaded so far on the machines with breakpoints.
     pub fn code_files(&mut self) -> &[CodeFile] {
-        let (_, lister) = self.memory.breakpoints();
-        &lister.files
+        let (_, selector) = self.memory.breakpoints();
+        &selector.files
     }
 
     /// Whether pattern number `watch` matches a function in any of the [`Cluster::code_files`].
     pub fn has_function(&mut self, watch: usize) -> bool {
-        let (_, lister) = self.memory.breakpoints();
-        lister.matched_watches >> watch & 1 != 0
+        let (_, selector) = self.memory.breakpoints();
+        selector.matched_watches >> watch & 1 != 0
     }
 
     /// Returns advice for the user if calls can bypass the breakpoints of pattern number `watch`, for example because
     /// the compiler inlined the start of the function. It says which function to wait for instead.
     pub fn detour(&mut self, watch: usize) -> Option<String> {
-        let (_, lister) = self.memory.breakpoints();
-        lister.detours.get(&watch).cloned()
+        let (_, selector) = self.memory.breakpoints();
+        selector.detours.get(&watch).cloned()
     }
 
     /// Turns a breakpoint hit that the shim recorded into an [`Entry`], by looking up its function.
     fn describe_entry(&mut self, Entered { at_ns, point, host, .. }: Entered) -> Entry {
-        let (breakpoints, lister) = self.memory.breakpoints();
-        let (file, function, address, owner) = lister.points[point as usize].clone();
+        let (breakpoints, selector) = self.memory.breakpoints();
+        let (file, function, address, owner) = selector.points[point as usize].clone();
         let is_goroutine = breakpoints.points[point as usize].goroutine != Goroutine::None;
         Entry { at_ns, host, file, function, address, owner, is_goroutine }
     }

@@ -27,7 +27,9 @@ pub(super) type OwnersByPath = BTreeMap<String, [u32; 2]>;
 /// directory's path is the empty string.
 #[derive(Clone, Debug)]
 pub struct Files {
+    /// The disk model that contains the files.
     pub(super) disk: Disk,
+    /// The inode of each path that was added so far.
     inodes: BTreeMap<String, Inode>,
     /// The owners that the disk model cannot represent, because it has only 16 bits for the user and none for the
     /// group.
@@ -54,8 +56,8 @@ impl Default for Files {
 
 impl Files {
     /// Adds a file, a directory or a symlink, with `owner` as its user and group. Missing parent directories are
-    /// created, and belong to root. If the path already exists, this does nothing, except that the empty path sets the
-    /// attributes of the root directory.
+    /// created, and belong to root. If the path already exists, this does nothing. The empty path is an exception: it
+    /// sets the attributes of the root directory.
     pub fn add(&mut self, path: &str, content: Content<'_>, mode: u32, owner: [u32; 2], modified_ns: u64) {
         let (file_type, link_target) = match content {
             Content::Folder => (libc::S_IFDIR, None),
@@ -115,15 +117,15 @@ impl Cluster {
         self.roots.initial_files.get(&host).map_or_else(|| Disk::new(0), |files| files.disk.clone())
     }
 
-    /// Gives the files from [`Cluster::fill`] their groups and full user IDs back after a machine's disk was rebuilt,
-    /// because the disk model doesn't store those.
+    /// Restores the groups and the full user IDs of the files from [`Cluster::fill`], after a machine's disk was
+    /// rebuilt. The disk model stores no group, and only 16 bits of the user ID.
     pub(super) fn restore_initial_owners(&mut self, host: HostId) {
         let owners = self.roots.initial_files.get(&host).map(|files| files.owners.clone()).unwrap_or_default();
         self.restore_owners(&self.private_path(host, "disk"), &owners);
     }
 
-    /// Sets the owners of files below `directory` in the kernel model. Skips a file if it is gone, or if it has since
-    /// got another user.
+    /// Sets the owners of files below `directory` in the kernel model. Skips a file if it is gone, or if a program gave
+    /// it to another user.
     pub(super) fn restore_owners(&mut self, directory: &Path, owners: &OwnersByPath) {
         for (path, owner) in owners {
             let Ok(metadata) = fs::symlink_metadata(join_below(directory, path)) else { continue };

@@ -38,6 +38,7 @@ const TIMESTAMP_ROUNDING_NS: u64 = 2_000_000_000;
 pub struct Inputs {
     /// Each path, with the [`Lookup`] bits that say what programs learned about it, such as its contents.
     paths: BTreeMap<String, u8>,
+    /// The hash of what programs found at `paths`.
     hash: String,
 }
 
@@ -55,7 +56,8 @@ impl Cluster {
     pub fn inputs(&mut self) -> Option<Inputs> {
         let recorded = self.memory.lookups();
         let began_ns = recorded.began_ns;
-        if began_ns == 0 || recorded.is_incomplete {
+        let records_inputs = began_ns != 0;
+        if !records_inputs || recorded.is_incomplete {
             return None;
         }
         let lookups: Vec<_> =

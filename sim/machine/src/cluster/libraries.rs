@@ -21,7 +21,7 @@ pub fn add_library(name: &str, bytes: &[u8]) -> io::Result<()> {
     fs::create_dir_all(ADDED_LIBRARIES)?;
     fs::write(&added, bytes)?;
     // The shim redirects only paths that don't exist, so an installed file of that name, such as a stub, must be
-    // covered by a mount. Otherwise the new file is mounted on itself, to make it read-only.
+    // covered by a mount. If there is none, the new file is mounted on itself, to make it read-only.
     let mount_point = if installed.exists() { &installed } else { &added };
     mount_bind(&added, mount_point)?;
     isolate::make_read_only(mount_point)

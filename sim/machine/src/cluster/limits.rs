@@ -34,8 +34,8 @@ pub struct Limits {
     pub deadline: Option<Instant>,
     /// The maximum CPU time that programs may use while hardly any simulated time passes.
     pub standstill: Option<Duration>,
-    /// If a thread computes for too long, all other threads get to run for this much simulated time. Its loop counts as
-    /// endless if it outlasts that. With 0, no loop is ever declared endless.
+    /// If a thread computes for too long, all other threads get to run for this much simulated time. If the thread is
+    /// still looping afterwards, its loop counts as endless. With 0, no loop is ever declared endless.
     #[doc(hidden)]
     pub loop_patience_ns: u64,
 }
@@ -59,7 +59,7 @@ impl Limits {
 }
 
 impl Cluster {
-    /// Fails if the run is past its deadline, or uses too much space. Call it only while the harness has the turn.
+    /// Fails if the run is past its deadline, or uses too much space. Call it only while no program is running.
     pub(super) fn check_limits(&mut self) -> Result<(), MachineError> {
         let now_ns = self.now_ns();
         let operation_bytes: u64 = self.hosts.iter().map(|machine| machine.operation_bytes).sum();
@@ -161,7 +161,7 @@ impl Cluster {
     }
 
     /// Returns the error for a run that the kernel model ended, because the running thread made an unsupported system
-    /// call or filled one of the model's tables. It also gives the turn back to the harness.
+    /// call or filled one of the model's tables. It also tells the scheduler that the harness is running again.
     pub(super) fn kernel_model_error(&mut self) -> MachineError {
         const CALLS_HINT: &str = "`reenact list calls` shows what the machine supports";
         let action = format!("{} cannot go on", self.describe_running_process());
@@ -187,8 +187,8 @@ impl Cluster {
         MachineError { action, source: io::Error::other(problem) }
     }
 
-    /// Returns the start of an error message about the process that has the turn, such as ``at 1.5s, `etcd` on `db-1`
-    /// ``.
+    /// Returns the start of an error message about the process that is currently running. It contains the simulated
+    /// time and the names of the process and its machine, as in "at 1.5s, `etcd` on `db-1`".
     fn describe_running_process(&mut self) -> String {
         let schedule = &self.memory.kernel().schedule;
         let process = schedule.processes[schedule.process() as usize];
@@ -210,12 +210,14 @@ pub(crate) fn table_full_error(table: u64) -> io::Error {
     ))
 }
 
-/// Returns the name of a process, its own CPU time, and the CPU time of its exited children, from the real `/proc`.
+/// Returns the name of a process, its own CPU time, and the CPU time of its exited children. Returns `None` if they
+/// cannot be read from the real `/proc`.
 pub(super) fn process_name_and_cpu_times(pid: u32) -> Option<(String, [Duration; 2])> {
     crate::progress::cpu_times(&root::real_proc_dir(pid)?)
 }
 
-/// Returns the part of an error message that names the function in which a looping thread was last seen, if known.
+/// Returns ", last in LOCATION", which tells the user where a looping thread was last seen. Returns an empty string if
+/// the location is unknown.
 fn last_seen_suffix(location: Option<String>) -> String {
     location.map(|location| format!(", last in {location}")).unwrap_or_default()
 }

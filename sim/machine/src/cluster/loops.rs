@@ -1,8 +1,8 @@
 //! Finds out whether a thread that computed for too long is in an endless loop, or is just waiting for another thread.
 //!
-//! In this experiment, the thread gives up the turn each time that the harness interrupts it, so all other threads and
-//! timers get to run. If it still makes no system call, nothing is going to end its loop. The run has already failed at
-//! this point, so it doesn't matter that the interrupts depend on real time.
+//! In this experiment, the thread yields each time that the harness interrupts it, so all other threads and timers get
+//! to run. If it still makes no system call, nothing is going to end its loop. The run has already failed at this
+//! point, so it doesn't matter that the interrupts depend on real time.
 
 use super::{Cluster, limits::process_name_and_cpu_times};
 use crate::{
@@ -11,8 +11,8 @@ use crate::{
     progress::EndlessLoop,
 };
 
-/// The maximum number of harness turns in the check for an endless loop. A time limit alone is not enough, because the
-/// simulated clock stands still while a thread waits for a response from the cluster's caller.
+/// The most times that the harness lets programs run while it checks whether a loop is endless. A time limit alone is
+/// not enough, because the simulated clock stands still while a thread waits for a response from the cluster's caller.
 const HARNESS_TURNS_MAX: u32 = 1_000_000;
 
 impl Cluster {

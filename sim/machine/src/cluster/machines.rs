@@ -69,8 +69,8 @@ impl Cluster {
 
     /// Translates a path that a machine's programs use into the path at which the harness can access that file.
     ///
-    /// A relative path starts at the machine's disk, or at the working directory of its [`Root`](super::Root). Returns
-    /// `None` if the machine has no `Root`, and the path is outside its writable directories.
+    /// A relative path starts at the machine's disk, or at the working directory of its [`Root`](super::Root). On a
+    /// machine without a `Root`, returns `None` for a path outside the writable directories.
     pub fn real_path(&self, host: HostId, path: &Path) -> Option<PathBuf> {
         if let Some(path) = self.path_in_root(host, path) {
             return Some(path);
@@ -83,7 +83,7 @@ impl Cluster {
     }
 
     /// Starts a new boot of a machine: replaces its files with those of `disk`, and empties volatile directories such
-    /// as `/tmp`. Files that the new disk lacks are recorded as removed by `remover`.
+    /// as `/tmp`. For each file that the new disk lacks, `remover` is recorded as the reason why it disappeared.
     pub(super) fn install_disk(&mut self, host: HostId, disk: Disk, remover: &Remover) -> Result<(), MachineError> {
         if self.hosts[host as usize].boots > 0 {
             self.private_files(host).remove().context("remove the old disk")?;

@@ -19,8 +19,8 @@ const FIRST_ASSIGNED_ADDRESS: u32 = 2;
 impl Cluster {
     /// Gives machines fixed addresses and aliases, and rewrites `/etc/hosts`. Call it before the first program starts.
     ///
-    /// Each of the `overrides` consists of a machine, its fixed address if it has one, and its aliases. If any machine
-    /// has a fixed address, those without one get free addresses in the /24 network of the first such address.
+    /// Each of the `overrides` consists of a machine, its fixed address if it has one, and its aliases. If any address
+    /// is fixed, the remaining machines get free addresses in the /24 network of the first fixed address.
     pub fn name_hosts(&mut self, overrides: Vec<(HostId, Option<Ipv4Addr>, Vec<String>)>) -> Result<(), MachineError> {
         let fixed: Vec<u32> = overrides.iter().filter_map(|(_, address, _)| address.map(u32::from)).collect();
         let is_duplicate = |ip: &u32| fixed.iter().filter(|other| *other == ip).count() > 1;
@@ -40,6 +40,7 @@ impl Cluster {
                 None => (None, &[][..]),
             };
             let address = fixed_address.map(u32::from).or_else(|| free.next());
+            // Zero means that the machine keeps its default address.
             self.memory.net().fixed.0[host as usize] = address.unwrap_or(0);
 
             let aliases: String =

@@ -12,7 +12,8 @@ use super::{Cluster, ProgramId};
 /// itself stays empty, so a program that truncates it erases nothing.
 pub const NOTES: &str = "/machine/notes";
 
-/// An unfinished line in [`NOTES`] that grows beyond this size is reported as it is, and its rest as another note.
+/// An unfinished line in [`NOTES`] is reported without waiting for its newline once it exceeds this size. The rest of
+/// the line becomes another note.
 const LINE_BYTES_MAX: usize = 16 << 20;
 
 /// A line that a program wrote to [`NOTES`].
@@ -53,7 +54,8 @@ impl Notes {
         }
     }
 
-    /// Queues a program's unfinished lines as they are. Call it once none of its processes are left.
+    /// Queues a program's unfinished lines for [`Cluster::take_notes`], although they have no newline. Call it once
+    /// none of its processes are left.
     pub(super) fn flush(&mut self, program: ProgramId) {
         for (_, partial) in self.partial_lines.extract_if((program, 0)..(program + 1, 0), |_, _| true) {
             if let Some(line) = partial.finish() {
@@ -132,7 +134,7 @@ impl Cluster {
 mod tests {
     use super::*;
 
-    /// Returns the notes that are reported after one process made these writes.
+    /// Returns the lines that are reported after one process made these writes to [`NOTES`].
     fn notes_after(writes: &[&str]) -> Vec<String> {
         let mut notes = Notes::default();
         for text in writes {

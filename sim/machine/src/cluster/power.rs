@@ -18,8 +18,9 @@ impl Cluster {
         self.lose_power_with(host, model, 0)
     }
 
-    /// Cuts a machine's power like [`Cluster::lose_power`], but with a number that selects the random choice of lost
-    /// changes. With a `draw` of zero, that choice is different for each boot of the machine.
+    /// Cuts a machine's power like [`Cluster::lose_power`], and returns the same counts of unsynced and lost changes.
+    /// `draw` seeds the random choice of which changes are lost. If it is zero, the machine's boot count is used
+    /// instead.
     pub fn lose_power_with(
         &mut self,
         host: HostId,
@@ -36,9 +37,10 @@ impl Cluster {
         let Host { name, disk, operations, .. } = &mut self.hosts[host as usize];
         let operations = disk::seen(operations.drain(..), self.syncs_do_nothing);
         // To explain a failure, a rerun may override what each power loss loses. A kill loses nothing, so it is exempt.
-        let explanation = if model == DiskModel::Kill { (None, None) } else { self.losses.begin(name, now_ns) };
+        let loss_override = if model == DiskModel::Kill { (None, None) } else { self.losses.begin(name, now_ns) };
         let disk_time_ns = self.date.to_disk_time(now_ns);
-        let loss = disk::lose_power_with_override(disk.clone(), &operations, disk_time_ns, (model, seed), explanation);
+        let loss =
+            disk::lose_power_with_override(disk.clone(), &operations, disk_time_ns, (model, seed), loss_override);
         let unsynced = loss.kept.len();
         let lost = loss.lost();
 
@@ -47,9 +49,9 @@ impl Cluster {
         Ok((unsynced + shared_unsynced, lost + shared_lost))
     }
 
-    /// Returns the seed that picks which unsynced changes a machine's power loss discards. It depends on `draw`, or on
-    /// the boot count if that is zero, but not on the time. A plan with fewer steps therefore often fails in the same
-    /// way.
+    /// Returns the seed that picks which unsynced changes a machine's power loss discards. It depends on the caller's
+    /// number `draw`, or on the boot count if `draw` is zero. It does not depend on the time, so a plan often fails in
+    /// the same way after some of its steps are removed.
     pub(super) fn power_loss_seed(&self, host: HostId, draw: u64) -> Seed {
         let Host { name, boots, .. } = &self.hosts[host as usize];
         let seed = self.seed.split("power").split(name.as_str());

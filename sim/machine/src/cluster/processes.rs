@@ -68,7 +68,7 @@ impl Cluster {
     }
 
     /// Kills the `nth` youngest process of a program, counting from 0 and wrapping around. Returns false, and kills
-    /// nothing, if that is the program's oldest process or if it has none.
+    /// nothing, if `nth` selects the program's oldest process, or if the program has no live process.
     pub fn kill_process(&mut self, program: ProgramId, nth: u64) -> bool {
         let mut processes = self.program_processes(program);
         if processes.is_empty() {
@@ -114,7 +114,8 @@ impl Cluster {
         processes
     }
 
-    /// Returns the program that the process in slot `process` belongs to.
+    /// Returns the program that the process in scheduler slot `process` belongs to: the command that the harness
+    /// started, and from which the process descends.
     pub(super) fn owning_program(&mut self, process: u32) -> Option<ProgramId> {
         let first_process = self.memory.kernel().schedule.processes.get(process as usize)?.program;
         self.program_by_first_process.get(&first_process).copied()

@@ -13,6 +13,9 @@ use crate::{
     program::Input,
 };
 
+/// The user ID of root.
+const ROOT_UID: u32 = 0;
+
 /// The harness's state for a program that it started, or that it expects another program to fork.
 pub(super) struct ProgramState {
     pub host: HostId,
@@ -66,7 +69,7 @@ pub struct Death {
 impl Cluster {
     /// Starts a program on a machine. It runs as root, unless the machine's [`Root`](super::Root) sets another user.
     pub fn start(&mut self, host: HostId, program: &Program) -> Result<ProgramId, MachineError> {
-        self.start_as(host, program, 0)
+        self.start_as(host, program, ROOT_UID)
     }
 
     /// Starts a program on a machine, with `user` as its user and group ID. If the machine has a [`Root`](super::Root),
@@ -77,7 +80,7 @@ impl Cluster {
         }
         self.expose_named_etc_files(host, program);
         let identity = match self.workspaces.identity(host) {
-            // The user who owns the workspace keeps their groups.
+            // A test that runs as the user of the recorded shell keeps that user's groups.
             Some(identity) if identity.users[0] == user => identity,
             _ => Identity { users: [user; 3], groups: [user; 3], ..Default::default() },
         };
@@ -85,7 +88,8 @@ impl Cluster {
     }
 
     /// Registers a program's first process with the scheduler, and starts it with the given standard input, user and
-    /// view of the file system. The new process gets the turn, and this returns once the harness has it back.
+    /// view of the file system. The new process runs at once. Returns the program's ID when the scheduler lets the
+    /// harness run again.
     pub(super) fn spawn(
         &mut self,
         host: HostId,
@@ -109,10 +113,10 @@ impl Cluster {
         users.identities[process as usize] = identity;
         users.has_others |= identity != Identity::default();
 
-        // An earlier thread may have used the same slot.
-        let turn = self.memory.shared_thread(thread);
-        turn.go.store(0, Ordering::Relaxed);
-        turn.selector.store(0, Ordering::Relaxed);
+        // An earlier thread may have used the same slot, so reset its futex word and its system call interception.
+        let shared_thread = self.memory.shared_thread(thread);
+        shared_thread.go.store(0, Ordering::Relaxed);
+        shared_thread.selector.store(0, Ordering::Relaxed);
 
         let id = self.programs.len();
         program.start(pid, (&format!("input.{id}"), input), Some(view))?;

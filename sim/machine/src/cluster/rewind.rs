@@ -1,6 +1,7 @@
 //! Rewinds a machine's disk to the state that a power loss at an earlier time would have left.
 //!
-//! This lets a *sweep* check many crash points in one run, instead of repeating the run for each of them.
+//! The `sweep` step uses this to check power losses at many earlier times in one run, instead of repeating the run for
+//! each of them.
 
 use super::{Cluster, HostId, Remover};
 use crate::{
@@ -46,8 +47,9 @@ impl Cluster {
         Some((at_ns.saturating_sub(self.date.to_disk_time(0)), operation))
     }
 
-    /// Kills a machine's programs, and gives it the disk that [`Cluster::lose_power_with`] would have left at the
-    /// earlier simulated time `at_ns`. The clocks are not rewound.
+    /// Kills a machine's programs, and gives it the disk that [`Cluster::lose_power_with`] would have left, with the
+    /// same `model` and `draw`, at the earlier simulated time `at_ns`. `past` must be that machine's disk history. The
+    /// clocks are not rewound.
     pub fn rewind(
         &mut self,
         host: HostId,

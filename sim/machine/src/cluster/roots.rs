@@ -1,10 +1,12 @@
 //! Gives a machine its own root directory, as a container has. That root is a directory on the machine's disk.
 //!
 //! The disk starts with those files of the image that programs may change. The large directories are mounted on it,
-//! read-only. An overlay file system would avoid this choice, but it gives a modified file the device and the inode of
-//! the original, so the shim would miss the writes to it. Copying the whole image would take longer than most runs.
+//! read-only. An overlay file system would make everything writable, but it gives a modified file the device and the
+//! inode of the original, so the shim would miss the writes to it. Copying the whole image would take longer than most
+//! runs.
 //!
-//! The harness doesn't see these mounts, so this module also translates the paths that programs use into its own.
+//! The harness doesn't see these mounts, so this module also translates the paths that programs use into the paths at
+//! which the harness finds the same files.
 
 use std::{
     collections::BTreeMap,
@@ -120,13 +122,16 @@ impl Outside {
 pub(super) struct Roots {
     /// The files that [`Cluster::fill`] put on each machine's disk.
     pub(super) initial_files: BTreeMap<HostId, Files>,
+    /// The root of each machine that has one.
     by_host: BTreeMap<HostId, Root>,
     /// The number of paths that [`Cluster::show`] and [`Cluster::share`] created. It makes their names unique.
     mount_source_count: usize,
+    /// The volumes that [`Cluster::share`] created.
     pub(super) shares: Vec<Share>,
 }
 
-/// A bind mount for [`View::with_root`]: its source for the harness, its mount point, and whether it is read-only.
+/// A bind mount for [`MachineView::with_root`]: the path at which the harness finds its source, its mount point, and
+/// whether it is read-only.
 type BindMount<'a> = (PathBuf, &'a str, bool);
 
 impl Cluster {
@@ -209,9 +214,9 @@ impl Cluster {
         harness_path(&resolved)
     }
 
-    /// Translates a path that a program looked up into the harness's path, if it may refer to one of the host's files.
-    /// On a machine with a [`Root`], only files that come from `/here` do, so this returns `None` for the files of the
-    /// image and of all other mounts.
+    /// Translates a path that a program looked up into the path at which the harness finds that file, so that the cache
+    /// can hash it. Returns `None` if the file cannot be one of the host's. On a machine with a [`Root`], only the
+    /// files that come from `/here` are the host's, but not those of the container image or of other mounts.
     pub(super) fn path_outside_image(&self, host: HostId, path: PathBuf) -> Option<PathBuf> {
         if path.starts_with(HERE) {
             return Some(path);
@@ -222,8 +227,9 @@ impl Cluster {
         }
     }
 
-    /// Translates an absolute path inside `root` into the harness's path, through the innermost mount that contains
-    /// it. Mounts on the last `skipped` components are ignored, so 1 gives the file that a mount at `path` covers.
+    /// Translates an absolute path inside `root` into the harness's path, through the innermost mount that contains it.
+    /// Mounts on the last `skipped` components of `path` are ignored. So with 0 the result is the file that programs
+    /// see, and with 1 it is the file that a mount at `path` hides.
     fn translate_path(&self, host: HostId, root: &Root, path: &Path, skipped: usize) -> PathBuf {
         let innermost =
             path.ancestors().skip(skipped).find_map(|ancestor| root.mounts.get_key_value(ancestor.to_str()?));
@@ -276,8 +282,8 @@ impl Cluster {
             }
         }
 
-        // On Linux, every user may write to this device. The mode changes only if a machine has a root, so that other
-        // plans keep their traces.
+        // On Linux, every user may write to this device. The mode changes only for machines with a root, so that plans
+        // without container images still replay exactly.
         if Path::new("/dev/urandom").is_file() {
             fs::set_permissions("/dev/urandom", fs::Permissions::from_mode(0o666))?;
         }
@@ -305,7 +311,8 @@ impl Cluster {
         mounts
     }
 
-    /// Creates the source directory and the mount point for one of a root's mounts, where those are still missing.
+    /// Creates the source directory and the mount point for one of a root's mounts, if they are missing. Returns the
+    /// bind mount that a program's process must then apply.
     fn prepare_mount<'a>(
         &self,
         host: HostId,

@@ -1,7 +1,7 @@
 //! Shared volumes: directories that several machines mount, each with its own disk model.
 //!
-//! Containers share the page cache of their volume. So a volume loses its unsynced writes only if a machine that mounts
-//! it loses power while no other such machine is running a program.
+//! Containers share the page cache of their volume. So a machine's power loss discards a volume's unsynced writes only
+//! if no other machine that mounts the volume is running a program.
 
 use std::{
     collections::BTreeSet,
@@ -44,11 +44,12 @@ impl Cluster {
         Ok(Share { path: path.to_owned(), disk, operations: Vec::new(), inodes, owners })
     }
 
-    /// Stores a machine's file operation for the next power loss, with the shared volume that contains the file, or
-    /// else with the machine's own disk. A sync of all file systems goes to that disk and to every volume that it
-    /// mounts.
+    /// Stores a machine's file operation, so that the next power loss can decide whether it survives. It is stored with
+    /// the shared volume that contains the file, or else with the machine's own disk. A sync of all file systems is
+    /// stored with that disk and with every volume that the machine mounts.
     pub(super) fn store_disk_operation(&mut self, host: HostId, at_ns: u64, operation: Operation) {
-        // A machine with a workspace never loses power, so nothing is stored, and nothing counts towards the limit.
+        // A machine with a copy of the user's project never loses power, so nothing is stored, and nothing counts
+        // towards the space limit.
         if self.workspaces.contains(host) {
             self.hosts[host as usize].operation_bytes = 0;
             return;
@@ -86,6 +87,7 @@ impl Cluster {
             let path = self.roots.shares[index].path.clone();
             let Some(mount_point) = self.share_mount_point(host, &path) else { continue };
             let name = format!("the volume {mount_point}");
+            // The caller already killed this machine's programs, so only other machines can be using the volume.
             if model == DiskModel::Kill || self.is_share_in_use(&path) {
                 continue;
             }
@@ -94,13 +96,13 @@ impl Cluster {
             let operations = disk::seen(operations.into_iter(), self.syncs_do_nothing);
             let boots = self.hosts[host as usize].boots;
             let seed = self.seed.split("power").split(name.as_str()).split(u64::from(boots));
-            let explanation = self.losses.begin(&name, now_ns);
+            let loss_override = self.losses.begin(&name, now_ns);
             let loss = disk::lose_power_with_override(
                 disk,
                 &operations,
                 self.date.to_disk_time(now_ns),
                 (model, seed),
-                explanation,
+                loss_override,
             );
             unsynced += loss.kept.len();
             lost += loss.lost();
@@ -120,7 +122,7 @@ impl Cluster {
 }
 
 /// Returns the inode that tells which file system an operation belongs to: that of the file, or that of the parent
-/// directory if the operation changes a directory entry.
+/// directory if the operation changes a directory entry. Returns `None` if the operation concerns no particular file.
 fn affected_inode(operation: &Operation) -> Option<Inode> {
     match operation {
         Operation::Create { name, .. }

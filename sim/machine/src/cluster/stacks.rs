@@ -22,7 +22,8 @@ pub struct ProcessStacks {
 }
 
 impl Cluster {
-    /// Returns the stacks of a machine's processes, except for the processes that have a handler for `unless_handled`.
+    /// Returns the stacks of a machine's processes, except for the processes that have a handler for the signal
+    /// `unless_handled`. The caller can send those the signal, to make them print their own stacks.
     pub fn stacks(&mut self, host: HostId, unless_handled: i32) -> Vec<ProcessStacks> {
         let mut processes = self.live_processes(host);
         processes.retain(|process| !self.has_signal_handler(*process, unless_handled));
@@ -58,6 +59,7 @@ impl Cluster {
         }
     }
 
+    /// Whether the process in slot `process` installed a handler for `signal`.
     fn has_signal_handler(&mut self, process: u32, signal: i32) -> bool {
         matches!(self.memory.kernel().schedule.processes[process as usize].effect(signal as u32), Effect::Handled)
     }

@@ -29,7 +29,8 @@ pub struct StallTotals {
     pub longest_ns: u64,
     /// The simulated time during which at least one thread was stalled.
     pub total_ns: u64,
-    /// The groups that the run's stalls and delays fell into, in the form that [`Cluster::leave_out_delays`] takes.
+    /// The hash groups that contain at least one of the run's stalls or delays, as bit sets.
+    /// [`Cluster::leave_out_delays`] can suppress these groups.
     pub groups: [u64; GROUPINGS],
 }
 
@@ -78,19 +79,21 @@ pub enum Site {
 }
 
 impl Cluster {
-    /// From now on, stalls threads at stall points, for up to `longest_ns` each. With zero, no further stalls begin.
+    /// From now on, suspends threads before some of their instructions, to expose races. Each such stall lasts up to
+    /// `longest_ns`. With zero, no further stalls begin.
     pub fn set_stalls(&mut self, longest_ns: u64) {
         self.memory.stalls().longest_ns = longest_ns;
     }
 
-    /// Makes this a recording run, which finds out which stall points access memory that threads share. The run ends
-    /// early once it has seen enough. [`Cluster::private_stall_points`] returns the result.
+    /// Makes this run record which stall points (instructions before which a thread can be suspended) access memory
+    /// that threads share. The run ends early once it has seen enough. [`Cluster::private_stall_points`] returns the
+    /// result.
     pub fn record_memory_sharing(&mut self) {
         self.memory.sharing().is_recording = true;
     }
 
-    /// Returns the stall points that accessed only thread-private memory since [`Cluster::record_memory_sharing`]. They
-    /// are unlikely to be part of a race, so other runs can exclude them.
+    /// Returns the instructions that accessed only thread-private memory since [`Cluster::record_memory_sharing`]. They
+    /// are unlikely to be part of a race, so other runs need not stall threads there.
     pub fn private_stall_points(&mut self) -> PrivateStallPoints {
         let mut seen_shared = BTreeSet::new();
         let mut seen_private = BTreeSet::new();
@@ -106,7 +109,8 @@ impl Cluster {
         finder.offsets_by_file(points, &only_private)
     }
 
-    /// Keeps threads from stalling at these stall points. Call it before the first program starts.
+    /// Keeps threads from being stalled before these instructions, so that stalls go to instructions that can be part
+    /// of a race. Call it before the first program starts.
     pub fn exclude_stall_points(&mut self, points: PrivateStallPoints) {
         self.memory.stalls().skips_private_points = !points.is_empty();
         let (_, finder) = self.memory.stall_points();
@@ -115,8 +119,8 @@ impl Cluster {
 
     /// Suppresses some of the run's delays and stalls, so that `shrink` can find the ones that a failure needs.
     ///
-    /// The kernel model hashes each delay or stall into a group, in several independent ways. `groups` has a bit set of
-    /// groups for each of those ways, and a delay or stall is suppressed if any of its groups is set.
+    /// The kernel model hashes each delay or stall into a group, in several independent ways. For each of those ways,
+    /// `groups` has one bit per group. A delay or stall is suppressed if the bit of any of its groups is set.
     pub fn leave_out_delays(&mut self, groups: [u64; GROUPINGS]) {
         self.memory.delays().removed_groups = groups;
     }

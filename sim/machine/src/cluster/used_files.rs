@@ -15,7 +15,8 @@ use std::{
 use super::{Cluster, HostId};
 use crate::{ErrorContext as _, MACHINE_DIR, MachineError};
 
-/// The device number under which the kernel model lists the files in a watched directory.
+/// The device number under which the kernel model lists the used files below a directory that was passed to
+/// [`Cluster::watch_directory`]. It tells them apart from the host's files.
 const WATCHED_FILE_DEVICE: u64 = 0;
 
 /// The chain of executables that led to a live process: those that it and its ancestors ran from the host's files.
@@ -35,13 +36,16 @@ impl Cluster {
         self.next_labels = labels;
     }
 
-    /// Returns the host files that programs executed or opened under each of the bits in `labels`. Zero selects the
-    /// files of all programs. Each file has its device and inode, and the path under which it was first used.
+    /// Returns the host files that programs with these `labels` executed or opened; see
+    /// [`Cluster::label_next_program`]. If several bits are set, a file must have been used under every one of them.
+    /// Zero selects the files of all programs. Each file has its device and inode, and the path under which it was
+    /// first used.
     pub fn files_with_labels(&mut self, labels: u8) -> Vec<([u64; 2], PathBuf)> {
         self.memory.used_files().labelled(labels).map(|(identity, path)| (identity, as_path(path).into())).collect()
     }
 
-    /// Returns the [`Lineage`] of each live process on a machine. Only the processes of labelled programs have one.
+    /// Returns the [`Lineage`] of each live process on a machine. Only programs that were tagged with
+    /// [`Cluster::label_next_program`] are included.
     pub fn lineages(&mut self, host: HostId) -> Vec<Lineage> {
         let mut lineages = Vec::new();
         for process in self.live_processes(host) {
@@ -55,7 +59,8 @@ impl Cluster {
         lineages
     }
 
-    /// Returns the device and inode of each file that a labelled program executed.
+    /// Returns the device and inode of each file that was executed by a program tagged with
+    /// [`Cluster::label_next_program`].
     pub fn started_files(&mut self) -> Vec<[u64; 2]> {
         self.memory.used_files().started().collect()
     }

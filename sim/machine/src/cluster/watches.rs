@@ -44,8 +44,9 @@ pub enum FileChange {
 }
 
 impl FileChange {
-    /// Describes a file operation other than a write, using the names from before that operation. Returns `None` if it
-    /// is not one that [`Watched::files`] covers.
+    /// Converts a recorded file operation, which refers to inodes, into a change with whole paths. `names` must be the
+    /// file names from before the operation. Returns `None` unless [`Watched::files`] covers the operation, which
+    /// excludes writes.
     fn from_operation(operation: &Operation, names: &FileNames) -> Option<Self> {
         match operation {
             Operation::Create { name, .. } | Operation::Link { name, .. } => Some(Self::Created(names.name_path(name))),
@@ -150,8 +151,9 @@ impl Cluster {
         std::mem::take(&mut self.watch_reports.messages)
     }
 
-    /// Suspends the thread that just made a watched call for `lasting_ns`, while the other threads keep running.
-    /// Returns false if no thread made such a call since the last [`Cluster::watch`].
+    /// Suspends the thread that just made a watched call for `lasting_ns`, while the other threads keep running. A
+    /// watched call is a system call or a function entry at which [`Cluster::go_on`] stops. Returns false if no thread
+    /// made one since the last [`Cluster::watch`].
     pub fn hold(&mut self, lasting_ns: u64) -> bool {
         let until_ns = self.now_ns().saturating_add(lasting_ns);
         let pace = &mut self.memory.kernel().pace;
@@ -159,8 +161,8 @@ impl Cluster {
         pace.reporter != 0
     }
 
-    /// Resumes all of a machine's threads and goroutines that [`Cluster::hold`] suspended. Does nothing under a kernel
-    /// version that cannot end holds early.
+    /// Resumes all of a machine's threads and goroutines that [`Cluster::hold`] suspended. Does nothing in old versions
+    /// of the kernel model, which cannot resume them early.
     #[doc(hidden)]
     pub fn end_holds(&mut self, host: HostId) {
         let kernel = self.memory.kernel();

@@ -1,6 +1,7 @@
 //! Gives a machine a *workspace*: a copy of the user's project, in which the user's own test runs.
 //!
-//! The disk model doesn't know the files of that copy, so it doesn't track such a machine, which must never lose power.
+//! The disk model doesn't know the files of that copy, so it doesn't track the machine. Such a machine must never lose
+//! power.
 
 use std::{
     collections::BTreeMap,
@@ -35,7 +36,8 @@ impl Workspaces {
         self.0.contains_key(&host)
     }
 
-    /// Returns the user and the groups of the shell whose environment a machine's workspace recreates, if it does so.
+    /// Returns the user and the groups that the test on a machine runs as, which are those of the user's shell. Returns
+    /// `None` unless the machine has a copy of the project that recreates that shell's environment.
     pub fn identity(&self, host: HostId) -> Option<Identity> {
         self.0.get(&host)?.identity
     }
@@ -50,8 +52,8 @@ impl Cluster {
         }
         self.memory.outside().test.set_reuses_inodes(workspace.disk_layers.is_some());
 
-        // Build tools compare timestamps, so this machine sees the real ones of the host's files. Newer kernel versions
-        // shift them to before the simulated date.
+        // Build tools compare timestamps, so this machine sees the real ones of the host's files. Newer versions of the
+        // kernel model shift them to before the simulated date.
         let now_ns = self.now_ns();
         let wall_ns = self.memory.net().clocks[host as usize].wall_ns(now_ns);
         self.memory.outside().show_real_times(host, workspace.began_ns, wall_ns);

@@ -118,7 +118,8 @@ pub fn make_read_only(target: &Path) -> io::Result<()> {
     make_read_only_cstr(&to_c_string(target))
 }
 
-/// Like [`make_read_only`], but does not allocate, so it can run between `fork` and `execve`.
+/// Makes the mount at `target` and all mounts below it read-only. Unlike [`make_read_only`], it does not allocate, so
+/// it can run between `fork` and `execve`.
 pub fn make_read_only_cstr(target: &CStr) -> io::Result<()> {
     set_mount_attributes(target, libc::MOUNT_ATTR_RDONLY)
 }

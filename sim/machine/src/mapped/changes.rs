@@ -51,9 +51,10 @@ struct WatchedMapping {
 }
 
 impl ChangeTracker {
-    /// Starts watching a mapping of `pages` at `address` in process `pid`. At first, all of its pages are pending.
+    /// Starts watching a mapping of `pages` at `address` in process `pid`. At first, all of its pages count as changed.
     ///
-    /// Returns its watch ID, or [`UNWATCHED`] if the process's page table cannot be used.
+    /// Returns the ID by which later requests refer to the mapping, or [`UNWATCHED`] if the process's page table cannot
+    /// be used.
     pub fn watch(&mut self, inode: u64, pages: Range<u64>, pid: u32, address: u64) -> u64 {
         let Some(page_table) = self.page_table(pid) else {
             self.add_unwatched(inode, pages);
@@ -116,7 +117,8 @@ impl ChangeTracker {
         }
     }
 
-    /// Returns the parts of `pages` that a mapping still has to compare. For an unwatched mapping, that is all of them.
+    /// Returns the parts of `pages` that may have changed since the shim last compared the mapping `watch_id` with its
+    /// copy. If the mapping's page table is not read, that is all of `pages`.
     pub fn pending(&self, inode: u64, watch_id: u64, pages: Range<u64>) -> Vec<Range<u64>> {
         match self.files.get(&inode).and_then(|file| file.watched.get(&watch_id)) {
             Some(mapping) => mapping.pending.within(pages).collect(),
@@ -158,7 +160,7 @@ impl ChangeTracker {
 }
 
 impl FileMappings {
-    /// Makes `pages` pending for every watched mapping of this file.
+    /// Marks `pages` as possibly changed in every watched mapping of this file, so that the shim compares them again.
     fn mark_changed(&mut self, pages: &Range<u64>) {
         for mapping in self.watched.values_mut() {
             mapping.pending.add(pages.clone());
@@ -170,8 +172,9 @@ impl FileMappings {
         self.remove_if(|_, mapping| !mapping.page_table.is_alive());
     }
 
-    /// Removes the watched mappings for whose ID and state `should_remove` returns true. Their last writes can no
-    /// longer be read from a page table, so all of their pages count as changed for the remaining mappings.
+    /// Removes each watched mapping for which `should_remove`, given its ID and its state, returns true. The last
+    /// writes through such a mapping can no longer be found in a page table, so all of its pages count as changed for
+    /// the remaining mappings.
     fn remove_if(&mut self, should_remove: impl Fn(u64, &WatchedMapping) -> bool) {
         let removed: Vec<_> = self.watched.extract_if(.., |id, mapping| should_remove(*id, mapping)).collect();
         for (_, mapping) in &removed {

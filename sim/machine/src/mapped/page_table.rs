@@ -116,7 +116,7 @@ impl PageTable {
     }
 
     /// Finds the virtual `pages` that have a page table entry, by reading the `pagemap` entry of every page. This is
-    /// the fallback for kernels without [`PAGEMAP_SCAN`].
+    /// the fallback for kernels without [`PAGEMAP_SCAN`]. Returns `None` if a read fails.
     fn read_entries(&self, pages: Range<u64>) -> Option<Extents> {
         let mut touched = Extents::default();
         let mut buffer = vec![[0; ENTRY_BYTES]; ENTRIES_PER_READ];

@@ -1,8 +1,8 @@
 //! Does the work that the shim cannot do inside a program, such as decoding a code file or unwinding a stack.
 //!
-//! The thread that has the turn writes its request to the shared memory, wakes the harness, and sleeps. The harness
-//! writes the response and wakes the same thread again. The thread keeps the turn throughout, so a request does not
-//! affect the schedule.
+//! The running thread writes its request to the shared memory, wakes the harness, and sleeps. The harness writes the
+//! response and wakes the same thread again. No other thread runs in the meantime, so a request does not affect the
+//! schedule.
 
 use std::{io, path::PathBuf};
 
@@ -50,7 +50,7 @@ impl Memory {
         result
     }
 
-    /// Empties the transcript buffer, which the running thread has filled, into the transcript file.
+    /// Empties the full buffer of logged system calls into the transcript file, and lets the running thread continue.
     pub(super) fn handle_full_transcript(&mut self) {
         self.flush_transcript();
         let slot = self.kernel().schedule.holder;
@@ -61,7 +61,8 @@ impl Memory {
     pub(super) fn handle_patch_request(&mut self) {
         let FileRequest { slot, file_link, .. } = self.file_request();
         // Go's preemption patches and function breakpoints would overwrite the same bytes, so breakpoints win.
-        let preempts_go = self.processor().marks_go && self.breakpoints().0.hosts == 0;
+        let has_breakpoints = self.breakpoints().0.hosts != 0;
+        let preempts_go = self.processor().marks_go && !has_breakpoints;
         let find_patches = |contents: &[u8]| {
             let mut patches = scan::find_patches(contents);
             if preempts_go {
@@ -95,7 +96,8 @@ impl Memory {
         self.wake(slot);
     }
 
-    /// Passes the running thread's request about the pages of a memory-mapped file to the tracker for those files.
+    /// Passes the running thread's request about a memory-mapped file to the tracker that finds out which of its pages
+    /// may have changed, and lets the thread continue.
     pub(super) fn handle_page_request(&mut self) {
         let Requester { slot, pid } = self.requester();
         // SAFETY: the mapping is valid, and the only thread that may run is waiting for the response.
@@ -118,7 +120,7 @@ impl Memory {
         self.wake(slot);
     }
 
-    /// Identifies the thread that sent the current request, which is the one that has the turn.
+    /// Identifies the thread that sent the current request, which is the one that the scheduler lists as running.
     fn requester(&mut self) -> Requester {
         let schedule = &self.kernel().schedule;
         Requester { slot: schedule.holder, pid: schedule.processes[schedule.process() as usize].pid }

@@ -21,11 +21,12 @@ use crate::{
     watchdog::{Action, Watchdog},
 };
 
-/// The CPU time before the first spin check if some thread was recently found spinning. It is short, because the next
-/// thread that makes no system calls is then probably spinning too.
+/// The CPU time without a system call after which a thread is first checked for a spin loop, if some thread was
+/// recently found spinning. It is short, because the next thread that makes no system calls is then probably spinning
+/// too.
 const EAGER_CHECK_INTERVAL: Duration = Duration::from_micros(250);
 
-/// The number of system calls for which a detected spin loop counts as recent.
+/// For this many system calls after a thread was found spinning, checks for spin loops use [`EAGER_CHECK_INTERVAL`].
 const RECENT_SPIN_CALLS: u64 = 2_000;
 
 /// The value of the scheduler's `leaving_thread` while no thread is exiting.
@@ -36,14 +37,15 @@ const NO_THREAD: u32 = u32::MAX;
 struct Activity {
     /// The number of system calls so far, plus the function entries that were counted or waited for.
     events: u64,
-    /// The process that has the turn.
+    /// The running process.
     pid: u32,
-    /// The thread that has the turn, or `None` if the shim has not started intercepting its calls yet.
+    /// The running thread, or `None` if the shim has not started intercepting its calls yet.
     tid: Option<u32>,
 }
 
 impl Memory {
-    /// Gives the turn to the thread in slot `next`. The harness must then [`wait`](Memory::wait) to get it back.
+    /// Lets the thread in slot `next` run in place of the harness. The harness must then [`wait`](Memory::wait) until
+    /// it may run again.
     pub fn hand_to(&mut self, next: u32) {
         let schedule = &mut self.kernel().schedule;
         schedule.switches += 1;
@@ -58,12 +60,12 @@ impl Memory {
         let _ = futex::wake(word, futex::Flags::empty(), 1);
     }
 
-    /// Blocks while programs run, until the harness gets the turn back or `is_over` returns true. `is_over` is polled
-    /// with the current simulated time.
+    /// Blocks while programs run, until the scheduler lets the harness run again or `is_over` returns true. `is_over`
+    /// is polled with the current simulated time.
     ///
     /// A thread that uses `grace + check_interval` of CPU time without a system call is interrupted, so that the shim
-    /// can check whether it is spinning. If it goes on for much longer, this gives up, and returns its thread ID as the
-    /// error.
+    /// can check whether it is spinning. If the thread continues for much longer, this gives up. The error is the
+    /// thread's ID, or `None` if the shim was not yet intercepting its calls.
     pub fn wait(
         &mut self,
         [grace, check_interval]: [Duration; 2],
@@ -104,8 +106,8 @@ impl Memory {
 
     /// Sleeps on the harness's futex word for up to `timeout`, and handles a request from the shim if one arrives.
     ///
-    /// Returns true if the harness has the turn, or if the run cannot continue. Returns false after a timeout or a
-    /// handled request, in which case the program's thread still has the turn.
+    /// Returns true if it is the harness's turn to run, or if the run cannot continue. Returns false after a timeout or
+    /// a handled request, in which case a program is still running.
     fn wait_for_turn(&mut self, timeout: Duration) -> bool {
         let word = &self.shared_thread(HARNESS).go;
         let mut message = word.swap(0, Ordering::Acquire);
@@ -131,8 +133,8 @@ impl Memory {
         false
     }
 
-    /// If a thread or process gave up the turn by exiting, or was just killed, waits until the real kernel has finished
-    /// with it. Until then, its exit could still have effects at a time that depends on the host.
+    /// If a thread or process just exited or was just killed, waits until the real kernel has finished with it. Until
+    /// then, its exit could still have effects at a time that depends on the host.
     pub fn wait_for_pending_exit(&mut self) {
         let slot = self.kernel().schedule.leaving_thread;
         if slot != NO_THREAD {
@@ -172,8 +174,8 @@ impl Memory {
         unsafe { (&raw const (*self.shared).kernel.schedule.now_ns).read_volatile() }
     }
 
-    /// Reads which thread has the turn and how many system calls were made, while a program is running. The fields can
-    /// be out of date, and inconsistent with each other.
+    /// Reads which thread is running and how many system calls were made, while a program is running. The fields can be
+    /// out of date, and inconsistent with each other.
     fn sample_activity(&self) -> Activity {
         // SAFETY: the pointers are valid and aligned, and any bit pattern is a valid integer.
         unsafe {
@@ -191,7 +193,7 @@ impl Memory {
 }
 
 /// Returns the CPU time that a process has used, or zero if it has exited. Only one of its threads runs at a time, so
-/// any increase is due to the thread that has the turn.
+/// any increase is due to the thread that the scheduler lists as running.
 fn cpu_time(pid: u32) -> Duration {
     let mut clock = 0;
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };

@@ -24,11 +24,12 @@ use crate::{
     root::{self, etc::RealEtc},
 };
 
-/// The environment variable that passes the job to the isolated process. Its standard input cannot be used for that,
-/// because it stays connected to the user's terminal.
+/// The environment variable that passes the caller's request, the `job` of [`Alone::run`], to the isolated process.
+/// That process's standard input cannot be used instead, because it stays connected to the user's terminal.
 const JOB_VARIABLE: &str = "REENACT_ALONE";
 
-/// One machine of a cluster that runs on the real kernel, cut off from all networks.
+/// One machine of a cluster that runs on the real kernel, cut off from all networks. `reenact open` uses it to start a
+/// server on a saved disk.
 pub struct Alone(RealEtc);
 
 impl Alone {
@@ -38,11 +39,13 @@ impl Alone {
         let mut command = Command::new("/proc/self/exe");
         command.env(JOB_VARIABLE, job);
         set_role(&mut command, Role::Control);
-        isolate::isolate_for_user(&mut command, false);
+        let has_network = false;
+        isolate::isolate_for_user(&mut command, has_network);
         command.status().map_err(control::spawn_error)
     }
 
-    /// Returns the job that was passed to [`Alone::run`], or `None` if this process was started in some other way.
+    /// Returns the request text that was passed to [`Alone::run`], or `None` if this process was started in some other
+    /// way.
     pub fn job() -> Option<String> {
         std::env::var(JOB_VARIABLE).ok()
     }
@@ -51,7 +54,9 @@ impl Alone {
     /// directory `disk` becomes its `/disk`, and the files `here` appear in `/here`.
     pub fn new(hosts: &[String], position: usize, disk: &Path, here: &[PathBuf]) -> Result<Self, MachineError> {
         let mount_disk = |new_root: &Path| Ok(mount_bind(disk, new_root.join(&DISK[1..]))?);
-        let real_etc = root::build_with(here, false, mount_disk).context("make the file system of the machine")?;
+        let is_simulated = false;
+        let real_etc =
+            root::build_with(here, is_simulated, mount_disk).context("make the file system of the machine")?;
         root::etc::write_cluster_hosts(hosts.iter().map(String::as_str)).context("write the names of the hosts")?;
 
         let name = &hosts[position];
@@ -80,7 +85,7 @@ impl Alone {
 
     /// Sets the owners of the files on the disk. Each of the `owners` is an inode and a user ID.
     ///
-    /// This has an effect only if root started Reenact. Otherwise every file appears to belong to whichever user a
+    /// This changes the owners only if root started Reenact. Otherwise every file appears to belong to whichever user a
     /// program runs as.
     pub fn give(&self, owners: &[(u64, u32)]) -> Result<(), MachineError> {
         if !has_multiple_users() {

@@ -66,6 +66,7 @@ pub struct Finished {
 /// A command and its permissions, in the form in which the parent sends them to the isolated process.
 #[derive(Serialize, Deserialize)]
 struct Job {
+    /// The command's permissions and its time limit.
     limits: Confined,
     program: OsString,
     arguments: Vec<OsString>,

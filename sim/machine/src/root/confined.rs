@@ -20,8 +20,8 @@ use super::{
 };
 use crate::{cluster::Outside, isolate};
 
-/// The top-level directories that are set up separately for a confined command, instead of being sealed copies of the
-/// host's.
+/// The top-level directories that are set up separately for a confined command, instead of being the host's directories
+/// behind overlays.
 const REPLACED_DIRS: [&str; 4] = ["dev", "proc", "sys", LAYERS_DIR];
 
 /// The top-level directory for the overlays' layers, which receive the writes that must not reach the host.
@@ -56,13 +56,14 @@ pub fn build(writable: &[PathBuf], scratch: &[PathBuf]) -> io::Result<Vec<Overla
     Ok(scratch_overlays)
 }
 
-/// Creates `/dev` and `/proc` in the staged root.
+/// Creates `/dev` and `/proc` in the root that is being assembled for a confined command.
 fn set_up_dev_and_proc() -> io::Result<()> {
     for directory in ["dev", "dev/pts", "dev/shm", "proc"] {
         fs::create_dir(staged(directory))?;
     }
     make_world_writable(&staged("dev/shm"))?;
-    create_devices(false)?;
+    let is_simulated = false;
+    create_devices(is_simulated)?;
     // A new `devpts` instance contains none of the user's terminals. If the host refuses it, the command just has no
     // terminals.
     if mount("devpts", staged("dev/pts"), "devpts", MountFlags::empty(), c"newinstance,ptmxmode=666").is_ok() {
@@ -72,8 +73,9 @@ fn set_up_dev_and_proc() -> io::Result<()> {
     protect_kernel_settings(&staged("proc"))
 }
 
-/// Mounts the `writable` directories in the staged root directly, and the `scratch` directories behind overlays.
-/// Returns those overlays, with the paths that they will have after the switch to the new root.
+/// Mounts host directories in the root that is being assembled: the `writable` ones directly, and the `scratch` ones
+/// behind overlays, which keep writes from reaching the host. Returns those overlays, with the paths that they will
+/// have after the switch to the new root.
 fn bind_writable_directories(writable: &[PathBuf], scratch: &[PathBuf]) -> io::Result<Vec<Overlay>> {
     // Sorting puts each directory before those inside it.
     let mut directories: Vec<&PathBuf> = scratch.iter().chain(writable).collect();

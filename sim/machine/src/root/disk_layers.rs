@@ -48,7 +48,7 @@ impl DiskLayers {
             return None;
         }
         remove_abandoned();
-        // The trial mounts must not propagate to the host.
+        // The test mounts of `probe_overlay` must not propagate to the host.
         mount_change("/", MountPropagationFlags::REC | MountPropagationFlags::PRIVATE).ok()?;
         candidate_parents().iter().find_map(|parent| Self::create_in(parent).ok())
     }
@@ -100,10 +100,10 @@ fn tmpfs_supports_user_xattrs() -> bool {
     file.and_then(|file| fsetxattr(file, c"user.trial", b"y", XattrFlags::empty())).is_ok()
 }
 
-/// The directories in which the layers may be stored, best first.
+/// The host directories in which overlay layers may be stored, best first.
 ///
-/// A simulated test sees neither the host's `/tmp` nor Reenact's output directory, `target/reenact`. In a container,
-/// the latter may be the only one on a real disk.
+/// `/tmp` and Reenact's output directory, `target/reenact`, are suitable because a simulated test sees neither. In a
+/// container, `target/reenact` may be the only one on a real disk.
 fn candidate_parents() -> [PathBuf; 4] {
     ["/tmp".into(), "/var/tmp".into(), std::env::temp_dir(), "target/reenact".into()]
 }
@@ -132,12 +132,13 @@ fn new_locked_directory(parent: &Path) -> io::Result<(PathBuf, File)> {
     }
 }
 
-/// Checks that the file system can store overlay layers, by mounting an overlay in the new directory `trial` and
+/// Checks that the file system can store overlay layers, by mounting an overlay in the new directory `probe_dir` and
 /// replacing a directory through it. The file system's type alone does not tell whether that works.
-fn probe_overlay(trial: &Path) -> io::Result<()> {
-    let lower = trial.join("tree");
+fn probe_overlay(probe_dir: &Path) -> io::Result<()> {
+    let lower = probe_dir.join("tree");
     fs::create_dir_all(lower.join("replaced"))?;
-    seal::mount_overlay(&lower, &lower, trial, MountFlags::empty(), true)?;
+    let is_on_disk = true;
+    seal::mount_overlay(&lower, &lower, probe_dir, MountFlags::empty(), is_on_disk)?;
     let replaced = fs::remove_dir(lower.join("replaced")).and_then(|()| fs::create_dir(lower.join("replaced")));
     unmount(&lower, UnmountFlags::DETACH)?;
     replaced

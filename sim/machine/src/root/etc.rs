@@ -40,8 +40,8 @@ const SERVICES: &str = "ftp 21/tcp\nssh 22/tcp\ntelnet 23/tcp\nsmtp 25/tcp mail\
                         mysql 3306/tcp\nepmd 4369/tcp\npostgresql 5432/tcp postgres\namqp 5672/tcp\nredis 6379/tcp\n\
                         http-alt 8080/tcp webcache\n";
 
-/// The name and contents of each synthetic file in `/etc`, except for those from `accounts`. In a cluster, each machine
-/// mounts its own `hostname` and `machine-id` over these.
+/// The name and contents of each synthetic file in `/etc`, except for `passwd`, `group` and `shadow`. In a cluster,
+/// each machine mounts its own `hostname` and `machine-id` over these.
 const SYNTHETIC_FILES: [(&str, &str); 13] = [
     ("hostname", "machine\n"),
     ("machine-id", "00000000000000000000000000000001\n"),
@@ -138,8 +138,8 @@ fn belongs_to_program(name: &OsStr) -> bool {
     ALWAYS_COPIED.contains(&&*name) || name.split_once('.').is_some_and(|(program, _)| is_installed(program))
 }
 
-/// Returns the entries of `/etc` that a program's arguments, variables or input mention. For example, it returns
-/// `mine.conf` for `server -c /etc/mine.conf`.
+/// Returns the entries of `/etc` that a program's arguments, variables or input mention, so that they can be copied
+/// from the host for it. For example, it returns `mine.conf` for `server -c /etc/mine.conf`.
 pub fn files_named_by(program: &Program) -> impl Iterator<Item = &str> {
     let variable_values = program.environment.iter().map(|(_, value)| value);
     let texts = program.arguments.iter().chain(variable_values).chain([&program.input]);

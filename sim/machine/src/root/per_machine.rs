@@ -14,12 +14,12 @@ use seeds::Seed;
 use super::{SYNTHETIC_DIR, make_world_writable, proc, write_files};
 use crate::{DISK, HERE, MACHINE_DIR, isolate::MachineView};
 
-/// The directories in which a machine's programs can store files. Each has a name for [`MachineDirs::path`], and the
-/// path at which programs see it.
+/// The directories in which a machine's programs can store files. Each entry is the `part` to pass to
+/// [`MachineDirs::path`], and the path at which programs see it.
 pub const WRITABLE_DIRS: [(&str, &str); 4] = [("disk", DISK), ("tmp", "/tmp"), ("run", "/run"), ("shm", "/dev/shm")];
 
-/// The synthetic files and directories that identify a machine. Each has a name for [`MachineDirs::path`], and the path
-/// at which programs see it.
+/// The synthetic files and directories that identify a machine. Each entry is the `part` to pass to
+/// [`MachineDirs::path`], and the path at which programs see it.
 const IDENTITY_PATHS: [(&str, &str); 3] =
     [("proc", "/proc"), ("hostname", "/etc/hostname"), ("machine-id", "/etc/machine-id")];
 
@@ -51,7 +51,8 @@ impl MachineDirs<'_> {
 
     /// Creates all of the machine's private directories and files. Its disk is empty.
     ///
-    /// If the user's files lie below the host's `/tmp`, `here_in_tmp` is their directory, relative to `/tmp`.
+    /// If the user's files lie below the host's `/tmp`, `here_in_tmp` is their directory, relative to `/tmp`. That path
+    /// becomes a symlink to `/here` in the machine's own `/tmp`.
     pub fn create(self, here_in_tmp: Option<&Path>) -> io::Result<()> {
         for (part, _) in WRITABLE_DIRS {
             fs::create_dir(self.path(part))?;

@@ -182,7 +182,7 @@ struct MountEntry<'a> {
     access: &'static str,
 }
 
-/// The mounts that end the mount table of every machine that runs a container image.
+/// The last entries in the mount table of every machine that runs a container image.
 const STANDARD_CONTAINER_MOUNTS: [MountEntry<'static>; 3] = [
     MountEntry { path: "/proc", fs_type: "proc", device: "proc", access: "rw" },
     MountEntry { path: "/sys", fs_type: "sysfs", device: "sysfs", access: "ro" },

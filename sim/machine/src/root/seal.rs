@@ -49,13 +49,15 @@ pub fn seal(tree: &Path, layers_dir: &Path) -> io::Result<Vec<Overlay>> {
 }
 
 /// Covers the read-only mounts `trees`, and all mounts below them, with overlays wherever that is possible. Programs
-/// can then write there without changing the host's files. Unlike [`seal`], it masks nothing.
+/// can then write there without changing the host's files. Unlike [`seal`], it leaves sockets, FIFOs and devices
+/// reachable where no overlay is possible.
 pub fn make_writable(trees: &[&Path], layers_dir: &Path) -> io::Result<()> {
     cover_with_overlays(trees, layers_dir, UncoveredFiles::Keep)?;
     Ok(())
 }
 
-/// Mounts an overlay on each of the topmost directories in `trees` that contain no other mount, and returns them.
+/// Mounts an overlay on each of the topmost directories in `trees` that contain no other mount, and returns those
+/// overlays.
 ///
 /// That leaves two kinds of files uncovered: those that lie directly in a directory above a mount, and those in a
 /// directory for which the kernel refuses an overlay. `uncovered` says what to do with them.
@@ -121,7 +123,8 @@ fn readable_entries(directory: &Path) -> impl Iterator<Item = fs::DirEntry> + us
 }
 
 /// Mounts a writable overlay of the directory `source` at `target`. Returns its upper layer: a new directory below
-/// `layers_dir`, which receives all writes. That is on a real disk if [`disk_layers`] has attached one.
+/// `layers_dir`, which receives all writes. That directory is on a real disk if [`disk_layers`] attached one to
+/// `layers_dir`.
 pub fn overlay(source: &Path, target: &Path, layers_dir: &Path, flags: MountFlags) -> io::Result<PathBuf> {
     let in_memory = create_numbered_directory(layers_dir)?;
     let disk_dir = layers_dir.join(disk_layers::MOUNT_POINT);
@@ -135,7 +138,8 @@ pub fn overlay(source: &Path, target: &Path, layers_dir: &Path, flags: MountFlag
 }
 
 /// Mounts an overlay of `source` at `target`, and creates its layers in the existing directory `overlay_dir`. Returns
-/// the upper layer.
+/// the upper layer, which receives the writes. `is_on_disk` says that `overlay_dir` is on a real disk, in which case
+/// syncs are skipped.
 pub(super) fn mount_overlay(
     source: &Path,
     target: &Path,
@@ -159,8 +163,8 @@ pub(super) fn mount_overlay(
     Ok(upper)
 }
 
-/// Creates an empty directory in `layers_dir`, named after the number of directories that are already there.
-/// `layers_dir` must be in a tmpfs.
+/// Creates an empty directory in `layers_dir`, and returns its path. Its name is the number of directories that are
+/// already there, which makes it unique. `layers_dir` must be in a tmpfs.
 pub fn create_numbered_directory(layers_dir: &Path) -> io::Result<PathBuf> {
     fs::create_dir_all(layers_dir)?;
     // A directory has two links, plus one for each subdirectory. Reading that count is cheaper than listing it.

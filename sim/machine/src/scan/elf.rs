@@ -9,39 +9,62 @@ struct Field {
     bytes: usize,
 }
 
-// The file header.
+/// The field of the file header that names the CPU architecture.
 const E_MACHINE: Field = Field { offset: 18, bytes: 2 };
+/// The field of the file header with the file offset of the program header table.
 const E_PHOFF: Field = Field { offset: 32, bytes: 8 };
+/// The field of the file header with the file offset of the section header table.
 const E_SHOFF: Field = Field { offset: 40, bytes: 8 };
+/// The field of the file header with the number of program headers.
 const E_PHNUM: Field = Field { offset: 56, bytes: 2 };
+/// The field of the file header with the number of section headers.
 const E_SHNUM: Field = Field { offset: 60, bytes: 2 };
+/// The field of the file header with the index of the section that contains the section names.
 const E_SHSTRNDX: Field = Field { offset: 62, bytes: 2 };
+/// The value of [`E_MACHINE`] for x86-64.
 const EM_X86_64: usize = 62;
 
-// A section header.
+/// The size of one entry in the section header table.
 const SECTION_HEADER_BYTES: usize = 64;
+/// The field of a section header with the offset of its name among the section names.
 const SH_NAME: Field = Field { offset: 0, bytes: 4 };
+/// The field of a section header with the section's type, such as [`SHT_PROGBITS`].
 const SH_TYPE: Field = Field { offset: 4, bytes: 4 };
+/// The field of a section header with the section's flags, such as [`SHF_EXECINSTR`].
 const SH_FLAGS: Field = Field { offset: 8, bytes: 8 };
+/// The field of a section header with the section's virtual address.
 const SH_ADDR: Field = Field { offset: 16, bytes: 8 };
+/// The field of a section header with the section's file offset.
 const SH_OFFSET: Field = Field { offset: 24, bytes: 8 };
+/// The field of a section header with the section's size in bytes.
 const SH_SIZE: Field = Field { offset: 32, bytes: 8 };
+/// The type of a section that contains the program's own code or data.
 const SHT_PROGBITS: usize = 1;
+/// The flag of a section that contains executable code.
 const SHF_EXECINSTR: usize = 4;
 
-// A program header, which describes a segment.
+/// The size of one entry in the program header table. Each entry describes a segment.
 const PROGRAM_HEADER_BYTES: usize = 56;
+/// The field of a program header with the segment's type, such as [`PT_LOAD`].
 const P_TYPE: Field = Field { offset: 0, bytes: 4 };
+/// The field of a program header with the segment's permissions, such as [`PF_X`].
 const P_FLAGS: Field = Field { offset: 4, bytes: 4 };
+/// The field of a program header with the segment's file offset.
 const P_OFFSET: Field = Field { offset: 8, bytes: 8 };
+/// The field of a program header with the segment's virtual address.
 const P_VADDR: Field = Field { offset: 16, bytes: 8 };
+/// The field of a program header with the segment's size in the file.
 const P_FILESZ: Field = Field { offset: 32, bytes: 8 };
+/// The type of a segment that is mapped into memory.
 const PT_LOAD: usize = 1;
+/// The flag of an executable segment.
 const PF_X: usize = 1;
 
-// A symbol.
+/// The size of one entry in a symbol table.
 const SYMBOL_BYTES: usize = 24;
+/// The field of a symbol with the offset of its name in the string table.
 const ST_NAME: Field = Field { offset: 0, bytes: 4 };
+/// The field of a symbol with its virtual address.
 const ST_VALUE: Field = Field { offset: 8, bytes: 8 };
 
 impl Field {
@@ -71,6 +94,7 @@ impl<'a> Region<'a> {
         Self::new(file, P_OFFSET.read(header)?, P_FILESZ.read(header)?, P_VADDR.read(header)?)
     }
 
+    /// Returns the `size` bytes at `offset` in `file`, or `None` if they do not lie within it.
     fn new(file: &'a [u8], offset: usize, size: usize, address: usize) -> Option<Self> {
         Some(Self { bytes: file.get(offset..)?.get(..size)?, offset, address })
     }
@@ -149,6 +173,7 @@ pub fn read_le(bytes: &[u8], offset: usize, length: usize) -> Option<usize> {
     Some(field.iter().rev().fold(0, |value, byte| value << 8 | usize::from(*byte)))
 }
 
+/// Returns the raw bytes of each entry in the file's section header table.
 fn section_headers(file: &[u8]) -> impl Iterator<Item = &[u8]> {
     header_table(file, E_SHOFF, E_SHNUM, SECTION_HEADER_BYTES)
 }

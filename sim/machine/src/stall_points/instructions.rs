@@ -18,7 +18,8 @@ const FRAME_PROLOGUE: &[u8] = b"\x55\x48\x89\xe5";
 /// The encoding of the `pause` instruction.
 const PAUSE: &[u8] = b"\xf3\x90";
 
-/// An instruction that becomes a stall point, unless it calls a function whose own stall points make it redundant.
+/// An instruction before which a thread could be stalled. It is dropped later if it calls a function in which a stall
+/// has the same effect.
 struct Candidate {
     point: StallPoint,
     /// The file offset of the function that it calls directly, or 0 if it is not a direct call.
@@ -38,17 +39,19 @@ struct DecodedFunction<'a> {
     is_go: bool,
 }
 
-/// Returns the stall points in the functions at `bodies`, which must be in ascending order.
+/// Returns the stall points (the instructions before which a thread can be stalled to expose a race) in the functions
+/// at the file offsets `bodies`, which must be in ascending order.
 ///
-/// A direct call to one of these functions usually needs no stall point, because a stall at the callee's first one has
-/// the same effect. Leaving it out gives each of the others a better chance of being chosen.
+/// A direct call to one of these functions usually needs no stall point, because a stall at the callee's first stall
+/// point has the same effect. Leaving out the call gives each remaining point a better chance of being chosen.
 pub fn find_stall_points(file: &[u8], bodies: impl Iterator<Item = Range<usize>>, is_go: bool) -> Vec<StallPoint> {
     let mut candidates = Vec::new();
     // The entry offsets of the functions whose callers need no stall point, in ascending order.
     let mut covered_callees = Vec::new();
     for body in bodies {
         let function = DecodedFunction::new(file, body, is_go);
-        // An entry is never a stall point. If it does something that other threads can see, only the call can be one.
+        // A function's first instruction is never a stall point. So if other threads can see its effect, the call must
+        // remain one.
         if let Some(entry) = function.instructions.first()
             && function.classify(entry).is_none()
         {
@@ -62,7 +65,8 @@ pub fn find_stall_points(file: &[u8], bodies: impl Iterator<Item = Range<usize>>
     candidates.into_iter().filter(is_needed).map(|candidate| candidate.point).collect()
 }
 
-/// Returns every `pause` instruction in the functions at `bodies`, sorted by offset.
+/// Returns every `pause` instruction in the functions at the file offsets `bodies`, sorted by offset. These
+/// instructions mark spin loops.
 pub fn find_pauses<'a>(file: &[u8], bodies: impl Iterator<Item = &'a Range<usize>>) -> Vec<StallPoint> {
     let finder = memchr::memmem::Finder::new(PAUSE);
     let mut pauses = Vec::new();
@@ -88,7 +92,8 @@ fn decode(file: &[u8], body: &Range<usize>) -> Vec<Instruction> {
     if instructions.iter().any(Instruction::is_invalid) { Vec::new() } else { instructions }
 }
 
-/// Creates the table entry for an instruction, with its offset and the byte that a breakpoint would replace.
+/// Describes an instruction for the shim's table of stall points, with its offset and the byte that a breakpoint would
+/// replace.
 fn point_at(file: &[u8], instruction: &Instruction, kind: Kind) -> StallPoint {
     let mut point = StallPoint::default();
     point.offset = instruction.ip() as u32;
@@ -106,8 +111,8 @@ impl<'a> DecodedFunction<'a> {
         Self { file, instructions: decode(file, &body), body, has_frame_pointer, is_go }
     }
 
-    /// Appends the function's possible stall points to `candidates`. Its entry is left out, because a step that waits
-    /// for the function may need a breakpoint there.
+    /// Appends the function's possible stall points to `candidates`. Its first instruction is left out, because a plan
+    /// step that waits for the function may need a breakpoint there.
     ///
     /// Hand-written assembly can have data among its code, which a breakpoint would corrupt. So the bytes after a jump
     /// or a return count as code only if the function may jump to them.
@@ -141,7 +146,8 @@ impl<'a> DecodedFunction<'a> {
         }
     }
 
-    /// Hashes the length and the first byte of each instruction. Operands are left out because they change with the
+    /// Returns a hash that identifies this function across builds, and seeds the random choices about its stall points.
+    /// It covers the length and the first byte of each instruction. Operands are left out because they change with the
     /// rest of the program, and a plan's stalls should stay where they are when unrelated code changes.
     fn shape_hash(&self) -> u64 {
         let mut hash = 0;
@@ -227,7 +233,8 @@ mod tests {
         points_in_functions(code, &[0, code.len()])
     }
 
-    /// Returns the offset and kind of each stall point in `code`, which has a function between each pair of `bounds`.
+    /// Returns the offset and kind of each stall point in `code`, in which a function lies between each two consecutive
+    /// offsets in `bounds`.
     fn points_in_functions(code: &[u8], bounds: &[usize]) -> Vec<(u32, Kind)> {
         let points = find_stall_points(code, bounds.windows(2).map(|pair| pair[0]..pair[1]), false);
         points.iter().map(|point| (point.offset, point.kind)).collect()

@@ -28,8 +28,8 @@ pub fn set_real_send_buffer(socket: impl AsFd, bytes: usize) -> io::Result<()> {
 }
 
 impl Wire {
-    /// Applies the `SO_RCVBUF` option of the TCP socket in `slot`, or else the default size. Data that a program has
-    /// not read yet counts against its endpoint's send buffer, so that is the buffer to resize.
+    /// Applies the `SO_RCVBUF` option of the TCP socket in `slot`, or else the default size. Data that the program has
+    /// not read yet counts against the send buffer on the wire's side of the real socket, so this resizes that buffer.
     pub(super) fn apply_receive_buffer_size(&mut self, slot: u32, memory: &mut Memory) -> io::Result<()> {
         let socket = &memory.net().sockets[slot as usize];
         let bytes = match socket.option(RECEIVE_BUFFER) {
@@ -43,8 +43,8 @@ impl Wire {
     /// If the receiver is full, moves pending data from the real socket in `slot` into the wire's memory. The program
     /// can then keep writing until the simulated send buffer is full, which is larger than the real one.
     ///
-    /// A cut network does not cause a spill, so the buffer stays smaller during a cut. Linux also grows the buffer only
-    /// while the peer responds.
+    /// Nothing is moved if the data is held up by a cut link, so the buffer stays smaller during a cut. Linux also
+    /// grows the buffer only while the peer responds.
     pub(super) fn spill_send_buffer(&mut self, slot: u32, memory: &mut Memory) {
         let Some(Some(endpoint)) = self.endpoints.get_mut(slot as usize) else { return };
         if !endpoint.is_blocked() {

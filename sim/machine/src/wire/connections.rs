@@ -28,8 +28,8 @@ use crate::{
     memory::Memory,
 };
 
-/// The wire can't tell when a program closes a socket whose connection was aborted. Each time this many more of those
-/// have piled up, it checks which ones are closed, and frees their slots.
+/// The wire can't tell when a program closes a socket whose connection was aborted. Each time this many more such
+/// sockets pile up, it checks which ones are closed, and frees their slots.
 pub const DETACHED_BATCH: usize = 512;
 
 /// The real Unix socket pair behind the server's socket of a new TCP connection.
@@ -43,6 +43,8 @@ pub(super) struct ServerSocketPair {
 }
 
 impl ServerSocketPair {
+    /// Creates the pair, with one unread byte on the wire's side. That byte makes closing the wire's side look like a
+    /// connection reset to the program.
     pub fn new() -> io::Result<Self> {
         let (mut program_side, wire_side) = UnixStream::pair()?;
         buffers::set_real_send_buffer(&program_side, usize::MAX)?;
@@ -73,8 +75,10 @@ impl Wire {
             return Ok(());
         };
         let listener_socket = net.sockets[listener as usize];
+        // The SYN got here, so a full queue makes `connect` time out instead of failing with `EHOSTUNREACH`.
+        let is_unreachable = false;
         if listener_socket.queued > listener_socket.backlog {
-            self.retransmit_later(client, sent_ns, Packet::Syn, false, memory);
+            self.retransmit_later(client, sent_ns, Packet::Syn, is_unreachable, memory);
             return Ok(());
         }
 
@@ -86,7 +90,7 @@ impl Wire {
         if sockets::send_descriptor(listener_endpoint.socket.real(), server, &program_side).is_err() {
             // The backlog allows more connections than fit into the real socket's buffer.
             net.remove(server);
-            self.retransmit_later(client, sent_ns, Packet::Syn, false, memory);
+            self.retransmit_later(client, sent_ns, Packet::Syn, is_unreachable, memory);
             return Ok(());
         }
         net.sockets[listener as usize].queued += 1;
@@ -95,7 +99,7 @@ impl Wire {
     }
 
     /// Makes a client's socket and a new server socket each other's peer, and sends the SYN-ACK. `server_stream`
-    /// becomes the server socket's endpoint.
+    /// becomes the wire's side of the server's socket.
     pub(super) fn pair_sockets(
         &mut self,
         client: u32,
@@ -152,8 +156,8 @@ impl Wire {
         }
     }
 
-    /// Handles the epoll events of a socket that its program shut down or closed. `HUP` means that it is closed, and
-    /// `ERR` that it still had unread data, in which case TCP sends a reset instead of a FIN.
+    /// Handles the epoll events of a socket that its program shut down or closed. `HUP` means that the socket is
+    /// closed. `ERR` means that it still had unread data, so TCP sends a reset instead of a FIN.
     fn handle_hangup(&mut self, slot: u32, events: EventFlags, memory: &mut Memory) {
         let now_ns = memory.kernel().schedule.now_ns;
         let socket = memory.net().sockets[slot as usize];
@@ -247,8 +251,9 @@ impl Wire {
         }
     }
 
-    /// Frees the slots of sockets whose connection was aborted and that their programs have since closed. They have no
-    /// endpoint to report the close, so this looks them up in `/proc`, but only once enough of them have piled up.
+    /// Frees the slots of sockets whose connection was aborted and that their programs have since closed. The wire no
+    /// longer holds the other side of those sockets, so it is not told about the close. This looks them up in `/proc`
+    /// instead, once [`DETACHED_BATCH`] more of them have piled up.
     pub(super) fn remove_closed_detached_sockets(&mut self, memory: &mut Memory) {
         if self.detached.len() < self.detached_limit {
             return;

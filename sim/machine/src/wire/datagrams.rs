@@ -31,10 +31,17 @@ use crate::{
 /// The duplicate of a datagram arrives up to this long after the original, so that later datagrams can overtake it.
 const DUPLICATE_DELAY_NS_MAX: u64 = 50_000_000;
 
-// The keys of the socket options that decide whether a multicast reaches the sender's own machine, and other machines.
+/// The kernel model's key (see [`option_key`]) for the socket option of this name. If the option is 0, an IPv4
+/// multicast does not reach the sender's own machine.
 const IP_MULTICAST_LOOP: u32 = option_key(libc::IPPROTO_IP, libc::IP_MULTICAST_LOOP);
+/// The kernel model's key (see [`option_key`]) for the socket option of this name. If the option is 0, an IPv4
+/// multicast does not reach other machines.
 const IP_MULTICAST_TTL: u32 = option_key(libc::IPPROTO_IP, libc::IP_MULTICAST_TTL);
+/// The kernel model's key (see [`option_key`]) for the socket option of this name. If the option is 0, an IPv6
+/// multicast does not reach the sender's own machine.
 const IPV6_MULTICAST_LOOP: u32 = option_key(libc::IPPROTO_IPV6, libc::IPV6_MULTICAST_LOOP);
+/// The kernel model's key (see [`option_key`]) for the socket option of this name. If the option is 0, an IPv6
+/// multicast does not reach other machines.
 const IPV6_MULTICAST_HOPS: u32 = option_key(libc::IPPROTO_IPV6, libc::IPV6_MULTICAST_HOPS);
 
 /// A UDP datagram in flight to one machine. A broadcast or multicast becomes one of these per receiving machine.
@@ -62,6 +69,7 @@ impl Wire {
         let sender = memory.net().sockets[slot as usize];
         let Some(Some(endpoint)) = self.endpoints.get_mut(slot as usize) else { return };
         let Ok(length) = endpoint.socket.real().read(&mut self.scratch) else { return };
+        // Reading the datagram made room in the send buffer.
         if sender.wants_space {
             self.wake(&sender);
         }
@@ -95,6 +103,7 @@ impl Wire {
         }
     }
 
+    /// Schedules a datagram to arrive at `arrival_ns`, after those that are already scheduled for the same time.
     fn enqueue_datagram(&mut self, arrival_ns: u64, datagram: Datagram) {
         self.datagram_sequence += 1;
         self.datagrams.insert((arrival_ns, self.datagram_sequence), datagram);

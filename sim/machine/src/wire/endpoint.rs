@@ -102,8 +102,8 @@ pub struct Endpoint {
     pub is_shut_down: bool,
     /// Whether all descriptors of the program's socket are closed.
     pub is_closed: bool,
-    /// Whether the peer's machine dropped the connection, for example in a power loss. The next packet that reaches it
-    /// causes a reset.
+    /// Whether the peer's machine dropped the connection, for example in a power loss. The next packet that reaches
+    /// that machine causes a reset.
     pub is_orphan: bool,
 }
 

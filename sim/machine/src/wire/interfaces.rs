@@ -17,14 +17,21 @@ use crate::{
     memory::Memory,
 };
 
-// Linux's constants, in the integer types that they have in a message.
+/// The type of a Netlink message that reports an error.
 const NLMSG_ERROR: u16 = libc::NLMSG_ERROR as u16;
+/// The type of the Netlink message that ends a list.
 const NLMSG_DONE: u16 = libc::NLMSG_DONE as u16;
+/// The flag that marks a Netlink message as one part of a list.
 const NLM_F_MULTI: u16 = libc::NLM_F_MULTI as u16;
+/// The address family that stands for any family, as the single byte that Netlink messages use.
 const AF_UNSPEC: u8 = libc::AF_UNSPEC as u8;
+/// The IPv4 address family, as the single byte that Netlink messages use.
 const AF_INET: u8 = libc::AF_INET as u8;
+/// The IPv6 address family, as the single byte that Netlink messages use.
 const AF_INET6: u8 = libc::AF_INET6 as u8;
+/// The operational state "unknown", which Linux reports for the loopback interface.
 const IF_OPER_UNKNOWN: u8 = libc::IF_OPER_UNKNOWN as u8;
+/// The operational state of an interface that can carry packets.
 const IF_OPER_UP: u8 = libc::IF_OPER_UP as u8;
 
 /// The size of `nlmsghdr`, the header of every Netlink message.
@@ -103,8 +110,9 @@ impl Wire {
 }
 
 impl Dump {
-    /// Lists the interfaces, addresses or routes of the machine `host`, whose `eth0` has the address `ipv4`. Returns
-    /// `None` if the request type is not supported.
+    /// Lists the interfaces, addresses or routes of the machine `host`, whose `eth0` has the address `ipv4`. Addresses
+    /// and routes are limited to the address `family`, unless that is `AF_UNSPEC`. Returns `None` if the request type
+    /// is not supported.
     fn for_request(request_type: u16, family: u8, host: u32, ipv4: u128) -> Option<Self> {
         match request_type {
             RTM_GETLINK => {

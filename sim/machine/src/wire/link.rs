@@ -75,7 +75,7 @@ pub(super) fn chance_ppm(ppm: u32, random: &mut Random) -> bool {
 
 /// The links between all pairs of machines. Only those that may differ from the default are stored separately.
 pub(super) struct Links {
-    /// The links that were handed out for modification, by sending and receiving machine.
+    /// The links that [`Links::customize`] created, by sending and receiving machine.
     customized: BTreeMap<(u32, u32), Link>,
     /// The link for traffic within a machine. It never has faults.
     loopback: Link,

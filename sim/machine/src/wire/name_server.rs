@@ -29,11 +29,15 @@ const UDP_BYTES_MAX: usize = 512;
 /// fragmentation.
 const EDNS_UDP_BYTES_MAX: u16 = 1232;
 
-// Record types. `OPT` is the pseudo-record of EDNS, and `ANY` in a question matches all types.
+/// The type of a DNS record that maps a name to an IPv4 address.
 const TYPE_A: u16 = 1;
+/// The type of a DNS record that maps an address back to a name.
 const TYPE_PTR: u16 = 12;
+/// The type of a DNS record that maps a service to a machine's name and a port.
 const TYPE_SRV: u16 = 33;
+/// The type of the pseudo-record with which both sides announce that they support EDNS.
 const TYPE_OPT: u16 = 41;
+/// The type in a DNS question that matches records of all types.
 const TYPE_ANY: u16 = 255;
 
 /// The DNS class "Internet", which all records have.
@@ -69,8 +73,9 @@ const POINTER_TO_QUESTION: u16 = 0xc000 | HEADER_BYTES as u16;
 /// The time for which resolvers may cache a record. It is Docker's value, and no record changes during a run.
 const TTL_S: u32 = 600;
 
-// All SRV records have the same priority and weight, so clients treat the targets of a service as equal.
+/// The priority of every SRV record. All have the same, so clients prefer none of a service's targets.
 const SRV_PRIORITY: u16 = 0;
+/// The weight of every SRV record. All have the same, so clients pick a service's targets equally often.
 const SRV_WEIGHT: u16 = 1;
 
 /// The DNS records of a cluster, and the logic that answers queries from them.
@@ -84,8 +89,8 @@ pub struct NameServer {
 pub enum Transport {
     Udp,
     Tcp,
-    /// UDP in a plan whose kernel version predates the fix `LongDnsAnswers`. The server then never truncates a
-    /// response, ignores EDNS, and returns `NXDOMAIN` for a name that only has subdomains.
+    /// UDP in a plan whose version of the kernel model predates the fix `LongDnsAnswers`. The server then never
+    /// truncates a response, ignores EDNS, and returns `NXDOMAIN` for a name that only has subdomains.
     LegacyUdp,
 }
 
@@ -216,6 +221,7 @@ struct ResponseHeader {
 }
 
 impl ResponseHeader {
+    /// Returns the header's bytes, with `response_code` in the low bits of the flags.
     fn encode(&self, response_code: u16) -> Vec<u8> {
         let flags = self.flags | response_code;
         let authority_count = 0;

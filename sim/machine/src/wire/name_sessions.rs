@@ -35,7 +35,8 @@ pub struct DnsSession {
 }
 
 impl Wire {
-    /// Whether a TCP connection to `address` goes to the name server. Old kernel versions serve DNS only over UDP.
+    /// Whether a TCP connection to `address` goes to the name server. Old versions of the kernel model serve DNS only
+    /// over UDP.
     pub(super) fn is_dns_over_tcp(&self, address: Address, memory: &mut Memory) -> bool {
         address == name_server::ADDRESS
             && self.name_server.is_some()

@@ -36,6 +36,7 @@ impl Wire {
         timing: Timing,
         packet: Packet,
     ) -> Packet {
+        // The number of segment boundaries inside the packet. It is zero if splitting is turned off.
         let boundaries = packet.data_bytes().saturating_sub(1).checked_div(self.segment_bytes).unwrap_or(0);
         if boundaries == 0 || from == to {
             return packet;

@@ -19,8 +19,8 @@ const WINDOW_BYTES: u64 = 14_480;
 
 impl Wire {
     /// Decides whether a TCP packet from the socket in `slot` gets through, and updates the sender's acknowledgement
-    /// state. Returns false if the packet must be treated as lost. `to` is `None` if the destination machine doesn't
-    /// exist or has no power.
+    /// state. Returns false if the packet must be treated as lost. `from` and `to` are the sending and the receiving
+    /// machine, and `to` is `None` if that machine doesn't exist or has no power.
     pub(super) fn cross_link(&mut self, slot: u32, from: u32, to: Option<u32>, packet: &Packet, now_ns: u64) -> bool {
         let Some(to) = to else { return false };
         let Some(Some(endpoint)) = self.endpoints.get_mut(slot as usize) else { return true };

@@ -46,6 +46,7 @@ impl TrackedSocket {
         &self.real
     }
 
+    /// Records that this socket's readiness may change, so that the scheduler does not skip the threads that poll it.
     fn mark_touched(&self) {
         self.touched.fetch_or(1 << (self.slot % u64::BITS), Ordering::Relaxed);
     }
@@ -88,7 +89,7 @@ impl HangupWatcher {
 }
 
 /// Returns the key under which the kernel model stores a socket option, given the level and the name that `setsockopt`
-/// takes.
+/// takes. The key combines both, so it differs from Linux's number for the option.
 pub const fn option_key(level: libc::c_int, name: libc::c_int) -> u32 {
     (level as u32) << 16 | name as u32
 }
@@ -99,7 +100,7 @@ pub fn peek(socket: impl AsFd, buffer: &mut [u8]) -> usize {
     net::recv(socket, buffer, RecvFlags::PEEK | RecvFlags::DONTWAIT).map_or(0, |(count, _)| count)
 }
 
-/// Sets `SO_PEEK_OFF` to 1, so that the next [`peek`] skips the byte that always stays in the socket. Each later one
+/// Sets `SO_PEEK_OFF` to 1, so that the next [`peek`] skips the byte that always stays in the socket. Each later peek
 /// continues where the previous one ended.
 #[allow(unsafe_code, reason = "rustix does not have this option")]
 pub fn start_peeking_at_second_byte(socket: &impl AsRawFd) -> io::Result<()> {

@@ -107,7 +107,8 @@ impl Wire {
     }
 
     /// Carries a due TCP packet from the socket in `slot` across its link. If the packet is lost, schedules a
-    /// retransmission. Otherwise delivers it, or only its first piece if long writes are split.
+    /// retransmission. Otherwise delivers it, or only its first piece if long writes are split. Returns whether the
+    /// next queued packet can follow.
     fn transmit(&mut self, slot: u32, timing: Timing, packet: Packet, memory: &mut Memory) -> io::Result<Flow> {
         let now_ns = memory.kernel().schedule.now_ns;
         let socket = &memory.net().sockets[slot as usize];
@@ -136,7 +137,8 @@ impl Wire {
         self.deliver_packet(slot, timing, packet, memory)
     }
 
-    /// Applies a TCP packet from the socket in `slot` at the machine that it reached.
+    /// Handles a TCP packet from the socket in `slot` that reached its destination machine: passes on its data, or
+    /// opens, closes or resets the connection. Returns whether the next queued packet can follow.
     fn deliver_packet(&mut self, slot: u32, timing: Timing, packet: Packet, memory: &mut Memory) -> io::Result<Flow> {
         let Some(&mut Endpoint { peer, is_orphan, .. }) = self.endpoint(slot) else { return Ok(Flow::Stop) };
         match packet {
@@ -190,7 +192,8 @@ impl Wire {
     }
 
     /// Delivers a [`Packet::Buffered`]: copies `bytes` bytes from the send buffer of the socket in `slot` to its peer.
-    /// If the peer's buffer fills up, the rest goes back into the queue.
+    /// `writes` is the number of system calls that sent them. If the peer's buffer fills up, the rest goes back into
+    /// the queue, and this returns [`Flow::Stop`].
     fn deliver_buffered(&mut self, slot: u32, timing: Timing, bytes: u64, writes: u64, memory: &mut Memory) -> Flow {
         let mut remaining = bytes as usize;
         let mut uncounted_writes = writes;
@@ -232,7 +235,8 @@ impl Wire {
     }
 
     /// Writes TCP data from the socket in `slot` into its peer's receive buffer. Data that doesn't fit goes back to the
-    /// front of the queue. If the peer is closed or gone, the connection is reset.
+    /// front of the queue. If the peer is closed or gone, the connection is reset. Returns whether the next queued
+    /// packet can follow.
     fn write_to_peer(&mut self, slot: u32, timing: Timing, data: &[u8], memory: &mut Memory) -> Flow {
         let orders_resets = self.orders_resets;
         let peer = self.endpoint(slot).and_then(|endpoint| endpoint.peer);

@@ -25,18 +25,26 @@ const DEFAULT_DATA_TIMEOUT_NS: u64 = 924_600_000_000;
 /// The time after which `connect` fails with `EHOSTUNREACH` if no running machine has the address.
 const UNREACHABLE_TIMEOUT_NS: u64 = 3 * SECOND_NS;
 
-// The keys of the socket options that control timeouts.
+/// The kernel model's key (see [`option_key`]) for the socket option that turns on keepalive probes.
 const SO_KEEPALIVE: u32 = option_key(libc::SOL_SOCKET, libc::SO_KEEPALIVE);
+/// The kernel model's key for the socket option that sets the idle seconds before the first keepalive probe.
 const TCP_KEEPIDLE: u32 = option_key(libc::IPPROTO_TCP, libc::TCP_KEEPIDLE);
+/// The kernel model's key for the socket option that sets the seconds between two keepalive probes.
 const TCP_KEEPINTVL: u32 = option_key(libc::IPPROTO_TCP, libc::TCP_KEEPINTVL);
+/// The kernel model's key for the socket option that sets how many keepalive probes may go unanswered.
 const TCP_KEEPCNT: u32 = option_key(libc::IPPROTO_TCP, libc::TCP_KEEPCNT);
+/// The kernel model's key for the socket option that sets how often `connect` retransmits its SYN.
 const TCP_SYNCNT: u32 = option_key(libc::IPPROTO_TCP, libc::TCP_SYNCNT);
+/// The kernel model's key for the socket option that sets the milliseconds for which data may stay unacknowledged.
 const TCP_USER_TIMEOUT: u32 = option_key(libc::IPPROTO_TCP, libc::TCP_USER_TIMEOUT);
 
-// Linux's defaults for the TCP options above.
+/// Linux's default for the idle time before the first keepalive probe.
 const DEFAULT_KEEPALIVE_IDLE_S: i32 = 7200;
+/// Linux's default for the time between two keepalive probes.
 const DEFAULT_KEEPALIVE_INTERVAL_S: i32 = 75;
+/// Linux's default for the number of unanswered keepalive probes after which a connection times out.
 const DEFAULT_KEEPALIVE_PROBES: i32 = 9;
+/// Linux's default for the number of times that `connect` retransmits its SYN before it fails.
 const DEFAULT_SYN_RETRIES: i32 = 6;
 
 /// Returns the socket's `TCP_USER_TIMEOUT`, if the program set one.
@@ -157,7 +165,7 @@ impl Wire {
         // From now on, the shim reports when a program changes its timeout options.
         memory.net().has_silence = true;
         if endpoint.is_blocked() {
-            // The peer can't announce that it has room any more, so retry the data now instead of waiting for that.
+            // The peer can no longer announce that it has room, so retry the blocked data now.
             self.deliveries.insert((now_ns, slot));
         }
         if endpoint.unanswered_probes == 0

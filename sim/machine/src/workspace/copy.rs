@@ -42,6 +42,9 @@ const TOOL_DIRECTORY_MARKERS: [&str; 3] = ["pyvenv.cfg", "CACHEDIR.TAG", "conda-
 /// replay, so none of them is copied.
 const TARGET_DIR: &str = "target";
 
+/// The file time for [`set_file_times`] that makes programs see the same synthetic time as for installed files.
+pub const SYNTHETIC_TIME_NS: u64 = 0;
+
 /// Decides which parts of a project are copied and which are mounted, and then does both.
 pub struct Copier {
     /// Returns true for the paths that the test must not see.
@@ -49,9 +52,10 @@ pub struct Copier {
     /// Whether the test has the environment of the user's shell, in which every file of the project must be writable.
     is_for_shell: bool,
     /// The path of the first copy of each hard-linked file, by its device and inode, so that its other names can link
-    /// to that copy. `None` if each name gets a separate copy, as on earlier kernel versions.
+    /// to that copy. `None` if each name gets a separate copy, as in old versions of the kernel model.
     pub hard_links: Option<BTreeMap<(u64, u64), PathBuf>>,
-    /// The shift to apply to modification times. `None` if files keep their real times, as on earlier kernel versions.
+    /// The shift to apply to modification times. `None` if files keep their real times, as in old versions of the
+    /// kernel model.
     dates: Option<FileTimeMapping>,
 }
 
@@ -77,27 +81,32 @@ struct Budget {
     bytes: u64,
 }
 
-/// The result of charging a file or a directory tree to a [`Budget`] into which it fits.
+/// The result of subtracting the size of a file or a directory tree from the [`Budget`] for copying.
 struct Charged {
+    /// The files and bytes that may still be copied afterwards.
     remaining: Budget,
     /// The latest modification time among its regular files, or 0 if it has none.
     newest_ns: u64,
 }
 
 impl CopySelection {
-    /// Returns the names of the top-level entries that are copied, and whether each is a directory.
+    /// Returns the names of the project's top-level entries that are copied to the machine's disk, and whether each is
+    /// a directory.
     pub fn copied(&self) -> impl Iterator<Item = (&OsStr, bool)> {
         self.entries.iter().filter(|entry| entry.is_copied).map(|entry| (&*entry.name, entry.is_directory))
     }
 }
 
 impl Copier {
+    /// Creates a copier that leaves out the paths for which `is_hidden` returns true. `is_for_shell` says that the test
+    /// has the environment of the user's shell, so every file of the project must be writable.
     pub fn new(is_hidden: fn(&Path) -> bool, is_for_shell: bool) -> Self {
         Self { is_hidden, is_for_shell, hard_links: Some(BTreeMap::new()), dates: None }
     }
 
     /// Decides which top-level entries of `project` are copied. It goes through them in alphabetical order, and selects
-    /// each one that fits entirely in the remaining budget, except for `target` and the directories of tools.
+    /// each one that fits entirely in the remaining budget, except for `target` and tool directories such as `.git`.
+    /// All other entries are mounted.
     pub fn select(&self, project: &Path) -> CopySelection {
         let mut selection = CopySelection { entries: Vec::new(), newest_ns: 0 };
         let mut general_budget = COPY_BUDGET;
@@ -120,7 +129,7 @@ impl Copier {
     }
 
     /// Subtracts the file or the directory tree at `path` from `budget`. Returns `None` if it does not fit, or cannot
-    /// be inspected. A tool's directory counts as one empty file, because it is mounted.
+    /// be inspected. A tool directory such as `.git` counts as one empty file, because it is mounted.
     fn charge(&self, budget: Budget, path: &Path) -> Option<Charged> {
         let metadata = path.symlink_metadata().ok()?;
         let bytes = if metadata.is_file() { metadata.len() } else { 0 };
@@ -180,13 +189,13 @@ impl Copier {
         let target_dir = destination.join(TARGET_DIR);
         if target_dir.symlink_metadata().is_err() {
             fs::create_dir(&target_dir)?;
-            set_file_times(&target_dir, 0)?;
+            set_file_times(&target_dir, SYNTHETIC_TIME_NS)?;
         }
         Ok(self.dates.unwrap_or_default())
     }
 
-    /// Copies a file or a directory tree, with its modes, modification times and hard links. The directories of tools
-    /// are mounted instead. Sockets, FIFOs and files that the user cannot read are left out.
+    /// Copies a file or a directory tree, with its modes, modification times and hard links. Tool directories such as
+    /// `.git` are mounted instead. Sockets, FIFOs and files that the user cannot read are left out.
     fn copy(&mut self, from: &Path, to: &Path) -> io::Result<()> {
         let metadata = from.symlink_metadata()?;
         if metadata.is_symlink() || is_tool_directory(from) {
@@ -199,7 +208,7 @@ impl Copier {
             }
             fs::set_permissions(to, metadata.permissions())?;
             // A directory's real time is not used, because it changes whenever a tool writes its cache there.
-            return set_file_times(to, 0);
+            return set_file_times(to, SYNTHETIC_TIME_NS);
         }
         if !metadata.is_file() || File::open(from).is_err() {
             return Ok(());
@@ -229,7 +238,7 @@ impl Copier {
                 self.mount(&child, &destination)?;
             }
         }
-        set_file_times(to, 0)
+        set_file_times(to, SYNTHETIC_TIME_NS)
     }
 
     /// Makes `from` visible at `to` without copying its contents. A symlink is simply recreated.
@@ -240,7 +249,7 @@ impl Copier {
         if from.is_symlink() {
             symlink(fs::read_link(from)?, to)?;
             if self.dates.is_some() {
-                set_file_times(to, 0)?;
+                set_file_times(to, SYNTHETIC_TIME_NS)?;
             }
         } else if from.is_dir() {
             fs::create_dir(to)?;

@@ -14,7 +14,7 @@ use rustix::{fs::Access, mount::mount_bind_recursive};
 
 use super::{
     TMP, WorkspaceLayout,
-    copy::{Copier, CopySelection, set_file_times},
+    copy::{Copier, CopySelection, SYNTHETIC_TIME_NS, set_file_times},
     layers_dir,
 };
 use crate::{
@@ -60,7 +60,7 @@ pub struct OpenedShell {
     host_trees: Vec<(PathBuf, Outside)>,
 }
 
-/// A host directory that the test sees at a different path, because the plan was recorded elsewhere.
+/// A host directory, and the path at which the test sees it. The two differ if the plan was recorded elsewhere.
 struct Relocation {
     test_path: PathBuf,
     host_path: PathBuf,
@@ -107,8 +107,8 @@ impl Shell {
         paths.filter_map(|path| path.canonicalize().ok())
     }
 
-    /// Returns the home directory and the project's Git checkout, if the test expects them at other paths than they
-    /// have on this host.
+    /// Returns the home directory and the project's Git checkout, but only if the test expects them at paths that
+    /// differ from their paths on this host.
     fn relocations(&self) -> impl Iterator<Item = Relocation> {
         let host_home = std::env::home_dir().and_then(|home| home.canonicalize().ok());
         let home = self.home.clone().zip(host_home).map(|(test_path, host_path)| Relocation { test_path, host_path });
@@ -202,8 +202,8 @@ fn volatile_entry_to_mount(path: PathBuf) -> Option<PathBuf> {
     (entry.is_dir() || entry.is_file()).then_some(entry)
 }
 
-/// Removes the lines that clash with `name` or `id` from the contents of `passwd` or `group`, and appends `new_line`.
-/// If `name` is empty, it appends nothing.
+/// Returns the `contents` of `/etc/passwd` or `/etc/group` with `new_line` in place of all accounts that have this
+/// `name` or `id`. If `name` is empty, `new_line` is not added.
 fn replace_account(contents: &str, name: &str, id: u32, new_line: &str) -> String {
     let id = id.to_string();
     // The first field of a line is the name, and the third is the ID.
@@ -252,7 +252,7 @@ impl OpenedShell {
             mounts.add(TestMount::from_harness_path(file, Path::new("/etc").join(name)));
         }
         for name in ["project", "tmp"] {
-            set_file_times(&disk.join(name), 0)?;
+            set_file_times(&disk.join(name), SYNTHETIC_TIME_NS)?;
         }
 
         Ok(WorkspaceLayout {
@@ -291,7 +291,8 @@ impl TestMounts {
         Self(already_mounted.chain([TestMount::from_disk(disk, "tmp", Path::new(TMP))]).collect())
     }
 
-    /// Covers each host directory with writable overlays, and adds a mount for it at the path that is paired with it.
+    /// Covers each host directory with writable overlays, and adds a mount for it. Each of the `host_trees` is the path
+    /// at which the test should see a directory, and a handle to that directory.
     fn add_host_trees(&mut self, mut host_trees: Vec<(PathBuf, Outside)>) -> io::Result<()> {
         host_trees.sort_by_key(|(target, _)| depth(target));
         let mut attached = Vec::new();
@@ -375,7 +376,8 @@ fn depth(path: &Path) -> usize {
     path.iter().count()
 }
 
-/// Returns an unused path at which the harness can mount or create something. Its parent is a new, empty directory.
+/// Returns an unused path at which the harness can mount or create a file or a directory, before it is shown to the
+/// test. Its parent is a new, empty directory.
 fn new_mount_path() -> io::Result<PathBuf> {
     Ok(seal::create_numbered_directory(&layers_dir())?.join("shown"))
 }
