@@ -44,17 +44,18 @@ pub struct AnySystem {
     pub(crate) run_timeout: Duration,
     /// The shell command that starts this binary, such as `cargo reenact`, for the commands that reports suggest.
     pub(crate) command: String,
-    /// The top-level plan keys that hold this system's setup. They identify the system of a plan that does not name
-    /// one.
+    /// The top-level TOML keys of a plan that hold this system's setup, such as its processes and its workload. If a
+    /// plan does not name its system, these keys identify it.
     pub(crate) setup_keys: &'static [&'static str],
-    /// The names that this system's plans may use, such as those of facts, failpoints and defects.
+    /// The names that this system's plans may use, such as those of events, failpoints and defects.
     pub(crate) vocabulary: Vocabulary,
     /// The name of each scenario, with the upstream issues that it re-enacts. The last scenario generates random plans.
     pub(crate) scenarios: Vec<(&'static str, &'static [History])>,
+    /// The name, property and source of each checker.
     pub(crate) checkers: Vec<CheckerInfo>,
     /// The kinds of steps that plans may contain.
     pub(crate) steps: &'static [Kind],
-    /// The settings that plans may change.
+    /// The settings that plans may change, such as the length of a run.
     pub(crate) knobs: &'static [KnobSpec],
     /// The historical bugs that `--defect` can enable.
     pub(crate) defects: Vec<&'static failpoints::Defect>,
@@ -73,6 +74,7 @@ pub struct AnySystem {
 /// The description of a checker that reports show: the parts of a [`CheckSpec`](crate::check::CheckSpec) that need no
 /// type parameter.
 pub(crate) struct CheckerInfo {
+    /// The checker's name in plans and reports.
     pub name: &'static str,
     /// The property that the checker tests, in one sentence.
     pub property: &'static str,
@@ -119,7 +121,8 @@ impl AnySystem {
         self.scenarios[..count].iter().map(|(name, _)| *name).collect()
     }
 
-    /// Returns the name of the scenario that re-enacts `defect`, and its description of the upstream issue.
+    /// Returns the name of the scenario that re-enacts the historical bug `defect`, and the description of the upstream
+    /// issue. Returns `None` if no scenario re-enacts it.
     pub(crate) fn scenario_for_defect(&self, defect: &str) -> Option<(&'static str, &'static History)> {
         let without_swarm = &self.scenarios[..self.scenarios.len() - 1];
         without_swarm.iter().find_map(|(name, histories)| {
@@ -128,8 +131,8 @@ impl AnySystem {
         })
     }
 
-    /// Returns the text to print for a term, such as the name of an obligation. Falls back to the term's raw parts if
-    /// the system has no wording for it.
+    /// Returns the text to print for a [`Term`], a structured identifier such as `["fault", "kill"]`. If the system has
+    /// no wording for the term, returns its parts separated by spaces.
     pub(crate) fn describe_term(&self, term: &Term) -> String {
         self.backend.describe_term(term).unwrap_or_else(|| term.plain_words())
     }
@@ -139,7 +142,8 @@ impl AnySystem {
         self.checkers.iter().find(|check| check.name == name)
     }
 
-    /// Whether both references point to the same value. Two calls of [`AnySystem::of`] never return the same one.
+    /// Whether both references point to the same value. Each call of [`AnySystem::of`] creates a distinct value, even
+    /// for the same system.
     pub(crate) fn is(&self, other: &AnySystem) -> bool {
         std::ptr::eq(self, other)
     }

@@ -1,6 +1,6 @@
 //! The results of the individual test cases in a user's test suite, as its test runner (such as pytest) reports them.
 //!
-//! A saved plan uses them to require that the case that failed really runs and passes, and is not just skipped.
+//! When a saved plan runs again, these results show whether the case that failed really passed, or was just skipped.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 /// `test-passes/RULE/CASE`.
 pub const TEST_CHECKER: &str = "test-passes";
 
-/// The kind of the evidence term that records a test case whose failure was excused because it passed on a retry. The
-/// term's first name is that of the case.
+/// The kind of [`Term`](crate::evidence::Term) with which a run reports that a test case failed, but was tolerated
+/// because it passed on a retry. The case's name follows the kind.
 pub(crate) const RETRIED_CASE: &str = "retried-case";
 
 /// The separators that test runners put between the name of a file, class, suite or case and the name of a case nested

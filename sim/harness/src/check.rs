@@ -40,14 +40,15 @@ pub trait Check<S: System>: Send {
         Ok(())
     }
 
-    /// Returns how many times the run gave this checker something to test.
+    /// Returns how many times the run gave this checker something to test. Zero means that the run says nothing about
+    /// the property.
     fn reached(&self) -> u64;
 
-    /// Returns structured details for the violation that the checker just returned at `event`, or at the end of the run
-    /// if that is `None`.
+    /// Returns structured details for the violation that the checker just returned. `event` is the event that revealed
+    /// the violation, or `None` at the end of the run.
     ///
     /// The first element must be `reported`, extended with whatever the checker knows, such as the key that is wrong.
-    /// Other problems found at the same point follow it.
+    /// Any further elements are other problems that the checker found at the same point.
     #[doc(hidden)]
     fn failures(&mut self, reported: ReportedFailure, event: Option<&Event<S>>) -> Vec<ReportedFailure> {
         let _ = event;
@@ -128,14 +129,15 @@ impl Violation {
         })
     }
 
-    /// Sets the site, which becomes part of the fingerprint. Numbers, ids and other values that vary between runs are
-    /// masked.
+    /// Sets the site: a code location or a kind of failure, which becomes part of the fingerprint. Numbers, ids and
+    /// other values that vary between runs are masked.
     pub fn at(mut self: Box<Self>, site: &str) -> Box<Violation> {
         self.site = verdict::normal(site);
         self
     }
 
-    /// Names an earlier event that the violation contradicts. Reports show it.
+    /// Adds the earlier event with sequence number `seq` to those that the violation contradicts. Reports show that
+    /// event with the explanation `why`.
     pub fn against(mut self: Box<Self>, seq: u64, why: impl Into<String>) -> Box<Violation> {
         self.contradicts.push(Earlier { seq, why: why.into() });
         self
@@ -181,11 +183,12 @@ impl fmt::Display for Violation {
     }
 }
 
-/// The checkers of one run. It passes each event to the checkers that subscribe to it, and collects their violations.
+/// Runs the checkers of one run: passes each event to the checkers that subscribe to it, and collects their violations.
 pub struct Checks<S: System> {
+    /// The state that all checkers share. It sees each event before they do.
     context: S::Context,
     checks: Vec<RunningCheck<S>>,
-    /// For each topic, the indices in `checks` of the checkers that subscribe to it.
+    /// For each topic (group of events), the indices in `checks` of the checkers that subscribe to it.
     subscribers: Vec<Vec<u16>>,
     violations: Vec<Violation>,
     /// The structured form of `violations`. One violation can contribute several entries; see [`Check::failures`].
@@ -254,7 +257,7 @@ impl<S: System> Checks<S> {
         Self::from_specs(header, [])
     }
 
-    /// Creates and starts the checkers in `specs`, and subscribes each one to its topics.
+    /// Creates and starts the checkers in `specs`, and subscribes each one to the groups of events that it asks for.
     fn from_specs(header: &Header, specs: impl IntoIterator<Item = &'static CheckSpec<S>>) -> Self {
         let specs: Vec<_> = specs.into_iter().collect();
         let mut subscribers = vec![Vec::new(); S::Topic::COUNT];
@@ -325,6 +328,7 @@ impl<S: System> Checks<S> {
             }
         }
 
+        // Move the inconclusive results to the end. The sort is stable, so both lists stay in the same order.
         self.violations[violations_before..].sort_by_key(|violation| violation.class == Class::Inconclusive);
         self.failures[failures_before..].sort_by_key(|failure| failure.class == Class::Inconclusive);
         self.violations.get(violations_before)

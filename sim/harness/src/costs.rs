@@ -1,8 +1,8 @@
 //! Compares the costs of the same plans on two builds, for the `compare` command.
 //!
 //! Checkers do not notice that a program became slower. But a simulated run needs the same number of messages and disk
-//! calls, and the same simulated time, on every host. If these costs differ between two builds, their code is the
-//! cause.
+//! calls, and the same simulated time, on every host. So if these costs differ between two builds, a change to the code
+//! is the cause.
 
 use std::collections::BTreeMap;
 
@@ -52,8 +52,8 @@ impl Change {
         growth(self.means)
     }
 
-    /// Whether the mean cost grew by more than the fraction `share`, and so many individual runs did that chance is
-    /// unlikely.
+    /// Whether the cost grew significantly by more than the fraction `share`. The mean must have grown by that much,
+    /// and so must enough individual runs to make chance an unlikely explanation.
     pub fn exceeds(&self, share: f64) -> bool {
         // This is a sign test, so a few outliers cannot decide it. Without a real change, a run is as likely to rise
         // by `share` as to fall by it. Fewer than `RUNS_MIN` runs can never reach the threshold.
@@ -69,13 +69,13 @@ fn growth([before, now]: [f64; 2]) -> f64 {
 }
 
 impl Comparison {
-    /// Returns an empty comparison. Its unit of work is one occurrence of `fact`, or one successful client operation if
-    /// `fact` is `None`.
+    /// Returns an empty comparison. Its unit of work is one event of the kind `fact`, or one successful client
+    /// operation if `fact` is `None`.
     pub fn per(fact: Option<String>) -> Self {
         Self { work_fact: fact, ..Self::default() }
     }
 
-    /// Returns the fact that marks a unit of work, or `None` if the unit is a client operation.
+    /// Returns the kind of event that marks a unit of work, or `None` if the unit is a client operation.
     pub fn fact(&self) -> Option<&str> {
         self.work_fact.as_deref()
     }
@@ -99,7 +99,7 @@ impl Comparison {
         });
         let time = (TIME, [before.simulated_ns, now.simulated_ns]);
         for (name, totals) in shared_costs.chain([time]) {
-            let costs = [0, 1].map(|side| totals[side] as f64 / work[side] as f64);
+            let costs = [0, 1].map(|build| totals[build] as f64 / work[build] as f64);
             self.samples.entry(name.to_owned()).or_default().push(costs);
         }
     }
@@ -107,7 +107,7 @@ impl Comparison {
     /// Returns the change of each cost, sorted by name.
     pub fn changes(&self) -> impl Iterator<Item = Change> + '_ {
         self.samples.iter().map(|(cost, runs)| {
-            let mean = |side: usize| runs.iter().map(|costs| costs[side]).sum::<f64>() / runs.len() as f64;
+            let mean = |build: usize| runs.iter().map(|costs| costs[build]).sum::<f64>() / runs.len() as f64;
             let growths = runs.iter().copied().map(growth).collect();
             Change { cost: cost.clone(), means: [mean(0), mean(1)], growths }
         })
@@ -124,7 +124,8 @@ mod tests {
         RunStats { operations_committed: operations, costs, simulated_ns: 5, ..RunStats::default() }
     }
 
-    /// Compares runs that each do ten operations, given their numbers of syncs before and now.
+    /// Returns how the number of disk syncs changed between two builds. Each item of `runs` gives one plan's syncs
+    /// before and now, and every run does ten operations.
     fn compare_syncs(runs: impl Iterator<Item = (u64, u64)>) -> Change {
         let mut comparison = Comparison::default();
         for (before, now) in runs {

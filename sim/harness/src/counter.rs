@@ -62,7 +62,7 @@ failpoints::defects! {
 const FORGETS_TO_SYNC: &str = "forgets-to-sync";
 
 /// The name of the test defect that makes each run sleep for half a second of real time, so that a test can interfere
-/// with it.
+/// while the run is in progress.
 const IS_SLOW: &str = "is-slow";
 
 /// The counter's only checker. It verifies that the value after a restart is at least the value after the last
@@ -71,6 +71,7 @@ const IS_SLOW: &str = "is-slow";
 struct NoLostAddition {
     /// The counter's value after the latest addition.
     added: u64,
+    /// The number of restarts so far, each of which was checked.
     restarts: u64,
 }
 
@@ -156,6 +157,7 @@ impl System for Counter {
             class: Class::Safety,
             property: "a crash loses no addition",
             source: "the definition of durability",
+            // All of the counter's events belong to the single topic `()`.
             topics: &[()],
             make: || Box::<NoLostAddition>::default(),
         }]
@@ -278,6 +280,7 @@ struct Process {
 /// The mutable state of the counter's simulated process: its clock, its pending steps, its value and its trace.
 #[derive(Default)]
 struct ProcessState {
+    /// The current simulated time.
     now_ns: u64,
     /// The pending steps whose time is known, as pairs of that time in nanoseconds and the step's index.
     due: BTreeSet<(u64, usize)>,
@@ -285,7 +288,7 @@ struct ProcessState {
     memory: u64,
     /// The last synced value, which a restart reads.
     disk: u64,
-    /// One line for each reported fact.
+    /// One line for each event that the process reported.
     trace: Vec<String>,
     /// The rolling hash of `trace`.
     hash: u64,
@@ -304,7 +307,8 @@ impl Process {
             }
         }
 
-        self.recorder.begin(0);
+        let start_ns = 0;
+        self.recorder.begin(start_ns);
         loop {
             let Some((at_ns, position)) = self.state().due.pop_first() else { break };
             self.state().now_ns = at_ns;
@@ -319,7 +323,8 @@ impl Process {
         Stamp { step: state.trace.len() as u64, time_ns: state.now_ns }
     }
 
-    /// Appends a fact to the trace and its hash, and passes it to the recorder, which runs the checker.
+    /// Reports an addition or a restart: appends the event to the trace and its hash, and passes it to the recorder,
+    /// which runs the checker.
     fn report(&self, fact: Fact) {
         let mut state = self.state();
         let noise = if self.leaks_entropy { RandomState::new().hash_one(0) } else { 0 };
@@ -327,7 +332,10 @@ impl Process {
         state.hash = Seed::new(state.hash).split(&line).value();
         state.trace.push(line);
         drop(state);
-        self.recorder.record(0, 1, self.stamp(), Body::Node(fact));
+
+        let node = 0;
+        let incarnation = 1;
+        self.recorder.record(node, incarnation, self.stamp(), Body::Node(fact));
     }
 }
 

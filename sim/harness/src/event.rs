@@ -40,7 +40,7 @@ pub struct Event<S: System> {
     pub time_ns: u64,
     /// The process that the event is about, or 0 if it is about no particular process.
     pub node: NodeId,
-    /// The process's incarnation: 0 before its first start, 1 after it, 2 after a restart, and so on.
+    /// How many times the process has started: 0 before its first start, 1 after it, 2 after a restart, and so on.
     pub incarnation: u32,
     /// The thing that happened.
     pub body: Body<S>,

@@ -19,8 +19,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 pub use self::masking::change_texts;
 use crate::explored::Aim;
 
-/// The kind of a [`Term`] that only wraps a piece of text. Such terms come from earlier releases, and from systems that
-/// define no terms.
+/// The kind of a [`Term`] that only wraps a piece of text. Such terms come from the corpora of earlier releases, and
+/// from systems that define no terms of their own.
 const FREE_TEXT_KIND: &str = "words";
 
 /// A structured identifier for something that a system refers to in its evidence, such as a workload, a fault or a
@@ -34,8 +34,8 @@ const FREE_TEXT_KIND: &str = "words";
 pub struct Term(pub(crate) Vec<String>);
 
 impl Term {
-    /// The kind of the term for the obligation that a kind of fault takes effect in some run. The term's only name is
-    /// the fault's, as in `["fault", "kill"]`.
+    /// The kind of a term that stands for a type of fault, which must take effect in at least one run. The fault's name
+    /// follows the kind, as in `["fault", "kill"]`.
     pub const FAULT: &str = "fault";
 
     /// Creates a term from its kind and its names.
@@ -71,11 +71,14 @@ impl Term {
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Row {
-    /// The run met this obligation, which means that it exercised something that the system file declares.
+    /// The run met this obligation. An obligation is something that the system file declares, such as a fault or an
+    /// admin command, and that at least one run must exercise.
     Met(Term),
-    /// The run did not meet the obligation (first term) for a reason (second term), but another run may.
+    /// The run did not exercise something that the system file declares, but another run may. The first term names that
+    /// thing, and the second gives the reason.
     Lacking(Term, Term),
-    /// The run showed that the obligation (first term) cannot be met, for a reason (second term).
+    /// The run showed that something that the system file declares cannot be exercised. The first term names that
+    /// thing, and the second gives the reason.
     Against(Term, Term),
     /// The run could not check what this term names.
     Gap(Term),
@@ -95,9 +98,11 @@ pub enum Row {
     /// The violation that ended the run does not depend on the step with this number (from 1), usually because the step
     /// did nothing.
     Needless(usize),
-    /// The run of a saved plan may have reproduced the plan's failure, but a new excuse or a `known` entry hid it.
+    /// The run of a saved plan may have reproduced the plan's failure without reporting it. Either a `known` entry
+    /// matched the failure, or a checker's rule was relaxed in a way that it was not in the original run.
     Hidden,
-    /// A run of the saved plan at this index in `fuzz --plan` counted as a test (`true`), or proved nothing (`false`).
+    /// A campaign ran one of the saved plans that `fuzz --plan` names. The fields are that plan's index, and whether
+    /// the run counted as a test (`true`) or proved nothing (`false`).
     OfPlan(usize, bool),
     /// The command of the step with this number (from 1) took effect late. The count is the delay in milliseconds.
     Late(usize),
@@ -167,8 +172,8 @@ impl Evidence {
         self.extend(other.rows().map(|(row, count)| (row.clone(), count)));
     }
 
-    /// Removes the [`Row::Used`] rows, and returns their file names. There are many of them, and most runs use the same
-    /// files, so they are not worth keeping for each run.
+    /// Removes the [`Row::Used`] rows, and returns the names of the host files that they list. A run uses many files,
+    /// mostly the same as other runs, so these rows are not worth keeping for each run.
     pub(crate) fn take_used_files(&mut self) -> Vec<String> {
         let mut names = Vec::new();
         self.0.retain(|row, _| {
@@ -189,7 +194,7 @@ impl Evidence {
         self.0.keys().filter_map(|row| if let Row::Known(fingerprint) = row { Some(fingerprint) } else { None })
     }
 
-    /// Returns the terms of the events that relaxed a checker in these runs.
+    /// Returns the identifiers of the events that relaxed a checker's rule in these runs, such as a full disk.
     pub fn excuses(&self) -> impl Iterator<Item = &Term> {
         self.0.keys().filter_map(|row| if let Row::Excuse(excuse) = row { Some(excuse) } else { None })
     }

@@ -30,11 +30,13 @@ pub(crate) const COVERAGE_CAVEAT: &str =
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Aim {
-    /// Whether the target is a pair: an activity during a cluster condition. Otherwise `target` gives its kind.
+    /// Whether the target is a pair: an activity, such as an admin command, during a cluster condition, such as a
+    /// machine being down. Otherwise `target` gives its kind.
     pub is_pair: bool,
     /// The phase that the system is in, such as `start` or an admin command. For a pair, this is the cluster condition.
     pub situation: String,
-    /// The total number of situations that have crash points, or of cluster conditions that have pairs.
+    /// The total number of phases (values of `situation`) that have targets. For a pair, this counts cluster
+    /// conditions.
     pub situations: u64,
     /// The name of the crash point, or the activity of the pair. If it is empty, this aim only reports the totals
     /// `situations` and `subjects`.
@@ -78,23 +80,25 @@ pub enum Target {
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct AimSteps {
-    /// The step that brings about the situation, after which the fault waits for its target.
+    /// The step that starts the phase in which the target lies, such as an admin command. After that step, the fault
+    /// waits for its target.
     pub begin: usize,
     /// The step that injects the fault.
     pub fault: usize,
 }
 
 impl Target {
-    /// Whether this is the default, which serialization omits.
+    /// Whether this is `CrashPoint`, the default, which serialization omits.
     fn is_crash_point(&self) -> bool {
         *self == Self::CrashPoint
     }
 }
 
-/// Adds a row of evidence from the planner to the result of the plan's run.
+/// Adds a row of evidence that was produced while generating a plan, such as the crash point that it aims at, to the
+/// result of the plan's run.
 ///
-/// If the row is an [`Aim`] that depends on steps of the plan, the run decides its outcome. The aim is dropped unless
-/// the run reached its situation, and it is a hit if its fault took effect.
+/// If the row is an [`Aim`] that depends on steps of the plan, the run decides its outcome. The aim counts only if the
+/// step that leads up to the target took effect. It is a hit if the step that injects the fault did, too.
 pub(crate) fn add_planner_row(row: &Row, result: &mut RunResult) {
     let Row::Aim(aim @ Aim { steps: Some(steps), .. }) = row else {
         result.evidence.set(row.clone(), 1);
@@ -120,10 +124,13 @@ impl Aim {
 /// The categories of fault targets for which reports show separate totals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Category {
+    /// A file operation right after which a program is crashed.
     CrashPoint,
+    /// A system call that is made to fail.
     FailableCall,
+    /// A function or file operation at which one thread is suspended while the others keep running.
     HoldPoint,
-    /// An activity during a cluster condition.
+    /// An activity during a cluster condition, such as an admin command while a machine is down.
     Pair,
     /// A combination of a place, a fault and an activity that involves a `--focus` word.
     FocusCombination,
@@ -165,7 +172,7 @@ pub(crate) struct Explored {
     category: Category,
     /// The noun for the category's targets, such as `crash point` or `pair`.
     pub kind: &'static str,
-    /// The number of situations that no run tried, and whose targets are therefore unknown.
+    /// The number of situations (phases of the system, such as `start`) that no run tried. Their targets are unknown.
     pub situations_untried: u64,
     /// The coverage in each situation (what the system was doing, such as `start`), by name. For pairs, the keys are
     /// cluster conditions.
@@ -184,12 +191,12 @@ pub(crate) struct SituationCoverage {
 }
 
 impl SituationCoverage {
-    /// Returns the number of targets in this situation that no run tried to hit.
+    /// Returns the number of fault targets in this phase of the system that no run tried to hit.
     pub fn untried(&self) -> u64 {
         self.total.saturating_sub(self.tried())
     }
 
-    /// Returns the number of targets in this situation that some run hit or waited for.
+    /// Returns the number of fault targets in this phase of the system that some run hit or waited for.
     fn tried(&self) -> u64 {
         (self.hit.len() + self.never_came.len()) as u64
     }
@@ -226,8 +233,8 @@ impl Explored {
 
         for situation in situations.values_mut() {
             situation.never_came.retain(|subject| !situation.hit.contains_key(subject));
-            // Each value of a choice in the system file can add targets, so all runs together may have tried more
-            // than any one of them counted.
+            // Plans can pick different values from a list in the system file, and each value can add targets. All runs
+            // together may therefore have tried more targets than any single run counted.
             situation.total = situation.total.max(situation.tried());
         }
 
@@ -236,7 +243,8 @@ impl Explored {
         Self { category, kind: category.noun(), situations_untried, situations }
     }
 
-    /// Returns the totals over all situations, such as `injected 6 faults at 4 of 9 crash points`.
+    /// Returns the summary line's totals for this category of fault targets, such as
+    /// `injected 6 faults at 4 of 9 crash points`.
     pub fn headline(&self) -> String {
         if matches!(self.category, Category::Pair | Category::FocusCombination) {
             return format!("tried {}", self.hit_ratio(""));
@@ -248,8 +256,8 @@ impl Explored {
         format!("injected {} at {}", counted(faults, "fault"), self.hit_ratio(""))
     }
 
-    /// Returns a phrase such as `4 of 9 crash points`. For pairs, `state_example` is inserted after `system state` to
-    /// explain those words.
+    /// Returns a phrase such as `4 of 9 crash points`. For `Category::Pair`, the phrase contains the words
+    /// `system state`, and `state_example` is inserted after them as an explanation.
     fn hit_ratio(&self, state_example: &str) -> String {
         let hit: usize = self.situations.values().map(|situation| situation.hit.len()).sum();
         let totals = || self.situations.values().map(|situation| situation.total);
@@ -263,14 +271,15 @@ impl Explored {
         format!("{hit} of {}{scope}", counted(totals().sum(), self.kind))
     }
 
-    /// Whether any situation is untried, or has a target that no run hit.
+    /// Whether more runs could add coverage: some phase of the system was never tried, or has a fault target that no
+    /// run hit.
     fn is_incomplete(&self) -> bool {
         self.situations_untried > 0
             || self.situations.values().any(|situation| (situation.hit.len() as u64) < situation.total)
     }
 
-    /// Returns a clause to append to the headline, which says that more seeds will reach the untried situations. It is
-    /// empty if the runs tried all of them.
+    /// Returns a clause to append to the headline, which says that more seeds will reach the phases of the system that
+    /// no run tried. The clause is empty if there are no such phases.
     pub fn untried(&self) -> String {
         let untried = self.situations_untried;
         if untried == 0 {
@@ -285,7 +294,8 @@ impl Explored {
         }
     }
 
-    /// Returns the headline followed by the hits in each situation, as one line of the verbose summary.
+    /// Returns the headline followed by the number of fault targets hit in each phase of the system, such as
+    /// `start: 1 of 5`, as one line of the verbose summary.
     fn detail_line(&self) -> String {
         let per_situation: Vec<String> = self
             .situations
@@ -338,8 +348,8 @@ pub(crate) fn brief_summary(categories: &[Explored]) -> Option<String> {
     Some(format!("tried {list}; {advice}"))
 }
 
-/// Returns the detailed summary of fault coverage: the hits per category and situation, the crash points that were
-/// never reached, and a warning that coverage is not proof.
+/// Returns the detailed summary of fault coverage: the hits per category of target and phase of the system, the crash
+/// points that were never reached, and a warning that coverage is not proof.
 pub(crate) fn summary_lines(categories: &[Explored]) -> Vec<String> {
     let mut lines = Vec::new();
     for explored in categories {

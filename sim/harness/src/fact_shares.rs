@@ -16,16 +16,16 @@ use crate::{
 /// For each fact (a kind of event), the baseline counts the runs that reported it at least this many times.
 const THRESHOLDS: [u64; 4] = [1, 10, 100, 1_000];
 
-/// A fact is flagged as far rarer if the share of runs that report it falls below this fraction of the baseline's
-/// share.
+/// A fact (a kind of event) is flagged as far rarer if the share of runs that report it falls below this fraction of
+/// the baseline's share.
 const FAR_RARER_RATIO: f64 = 0.5;
 
-/// The maximum probability that one comparison flags a fact that did not really become far rarer. It is this small
-/// because a baseline involves several hundred comparisons.
+/// The maximum probability that one comparison flags a kind of event that did not really become far rarer. The limit is
+/// this small because a baseline involves several hundred comparisons.
 const FALSE_ALARM_PROBABILITY: f64 = 1e-6;
 
-/// The minimum number of passing runs for writing a baseline. With fewer, the baseline's own shares would be too
-/// uncertain.
+/// The minimum number of passing runs for writing a baseline, which records the share of runs that report each kind of
+/// event. With fewer, the baseline's own shares would be too uncertain.
 pub(crate) const RUNS_MIN: u64 = 1_000;
 
 /// How many of a set of passing runs reported each fact (a kind of event). It represents both a baseline and the runs
@@ -39,7 +39,8 @@ pub struct FactShares {
     facts: BTreeMap<String, [u64; THRESHOLDS.len()]>,
 }
 
-/// The TOML format of a baseline file, such as `facts-baseline.toml`. It stores a [`FactShares`].
+/// The TOML format of a baseline file, such as `facts-baseline.toml`. It records how many passing runs reported each
+/// kind of event, and has the same counts as [`FactShares`].
 #[derive(serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 struct BaselineFile {
@@ -50,7 +51,7 @@ struct BaselineFile {
 }
 
 impl FactShares {
-    /// Counts the facts of one passing run.
+    /// Adds one passing run, and counts the kinds of events that it reported.
     pub fn add(&mut self, coverage: &Coverage) {
         self.runs += 1;
         for row in evidence_rows(coverage) {
@@ -67,7 +68,8 @@ impl FactShares {
         shares
     }
 
-    /// Records that `runs` more runs reported a fact at least as often as a [`Row::Reported`] says. Ignores other rows.
+    /// If `row` is a [`Row::Reported`], adds `runs` to the number of runs that reported its kind of event at least that
+    /// often. Ignores other rows.
     fn add_row(&mut self, row: &Row, runs: u64) {
         if let Row::Reported(fact, threshold) = row
             && let Some(position) = THRESHOLDS.iter().position(|known| known == threshold)
@@ -101,8 +103,8 @@ impl FactShares {
         text
     }
 
-    /// Returns the name of each fact that vanished or became far rarer than in `baseline`, with a sentence that gives
-    /// the numbers.
+    /// Returns the name of each kind of event that vanished or became far rarer than in `baseline`, with a sentence
+    /// that gives the numbers.
     pub fn rarer_than(&self, baseline: &Self) -> Vec<(String, String)> {
         let mut rarer = Vec::new();
         for (fact, baseline_counts) in &baseline.facts {
@@ -126,8 +128,8 @@ impl FactShares {
     }
 }
 
-/// Returns the evidence that one passing run adds to its campaign: a [`Row::Reported`] for each fact and each threshold
-/// (1, 10, 100 or 1,000 occurrences) that it reached.
+/// Returns the evidence that one passing run adds to its campaign: a [`Row::Reported`] for each kind of event, and for
+/// each threshold (1, 10, 100 or 1,000 occurrences) that the event reached in the run.
 pub(crate) fn evidence_rows(coverage: &Coverage) -> impl Iterator<Item = Row> {
     coverage.facts.iter().flat_map(|(fact, count)| {
         THRESHOLDS
@@ -137,7 +139,8 @@ pub(crate) fn evidence_rows(coverage: &Coverage) -> impl Iterator<Item = Row> {
     })
 }
 
-/// Whether `found` successes in `runs` trials are too few to be chance if the true success rate is `share`.
+/// Whether an event that occurred in `found` of `runs` runs is significantly rarer than the rate `share`, that is, too
+/// rare for chance to explain it.
 ///
 /// By the Chernoff bound, the probability of so few is at most `exp(-runs * D)`, where `D` is the Kullback-Leibler
 /// divergence between the observed rate and `share`.
@@ -152,7 +155,8 @@ fn is_significantly_below(found: u64, runs: u64, share: f64) -> bool {
 mod tests {
     use super::*;
 
-    /// Counts groups of runs, each given as `(number of runs, times that each one reported the fact "load")`.
+    /// Builds the counts for a test from groups of runs. Each group is a number of runs, and how many `load` events
+    /// each of those runs reported.
     fn shares(runs: &[(u64, u64)]) -> FactShares {
         let mut shares = FactShares::default();
         for loads in runs.iter().flat_map(|(runs, loads)| (0..*runs).map(|_| *loads)) {
@@ -164,17 +168,18 @@ mod tests {
     #[test]
     fn a_fact_is_flagged_if_it_occurs_in_far_fewer_runs_or_far_less_often() {
         let baseline = shares(&[(400, 50), (600, 0)]);
-        let compared = |runs| shares(runs).rarer_than(&baseline).pop().map(|(_, sentence)| sentence);
+        let warning_for = |runs| shares(runs).rarer_than(&baseline).pop().map(|(_, sentence)| sentence);
         assert_eq!(
-            compared(&[(100, 0)]).as_deref(),
+            warning_for(&[(100, 0)]).as_deref(),
             Some("`load` has vanished: 0 of 100 runs report it, not about 40")
         );
         assert!(
-            compared(&[(80, 2), (120, 0)]).is_some_and(|text| text.contains("far rarer") && text.contains("10 times"))
+            warning_for(&[(80, 2), (120, 0)])
+                .is_some_and(|text| text.contains("far rarer") && text.contains("10 times"))
         );
-        assert!(compared(&[(40, 50), (960, 0)]).is_some());
-        assert_eq!(compared(&[(250, 50), (750, 0)]), None, "more than half is left");
-        assert_eq!(compared(&[(20, 0)]), None, "so few runs may lack it by chance");
+        assert!(warning_for(&[(40, 50), (960, 0)]).is_some());
+        assert_eq!(warning_for(&[(250, 50), (750, 0)]), None, "more than half is left");
+        assert_eq!(warning_for(&[(20, 0)]), None, "so few runs may lack it by chance");
     }
 
     #[test]

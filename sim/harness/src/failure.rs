@@ -23,7 +23,8 @@ pub struct ReportedFailure {
     pub fingerprint: String,
     /// The human-readable description.
     pub message: String,
-    /// The program output that shows the failure, such as the last error in a log, or the lines of a state that differ.
+    /// The program output that shows the failure, such as the last error in a log, or the lines that differ in an
+    /// invariant's output.
     pub quoted: String,
     /// Whether the failure is a dependency cycle between transactions, which the HTML report draws.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -50,8 +51,8 @@ pub struct FailureDetails {
     pub exit_status: Option<i32>,
     /// The number of the signal that killed the program.
     pub signal: Option<i32>,
-    /// The number (from 1) of the last step that took effect on the machine, or anywhere if none did there. This is
-    /// where to start looking, not a proven cause.
+    /// The number (from 1) of the last step that took effect on the machine. If no step did, it is the last one on any
+    /// machine. This is where to start looking, not a proven cause.
     pub step: Option<usize>,
 }
 
@@ -73,7 +74,7 @@ pub struct FailureSubject {
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum SubjectKind {
-    /// A key that clients read and write.
+    /// A key in the system's data, which clients read and write.
     Key,
     /// An element of a set, a message in a queue, or an entry in a log.
     Element,
@@ -85,11 +86,12 @@ pub enum SubjectKind {
     File,
     /// An invariant in the system file: a command whose output must satisfy a property.
     Invariant,
-    /// An admin command or a procedure.
+    /// An operator task from an `[admin.NAME]` section of the system file: one command, or a procedure with several
+    /// steps.
     Admin,
     /// A text that must not appear in any log, according to the system file.
     Alarm,
-    /// An assertion inside a program, or a command of a test template.
+    /// An assertion inside a program, or a command of an Antithesis test template (a directory of test commands).
     Assertion,
 }
 
@@ -158,7 +160,8 @@ impl FailureSubject {
         Self { kind, name: name.to_owned(), invariant: None }
     }
 
-    /// Creates the subject for the lines in an invariant's output whose first word is `kind`.
+    /// Creates the subject for the lines whose first word is `kind` in the output of `invariant`, a command in the
+    /// system file.
     pub fn line(invariant: &str, kind: &str) -> Self {
         Self { invariant: Some(invariant.to_owned()), ..Self::new(SubjectKind::Line, kind) }
     }

@@ -61,16 +61,18 @@ fn kind_at_offset(weighted_kinds: &[(&'static Kind, u64)], mut offset: u64) -> O
 }
 
 /// Chooses when a random step takes effect: usually at a fixed time within `duration`, and sometimes when a process
-/// reports a fact, or shortly after one of the `earlier_steps`.
+/// reports an event, or shortly after an earlier step. `earlier_steps` is the number of steps before this one.
 fn random_when(draw: &mut Draw<'_>, duration: Nanos, earlier_steps: u64) -> When {
     let mut random_time = |max_ns: u64| Nanos::millis(draw.stream.range(0..=max_ns / NANOS_PER_MILLI));
     let at = random_time(duration.0);
     let wait = random_time(duration.0 / 10);
 
     let facts = &draw.vocabulary.facts;
+    // On average, two of eight steps wait for an event, and one follows an earlier step, where that is possible.
     match draw.stream.below(8) {
         0 | 1 if !facts.is_empty() => {
             let fact = draw.stream.pick(facts).expect("the list is not empty").name.to_owned();
+            // 1 is listed twice, so that waiting for the first occurrence is the most likely choice.
             let nth = *draw.stream.pick(&[1, 1, 2, 3, 8]).expect("the list is not empty");
             When::On(On { fact, node: None, nth, fields: Default::default(), within: duration, after: None })
         }

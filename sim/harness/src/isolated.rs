@@ -86,9 +86,10 @@ pub struct Answer<M> {
     pub more: M,
 }
 
-/// Serializes a value that contains megabytes of text, such as disk images, faster than `serde_json::to_string` would.
+/// Returns the JSON for a value that contains megabytes of text, such as disk images, faster than
+/// `serde_json::to_string` would.
 ///
-/// That function is generic, so it would be compiled as part of this crate, without optimisation. Printing a
+/// `to_string` is generic, so it would be compiled as part of this crate, without optimisation. Printing a
 /// `serde_json::Value` runs the optimised code in `serde_json` itself.
 pub(crate) fn large_value_to_json(value: &impl Serialize) -> String {
     serde_json::to_value(value).expect("the value is plain data").to_string()
@@ -101,8 +102,10 @@ impl<M: Default> From<Outcome> for Answer<M> {
 }
 
 impl<M: Default> Answer<M> {
-    /// Creates the answer for a finished run. `trace` lists all system calls, if the options ask for that. If the run
-    /// ended in a violation, the outcome also stores the result of `state`, from which the `open` command starts.
+    /// Creates the answer for a finished run. `trace` lists all system calls, if the options ask for that.
+    ///
+    /// `state` is called only after a violation. It returns what the `open` command needs to start a program on the
+    /// failed run's data, such as the disks.
     pub fn new<S: System, T: Serialize>(
         plan: &Plan<S>,
         ended: Ended,

@@ -21,7 +21,8 @@ use crate::{
 /// The maximum number of runs in one search for the lost writes that cause a failure.
 const RUNS_MAX: u64 = 80;
 
-/// The report line that replaces the search for lost writes when that search would be too expensive to run unasked.
+/// The line that a report prints instead of listing the lost writes, if the search for them is too expensive to run by
+/// default.
 #[doc(hidden)]
 pub const LEFT_TO_SHRINK: &str = "`shrink` also checks whether lost unsynced writes are the cause";
 
@@ -46,11 +47,12 @@ pub fn explain<S: System>(plan: &Plan<S>) -> Vec<String> {
 
 /// Returns report lines that say which lost writes cause the plan's failure, for a system whose runs are expensive.
 ///
-/// `roughest` is the least safe disk model among the plan's power losses. All runs after the first may take `steps_max`
-/// trace steps in total.
-pub fn explain_within<S: System>(plan: &Plan<S>, roughest: DiskModel, steps_max: u64) -> Vec<String> {
+/// `least_safe_model` is the least safe disk model that any of the plan's power losses uses. All runs after the first
+/// may take `steps_max` steps of the simulator in total (system calls, for installed programs). `u64::MAX` means no
+/// such limit.
+pub fn explain_within<S: System>(plan: &Plan<S>, least_safe_model: DiskModel, steps_max: u64) -> Vec<String> {
     let effort = if steps_max == u64::MAX { Effort::Full } else { Effort::Calls(steps_max) };
-    explain_with(plan, roughest, effort)
+    explain_with(plan, least_safe_model, effort)
 }
 
 /// The budget of a search for the smallest set of lost writes. A fixed limit on the number of runs always applies, too.
@@ -67,10 +69,10 @@ pub enum Effort {
     Until(Instant),
 }
 
-/// Returns report lines that say which lost writes cause the plan's failure, within the budget `effort`. `roughest` is
-/// the least safe disk model among the plan's power losses.
+/// Returns report lines that say which lost writes cause the plan's failure, within the budget `effort`.
+/// `least_safe_model` is the least safe disk model that any of the plan's power losses uses.
 #[doc(hidden)]
-pub fn explain_with<S: System>(plan: &Plan<S>, roughest: DiskModel, effort: Effort) -> Vec<String> {
+pub fn explain_with<S: System>(plan: &Plan<S>, least_safe_model: DiskModel, effort: Effort) -> Vec<String> {
     let mut search = LossSearch { plan, effort, fingerprint: None, runs_left: RUNS_MAX, is_cut_short: false };
 
     // Without overrides, this repeats the original run, and records what each of its power losses dropped.
@@ -79,6 +81,7 @@ pub fn explain_with<S: System>(plan: &Plan<S>, roughest: DiskModel, effort: Effo
         return Vec::new();
     }
     if let Effort::Calls(steps_max) = effort {
+        // Assume that each further run takes as many steps as the original one.
         search.runs_left = search.runs_left.min(steps_max / original.verdict.step.max(1));
         if search.runs_left < estimated_runs(&original.losses).min(RUNS_MAX - 1) {
             return vec![LEFT_TO_SHRINK.to_owned()];
@@ -86,7 +89,7 @@ pub fn explain_with<S: System>(plan: &Plan<S>, roughest: DiskModel, effort: Effo
     }
     search.fingerprint = Some(original.verdict.fingerprint);
 
-    let reproduction = search.find_safest_model(roughest, original.losses);
+    let reproduction = search.find_safest_model(least_safe_model, original.losses);
     let model = reproduction.model;
     let power_losses = search.minimize_lost_writes(reproduction);
 
@@ -108,8 +111,8 @@ pub fn explain_with<S: System>(plan: &Plan<S>, roughest: DiskModel, effort: Effo
     lines
 }
 
-/// Estimates how many runs it takes to minimize the lost writes: the attempts for one safer disk model, and two runs
-/// for each halving of a power loss's lost writes.
+/// Estimates how many runs it takes to find the smallest set of lost writes that reproduces a failure: the attempts for
+/// one safer disk model, and two runs for each halving of a power loss's lost writes.
 fn estimated_runs(power_losses: &[PowerLoss]) -> u64 {
     let halvings = power_losses.iter().map(|loss| u64::from((loss.lost.len() + 1).ilog2()));
     ATTEMPTS_PER_MODEL + 2 * halvings.sum::<u64>()
@@ -121,6 +124,7 @@ struct LossSearch<'a, S: System> {
     effort: Effort,
     /// The fingerprint that a run must have to count as the same failure. It is `None` until the first run has ended.
     fingerprint: Option<String>,
+    /// The number of runs that the search may still start.
     runs_left: u64,
     /// Whether the search ran out of runs or time, or was interrupted, so that its result may not be minimal.
     is_cut_short: bool,
@@ -171,10 +175,11 @@ impl<S: System> LossSearch<'_, S> {
         is_same_failure.then_some(outcome.losses)
     }
 
-    /// Tries random power losses under each disk model that is safer than `roughest`, safest first, until one
-    /// reproduces the failure. If none does, returns the original run, whose power losses are `original_losses`.
-    fn find_safest_model(&mut self, roughest: DiskModel, original_losses: Vec<PowerLoss>) -> Reproduction {
-        for model in DiskModel::ALL.iter().copied().take_while(|model| *model < roughest) {
+    /// Returns a reproduction of the failure under the safest possible disk model. It tries random sets of lost writes
+    /// under each model that is safer than `least_safe_model`, safest first. If none of them reproduces the failure, it
+    /// returns the original run, whose power losses are `original_losses`.
+    fn find_safest_model(&mut self, least_safe_model: DiskModel, original_losses: Vec<PowerLoss>) -> Reproduction {
+        for model in DiskModel::ALL.iter().copied().take_while(|model| *model < least_safe_model) {
             // A kill loses nothing, so there is only one outcome to try.
             let attempts = if model == DiskModel::Kill { 1 } else { ATTEMPTS_PER_MODEL };
             for attempt in 0..attempts {
@@ -193,7 +198,7 @@ impl<S: System> LossSearch<'_, S> {
                 }
             }
         }
-        Reproduction { model: roughest, overrides: OtherLosses::new(), power_losses: original_losses }
+        Reproduction { model: least_safe_model, overrides: OtherLosses::new(), power_losses: original_losses }
     }
 
     /// Returns the power losses of a failing run that loses as few unsynced writes as the search could find.
@@ -215,7 +220,8 @@ impl<S: System> LossSearch<'_, S> {
                     new_overrides.insert(position as u32, OtherLoss { model, lost: Lost::These(still_lost) });
                     let Some(new_losses) = self.try_reproduce(&new_overrides) else { continue };
 
-                    // The run must reach this power loss, and no additional ones, which the overrides would not cover.
+                    // The new run must still reach this power loss. It must not have more power losses than before,
+                    // because the overrides would not cover them.
                     if (position + 1..=power_losses.len()).contains(&new_losses.len()) {
                         lost = lost_writes(&new_losses[position]);
                         overrides = new_overrides;

@@ -14,8 +14,8 @@ use crate::{
     evidence::{self, Row, Term},
 };
 
-/// How one run fared with an obligation, for systems that describe obligations in plain text. Each string gives the
-/// reason and a remedy.
+/// Whether one run met an obligation: something that the system file declares, and that at least one run must exercise.
+/// This type is for systems that describe obligations in plain text. Each string gives the reason and a remedy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Evidence {
@@ -27,8 +27,9 @@ pub enum Evidence {
     Against(String),
 }
 
-/// Returns the entries to add to `Coverage::points_reached` to report how one run fared with an obligation. This is for
-/// systems that define no [`Term`]s: `subject` describes the obligation in free text, such as "the workload `lease`".
+/// Returns the entries to add to `Coverage::points_reached` to report whether one run met an obligation (something that
+/// at least one run must exercise). This is for systems that define no [`Term`]s: `subject` describes the obligation in
+/// free text, such as "the workload `lease`".
 pub fn marks(subject: &str, evidence: &Evidence) -> impl Iterator<Item = (String, u64)> + use<> {
     let subject = Term::of_words(subject);
     let row = match evidence {
@@ -45,7 +46,7 @@ pub fn marks(subject: &str, evidence: &Evidence) -> impl Iterator<Item = (String
 pub(crate) struct Obligation {
     /// The printed description, such as "the fault `kill`".
     pub subject: String,
-    /// The structured identifier.
+    /// The identifier that plans and corpora store, such as `["fault", "kill"]`.
     pub term: Term,
     pub state: ObligationState,
     /// The number of runs that met the obligation.
@@ -77,8 +78,9 @@ impl ObligationState {
         }
     }
 
-    /// Ranks the states when runs disagree about an obligation; the highest wins. One run that met it settles the
-    /// matter, and evidence that it cannot be met outranks runs that merely missed it.
+    /// Returns this state's rank, for when runs disagree about whether they exercised part of the system file. The
+    /// highest rank wins. One successful run settles the matter, and a run that proves success impossible outranks runs
+    /// that merely missed.
     fn precedence(self) -> u8 {
         match self {
             Self::Unmet => 0,
@@ -100,8 +102,8 @@ impl Obligation {
     }
 }
 
-/// One row of evidence about an obligation. The derived order ranks the rows, and the greatest decides the obligation's
-/// state.
+/// One row of evidence about an obligation (something that at least one run must exercise). The derived order ranks the
+/// rows, and the greatest decides the obligation's state.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct RankedEvidence<'a> {
     /// The [`ObligationState::precedence`] of `state`, which matters most.
@@ -109,7 +111,9 @@ struct RankedEvidence<'a> {
     /// The number of runs that reported this row.
     runs: u64,
     state: ObligationState,
+    /// The reason why these runs did not meet the obligation. Empty if they did.
     why: String,
+    /// The identifier of the obligation.
     term: &'a Term,
 }
 
@@ -145,15 +149,16 @@ pub(crate) fn from_evidence(system: &AnySystem, evidence: &evidence::Evidence) -
     obligations
 }
 
-/// Returns the obligations that a run showed to be impossible to meet. They make a command exit with status 3.
+/// Returns the parts of the system file that must be exercised, but that a run showed to be impossible to exercise.
+/// They make a command exit with status 3.
 pub(crate) fn impossible(obligations: &[Obligation]) -> impl Iterator<Item = &Obligation> {
     obligations.iter().filter(|obligation| obligation.state == ObligationState::CannotBeMet)
 }
 
-/// Returns summary lines that name each obligation that no run met, and count those that were met. `obligations` must
-/// be sorted as [`from_evidence`] returns them.
+/// Returns summary lines that name each part of the system file that no run exercised, such as a fault or an admin
+/// command, and count the parts that some run did. `obligations` must be sorted as [`from_evidence`] returns them.
 pub(crate) fn summary_lines(obligations: &[Obligation]) -> Vec<String> {
-    /// If more consecutive obligations than this are unmet for the same reason, they share one line.
+    /// If more than this many consecutive entries went untested for the same reason, the summary puts them on one line.
     const SEPARATE_LINES_MAX: usize = 3;
 
     let met = obligations.iter().filter(|obligation| obligation.state == ObligationState::Met).count();
@@ -177,8 +182,8 @@ pub(crate) fn summary_lines(obligations: &[Obligation]) -> Vec<String> {
     lines
 }
 
-/// Joins the descriptions of obligations with commas. Consecutive faults share their noun, as in "the faults `cut`,
-/// `kill`".
+/// Joins the descriptions of things that runs must exercise, such as "the fault `kill`", with commas. Consecutive
+/// faults share their noun, as in "the faults `cut`, `kill`".
 pub(crate) fn join_subjects<'a>(subjects: impl Iterator<Item = &'a str>) -> String {
     const FAULT_PREFIX: &str = "the fault ";
 
@@ -199,8 +204,10 @@ pub(crate) fn join_subjects<'a>(subjects: impl Iterator<Item = &'a str>) -> Stri
 mod tests {
     use super::{Evidence::*, *};
 
-    /// Returns the obligations after a set of runs, each of which reported on one subject.
+    /// Returns the combined state of each named obligation (something that a run must exercise). Each item of `runs`
+    /// gives a name, and whether one run met that obligation.
     fn sum_up(runs: &[(&str, Evidence)]) -> Vec<Obligation> {
+        // This failpoint's name only looks like evidence, and must be ignored.
         let mut counts = BTreeMap::from([("obligation of a failpoint".to_owned(), 1)]);
         for (key, count) in runs.iter().flat_map(|(subject, evidence)| marks(subject, evidence)) {
             *counts.entry(key).or_default() += count;

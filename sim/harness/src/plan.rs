@@ -76,11 +76,11 @@ pub struct Plan<S: System> {
     pub defects: Vec<String>,
     /// The defects to enable that exist only for Reenact's own tests.
     pub test_defects: Vec<String>,
-    /// The plan's system-specific sections.
+    /// The plan's system-specific sections, such as its processes and its workload.
     pub setup: S::Setup,
     /// The settings that the plan overrides.
     pub knobs: Knobs,
-    /// The events that the run must reach to count as a pass.
+    /// The events that the run must reach to count as a pass. They show that it got into the state that the plan tests.
     pub trigger: Vec<String>,
     /// The faults to inject and the commands to run.
     pub steps: Vec<Step<S::Action>>,
@@ -89,7 +89,7 @@ pub struct Plan<S: System> {
 }
 
 impl<S: System> Plan<S> {
-    /// Creates a plan without steps or defects, with default knobs and the newest simulated kernel.
+    /// Creates a plan without steps or defects, with default settings and the newest simulated kernel.
     pub fn new(scenario: &str, seed: u64, setup: S::Setup) -> Self {
         Self {
             scenario: scenario.to_owned(),
@@ -105,7 +105,7 @@ impl<S: System> Plan<S> {
         }
     }
 
-    /// Returns a copy of the plan without its `[recorded]` table.
+    /// Returns a copy of the plan without its `[recorded]` table, which holds the result of the run that saved it.
     #[must_use]
     pub fn without_record(&self) -> Self {
         Self { recorded: None, ..self.clone() }

@@ -2,7 +2,8 @@
 //! *property*.
 //!
 //! A single run cannot show that a `sometimes` assertion never holds. So each run reports its assertions as evidence,
-//! and campaigns add them up. A large campaign fails if a property that must hold in at least one run never did.
+//! and campaigns add them up. Some properties must hold in at least one run, and a large campaign fails if one of them
+//! never held.
 
 use std::collections::BTreeMap;
 
@@ -67,8 +68,8 @@ impl Property {
     }
 }
 
-/// Collects the properties from the summed `Coverage::points_reached` of a set of runs. Failed ones come first, and
-/// then missed ones.
+/// Collects the properties from the summed `Coverage::points_reached` of a set of runs. Failed properties come first,
+/// and then required ones that no run reached.
 pub fn of(points_reached: &BTreeMap<String, u64>) -> Vec<Property> {
     from_evidence(&Evidence::of(points_reached))
 }
@@ -88,21 +89,23 @@ pub(crate) fn from_evidence(evidence: &Evidence) -> Vec<Property> {
     }
 
     let mut properties: Vec<Property> = by_name_and_kind.into_values().collect();
+    // `false` sorts first, so this puts the failed properties first, and the missed ones next.
     properties.sort_by_key(|property| (property.failed == 0, !property.is_missed()));
     properties
 }
 
-/// Returns summary lines for the properties in a summed `Coverage::points_reached`: all that failed or were missed, and
-/// the first few others.
+/// Returns summary lines for the programs' assertions in a summed `Coverage::points_reached`. They list every assertion
+/// that failed, every required one that no run reached, and the first few others.
 pub fn lines(points_reached: &BTreeMap<String, u64>) -> Vec<String> {
     summary_lines(&Evidence::of(points_reached))
 }
 
-/// Returns a summary line for each of the programs' assertions that failed or was required but never reached, and for
-/// the first few others.
+/// Returns summary lines for the programs' assertions. They list every assertion that failed, every required one that
+/// no run reached, and the first few others.
 #[doc(hidden)]
 pub fn summary_lines(evidence: &Evidence) -> Vec<String> {
-    /// The maximum number of properties to list beyond those that failed or were missed.
+    /// The maximum number of assertions that the summary lists, besides those that failed or were required but never
+    /// reached.
     const OTHERS_MAX: usize = 20;
 
     let properties = from_evidence(evidence);

@@ -1,7 +1,7 @@
 //! The event recorder: numbers each event of a run, and forwards it to everything that consumes events.
 //!
 //! Each event goes to the checkers, the triggers, the steps that are waiting for an event, and the system's own run
-//! state. The first violation freezes the record, so later events are dropped.
+//! state. The first violation ends the recording, so later events are dropped.
 //!
 //! A waiting step takes effect before the call that reported its event returns. The recorder releases its lock first,
 //! because steps report events of their own.
@@ -89,11 +89,13 @@ struct Inner<S: System> {
     /// The sequence number of the latest event, which is also the number of events so far.
     seq: u64,
     checks: Checks<S>,
+    /// Counts the events that the run must reach to count as a pass.
     triggers: Triggers<S>,
     /// The plan's steps that have an `on` condition, whether or not they are waiting right now.
     waiting: Vec<WaitingStep>,
     /// The system's own view of the run, such as the current leaders. Every event updates it.
     state: S::State,
+    /// The last few events, which are shown if the run fails.
     recent_events: RecentEvents<S>,
     /// The short timeline, which is shown if the run fails.
     timeline: Timeline<S>,
@@ -105,8 +107,11 @@ struct Inner<S: System> {
     successful_operations: u64,
     /// How often each kind of fault took effect.
     faults: BTreeMap<String, u64>,
+    /// The totals that `compare` examines, such as the number of messages.
     costs: Costs,
+    /// Whether each step of the plan had an effect.
     effects: Effects,
+    /// How often the run reached each kind of event, operation, step and failpoint.
     counters: Counters<S>,
     /// The contents of the run's event file so far. `None` unless the run's options ask for one.
     event_file: Option<Vec<u8>>,
@@ -129,7 +134,8 @@ pub struct ViolationRecord {
 pub struct RecordedRun {
     /// The first violation, if there was one.
     pub violation: Option<ViolationRecord>,
-    /// How often the run reached each of the plan's triggers.
+    /// Each of the plan's triggers (the events that a run must reach to count as a pass), and how often the run reached
+    /// it.
     pub triggers: Vec<(String, u64)>,
     /// The number of events.
     pub events: u64,
@@ -143,7 +149,8 @@ pub struct RecordedRun {
     pub faults: BTreeMap<String, u64>,
     /// The steps that had no effect. Empty after a violation, because that ends the run early.
     pub idle_steps: Vec<IdleStep>,
-    /// Whether none of the plan's faults had an effect. In a plan without faults, its commands count instead.
+    /// Whether the run proves nothing, because none of the plan's faults had an effect. For a plan without faults, this
+    /// says whether none of its commands had one.
     pub is_idle: bool,
     /// The facts, failpoints and states that the run reached.
     pub coverage: Coverage,
@@ -170,13 +177,14 @@ pub struct Record {
     pub evidence: Evidence,
     /// The failures that the checkers found.
     pub failures: Vec<ReportedFailure>,
-    /// The start of the failure's explanation: only its full timeline is filled in, and the system adds the rest. It is
-    /// set if a run of a system file failed while collecting data for a report.
+    /// The detailed account of the failure for its report. The recorder fills in only the full timeline, and the system
+    /// adds the rest. This is `None` unless a run of a system file failed while collecting data for a report.
     pub story: Option<Box<Story>>,
 }
 
 impl<S: System> Inner<S> {
-    /// Returns the recording for the HTML report, unless there is none or a violation already ended it.
+    /// Returns the list of events and messages for the HTML report, so that the caller can add to it. Returns `None` if
+    /// no report was requested, or after a violation.
     fn active_recording(&mut self) -> Option<&mut Recording<S>> {
         if self.violation.is_none() { self.recording.as_mut() } else { None }
     }
@@ -185,7 +193,7 @@ impl<S: System> Inner<S> {
     /// [`Record::story`].
     ///
     /// A full timeline that the user asked for replaces the short one. A full timeline that was only collected in case
-    /// of a failure goes into the story.
+    /// of a failure is returned in the [`Story`] for the report, if the run did fail.
     fn take_timelines(&mut self) -> (Vec<String>, Option<Box<Story>>) {
         let mut story = None;
         if let Some(full_timeline) = self.full_timeline.take() {
@@ -216,7 +224,7 @@ impl<S: System> EventRecorder<S> {
             Checks::without(header, &options.without_checks)?.with_plan(plan)
         };
 
-        let mut event_file = options.events.is_some().then(Vec::new);
+        let mut event_file = if options.events.is_some() { Some(Vec::new()) } else { None };
         if let Some(bytes) = &mut event_file {
             file::write_header(header, bytes).expect("writing to memory does not fail");
         }
@@ -372,7 +380,8 @@ impl<S: System> EventRecorder<S> {
     /// Records what happened to a network message, for the HTML report.
     ///
     /// `number` identifies the message across calls. `ends` are its sender and its receiver. `times` are when it was
-    /// sent, and now.
+    /// sent, and the current time. `end` says what happened to it, such as being delivered or dropped, and `describe`
+    /// produces the text for its content.
     pub fn message(
         &self,
         number: u64,

@@ -29,7 +29,7 @@ impl Entry {
         Self { name: name.into(), doc: doc.into().trim().to_owned(), details: Vec::new(), line: line.into() }
     }
 
-    /// Adds a detail.
+    /// Adds an attribute with the label `key`, such as a default value, to the row.
     #[must_use]
     pub fn with(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
         self.details.push((key.into(), value.into()));
@@ -142,8 +142,8 @@ fn fact_entries<S: System>() -> Vec<Entry> {
     S::facts().into_iter().chain(event::file_events()).map(entry).collect()
 }
 
-/// Returns the example for a kind of step, with `node-1` to `node-3` replaced by the names of the system's own
-/// processes.
+/// Returns the example line that `list steps` shows for a kind of step, with `node-1` to `node-3` replaced by the names
+/// of the system's own processes.
 fn step_example<S: System>(kind: &Kind) -> String {
     let processes = S::processes();
     let mut example = kind.example.to_owned();

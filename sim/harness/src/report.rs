@@ -8,9 +8,9 @@
 //!  EventRecorder --events, messages--> Recording --select--> RunHistory --page--> HTML
 //! ```
 //!
-//! Reports also track the state of a system's objects, such as the replicas of a region. The report data calls them
-//! *things*. In [`System::subjects`](crate::System::subjects), a system says which objects an event is about, and how
-//! it changes them.
+//! Reports also track the state of a system's objects, such as the replicas of a region. The report data calls these
+//! objects *things*. In [`System::subjects`](crate::System::subjects), a system says which objects an event is about,
+//! and how the event changes them.
 
 pub(crate) mod blame;
 pub(crate) mod crash_loops;

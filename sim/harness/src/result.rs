@@ -46,7 +46,8 @@ pub struct RunResult {
     /// System-specific data about the run, which the system needs later to shrink or explain a failure.
     #[serde(default)]
     pub notes: SystemNotes,
-    /// How many times the run reached each of the plan's triggers, in plan order.
+    /// How many times the run reached each of the plan's triggers (the events that it must reach to count as a pass),
+    /// in plan order.
     pub triggers: Vec<TriggerCount>,
     /// The statistics of the run.
     pub stats: RunStats,
@@ -65,7 +66,8 @@ pub struct RunResult {
     /// [`RunOptions::report`](crate::RunOptions::report) collects them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub story: Option<Box<Story>>,
-    /// The contents of the state file from which the `open` command starts, if the system has that command.
+    /// The state in which the run failed, such as its disks, as JSON. The `open` command starts a program on it. `None`
+    /// if the system has no such command.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<String>,
     /// The writes that each power loss dropped. Empty unless [`RunOptions::losses`](crate::RunOptions::losses) is set.
@@ -86,8 +88,8 @@ pub struct Story {
     pub lines: Vec<String>,
     /// The zero-based indices of the steps that may have caused the failure, most likely first.
     pub suspects: Vec<usize>,
-    /// Whether the subject is missing, but other items in the run arrived late, so it might have appeared with more
-    /// time.
+    /// Whether the missing item, such as a job or a message, may only be late rather than lost, because other items in
+    /// the run arrived late.
     pub may_be_late: bool,
 }
 
@@ -136,8 +138,8 @@ impl RunResult {
 
     /// Whether `other`, a second run of the same plan, had the same result.
     ///
-    /// The story is ignored, because only one of the runs may have collected it. A run that was stopped after some real
-    /// time has no trace hash, so two such runs only need the same fingerprint.
+    /// The `story` field is ignored, because only one of the runs may have collected it. A run that was stopped at a
+    /// real-time limit has no trace hash, so two such runs only need the same fingerprint.
     pub(crate) fn is_repeated_by(&self, other: &Self) -> bool {
         let both_lack_trace = self.trace_hash == 0 && other.trace_hash == 0;
         if both_lack_trace && self.verdict.fingerprint == other.verdict.fingerprint {
@@ -158,14 +160,14 @@ impl RunResult {
         self.failures.first().map_or("", |failure| &failure.quoted)
     }
 
-    /// Whether the run reached every trigger of its plan, which a run must do to count as a pass.
+    /// Whether the run reached every event in its plan's `trigger` list, which a run must do to count as a pass.
     pub fn is_armed(&self) -> bool {
         self.triggers.iter().all(|trigger| trigger.count > 0)
     }
 }
 
 impl SystemNotes {
-    /// Serializes a system's notes.
+    /// Converts a system's own data about a run to JSON, so that the run's result can carry it.
     pub fn new(notes: &impl Serialize) -> Self {
         Self(serde_json::to_value(notes).expect("notes are plain data"))
     }

@@ -141,7 +141,8 @@ pub struct RunStats {
 pub struct Outcome {
     /// Whether the run passed, and if not, why.
     pub verdict: Verdict,
-    /// How many times the run reached each of the plan's triggers, in plan order.
+    /// How many times the run reached each of the plan's triggers (the events that it must reach to count as a pass),
+    /// in plan order.
     pub triggers: Vec<TriggerCount>,
     /// The statistics of the run.
     pub stats: RunStats,
@@ -213,9 +214,9 @@ impl Outcome {
         }
     }
 
-    /// Builds the outcome of a finished run. The first of these that applies decides the verdict: a checker's
-    /// violation, the failure in `ended`, a trigger that the run never reached, or that no fault had any effect.
-    /// Otherwise the run passes.
+    /// Builds the outcome of a finished run. The verdict is a checker's violation if there is one, or else the failure
+    /// in `ended`. Without either, the run passes, unless it missed an event in the plan's `trigger` list, or none of
+    /// its faults had any effect. Such a run is `unarmed`: it proves nothing.
     pub fn new<S: System>(plan: &Plan<S>, ended: Ended, recorded: RecordedRun) -> Self {
         let Ended { steps, trace_hash, simulated_ns, failure } = ended;
         let missed_trigger = recorded.triggers.iter().find(|(_, count)| *count == 0).map(|(name, _)| name.clone());
@@ -272,7 +273,7 @@ impl Outcome {
         serde_json::from_str(std::str::from_utf8(bytes).ok()?).ok()
     }
 
-    /// Whether the run reached every trigger of its plan, which a run must do to count as a pass.
+    /// Whether the run reached every event in its plan's `trigger` list, which a run must do to count as a pass.
     pub fn is_armed(&self) -> bool {
         self.triggers.iter().all(|trigger| trigger.count > 0)
     }

@@ -1,7 +1,7 @@
 //! Scenarios: named generators that turn a seed into a plan.
 //!
-//! A scenario can re-enact upstream bugs, each described by a [`History`]. It then picks one history for each seed,
-//! even if no defect is enabled, because the correct system has to survive the same events.
+//! A scenario can re-enact upstream bugs, each described by a [`History`]. It then picks one of these bugs for each
+//! seed, even if no defect is enabled, because the correct system has to survive the same events.
 
 use crate::{plan::Plan, system::System};
 
@@ -34,7 +34,7 @@ pub struct History {
 /// The inputs to a scenario's generator, other than the seed.
 #[derive(Clone, Debug, Default)]
 pub struct GenerateOptions {
-    /// The historical bugs to enable. If there are any, the generator picks only from their histories.
+    /// The historical bugs to enable. If there are any, the generator re-enacts only those bugs.
     pub defects: Vec<String>,
 }
 
@@ -53,7 +53,8 @@ pub fn find<S: System>(name: &str) -> Option<&'static Scenario<S>> {
     all::<S>().find(|scenario| scenario.name == name)
 }
 
-/// Returns the scenario that re-enacts `defect`, and its description of the upstream issue.
+/// Returns the scenario that re-enacts the historical bug `defect`, and the description of the upstream issue. Returns
+/// `None` if no scenario re-enacts it.
 pub fn of_defect<S: System>(defect: &str) -> Option<(&'static Scenario<S>, &'static History)> {
     S::scenarios().iter().find_map(|scenario| {
         let history = scenario.histories.iter().find(|history| history.name == defect)?;

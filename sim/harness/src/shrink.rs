@@ -8,8 +8,8 @@
 //! progress. It tries twenty seeds before it concludes that a single step is needed.
 //!
 //! Runs of a system file are expensive, so two extra rules apply to them:
-//! * Other seeds are tried only for removing steps. Besides the cost, accepting a rounder time that fails with only one
-//!   of several seeds would make the failure rarer.
+//! * Other seeds are tried only for removing steps. This saves runs. It also avoids accepting a rounder time that fails
+//!   with only one of several seeds, which would make the failure rarer.
 //! * Rejected simplifications are retried only after a step was removed.
 
 pub mod settings;
@@ -141,8 +141,8 @@ impl<'a, S: System> Search<'a, S> {
 
         self.best = attempt.plan;
         self.seen.push(Plan { seed: 0, ..self.best.clone() });
-        // Resume at the same index. The simplifications before it were just rejected, and the one after it has moved
-        // into its place.
+        // Resume at the adopted simplification's index. The earlier simplifications were just rejected, and the next
+        // one has moved to that index.
         self.next_reduction = attempt.reduction_index;
     }
 
@@ -160,7 +160,8 @@ impl<'a, S: System> Search<'a, S> {
         self.has_improved = false;
     }
 
-    /// Returns the plans to run in `round`: each remaining simplification that belongs in it, with each of its seeds.
+    /// Returns the plans to run in `round`, a stage of shrinking. They combine each untried simplification that belongs
+    /// in that stage with each of the stage's seeds.
     fn attempts_for_round(&self, round: &Round) -> Vec<Attempt<S>> {
         let seeds = round.seeds(self.best.seed);
         let mut attempts = Vec::new();
@@ -176,7 +177,8 @@ impl<'a, S: System> Search<'a, S> {
         attempts
     }
 
-    /// Whether `round` should try this simplification. The rounds with more seeds try fewer kinds of simplifications.
+    /// Whether `round`, a stage of shrinking, should try this simplification of the plan. The stages that use more
+    /// seeds try fewer kinds of simplifications.
     fn belongs_in_round(&self, reduction: &Reduction<S>, round: &Round) -> bool {
         if round.only_single_steps && !reduction.is_single_step {
             return false;
@@ -194,7 +196,8 @@ impl<'a, S: System> Search<'a, S> {
         true
     }
 
-    /// Returns all valid simplifications of the best plan that lead to a plan not seen before, most promising first.
+    /// Returns all valid simplifications of the smallest failing plan so far, most promising first. It omits those that
+    /// lead back to an earlier plan.
     fn reductions(&self) -> Vec<Reduction<S>> {
         let mut reductions = steps::removals(&self.best);
         reductions.extend(settings::reductions(&self.best));

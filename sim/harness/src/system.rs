@@ -90,8 +90,8 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
     /// Runs one plan. The run must be deterministic: its outcome may depend on nothing but the plan and the options.
     fn run(plan: &Plan<Self>, options: &RunOptions) -> Outcome;
 
-    /// Runs one plan in a worker process. The run should stop after `limit` in real time, and report what was busy.
-    /// Otherwise the worker is killed a few seconds later.
+    /// Runs one plan in a worker process. The run should stop after `limit` in real time, and report what was still
+    /// running. Otherwise the worker is killed a few seconds later.
     fn run_within(plan: &Plan<Self>, options: &RunOptions, limit: Duration) -> Outcome {
         let _ = limit;
         Self::run(plan, options)
@@ -120,7 +120,7 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
     /// Returns the checkers, in the order in which they receive each event.
     fn checks() -> &'static [CheckSpec<Self>];
 
-    /// Returns the name and the fields of each kind of fact.
+    /// Returns the name and the fields of each kind of fact (an event that a process reports about itself).
     fn facts() -> Vec<FactSpec>;
 
     /// Returns the index of a fact's kind in [`System::facts`].
@@ -132,7 +132,7 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
     /// Returns the value of the field `name`, so that a step can wait for a fact with a particular value.
     fn fact_field<'a>(fact: &'a Self::Fact, name: &str) -> Option<Value<'a>>;
 
-    /// Returns a sentence for reports to show instead of a fact's name and fields.
+    /// Returns a sentence that describes an event in reports, or `None` to show the event's name and fields instead.
     #[doc(hidden)]
     fn fact_in_words(fact: &Self::Fact) -> Option<String> {
         let _ = fact;
@@ -152,8 +152,8 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
         &[]
     }
 
-    /// Returns the patterns of several events that a plan can use as triggers, which a run must reach to count as a
-    /// pass.
+    /// Returns the named patterns of several events. A plan can list them as triggers, which a run must reach to count
+    /// as a pass.
     fn patterns() -> &'static [PatternSpec<Self>] {
         &[]
     }
@@ -213,20 +213,20 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
         losses::explain(plan)
     }
 
-    /// Runs a plan once with each of `defects` enabled. Returns `None` unless the system has a faster way than separate
-    /// runs.
+    /// Runs a plan once with each of `defects` enabled, and returns the verdict and CPU time of each run. Returns
+    /// `None` unless the system has a faster way than separate runs.
     fn try_defects(plan: &Plan<Self>, defects: &[String]) -> Option<Vec<defects::Tried>> {
         let _ = (plan, defects);
         None
     }
 
     /// Runs `defects --mutations`: a mutation test, which checks whether plans detect small automatic changes to the
-    /// system's code.
+    /// system's code. Returns the command's exit status.
     fn mutations(_: &Mutations) -> defects::Ended {
         Err(input::Refused("--mutations: this system has no build with mutations".to_owned()).into())
     }
 
-    /// Returns the names of the facts to show in the timeline of a failure.
+    /// Returns the names of the facts (events that processes report) to show in the timeline of a failure.
     fn timeline_facts() -> &'static [&'static str] {
         &[]
     }
@@ -249,7 +249,8 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
         None
     }
 
-    /// Returns the released interface for systems that are described by a system file, if this is one.
+    /// Returns the system's implementation of `External`, the frozen interface for systems that are described by a
+    /// system file. Returns `None` for other systems.
     #[doc(hidden)]
     fn external() -> Option<&'static dyn External<Self>> {
         None
@@ -258,24 +259,25 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
     // The members below exist for compatibility with earlier releases. Commands call them only if `backend` and
     // `external` both return `None`.
 
-    /// The deprecated form of [`External::earlier_worker_variables`].
+    /// The environment variables that workers of an earlier build need. Replaced by
+    /// [`External::earlier_worker_variables`].
     #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     const EARLIER_WORKER_VARIABLES: &'static [&'static str] = &[];
 
-    /// The deprecated form of [`External::can_enter`].
+    /// Whether this binary has the `enter` command. Replaced by [`External::can_enter`].
     #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     const CAN_ENTER: bool = false;
 
-    /// The deprecated form of [`External::read`].
+    /// Parses the system file at `name`, if it is one. Replaced by [`External::read`].
     #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn read_setup(name: &Path) -> Option<Result<Self::Setup, input::Refused>> {
         Self::external()?.read(name)
     }
 
-    /// The deprecated form of [`External::plan`].
+    /// Generates the plan for a setup, a scenario and a seed. Replaced by [`External::plan`].
     #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn generate_for(
@@ -287,7 +289,7 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
         Plan { setup: setup.clone(), ..(scenario.generate)(seed, options) }
     }
 
-    /// The deprecated form of [`External::planner`], for a planner that cannot fail.
+    /// Returns an infallible function that generates plans for a system file. Replaced by [`External::planner`].
     #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn planner(setup: &Self::Setup) -> Option<Planner<Self>> {
@@ -295,7 +297,7 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
         None
     }
 
-    /// The deprecated form of [`External::planner`].
+    /// Returns a function that generates plans for a system file, and may fail. Replaced by [`External::planner`].
     #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     #[allow(deprecated, reason = "the default is released")]
@@ -307,7 +309,8 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
         Some(Box::new(move |scenario, seed, options| Ok(planner(scenario, seed, options))))
     }
 
-    /// The deprecated form of [`External::planner`] with [`PlansFor::Costs`].
+    /// Returns the function that generates plans for `compare`. Replaced by [`External::planner`] with
+    /// [`PlansFor::Costs`].
     #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     #[allow(deprecated, reason = "the default is released")]
@@ -316,84 +319,85 @@ pub trait System: Clone + fmt::Debug + Eq + Send + Sync + 'static {
             .map_or_else(|| Self::fallible_planner(setup), |external| external.planner(setup, PlansFor::Costs))
     }
 
-    /// The deprecated form of [`External::left_out`].
+    /// Returns what random plans deliberately omit for this system file. Replaced by [`External::left_out`].
     #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn left_out_for(setup: &Self::Setup) -> Vec<LeftOut> {
         Self::external().map_or_else(Self::left_out, |external| external.left_out(setup))
     }
 
-    /// The deprecated form of [`External::list`].
+    /// Returns the rows that `list` prints for this system file. Replaced by [`External::list`].
     #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn list_of(setup: &Self::Setup, list: &str, pattern: Option<&str>) -> Option<Result<Vec<Entry>, String>> {
         Self::external()?.list(setup, list, pattern)
     }
 
-    /// The deprecated form of [`External::summary`].
+    /// Returns lines that say what a set of runs checked. Replaced by [`External::summary`].
     #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn summary(setup: &Self::Setup, coverage: &Coverage) -> Vec<String> {
         Self::external().map_or_else(Vec::new, |external| external.summary(setup, coverage))
     }
 
-    /// The deprecated form of [`External::used_files`].
+    /// Returns the names of the host files that a failing run used. Replaced by [`External::used_files`].
     #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn used_files(outcome: &Outcome) -> Vec<String> {
         Self::external().map_or_else(Vec::new, |external| external.used_files(outcome))
     }
 
-    /// The deprecated form of [`External::programs`].
+    /// Returns the names of the host files that runs will use. Replaced by [`External::programs`].
     #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn programs(setup: &Self::Setup) -> Vec<String> {
         Self::external().map_or_else(Vec::new, |external| external.programs(setup))
     }
 
-    /// The deprecated form of [`External::place_of_file`].
+    /// Converts a recorded file name to its path on this host. Replaced by [`External::place_of_file`].
     #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn place_of_file(setup: &Self::Setup, name: &str) -> PathBuf {
         Self::external().map_or_else(|| name.into(), |external| external.place_of_file(setup, name))
     }
 
-    /// The deprecated form of [`External::listing`].
+    /// Returns the file names in the system file's directory. Replaced by [`External::listing`].
     #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn listing(setup: &Self::Setup, outcome: Option<&Outcome>) -> Vec<String> {
         Self::external().map_or_else(Vec::new, |external| external.listing(setup, outcome))
     }
 
-    /// The deprecated form of [`External::ingredients`].
+    /// Returns labels for the parts of a plan that may have caused its failure. Replaced by [`External::ingredients`].
     #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn ingredients(plan: &Plan<Self>, outcome: &Outcome) -> Option<Vec<String>> {
         Self::external()?.ingredients(plan, outcome)
     }
 
-    /// The deprecated form of [`External::shortcuts`].
+    /// Returns the smaller plans that `shrink` tries first. Replaced by [`External::shortcuts`].
     #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn shortcuts(plan: &Plan<Self>, outcome: &Outcome) -> Vec<(String, Plan<Self>)> {
         Self::external().map_or_else(Vec::new, |external| external.shortcuts(plan, outcome))
     }
 
-    /// The deprecated form of [`External::without_faults`].
+    /// Returns a copy of the plan without its faults. Replaced by [`External::without_faults`].
     #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn without_faults(plan: &Plan<Self>) -> Option<Plan<Self>> {
         Self::external()?.without_faults(plan)
     }
 
-    /// The deprecated form of [`External::advice_without_faults`].
+    /// Returns advice for a plan that also fails without its faults. Replaced by [`External::advice_without_faults`].
     #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn advice_without_faults(setup: &Self::Setup, verdict: &Verdict) -> Option<String> {
         Self::external()?.advice_without_faults(setup, verdict)
     }
 
-    /// The deprecated form of [`External::explain`] with [`Asked::Fully`].
+    /// Explains why a plan fails, however many runs that takes. Replaced by [`External::explain`] with
+    /// [`Asked::Fully`].
     #[doc(hidden)]
     #[deprecated(note = "this member is internal to Reenact, and stays only for existing programs")]
     fn explain_fully(plan: &Plan<Self>) -> Vec<String> {
@@ -409,7 +413,8 @@ pub trait ClientEvent: Clone + fmt::Debug + PartialEq + Serialize + DeserializeO
     /// Returns the id of the operation that this event completes, if any, and whether it succeeded.
     fn ends(&self) -> Option<(u64, bool)>;
 
-    /// Returns a description for reports, which they print after the client's name.
+    /// Returns a description that reports print after the client's name, or `None` to show the event's name and fields
+    /// instead.
     fn in_words(&self) -> Option<String> {
         None
     }
@@ -479,8 +484,8 @@ pub trait State<S: System>: Send {
     /// Updates the state with an event.
     fn on(&mut self, event: &Event<S>);
 
-    /// Returns hashes of the abstract system states seen since the last call. A campaign counts the distinct ones to
-    /// measure its coverage.
+    /// Returns hashes of the abstract system states seen since the last call. An abstract state keeps only a few
+    /// properties that the system chooses. A campaign counts the distinct states to measure its coverage.
     fn take_abstract_states(&mut self) -> BTreeSet<u64> {
         BTreeSet::new()
     }

@@ -37,13 +37,14 @@ pub struct PatternSpec<S: System> {
 /// The keyword between the parts of a trigger that must occur in order, as in `snapshot-sent then merge-prepared`.
 const THEN: &str = "then";
 
-/// Splits a trigger at the keyword `then`, and returns its parts in the order in which they must occur.
+/// Splits a trigger (the events that a run must reach), such as `snapshot-sent then merge-prepared`, at the keyword
+/// `then`, and returns its parts in the order in which they must occur.
 pub(crate) fn parts(trigger: &str) -> Vec<String> {
     let words: Vec<&str> = trigger.split_whitespace().collect();
     words.split(|word| *word == THEN).map(|name| name.join(" ")).collect()
 }
 
-/// The separator between a fact and the process that must report it, as in the trigger `elected on store-1`.
+/// The separator between an event's name and the process that must report it, as in the trigger `elected on store-1`.
 pub(crate) const ON: &str = " on ";
 
 /// A process id that no event has. A trigger that requires this process never matches.
@@ -54,8 +55,10 @@ pub(crate) fn name_and_node(part: &str) -> (&str, Option<&str>) {
     part.split_once(ON).map_or((part, None), |(name, node)| (name, Some(node)))
 }
 
-/// Counts how many times a run reaches each of its plan's triggers.
+/// Counts how many times a run reaches each of its plan's triggers, which are the events that it must reach to count as
+/// a pass.
 pub struct Triggers<S: System> {
+    /// The progress of each trigger, in plan order.
     states: Vec<TriggerState<S>>,
 }
 
@@ -63,14 +66,14 @@ pub struct Triggers<S: System> {
 struct TriggerState<S: System> {
     /// The whole trigger, as the plan spells it.
     name: String,
-    /// How many times the trigger was reached. This stays 0 if `last` is a coverage mark, whose hits are counted
-    /// elsewhere.
+    /// How many times the trigger was reached. This stays 0 if `last` is a coverage mark (a named place in the code),
+    /// because the processes count its hits themselves.
     count: u64,
     /// The parts that must match, in order, before `last` counts.
     prerequisites: Vec<Matcher<S>>,
     /// How many of the `prerequisites` have matched so far.
     matched: usize,
-    /// The final part, each match of which counts once the prerequisites are met.
+    /// The final part. Once the prerequisites are met, each of its matches counts as reaching the trigger.
     last: Matcher<S>,
     /// If `last` is a coverage mark, its hit count at the time when the prerequisites were met. Only later hits count.
     /// `None` until then.
@@ -89,7 +92,9 @@ enum Matcher<S: System> {
 }
 
 impl<S: System> Matcher<S> {
-    /// Resolves one part of a trigger to a pattern or else a fact. Any other name is taken to be a coverage mark.
+    /// Creates the matcher for one part of a trigger, such as `elected on store-1`. The name is looked up among the
+    /// system's event patterns, and then in `facts`, the events that processes report. Any other name is taken to be a
+    /// coverage mark (a named place in the code).
     fn new(part: String, facts: &[FactSpec], nodes: &[String]) -> Self {
         if let Some(spec) = S::patterns().iter().find(|spec| spec.name == part) {
             return Self::Pattern((spec.make)());
@@ -102,7 +107,8 @@ impl<S: System> Matcher<S> {
         }
     }
 
-    /// Whether `event` completes this part of the trigger. A coverage mark never matches an event.
+    /// Whether `event` completes this part of the trigger. A coverage mark (a named place in the code) produces no
+    /// events, so it never matches.
     #[inline]
     fn matches(&mut self, event: &Event<S>) -> bool {
         match (self, &event.body) {
@@ -126,20 +132,20 @@ impl<S: System> TriggerState<S> {
     /// already matched all prerequisites.
     #[inline]
     fn advance(&mut self, event: &Event<S>) -> bool {
-        let next = self.matched;
+        let matched_before = self.matched;
         // Patterns keep state, so every matcher must see every event, even if its part is not the next one.
         for (position, matcher) in self.prerequisites.iter_mut().enumerate() {
-            if matcher.matches(event) && position == next {
+            if matcher.matches(event) && position == matched_before {
                 self.matched += 1;
             }
         }
-        self.last.matches(event) && next == self.prerequisites.len()
+        self.last.matches(event) && matched_before == self.prerequisites.len()
     }
 }
 
 impl<S: System> Triggers<S> {
-    /// Starts counting the triggers in `names`, each of which refers to patterns, facts or coverage marks. A trigger
-    /// that requires a particular process never matches.
+    /// Starts counting the triggers in `names`, each of which refers to patterns, facts or coverage marks. This
+    /// constructor knows no process names, so a trigger that requires a particular process never matches.
     pub fn new(names: &[String], facts: &[FactSpec]) -> Self {
         Self::with_processes(names, facts, &[])
     }
@@ -151,7 +157,8 @@ impl<S: System> Triggers<S> {
             let mut prerequisites: Vec<_> =
                 parts(name).into_iter().map(|part| Matcher::new(part, facts, nodes)).collect();
             let last = prerequisites.pop().expect("every text has a part");
-            let earlier_hits = prerequisites.is_empty().then_some(0);
+            // Without prerequisites, every hit of a coverage mark counts.
+            let earlier_hits = if prerequisites.is_empty() { Some(0) } else { None };
             TriggerState { name: name.clone(), count: 0, prerequisites, matched: 0, last, earlier_hits }
         };
         Self { states: names.iter().map(new_state).collect() }
@@ -168,8 +175,9 @@ impl<S: System> Triggers<S> {
         self.start_counting_marks(hits);
     }
 
-    /// Starts counting for each trigger that ends in a coverage mark and whose earlier parts have now all matched.
-    /// `hits` returns the current hit count of a mark. Call this after each event.
+    /// Handles the triggers that end in a coverage mark (a named place in the code). Once all earlier parts of such a
+    /// trigger have matched, this saves the mark's hit count, so that only later hits count. `hits` returns the current
+    /// hit count of a mark. Call this after each event.
     #[inline]
     pub(crate) fn start_counting_marks(&mut self, hits: &dyn Fn(&str) -> u64) {
         for trigger in &mut self.states {

@@ -17,7 +17,7 @@ const NORMALIZED_CHARS_MAX: usize = 120;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Class {
-    /// No checker reported a violation, and the run reached every trigger.
+    /// No checker reported a violation, and the run reached every event in its plan's `trigger` list.
     Pass,
     /// The system broke a safety property.
     Safety,
@@ -25,8 +25,8 @@ pub enum Class {
     Liveness,
     /// A process panicked, failed, or accessed the real host instead of its simulated environment.
     Crash,
-    /// The run found no violation, but it proves nothing. For example, it never reached one of its plan's triggers, or
-    /// none of its faults had any effect.
+    /// The run found no violation, but it proves nothing. For example, it never reached an event in its plan's
+    /// `trigger` list, or none of its faults had any effect.
     Unarmed,
     /// A checker ran out of budget before it could decide.
     Inconclusive,
@@ -82,7 +82,7 @@ pub struct Verdict {
     pub detail: String,
     /// The identifier by which failures are grouped. Empty for a pass.
     pub fingerprint: String,
-    /// The step of the trace at which the verdict was reached.
+    /// The step of the simulator's trace at which the verdict was reached. This is not a step of the plan.
     pub step: u64,
     /// The simulated time of that step, in nanoseconds.
     pub time_ns: u64,
@@ -92,7 +92,8 @@ pub struct Verdict {
 }
 
 impl Verdict {
-    /// Creates the verdict of a run that passed. `trace` is the hash of its trace.
+    /// Creates the verdict of a run that passed. `step` and `time_ns` say where its trace ended, and `trace` is the
+    /// trace's hash.
     pub fn pass(step: u64, time_ns: u64, trace: u64) -> Self {
         Self {
             class: Class::Pass,
@@ -129,6 +130,7 @@ impl Verdict {
 
     /// Creates a verdict of class [`Class::Harness`] for a run that left no trace, such as one that could not start.
     pub fn harness(check: &str, detail: impl Into<String>) -> Self {
+        // Without a trace, the step, the time and the hash are all zero.
         Self::new(Class::Harness, check, detail, 0, 0, 0)
     }
 }
@@ -173,8 +175,9 @@ pub fn cause(text: &str) -> String {
     clauses.join(": ")
 }
 
-/// Replaces each path that contains a digit with a single `#`, because files of the same kind, such as snapshots, may
-/// have quite different names. Punctuation around the path is kept.
+/// Replaces each path in a failure's message with a single `#` if the path contains a digit. This keeps fingerprints
+/// stable, because files of the same kind, such as snapshots, may have quite different names. Punctuation around the
+/// path is kept.
 fn mask_paths(line: &str) -> String {
     let mask = |word: &str| {
         let path = word.trim_matches(|c: char| !c.is_alphanumeric());
@@ -188,8 +191,9 @@ fn mask_paths(line: &str) -> String {
     words.join(" ")
 }
 
-/// Replaces the values in a message with `#`: each word that contains a digit, and each text in backticks that does not
-/// look like an identifier. Identifiers are kept, without their backticks.
+/// Replaces the values in a failure's message with `#`, so that its fingerprint is the same in every run. That applies
+/// to each word that contains a digit, and to each text in backticks that does not look like an identifier. Identifiers
+/// are kept, without their backticks.
 fn mask_values(text: &str) -> String {
     let mut masked = String::new();
     let mut chars = text.chars().peekable();

@@ -28,7 +28,8 @@ use crate::{
 /// A `setup` parameter is a plan of which only the setup matters. For installed programs, the setup is the parsed
 /// system file.
 pub trait Backend: Sync {
-    /// Runs one plan. If `limit` is set, the run should stop after that much real time, and report what was busy.
+    /// Runs one plan. If `limit` is set, the run should stop after that much real time, and report what was still
+    /// running.
     fn run(&self, plan: &AnyPlan, options: &RunOptions, limit: Option<Duration>) -> RunResult;
 
     /// Parses the system file at `name`, and returns it as the setup of a plan without steps. Returns `None` if this
@@ -47,7 +48,9 @@ pub trait Backend: Sync {
         None
     }
 
-    /// For a failing plan that chains many rounds of faults, returns a plan with only the round that failed.
+    /// For a failing plan that chains many rounds (groups of steps that each combine a cluster condition, an activity
+    /// and a fault), returns a plan with only the round that failed. Returns `None` if there is no such round to single
+    /// out.
     fn failing_round(&self, _plan: &AnyPlan, _result: &RunResult) -> Option<AnyPlan> {
         None
     }
@@ -62,11 +65,12 @@ pub trait Backend: Sync {
         options: &GenerateOptions,
     ) -> Option<usize>;
 
-    /// Performs the recording runs, which find places to inject faults. Returns the plan of the first one that ends in
-    /// a violation that is not a known failure.
+    /// Performs the recording runs, which find places to inject faults. Returns the plan of the first such run that
+    /// finds a bug, unless the user listed that failure under `known`.
     fn failed_recording(&self, setup: &AnyPlan) -> Option<AnyPlan>;
 
-    /// Returns the steps, knobs and faults that random plans deliberately omit for this system file.
+    /// Returns the steps, settings and faults that random plans deliberately omit for this system file, so that
+    /// campaigns do not report them as gaps in coverage.
     fn left_out(&self, setup: &AnyPlan) -> Vec<LeftOut>;
 
     /// Returns, as text, the parts of a system file that determine which plan each seed generates. A failure rate
@@ -77,11 +81,12 @@ pub trait Backend: Sync {
     /// Returns `None` if that list does not depend on the system file.
     fn list_entries(&self, setup: &AnyPlan, list: &str, pattern: Option<&str>) -> Option<Result<Vec<Entry>, String>>;
 
-    /// Returns the text to print for a term, such as the name of an obligation, or `None` if the system has no wording
-    /// for it.
+    /// Returns the text to print for a [`Term`], a structured identifier such as `["fault", "kill"]`. Returns `None` if
+    /// the system has no wording for it.
     fn describe_term(&self, term: &Term) -> Option<String>;
 
-    /// Returns a term's text for the released keys of `--json`, which stay the same when the printed text is reworded.
+    /// Returns the text that earlier releases printed for a [`Term`]. `--json` uses that text in its keys, which must
+    /// stay the same when a message is reworded.
     fn describe_term_as_released(&self, term: &Term) -> Option<String> {
         self.describe_term(term)
     }
@@ -109,11 +114,12 @@ pub trait Backend: Sync {
     /// `--upgrade-path`, or else from the system file.
     fn release_directories(&self, setup: &AnyPlan) -> [Option<PathBuf>; 2];
 
-    /// Returns a saved plan with its system file replaced by the one in `setup`, and a sentence for each difference.
+    /// Returns a copy of the saved `plan` whose system file is replaced by the one in `setup`, and a sentence for each
+    /// difference between the two files.
     fn rebase(&self, plan: &AnyPlan, setup: &AnyPlan) -> (AnyPlan, Vec<String>);
 
-    /// Returns a term for each setting that differs between a saved plan and its rebased copy, if the change could hide
-    /// the plan's recorded failure.
+    /// Compares a saved plan with its copy that uses the current system file (see [`Backend::rebase`]). Returns an
+    /// identifier for each changed setting that could hide the plan's recorded failure.
     fn changed_settings(&self, _plan: &AnyPlan, _rebased: &AnyPlan, _failure: &RecordedFailure) -> Vec<Term> {
         Vec::new()
     }
@@ -122,10 +128,12 @@ pub trait Backend: Sync {
     /// counts only if it meets them. The caller has already filled in the steps and the checker.
     fn add_needs(&self, plan: &AnyPlan, failure: &RecordedFailure, evidence: &Evidence, needs: &mut Needs);
 
-    /// After a failure of the user's own test suite, adds to `needs` which test cases a later run must pass to count.
+    /// After a failure of the user's own test suite, adds test cases to `needs`, the conditions that a later pass must
+    /// meet. The later run must then really pass those cases, rather than skip them.
     fn add_test_case_needs(&self, _result: &RunResult, _needs: &mut Needs) {}
 
-    /// Returns the conditions of the original failure (`needs.had`) that the run with `result` did not meet.
+    /// Returns the conditions of a saved plan's original failure (`needs.had`), such as its workload, that the run with
+    /// `result` did not meet. If there are any, a pass does not show that the bug is fixed.
     fn unmet_needs(&self, plan: &AnyPlan, result: &RunResult, needs: &Needs) -> Vec<Term>;
 
     /// Returns the plan that `confirm` runs to try another seed. A system may vary more than the seed, such as delays.
@@ -152,8 +160,9 @@ pub trait Backend: Sync {
     /// Whether an excuse (an event that relaxes one rule of a checker) could keep this failure from being reported.
     fn can_hide(&self, excuse: &Term, failure: &RecordedFailure) -> bool;
 
-    /// Returns labels for the parts of a failing plan that may have caused the failure: kinds of steps, crash points
-    /// and choices. They distinguish failures with the same fingerprint, and contain no commas.
+    /// Returns labels for the parts of a failing plan that may have caused the failure: kinds of steps, crash points,
+    /// and the values that the plan picked from lists in the system file. The labels distinguish failures with the same
+    /// fingerprint, and contain no commas.
     ///
     /// Returns `None` if fingerprints alone distinguish this system's failures.
     fn possible_causes(&self, plan: &AnyPlan, result: &RunResult) -> Option<Vec<String>>;
@@ -169,11 +178,12 @@ pub trait Backend: Sync {
     }
 
     /// Returns a copy of the plan without its faults. Commands run it after a violation, to see whether the failure
-    /// depends on a fault.
+    /// depends on a fault. Returns `None` if the system does not support that.
     fn without_faults(&self, plan: &AnyPlan) -> Option<AnyPlan>;
 
-    /// Returns the plan as release 0.5.0 would write it, because that release rejects the `kernel` key. `compare` falls
-    /// back to this form. Returns `None` if the system's plans never contain the key.
+    /// Returns the plan as release 0.5.0 would write it, without the `kernel` key (the version of the simulated
+    /// kernel), which that release rejects. `compare` falls back to this form for an old build. Returns `None` if the
+    /// system's plans never contain the key.
     fn without_kernel_key(&self, _plan: &AnyPlan) -> Option<AnyPlan> {
         None
     }
@@ -195,7 +205,8 @@ pub trait Backend: Sync {
     /// behind.
     fn can_open(&self, setup: &AnyPlan) -> bool;
 
-    /// Whether this binary has the `enter` command, so that failure reports can suggest it.
+    /// Whether this binary has the `enter` command, which runs the user's commands on the machines of a replayed run.
+    /// If so, failure reports suggest it.
     fn can_enter(&self) -> bool;
 
     /// Returns the environment variables that a worker process from an earlier Reenact build needs in order to serve

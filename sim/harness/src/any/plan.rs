@@ -19,7 +19,9 @@ use crate::{
 /// those changes to the typed plan.
 #[derive(Clone)]
 pub struct AnyPlan {
+    /// The system under test that the plan belongs to.
     pub(crate) system: &'static AnySystem,
+    /// The name of the generator that produced the plan, such as `faults`.
     pub(crate) scenario: String,
     /// The name of the upstream issue that the plan re-enacts, if any.
     pub(crate) history: Option<String>,
@@ -30,8 +32,8 @@ pub struct AnyPlan {
     pub(crate) test_defects: Vec<String>,
     /// The `[recorded]` table: the verdict of the run from which the plan was saved.
     pub(crate) recorded: Option<Recorded>,
-    /// The `[recorded.files]` table: the hashes of the files that the recorded run used. `Display` omits it, and only
-    /// [`AnyPlan::to_saved_text`] writes such a table.
+    /// The `[recorded.files]` table: the hashes of the files that the recorded run used. `Display` omits this table,
+    /// and only [`AnyPlan::to_saved_text`] writes one.
     pub(crate) used_files: Arc<UsedFiles>,
     /// The `[recorded.failure]` table: the rule, subject, machine and step of the recorded failure. Hand-written plans
     /// and those from releases up to 0.5.0 have none.
@@ -39,19 +41,21 @@ pub struct AnyPlan {
     /// The `[recorded.needs]` table: the conditions of the recorded failure, which a later pass must meet to count.
     /// Hand-written plans and those from releases up to 0.4.0 have no such table, so parsing may infer the conditions.
     pub(crate) needs: Option<Arc<Needs>>,
+    /// The typed plan, with its setup, settings and steps.
     pub(crate) body: Arc<PlanBody>,
-    /// Whether this is the plan of a recording run (a run that finds places to inject faults) that failed, and is
-    /// reported in place of the requested plan. Reports omit its scenario and seed, because the user asked for neither.
+    /// Whether this is the plan of a failed recording run (a run that finds places to inject faults). Such a plan is
+    /// reported in place of the requested one. Reports omit its scenario and seed, because the user asked for neither.
     pub(crate) is_recording: bool,
-    /// Evidence from generating this plan, such as the crash points that it aims at and what the recording runs missed.
-    /// It is added to the result of the run, and is not part of the plan's text.
+    /// Coverage data from generating this plan, such as the crash points that it aims at. These rows are added to the
+    /// evidence in the result of the plan's run. They are not part of the plan's text.
     pub(crate) planner_evidence: Vec<Row>,
 }
 
-/// The label that reports show for a failed recording run, instead of a scenario and a seed.
+/// The label that reports show instead of a scenario and a seed for a failed recording run (a run that finds places to
+/// inject faults).
 const RECORDING_RUN_LABEL: &str = "recording run";
 
-/// Some editors put this character at the start of a UTF-8 file.
+/// Some editors put this character at the start of a UTF-8 file, so it is skipped when looking at a plan's first line.
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
 /// The system-specific part of an [`AnyPlan`]: the typed plan, and the values from it that commands read without
@@ -68,7 +72,8 @@ pub(crate) struct PlanBody {
     typed: Arc<dyn Any + Send + Sync>,
 }
 
-/// The result of generating the plan for a seed. This fails if a recording run that the planner needs fails.
+/// The result of generating the plan for a seed. It is an error if the plan needs a recording run (a run that finds
+/// places to inject faults), and that run fails.
 pub type PlanningResult = Result<AnyPlan, Box<AnyUnplanned>>;
 
 /// A type-erased [`Unplanned`](crate::system::Unplanned): no plan could be generated for a seed, because a recording
@@ -105,8 +110,8 @@ impl AnyPlan {
         }
     }
 
-    /// Wraps a setup in a plan without steps, which is how commands pass a system file around. `system` must have been
-    /// created from `S`.
+    /// Wraps a setup, such as a parsed system file, in a plan without steps. Commands pass setups around in this form.
+    /// `system` must have been created from `S`.
     pub fn from_setup<S: System>(system: &'static AnySystem, setup: S::Setup) -> Self {
         Self::new(system, Plan::<S>::new(system.swarm(), 0, setup))
     }
@@ -117,7 +122,8 @@ impl AnyPlan {
         Self::new(self.system, plan)
     }
 
-    /// Wraps a typed planner so that it returns type-erased plans. `self` only supplies the [`AnySystem`].
+    /// Wraps a planner (a function that generates the plan for a scenario and a seed) so that it returns type-erased
+    /// plans. `self` only supplies the [`AnySystem`].
     pub fn erase_planner<S: System>(&self, planner: PlannerWithEvidence<S>) -> AnyPlanner {
         let system = self.system;
         Arc::new(move |scenario, seed, options| match planner(scenario, seed, options) {
@@ -134,7 +140,8 @@ impl AnyPlan {
         if self.is_recording { RECORDING_RUN_LABEL.to_owned() } else { format!("{} seed {}", self.scenario, self.seed) }
     }
 
-    /// Returns the summary table row under which the plan's run is counted: its scenario, or `recording run`.
+    /// Returns the name of the summary table row that counts the plan's run. That is its scenario, or `recording run`
+    /// for a run that was only meant to find places to inject faults.
     pub(crate) fn summary_row_name(&self) -> &str {
         if self.is_recording { RECORDING_RUN_LABEL } else { &self.scenario }
     }
@@ -164,12 +171,12 @@ impl AnyPlan {
     }
 
     /// Guesses from the plan's source text whether `shrink` or a person produced it, in which case every step is there
-    /// for a reason. In a random plan, many steps do nothing.
+    /// for a reason. In a random plan, by contrast, many steps do nothing.
     fn is_shrunk_or_hand_written(&self, text: &str) -> bool {
         match &self.recorded {
             // `shrink` starts the file with a comment that names the class of the failure.
             Some(recorded) => text.trim_start_matches(BYTE_ORDER_MARK).starts_with(&format!("# {}: ", recorded.class)),
-            // Random plans set knobs.
+            // Random plans have a `knobs` table, so assume that a plan without one was written by hand.
             None => !text.lines().any(|line| line.trim_start_matches([' ', '[']).starts_with("knobs")),
         }
     }
@@ -178,7 +185,7 @@ impl AnyPlan {
     /// and fingerprint.
     pub(crate) fn recorded_failure(&self) -> RecordedFailure {
         let verdict = self.recorded.clone().unwrap_or_else(|| Recorded::of(&Verdict::pass(0, 0, 0), ""));
-        // Commands clear `recorded` to forget an outcome, and leave the details behind.
+        // Commands forget an outcome by clearing only `recorded`, so `failure_details` may be stale without it.
         let details = if self.recorded.is_some() { self.failure_details.as_deref().cloned() } else { None };
         RecordedFailure { verdict, about: details }
     }
@@ -208,8 +215,9 @@ impl AnyPlan {
         }
     }
 
-    /// Collects the conditions of a failure: the given steps (numbered from 1), the checker that reported it, the
-    /// excuses in `evidence`, and whatever the backend adds.
+    /// Collects the conditions of a failure, which a later pass must meet to count as a fix. They consist of the given
+    /// `steps` (numbered from 1), the checker that reported the failure, the events in `evidence` that relaxed a
+    /// checker's rule, and whatever the backend adds.
     fn build_needs(&self, steps: BTreeSet<usize>, failure: &RecordedFailure, evidence: &Evidence) -> Needs {
         let check = self.system.checker(&failure.verdict.check).map(|checker| checker.name.to_owned());
         let mut needs = Needs { steps, check, excused: evidence.excuses().cloned().collect(), ..Needs::default() };
@@ -218,7 +226,8 @@ impl AnyPlan {
     }
 
     /// Returns the text to save after a run: the plan, followed by the `[recorded]` tables. They hold the verdict, the
-    /// hashes of the files that the run used and, for a violation, its details and conditions.
+    /// hashes of the files that the run used and, for a violation, its details and conditions. `build` identifies the
+    /// Reenact build that ran the plan.
     pub(crate) fn to_saved_text(&self, result: &RunResult, build: &str) -> String {
         let recorded = Recorded::of(&result.verdict, build);
         let mut text = Self { recorded: Some(recorded), ..self.clone() }.to_string();
@@ -237,13 +246,13 @@ impl AnyPlan {
         text
     }
 
-    /// Returns a sentence for each file that the recorded run used and that has changed since.
+    /// Returns a sentence for each host file that has changed since the run that saved this plan used it.
     pub(crate) fn changed_files(&self) -> Vec<String> {
         self.used_files.changes(&|name| self.system.backend.host_path(self, name))
     }
 
-    /// Compares the system file's directory with what the recorded run saw. Returns a sentence for each new file, and
-    /// one more if any files were removed.
+    /// Compares the files in the system file's directory with those that were there when this plan was saved. Returns a
+    /// sentence for each new file, and one more if any files were removed.
     pub(crate) fn changed_listing(&self) -> Vec<String> {
         self.used_files.listing_changes(&self.system.backend.directory_listing(self, None))
     }
@@ -272,7 +281,8 @@ impl AnyPlan {
         kinds.into_iter().map(str::to_owned).collect()
     }
 
-    /// Adds known failures to those that the plan's setup lists. They do not become part of the plan's text.
+    /// Adds patterns for failures that commands report, but do not fail on, to those that the plan lists under `known`.
+    /// The new entries do not become part of the plan's text.
     pub(crate) fn with_known_failures(mut self, entries: &[KnownEntry]) -> Self {
         if !entries.is_empty() {
             Arc::make_mut(&mut self.body).known_failures.extend_from_slice(entries);
@@ -280,7 +290,8 @@ impl AnyPlan {
         self
     }
 
-    /// Returns a copy of the plan with another setup. The copy keeps only what a typed [`Plan`] holds.
+    /// Returns a copy of the plan with another setup, such as another system file. The copy loses the fields that a
+    /// typed [`Plan`] lacks, such as the subtables of `[recorded]`.
     pub(super) fn with_setup<S: System>(&self, setup: S::Setup) -> Self {
         Self::new(self.system, Plan::<S> { setup, ..self.typed() })
     }

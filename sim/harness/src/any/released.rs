@@ -26,7 +26,7 @@ use crate::{
 /// and [`External`](external::External).
 pub(super) struct ReleasedBackend<S>(pub PhantomData<S>);
 
-/// Copies a result into the released type that `External` methods take.
+/// Copies a run's result into an [`Outcome`], the older result type that the methods of `External` take.
 fn to_outcome(result: &RunResult) -> Outcome {
     result.clone().into()
 }
@@ -80,7 +80,7 @@ impl<S: System> Backend for ReleasedBackend<S> {
     }
 
     fn summary(&self, setup: &AnyPlan, coverage: &Coverage, evidence: &Evidence) -> Vec<String> {
-        // The released method expects the evidence among the failpoint counts.
+        // `External::summary` has no parameter for the evidence, and expects it among the failpoint counts.
         let mut coverage = coverage.clone();
         evidence.write(&mut coverage.points_reached);
         external::for_system::<S>().summary(setup.setup::<S>(), &coverage)

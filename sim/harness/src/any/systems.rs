@@ -27,14 +27,14 @@ impl Systems {
         self.iter().find(|system| system.name == name)
     }
 
-    /// Parses a plan for the system that it belongs to, or for the default system if its text does not identify one.
+    /// Parses a plan for the system that it belongs to. If the text identifies no system, the default system is used.
     pub fn parse(self, text: &str) -> Result<AnyPlan, PlanError> {
         let system = self.find_for_plan(text)?.unwrap_or(self.first());
         system.typed.parse(system, text)
     }
 
-    /// Returns the system that a plan's text belongs to: the one that its `tests` key names, or else the first one
-    /// whose setup keys appear in the plan.
+    /// Returns the system that a plan's text belongs to: the system that its `tests` key names, or else the first
+    /// system that defines one of the plan's top-level keys. Returns `None` if there is neither.
     pub fn find_for_plan(self, text: &str) -> Result<Option<&'static AnySystem>, PlanError> {
         let names: Vec<&str> = self.iter().map(|system| system.name).filter(|name| !name.is_empty()).collect();
         read_file(text, "the plan", &Vocabulary::default(), |plan: &Fields<'_, '_>| {

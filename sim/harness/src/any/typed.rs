@@ -28,10 +28,11 @@ use crate::{
 pub(crate) trait TypedOperations: Sync {
     /// Parses the text of a plan, including the `[recorded.*]` tables that describe its earlier failure.
     fn parse(&self, system: &'static AnySystem, text: &str) -> Result<AnyPlan, PlanError>;
-    /// Finds the names in a plan's text that were renamed after a release, with their locations, so that commands can
-    /// print hints.
+    /// Finds the names in a plan's text that were renamed after a release, with their lines and columns, so that
+    /// commands can suggest the new names.
     fn old_names(&self, text: &str) -> Vec<(Place, &'static Renamed)>;
-    /// Checks a parsed plan for likely mistakes that the lenient parser accepts. `text` is the plan's source.
+    /// Checks a parsed plan for likely mistakes that the lenient parser accepts. `text` is the plan's source. Returns
+    /// hints and warnings for the user, or an error if the plan should not run.
     fn review(&self, plan: &AnyPlan, text: &str) -> Result<Vec<Remark>, PlanError>;
     /// Maps an old name or an alias of a kind of step to its current name. Returns any other name unchanged.
     fn current_step_name<'a>(&self, name: &'a str) -> &'a str;
@@ -44,13 +45,16 @@ pub(crate) trait TypedOperations: Sync {
     fn identity(&self, setup: &AnyPlan) -> String;
     /// Returns a copy of the plan without the step at the zero-based `position`.
     fn without_step(&self, plan: &AnyPlan, position: usize) -> AnyPlan;
-    /// Generates a plan with the scenario's own generator, without involving a planner. Panics if the scenario does not
-    /// exist.
+    /// Generates a plan with the scenario's own generator, rather than with the planner of a system file. Panics if the
+    /// scenario does not exist.
     fn generate(&self, system: &'static AnySystem, request: PlanRequest<'_>, options: &GenerateOptions) -> AnyPlan;
     /// Returns a copy of `setup` that runs the programs in the `--path` and `--upgrade-path` directories.
     fn with_paths(&self, setup: &AnyPlan, path: Option<&Path>, upgrade: Option<&Path>) -> Result<AnyPlan, String>;
-    /// For each choice (a list of values in the system file `setup`, of which a plan picks one), returns a label for
-    /// the value that `plan` picked, and a copy of `plan` for each other value.
+    /// Returns the variants of `plan` that differ in one choice. A choice is a list of values in the system file
+    /// `setup`, of which a plan picks one.
+    ///
+    /// There is one item per choice: a label for the value that `plan` picked, and a copy of `plan` for each other
+    /// value.
     fn other_choices(&self, plan: &AnyPlan, setup: &AnyPlan) -> Vec<(String, Vec<AnyPlan>)>;
     /// Returns a copy of a saved plan that runs the current container images instead of its pinned ones, and the
     /// programs in the `--path` and `--upgrade-path` directories.
@@ -64,7 +68,7 @@ pub(crate) trait TypedOperations: Sync {
     /// tag.
     fn outdated_pins(&self, plan: &AnyPlan) -> Vec<String>;
     /// Returns a copy of the plan that reads its files from `directory` instead of the system file's directory, or
-    /// `None` if the system uses no files.
+    /// `None` if the system uses no files. `confirm --old` uses this to test an older copy of the user's files.
     fn in_directory(&self, plan: &AnyPlan, directory: &Path) -> Option<AnyPlan>;
     /// Returns the name and value of an environment variable to set for all workers. It gives them a snapshot of what
     /// the command saw when it started, such as the files next to the system file.
@@ -73,18 +77,20 @@ pub(crate) trait TypedOperations: Sync {
     fn start_shrinking(&self, plan: &AnyPlan) -> Box<dyn AnySearch>;
     /// Returns a function that describes the lines of the event file with this header in readable text.
     fn event_narrator<'a>(&self, header: &'a Header) -> EventNarrator<'a>;
-    /// Runs a plan once with each of `defects` enabled. Returns `None` if the system has no faster way than separate
-    /// runs.
+    /// Runs a plan once with each of `defects` (historical bugs) enabled, and returns the verdict and CPU time of each
+    /// run. Returns `None` if the system has no faster way than separate runs.
     fn try_defects(&self, plan: &AnyPlan, defects: &[String]) -> Option<Vec<Tried>>;
-    /// Runs `defects --mutations`, the system's mutation test.
+    /// Runs `defects --mutations`, the system's mutation test, and returns the command's exit status.
     fn mutations(&self, options: &Mutations) -> Ended;
-    /// Runs the `check` command, which checks recorded history files or event files.
+    /// Runs the `check` command, which checks recorded history files or event files, and returns its exit status.
     fn check(&self, args: cli::check::Args) -> Ended;
     /// Returns all lists that the `list` command can print for this system.
     fn lists(&self) -> Vec<List>;
-    /// Returns the names of the extra scenarios that this setup adds to those of the system.
+    /// Returns the names of the extra scenarios (plan generators) that the system file in `setup` adds to those of the
+    /// system.
     fn scenarios(&self, setup: &AnyPlan) -> Vec<String>;
-    /// Returns the steps, knobs and faults that the system's random plans deliberately omit.
+    /// Returns the steps, settings and faults that the system's random plans deliberately omit, so that campaigns do
+    /// not report them as gaps in coverage.
     fn left_out(&self) -> Vec<LeftOut>;
     /// Makes all later runs nondeterministic, to test that the `determinism` command notices.
     fn leak_entropy(&self);
@@ -93,11 +99,11 @@ pub(crate) trait TypedOperations: Sync {
 /// Selects the plan to generate: the scenario's name, the setup from a system file (if any), and the seed.
 pub(crate) type PlanRequest<'a> = (&'a str, Option<&'a AnyPlan>, u64);
 
-/// A function that takes one JSON line of an event file and a flag. It keeps the system's state, which it needs to show
-/// process names instead of ids.
+/// A function that describes the events in an event file for people. Its arguments are one JSON line of the file, and
+/// the flag `should_apply`. It tracks the system's state, so that it can show process names instead of ids.
 ///
-/// If the flag is `true`, it applies the event to that state and returns `None`. Otherwise it leaves the state
-/// unchanged, and returns the event's time in nanoseconds and a readable description.
+/// If `should_apply` is set, the function only applies the event to that state, and returns `None`. Otherwise it leaves
+/// the state unchanged, and returns the event's time in nanoseconds and a readable description.
 pub(crate) type EventNarrator<'a> = Box<dyn FnMut(&str, bool) -> serde_json::Result<Option<(u64, String)>> + 'a>;
 
 /// A type-erased [`Search`], which proposes smaller versions of a failing plan for `shrink` to run.
@@ -209,7 +215,8 @@ impl<S: System> TypedOperations for PhantomData<S> {
             }
 
             let node = header.nodes.get(usize::from(event.node)).map_or("", String::as_str);
-            let description = readable::event(&event.body, &facts, &state, false);
+            let is_short = false;
+            let description = readable::event(&event.body, &facts, &state, is_short);
             Ok(Some((event.time_ns, format!("{node}: {description}"))))
         })
     }

@@ -17,10 +17,11 @@ use crate::{
     system::{ClientEvent as _, State as _, System},
 };
 
-/// Formats an event as its name followed by its fields, unless it is a fact that the system has a sentence for.
+/// Formats an event as its name followed by its fields. If a process reported the event, and the system has a sentence
+/// for it, returns that sentence instead.
 ///
-/// If `is_short` is set, only numbers, strings and true flags are shown, and an object is reduced to its `id`. `state`
-/// is used to turn process IDs into names.
+/// If `is_short` is set, only numbers, strings and true flags are shown, and an object is reduced to its `id`. `facts`
+/// describes the kinds of events that processes report, and `state` turns process IDs into names.
 pub fn event<S: System>(body: &Body<S>, facts: &[FactSpec], state: &S::State, is_short: bool) -> String {
     match body {
         Body::Node(fact) if let Some(sentence) = S::fact_in_words(fact) => sentence,
@@ -129,7 +130,7 @@ mod tests {
         }
     }
 
-    /// A sample event with one field of each type.
+    /// A sample event for the formatting test: a region split, with one field of each type.
     #[derive(Serialize)]
     struct Split {
         region: u64,

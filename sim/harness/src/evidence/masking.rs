@@ -44,7 +44,8 @@ impl RunResult {
         change_fingerprint(&mut verdict.fingerprint, &verdict.check, change);
         for failure in failures {
             change_fingerprint(&mut failure.fingerprint, &failure.check, change);
-            // The names of admin tables and invariants come from the system file, which the plan contains anyway.
+            // The names of admin commands and invariants need no masking. They come from the system file, which the
+            // plan contains anyway.
             if let Some(subject) = &mut failure.details.subject
                 && !matches!(subject.kind, SubjectKind::Admin | SubjectKind::Invariant)
             {
@@ -67,8 +68,8 @@ fn change_fingerprint(fingerprint: &mut String, check: &str, change: &dyn Fn(&st
     }
 }
 
-/// Applies `change` to the parts of an evidence row that may contain a program's output: the reason for an unmet
-/// obligation, the message of an assertion, or the fingerprint of a known failure.
+/// Applies `change` to the parts of an evidence row that may contain a program's output: the reason why a run did not
+/// exercise part of the system file, the message of an assertion, or the fingerprint of a known failure.
 fn change_row(row: Row, change: &dyn Fn(&str) -> String) -> Row {
     match row {
         Row::Lacking(subject, why) => Row::Lacking(subject, change_names(why, change)),
@@ -81,7 +82,8 @@ fn change_row(row: Row, change: &dyn Fn(&str) -> String) -> Row {
     }
 }
 
-/// Applies `change` to each name in a term, but not to its kind.
+/// Applies `change` to each part of a [`Term`] except the first. That part is the term's kind, which comes from
+/// Reenact.
 fn change_names(mut term: Term, change: &dyn Fn(&str) -> String) -> Term {
     for name in term.0.iter_mut().skip(1) {
         *name = change(name);

@@ -16,37 +16,44 @@ use crate::any::AnySystem;
 /// The prefix of a key in `Coverage::points_reached` whose remainder is a [`Row`] as JSON.
 const JSON_ROW_PREFIX: &str = "evidence ";
 
-/// The prefix of the legacy key for an obligation. A JSON array of its state, its subject and the reason follows.
+/// The prefix of the key under which releases up to 0.4.0 counted whether runs exercised something that the system file
+/// declares. A JSON array follows: the state (`met`, `lacking` or `against`), the thing, and the reason.
 const OBLIGATION_PREFIX: &str = "obligation ";
 
-/// The prefix of the legacy key for [`Row::Aim`], an attempt to hit a crash point. The aim follows as JSON.
+/// The prefix of the key under which releases up to 0.4.0 counted a [`Row::Aim`], an attempt to hit a crash point. The
+/// aim follows as JSON.
 const AIM_PREFIX: &str = "aim ";
 
-/// The prefix of the legacy key for [`Row::Assertion`]. Four fields follow, separated by spaces: the result, the kind,
-/// `!` if the assertion must hold in some run or else `?`, and the message.
+/// The prefix of the key under which releases up to 0.4.0 counted the result of a program's assertion. Four fields
+/// follow, separated by spaces: the result, the kind, `!` if the assertion must hold in some run or else `?`, and the
+/// message.
 const ASSERTION_PREFIX: &str = "property ";
 
-/// The prefix of the legacy key for [`Row::Checked`]. The name of the checker follows.
+/// The prefix of the key under which releases up to 0.4.0 counted that a checker had something to check
+/// ([`Row::Checked`]). The name of the checker follows.
 const CHECKED_PREFIX: &str = "judged by ";
 
-/// The prefix of the legacy key for [`Row::Gap`]. A description of what the run could not check follows.
+/// The prefix of the key under which releases up to 0.4.0 counted a [`Row::Gap`]. A description of what the run could
+/// not check follows.
 const GAP_PREFIX: &str = "not judged: ";
 
-/// The prefix of the legacy key for [`Row::Excuse`]. A description of the event that relaxed a checker follows.
+/// The prefix of the key under which releases up to 0.4.0 counted a [`Row::Excuse`]. A description of the event that
+/// relaxed a checker follows.
 const EXCUSE_PREFIX: &str = "excused: ";
 
-/// The legacy keys that count client operations, for each way in which an operation can end.
+/// The keys under which releases up to 0.4.0 counted client operations, for each way in which an operation can end.
 const OPERATION_KEYS: [(Ending, &str); 3] = [
     (Ending::Succeeded, "operations succeeded"),
     (Ending::Failed, "operations failed"),
     (Ending::Unknown, "operations stayed unknown"),
 ];
 
-/// The word for each result of an assertion in a legacy key.
+/// The word for each result of an assertion, in the counter keys of releases up to 0.4.0.
 const ASSERTION_RESULT_WORDS: [(AssertionResult, &str); 3] =
     [(AssertionResult::Declared, "declared"), (AssertionResult::Held, "held"), (AssertionResult::Failed, "failed")];
 
-/// Phrases in the legacy keys for gaps and excuses that were reworded later, as `(old, current)`.
+/// Phrases that were reworded after release 0.4.0, as `(old, current)`. They occur in the counter keys that describe
+/// what a run could not check, or what relaxed a checker.
 const REWORDED_PHRASES: [(&str, &str); 2] =
     [("`once = true`", "`no-redelivery = true`"), ("` judges th", "` checks th")];
 
@@ -56,8 +63,8 @@ impl Row {
         format!("{JSON_ROW_PREFIX}{}", serde_json::to_string(self).expect("a row is plain data"))
     }
 
-    /// Parses a key of `Coverage::points_reached`, in the JSON form or the legacy form. Returns `None` if the key is
-    /// not evidence, such as the name of a failpoint or a coverage mark.
+    /// Parses a key of `Coverage::points_reached`, in the JSON form or as the English phrase of releases up to 0.4.0.
+    /// Returns `None` if the key is not evidence, such as the name of a failpoint or a coverage mark.
     fn from_key(key: &str) -> Option<Self> {
         match key.strip_prefix(JSON_ROW_PREFIX) {
             Some(json) => serde_json::from_str(json).ok(),
@@ -124,12 +131,14 @@ fn parse_legacy_key(key: &str) -> Option<Row> {
     None
 }
 
-/// Replaces the phrases that releases up to 0.4.0 used for gaps and excuses with their current wording.
+/// Updates a text from releases up to 0.4.0 to the current wording. The text says what a run could not check, or what
+/// relaxed a checker.
 fn to_current_wording(text: &str) -> String {
     REWORDED_PHRASES.iter().fold(text.to_owned(), |text, (old, current)| text.replace(old, current))
 }
 
-/// Replaces reworded phrases in the text of a gap or an excuse with the wording of releases up to 0.4.0.
+/// Changes a text back to the wording of releases up to 0.4.0, so that the keys in `--json` stay the same. The text
+/// says what a run could not check, or what relaxed a checker.
 fn to_legacy_wording(text: String) -> String {
     REWORDED_PHRASES.iter().fold(text, |text, (old, current)| text.replace(current, old))
 }

@@ -63,7 +63,8 @@ pub struct KindField {
     pub unit: &'static str,
     /// A description of the field.
     pub doc: &'static str,
-    /// Returns the default value as TOML, or an empty string if the default is `None`. Required fields have no default.
+    /// A function that returns the default value as TOML, or an empty string if the field is optional and absent by
+    /// default. This is `None` for a required field.
     pub default: Option<fn() -> String>,
 }
 

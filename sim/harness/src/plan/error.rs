@@ -126,7 +126,8 @@ pub enum Problem {
     Conflict(String),
 }
 
-/// Returns the end of the message for an unknown word: the closest match, if there is one, and all allowed words.
+/// Returns the end of the error message for an unknown `word` in a plan: the closest match, if there is one, and all
+/// allowed words.
 fn suggest_alternatives(word: &str, allowed: &[String]) -> String {
     let hint = nearest(word, allowed).map(|near| format!(", did you mean `{near}`?")).unwrap_or_default();
     match allowed {

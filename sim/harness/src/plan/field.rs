@@ -88,7 +88,8 @@ impl<'a, 'i> Spot<'a, 'i> {
         Err(self.unknown(what, word, allowed.iter().map(|name| name.as_ref().to_owned()).collect()))
     }
 
-    /// Returns the value as a string, which must be in the vocabulary's list named `what`, such as `failpoint site`.
+    /// Returns the value as a string, which must be one of the system's valid names of the kind `what`, such as
+    /// `failpoint site`.
     pub fn listed(&self, what: &'static str) -> Result<&'a str, PlanError> {
         self.word(what, self.context.vocabulary.words(what))
     }
@@ -359,7 +360,7 @@ impl Field for String {
     }
 
     fn draw(draw: &mut Draw<'_>) -> Self {
-        /// A few ordinary characters, and many that are special in TOML or need escaping.
+        /// The characters of random strings: a few ordinary ones, and many that are special in TOML or need escaping.
         const ALPHABET: &[char] =
             &['a', 'b', '0', ' ', '"', '\'', '\\', '\n', '\t', '#', '=', 'é', '\u{1}', '\u{2028}'];
 

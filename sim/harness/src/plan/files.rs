@@ -67,7 +67,7 @@ impl UsedFiles {
         !new.0.is_empty()
     }
 
-    /// Adds the files that other runs used. If both sides list a file, the hash in `other` wins.
+    /// Adds the files that other runs used. If both maps list a file, the hash in `other` wins.
     pub fn merge(&mut self, other: &Self) {
         self.0.extend(other.0.clone());
     }
@@ -77,8 +77,8 @@ impl UsedFiles {
         self.0.iter().any(|(name, hash)| other.0.get(name).is_some_and(|other_hash| other_hash != hash))
     }
 
-    /// Also records which file names exist in the system file's directory. Does nothing if `names` is empty, as it is
-    /// when there is no system file.
+    /// Adds an entry with a short hash of each of `names`, the files in the system file's directory. Does nothing if
+    /// `names` is empty, as it is when there is no system file.
     pub fn with_listing(mut self, names: &[String]) -> Self {
         if !names.is_empty() {
             let hashes: Vec<String> = names.iter().map(|name| hash_name(name)).collect();
@@ -87,7 +87,8 @@ impl UsedFiles {
         self
     }
 
-    /// Reads only the `[recorded.files]` table from a plan's text. The result is empty if there is no such table.
+    /// Reads only the `[recorded.files]` table, with the hashes of the files that the run used, from a saved plan's
+    /// text. The result is empty if there is no such table.
     pub fn from_plan_text(text: &str) -> Result<Self, PlanError> {
         read_file(text, "the plan", &Vocabulary::default(), |plan| match plan.spot("recorded") {
             Some(recorded) => Self::read(&recorded.fields("[recorded]")?),
@@ -204,6 +205,7 @@ fn feed_tree(hasher: &mut Xxh3, directory: &Path) -> io::Result<()> {
         } else if file_type.is_file() {
             feed_file(hasher, &path)?;
         }
+        // A zero byte marks the end of each entry.
         hasher.update(&[0]);
     }
     Ok(())

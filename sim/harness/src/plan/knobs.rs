@@ -12,13 +12,16 @@ use super::{
     vocabulary::Draw,
 };
 
-/// The most knobs that [`Knobs::draw`] sets in one random plan.
+/// The maximum number of knobs (settings) that [`Knobs::draw`] sets in one random plan.
 const RANDOM_KNOBS_MAX: u64 = 5;
 
-/// A typed handle to one knob, for [`Knobs::get`] and [`Knobs::set`]. `T` is the type of its value.
+/// A typed handle to one knob (a setting in a plan), for [`Knobs::get`] and [`Knobs::set`]. `T` is the type of its
+/// value.
 #[derive(Clone, Copy, Debug)]
 pub struct Knob<T> {
+    /// The definitions of all of the system's knobs.
     table: &'static [KnobSpec],
+    /// This knob's index in `table`.
     row: usize,
     value: PhantomData<T>,
 }
@@ -41,7 +44,7 @@ impl<T> Knob<T> {
     }
 }
 
-/// The definition of a knob: one row of a system's knob table.
+/// The definition of a knob (a setting in a plan): one row of a system's knob table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KnobSpec {
     /// The knob's name in plans.
@@ -57,7 +60,7 @@ pub struct KnobSpec {
 }
 
 impl KnobSpec {
-    /// Generates a random value within the knob's range.
+    /// Generates a random value within the valid range of this plan setting.
     fn random_value(&self, draw: &mut Draw<'_>) -> KnobValue {
         let mut number = |least: u64, most: u64| least + draw.number(most - least);
         match (self.least, self.most) {
@@ -86,7 +89,7 @@ impl KnobSpec {
     }
 }
 
-/// The value of a knob.
+/// The value of a knob, which is a setting in a plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum KnobValue {
     /// A duration.
@@ -142,7 +145,8 @@ impl KnobValue {
         }
     }
 
-    /// Parses `spot` as a knob value of the same variant as `self`.
+    /// Parses the TOML value in `spot` as the same variant as `self`. Callers pass a setting's default as `self`, to
+    /// select the type.
     fn read_same_type(&self, spot: &Spot<'_, '_>) -> Result<Self, PlanError> {
         Ok(match self {
             Self::Time(_) => Self::Time(Field::read(spot)?),
@@ -175,7 +179,7 @@ impl std::fmt::Display for KnobValue {
     }
 }
 
-/// A Rust type that a knob's value can have.
+/// A Rust type that the value of a knob (a setting in a plan) can have.
 pub trait KnobType: Copy {
     /// Wraps the value in the matching variant of [`KnobValue`].
     fn into_value(self) -> KnobValue;
@@ -210,7 +214,7 @@ knob_types! {
     Between => Between,
 }
 
-/// The knobs that a plan sets. All other knobs have their default values.
+/// The knobs (settings) that a plan sets. All other knobs have their default values.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Knobs {
     /// The definition and value of each knob that is set, keyed by its row in the system's knob table.
@@ -280,7 +284,7 @@ impl Knobs {
         Ok(Self { set, kernel: None })
     }
 
-    /// Picks up to five knobs from `table` at random, and gives each a random value within its range.
+    /// Picks up to five knobs (settings) from `table` at random, and gives each a random value within its range.
     pub fn draw(table: &'static [KnobSpec], draw: &mut Draw<'_>) -> Self {
         let count = draw.stream.below(RANDOM_KNOBS_MAX + 1).min(table.len() as u64);
         let mut set = BTreeMap::new();

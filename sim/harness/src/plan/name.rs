@@ -178,7 +178,8 @@ impl Field for Sides {
         write_list(&self.0, out, |side, out| write_list(side, out, |endpoint, out| endpoint.write(out)));
     }
 
-    /// Returns the partition without any clients, and then without each single endpoint in turn.
+    /// Returns smaller partitions for shrinking to try: first without any clients, and then without each single
+    /// endpoint in turn.
     fn simpler(&self) -> Vec<(String, Self)> {
         let without_clients = self.without(|endpoint| is_client(endpoint.as_str()));
         let mut candidates = vec![("without clients".to_owned(), without_clients)];

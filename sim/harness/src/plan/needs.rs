@@ -1,8 +1,8 @@
 //! A saved plan's `[recorded.needs]` table: the conditions under which its failure occurred.
 //!
 //! A later run may pass although the bug is still there, because a step stops taking effect, or because the system file
-//! stops checking the property. So a pass counts only if the run met the same conditions, and no checker was relaxed
-//! by an excuse that the failing run did not have.
+//! stops checking the property. So a pass counts only if the run met the same conditions. Its checkers must also be as
+//! strict: it may not rely on a new excuse (an event that relaxes a checker's rule).
 
 use std::collections::BTreeSet;
 
@@ -22,20 +22,23 @@ pub struct Needs {
     pub steps: BTreeSet<usize>,
     /// The checker that must have had something to check. `None` if a correct run may give it nothing to check.
     pub check: Option<String>,
-    /// The failing run's other conditions, such as its workload, its releases and the values of its choices.
+    /// The failing run's other conditions, such as its workload, its releases, and the values that its plan picked from
+    /// lists in the system file.
     pub had: BTreeSet<Term>,
     /// The excuses (events that relax a checker's rule) that the system file allowed, and that didn't hide the failure.
     pub excused: BTreeSet<Term>,
 }
 
 impl Needs {
-    /// Drops the required steps and `had` conditions that `other`, a second failure of the same plan, did without.
+    /// Keeps only the steps and `had` conditions that are also in `other`, which describes a second failure of the same
+    /// plan. The rest are not necessary for the failure.
     pub(crate) fn narrow(&mut self, other: &Self) {
         self.steps.retain(|step| other.steps.contains(step));
         self.had.retain(|term| other.had.contains(term));
     }
 
-    /// Reads only the `[recorded.needs]` table from a plan's text. Returns `None` if there is no such table.
+    /// Reads only the `[recorded.needs]` table, with the conditions of the failure, from a saved plan's text. Returns
+    /// `None` if there is no such table.
     pub(crate) fn from_plan_text(text: &str) -> Result<Option<Self>, PlanError> {
         read_file(text, "the plan", &Vocabulary::default(), |plan| match plan.spot("recorded") {
             Some(recorded) => Self::read(&recorded.fields("[recorded]")?),
@@ -43,7 +46,8 @@ impl Needs {
         })
     }
 
-    /// Reads the `needs` subtable of the given `[recorded]` table, if there is one.
+    /// Reads the conditions of a saved plan's failure from the `needs` subtable of its `[recorded]` table. Returns
+    /// `None` if there is no such subtable.
     pub(super) fn read(recorded: &Fields<'_, '_>) -> Result<Option<Self>, PlanError> {
         let Some(spot) = recorded.spot("needs") else { return Ok(None) };
         let needs = spot.fields("[recorded.needs]")?;
@@ -86,13 +90,15 @@ fn read_set<T: Ord>(
     spot.items("a list")?.map(read_item).collect()
 }
 
-/// Parses one condition or excuse in `[recorded.needs]`, which is an array of strings such as `["workload", "log"]`.
+/// Parses one item of the `had` or `excused` list in a saved plan's `[recorded.needs]` table. An item is an array of
+/// strings, such as `["workload", "log"]`.
 fn read_term(spot: Spot<'_, '_>) -> Result<Term, PlanError> {
     let parts = spot.items("a list such as [\"workload\", \"log\"]")?;
     parts.map(|part| String::read(&part)).collect::<Result<_, _>>().map(Term)
 }
 
-/// Formats one condition or excuse in `[recorded.needs]` as an indented line of a multi-line TOML array.
+/// Formats one item of the `had` or `excused` list in a saved plan's `[recorded.needs]` table as an indented line of a
+/// multi-line TOML array.
 fn format_term_line(term: &Term) -> String {
     let parts: Vec<String> = term.0.iter().map(|part| quoted(part)).collect();
     format!("  [{}],\n", parts.join(", "))

@@ -19,8 +19,8 @@ use crate::{
 /// Top-level plan keys that were renamed for all systems.
 const RENAMED_KEYS: &[Renamed] = &[Renamed { kind: NameKind::PlanKey, old: "plant", new: "test-defects" }];
 
-/// Step kinds that were renamed across systems. A row applies to every system that has a step with the new name, and
-/// none with the old one.
+/// Step kinds that were renamed across systems. A row applies to a system only if it has a step with the new name, and
+/// no step with the old name.
 const RENAMED_STEPS: &[Renamed] = &[
     Renamed { kind: NameKind::Step, old: "bounce", new: "power-loss" },
     Renamed { kind: NameKind::Step, old: "clog", new: "cut" },
@@ -29,7 +29,8 @@ const RENAMED_STEPS: &[Renamed] = &[
 ];
 
 impl<S: System> Plan<S> {
-    /// Returns the outdated names in a plan's text, in order of appearance. [`Plan::parse`] still accepts them.
+    /// Returns the outdated names in a plan's text, each with its line and column, in order of appearance.
+    /// [`Plan::parse`] still accepts them.
     pub fn old_names(text: &str) -> Vec<(Place, &'static Renamed)> {
         let normalized = spaces::normalize(text);
         let Ok(mut document) = DeTable::parse(&normalized) else { return Vec::new() };

@@ -1,8 +1,8 @@
 //! Parses a plan from its TOML text.
 //!
-//! The TOML library builds a tree that records the position of each value. This module walks that tree by hand, so
-//! that every error can point at the offending word. It checks the format version first. It then reads the
-//! system-specific sections, because they define the processes that steps may refer to.
+//! The TOML library builds a tree that records the position of each value. This module walks that tree by hand, so that
+//! every error can point at the offending word. It checks the format version first. It then reads the system-specific
+//! sections before the steps, because they define the processes that steps may refer to.
 
 use toml::{Spanned, de::DeTable};
 
@@ -213,10 +213,11 @@ fn read_triggers<S: System>(fields: &Fields<'_, '_>) -> Result<Vec<String>, Plan
     })
 }
 
-/// Parses and validates a trigger that is written as a string.
+/// Parses and validates a trigger (an event that a run must reach to count as a pass) that is written as a string.
+/// Returns it with normalized spaces.
 ///
-/// The string is one event name, or several joined by `then`. A name in `facts` may be followed by `on` and a process.
-/// A coverage mark may only come last.
+/// The string is one event name, or several joined by `then`. A name in `facts`, the events that processes report, may
+/// be followed by `on` and a process. A coverage mark (a named place in the code) may only come last.
 fn read_trigger_string<S: System>(spot: &Spot<'_, '_>, facts: &[&str]) -> Result<String, PlanError> {
     let Context { vocabulary, nodes, .. } = spot.context;
     let parts = trigger::parts(spot.text("the name of a trigger")?);
@@ -239,13 +240,15 @@ fn read_trigger_string<S: System>(spot: &Spot<'_, '_>, facts: &[&str]) -> Result
     }
 
     let is_coverage_mark = |part: &&String| super::vocabulary::marks::<S>().any(|mark| mark.name() == *part);
-    if let Some(mark) = parts.iter().rev().skip(1).find(is_coverage_mark) {
+    let mut parts_before_last = parts.iter().rev().skip(1);
+    if let Some(mark) = parts_before_last.find(is_coverage_mark) {
         return Err(spot.wrong_value(format!("`{mark}` is a coverage mark, which can only come last")));
     }
     Ok(parts.join(" then "))
 }
 
-/// Parses a trigger that is written as a table, `{ fact = "NAME", node = "NAME" }`, and converts it to the string form.
+/// Parses a trigger (an event that a run must reach to count as a pass) that is written as a table,
+/// `{ fact = "NAME", node = "NAME" }`. Returns the equivalent string, such as `elected on store-1`.
 fn read_trigger_table(table: &Fields<'_, '_>, facts: &[&str]) -> Result<String, PlanError> {
     table.only(&["fact", "node"])?;
     let Some(fact) = table.spot("fact") else {

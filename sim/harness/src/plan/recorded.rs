@@ -3,8 +3,8 @@
 //! `replay` compares a new run with this table. It always compares the class, checker and fingerprint. It compares the
 //! step and trace hash only if the build is the same.
 //!
-//! The table's values never affect a run. Its presence can, in one case: if a plan has the table but no `kernel` key,
-//! an earlier release saved it, so it runs on that release's kernel. See the `kernel` module.
+//! The table's values never affect a run. Its presence matters in one case: if a plan has the table but no `kernel`
+//! key, an earlier release saved it, so it runs on that release's kernel. See the `kernel` module.
 
 use super::{
     error::{PlanError, Problem},
@@ -26,7 +26,7 @@ pub struct Recorded {
     pub check: String,
     /// The fingerprint, by which failures are grouped.
     pub fingerprint: String,
-    /// The number of the trace step (not the plan step) at which the verdict was reached.
+    /// The step of the simulator's trace at which the verdict was reached. This is not a step of the plan.
     pub step: u64,
     /// The rolling hash of the whole trace.
     pub trace: u64,
@@ -35,7 +35,7 @@ pub struct Recorded {
 }
 
 impl Recorded {
-    /// Creates the record for a verdict that `build` produced.
+    /// Creates the `[recorded]` table for a verdict that the Reenact build `build` produced.
     pub fn of(verdict: &Verdict, build: &str) -> Self {
         Self {
             class: verdict.class,
@@ -53,12 +53,14 @@ impl Recorded {
     /// fingerprint, and it may replace a secret with `*`.
     pub(crate) fn matches_fingerprint(&self, verdict: &Verdict) -> bool {
         let current = verdict.fingerprint.as_str();
+        // The new fingerprint is the pattern, because it is the one that may contain `*`. Try it without its later
+        // clauses, too.
         let prefixes = current.match_indices(": ").map(|(end, _)| &current[..end]);
         prefixes.chain([current]).any(|pattern| crate::event::path_matches(pattern, &self.fingerprint))
     }
 
-    /// Compares the record with a new verdict from `build`. Returns a line of the form `key: recorded X, now Y` for
-    /// each difference.
+    /// Compares the saved verdict with a new one from the Reenact build `build`. Returns a line of the form
+    /// `key: recorded X, now Y` for each difference.
     pub fn differences(&self, verdict: &Verdict, build: &str) -> Vec<String> {
         let now = Self::of(verdict, build);
         let mut differences = Vec::new();
@@ -70,6 +72,7 @@ impl Recorded {
 
         compare("class", self.class.to_string(), now.class.to_string());
         compare("check", format!("`{}`", self.check), format!("`{}`", now.check));
+        // The same build must give the exact fingerprint, but another build only needs to give a matching one.
         if self.build == build || !self.matches_fingerprint(verdict) {
             compare("fingerprint", format!("`{}`", self.fingerprint), format!("`{}`", now.fingerprint));
         }

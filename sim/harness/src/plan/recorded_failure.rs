@@ -17,7 +17,7 @@ use crate::failure::{FailureDetails, FailureSubject, SubjectKind};
 pub struct RecordedFailure {
     /// The verdict, from the `[recorded]` table itself.
     pub verdict: Recorded,
-    /// The details from the `[recorded.failure]` table, if the plan has one.
+    /// The rule, subject, machine and step from the `[recorded.failure]` table, if the plan has one.
     pub about: Option<FailureDetails>,
 }
 
@@ -82,7 +82,7 @@ impl FailureDetails {
     }
 }
 
-/// Parses a failure's subject from an inline table such as `{ kind = "key", name = "k1" }`.
+/// Parses a failure's subject (the thing that is wrong) from an inline table such as `{ kind = "key", name = "k1" }`.
 fn read_subject(spot: &Spot<'_, '_>) -> Result<FailureSubject, PlanError> {
     let table = spot.fields("the subject")?;
     table.only(&["kind", "name", "invariant"])?;
@@ -98,7 +98,8 @@ fn read_subject(spot: &Spot<'_, '_>) -> Result<FailureSubject, PlanError> {
     })
 }
 
-/// Formats a failure's subject as an inline TOML table, such as `{ kind = "key", name = "k1" }`.
+/// Formats a failure's subject (the thing that is wrong) as an inline TOML table, such as
+/// `{ kind = "key", name = "k1" }`.
 fn format_subject(subject: &FailureSubject) -> String {
     let (_, kind) = SubjectKind::NAMES.into_iter().find(|(kind, _)| *kind == subject.kind).expect("each has a name");
     let invariant = subject.invariant.as_deref().map(|name| format!(", invariant = {}", quoted(name)));

@@ -21,8 +21,8 @@ impl<S: System> Plan<S> {
     /// Checks this plan, which was parsed from `text`, for mistakes that the parser accepts, and returns any hints and
     /// warnings.
     ///
-    /// A step that waits for a field value that can never occur is an error, or only a warning if the plan was saved
-    /// from a run.
+    /// It is an error if a step waits for an event with a field value that can never occur. In a plan that was saved
+    /// from a run, that is only a warning.
     pub(crate) fn review(&self, text: &str) -> Result<Vec<Remark>, PlanError> {
         read_file(text, "the plan", &Vocabulary::default(), |fields| {
             let mut remarks = Vec::new();
@@ -69,14 +69,16 @@ impl<S: System> Plan<S> {
             let FactValue::Text(pattern) = value else { return None };
             let possible = self.setup.field_values(&on.fact, field)?;
             let can_match = possible.iter().any(|value| path_matches(pattern, value));
-            (!can_match).then_some(ImpossibleValue { field, pattern, possible })
+            if can_match { None } else { Some(ImpossibleValue { field, pattern, possible }) }
         })
     }
 }
 
 /// A pattern in a step's `on` condition that matches none of the values that the event's field can have.
 struct ImpossibleValue<'a> {
+    /// The name of the event's field.
     field: &'a str,
     pattern: &'a str,
+    /// All values that the field can have, for the error message.
     possible: Vec<String>,
 }

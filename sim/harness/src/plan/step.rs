@@ -1,7 +1,7 @@
 //! The steps of a plan: when each one takes effect, and what it does.
 //!
 //! Steps do not run in the order in which they are listed; only `after` makes one depend on another. A step can also
-//! wait for a *fact*, an event that a process reports. It then takes effect before the call that reports the fact
+//! wait for a *fact*, an event that a process reports. Such a step takes effect before the call that reports the fact
 //! returns, so a plan can force an order of events without sleeping.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -58,7 +58,7 @@ pub struct On {
     pub after: Option<u64>,
 }
 
-/// The value that a waiting step requires in one field of a fact.
+/// The value that a step requires in one field of the event that it waits for.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FactValue {
     /// A number, such as an index, a term, an ID or a count.
@@ -69,10 +69,10 @@ pub enum FactValue {
     Flag(bool),
 }
 
-/// The keys that a step of any kind may have, in addition to the fields of its kind.
+/// The TOML keys that a plan step of any kind may have, in addition to the fields of its kind.
 const STEP_KEYS: &[&str] = &["at", "after", "wait", "on", "within", "do"];
 
-/// The keys that a step's `on` table may have, in addition to the fields of the awaited fact.
+/// The TOML keys that a step's `on` table may have, in addition to the fields of the event that it waits for.
 const ON_KEYS: &[&str] = &["fact", "node", "nth"];
 
 /// The example in the error for a step that does not say when it takes effect. It shows all three ways to do so. The
@@ -86,7 +86,8 @@ pub(crate) fn describe_step(position: usize, action: &impl Action) -> String {
     text
 }
 
-/// Checks that `table` has no keys other than `common` and `specific`.
+/// Checks that `table`, which is a step or its `on` table, has no unknown keys. `common` are the keys that every such
+/// table may have, and `specific` are those for its kind of step or event.
 fn check_keys<'a>(
     table: &Fields<'_, '_>,
     common: &[&'a str],
@@ -206,7 +207,8 @@ impl When {
 }
 
 impl On {
-    /// Creates a condition that matches the first fact with this name, from any process.
+    /// Creates a condition that matches the first event named `fact`, from any process. The step waits at most
+    /// `within`.
     pub fn new(fact: &str, within: Nanos) -> Self {
         Self { fact: fact.to_owned(), node: None, nth: 1, fields: BTreeMap::new(), within, after: None }
     }

@@ -15,7 +15,8 @@ pub type Words = BTreeMap<&'static str, Vec<&'static str>>;
 /// All names that are valid in the plans for one system.
 #[derive(Clone, Debug, Default)]
 pub struct Vocabulary {
-    /// The events that processes report about themselves. Steps can wait for them, and they can be triggers.
+    /// The events that processes report about themselves. Steps can wait for them, and a plan can require a run to
+    /// reach them.
     pub facts: Vec<FactSpec>,
     /// The file operations that the simulator reports. Steps can wait for them.
     pub file_events: Vec<FactSpec>,
@@ -27,7 +28,8 @@ pub struct Vocabulary {
     pub scenarios: Vec<&'static str>,
     /// The upstream issues that the scenarios re-enact, which are the valid values of a plan's `history` key.
     pub histories: Vec<&'static str>,
-    /// The names of event patterns and coverage marks. Like facts, they can be triggers.
+    /// The names of patterns of several events, and of coverage marks (named places in the code). A plan can list them
+    /// as triggers, which a run must reach to count as a pass.
     pub patterns: Vec<&'static str>,
     /// Further lists of names, such as the system's failpoints and releases.
     pub words: Words,
@@ -60,7 +62,7 @@ impl Vocabulary {
         }
     }
 
-    /// Returns all kinds of events that a step can wait for: facts and file operations.
+    /// Returns all kinds of events that a step can wait for: those that processes report, and file operations.
     pub fn awaited(&self) -> impl Iterator<Item = &FactSpec> {
         self.facts.iter().chain(&self.file_events)
     }
@@ -84,7 +86,7 @@ pub fn sites<S: System>() -> impl Iterator<Item = &'static failpoints::Site> {
 }
 
 /// Returns the coverage marks of system `S`, grouped by component. A mark counts how often a place in the code is
-/// reached, and can be a trigger.
+/// reached, and a plan can require a run to reach it.
 pub fn marks<S: System>() -> impl Iterator<Item = &'static failpoints::Site> {
     failpoints_and_marks::<S>().filter(|site| site.is_mark())
 }

@@ -1,4 +1,5 @@
-//! A run's coverage: how often it reached each fact, operation, step kind and failpoint, and which abstract states.
+//! A run's coverage: how often it reached each kind of event, operation, step and failpoint, and which system states it
+//! visited.
 //!
 //! During the run, the recorder only increments counters, and formats no text. A campaign adds up the counts of its
 //! runs, and lists everything that no run reached.
@@ -37,13 +38,14 @@ pub struct Coverage {
     pub points_reached: BTreeMap<String, u64>,
     /// How often each failpoint fired.
     pub points_fired: BTreeMap<String, u64>,
-    /// How often each fact was reported.
+    /// How often each fact (a kind of event that processes report) occurred.
     pub facts: BTreeMap<String, u64>,
     /// The requests of clients and operators, by kind.
     pub operations_by_kind: BTreeMap<String, Asked>,
     /// How many steps of each kind took effect.
     pub steps_done: BTreeMap<String, u64>,
-    /// Hashes of the abstract states that the system was in.
+    /// Hashes of the abstract states that the system was in. An abstract state keeps only a few properties that the
+    /// system chooses, so that similar states count as one.
     pub states: BTreeSet<u64>,
 }
 
@@ -95,9 +97,11 @@ pub struct LeftOut {
 
 /// The counters that the recorder increments during a run. At the end, they become the run's [`Coverage`].
 pub(super) struct Counters<S: System> {
+    /// The name and fields of each kind of fact (an event that a process reports).
     fact_specs: Arc<[FactSpec]>,
     /// How often each kind of fact was reported, indexed like `fact_specs`.
     fact_counts: Vec<u64>,
+    /// How often each kind of operation was requested, and how often it succeeded.
     operations_by_kind: BTreeMap<&'static str, Asked>,
     /// The client operations that still await their response, by operation number.
     pending_operations: BTreeMap<u64, PendingOperation>,
@@ -115,6 +119,7 @@ pub(super) struct Counters<S: System> {
 
 /// A client operation that was requested, but has no response yet.
 struct PendingOperation {
+    /// The kind of operation, under which a success is counted.
     kind: &'static str,
     began_ns: u64,
 }
@@ -134,7 +139,8 @@ impl<S: System> Counters<S> {
         }
     }
 
-    /// Counts a fact, or the request or response of a client operation. Simulator events are not counted.
+    /// Counts an event that a process reports, or the request or response of a client operation. Simulator events are
+    /// not counted.
     #[inline]
     pub(super) fn on_event(&mut self, event: &Event<S>) {
         match &event.body {
@@ -179,7 +185,8 @@ impl<S: System> Counters<S> {
         self.total_latency_ns.map(|latency_ns| (WAITING.to_owned(), latency_ns))
     }
 
-    /// Converts the counters to the run's coverage. `states` are the hashes of the abstract states that it visited.
+    /// Converts the counters to the run's coverage. `states` are the hashes of the distinct system states that the run
+    /// visited.
     ///
     /// This also drops the failpoint sets, because they hold a reference to the recorder.
     pub(super) fn finish(&mut self, states: BTreeSet<u64>) -> Coverage {

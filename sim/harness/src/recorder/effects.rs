@@ -26,8 +26,8 @@ pub struct IdleStep {
 pub(super) struct Effects {
     /// One entry for each step, in plan order.
     pub(super) steps: Vec<StepEffect>,
-    /// Whether the run has a [`StepRunner`](super::StepRunner), and therefore reports each step. Otherwise nothing is
-    /// known about the steps, and none counts as idle.
+    /// Whether the run has a [`StepRunner`](super::StepRunner), and therefore reports the effect of each step.
+    /// Otherwise nothing is known about the steps, and none is listed as having had no effect.
     pub(super) are_reported: bool,
 }
 
@@ -38,12 +38,12 @@ pub(super) struct StepEffect {
     /// The explanation to give the user if the step never begins. It is prepared before the run.
     pub(super) not_begun_reason: String,
     pub(super) has_begun: bool,
-    /// Whether the step succeeded by checking that an event does not occur, like `forbid`. Such a step counts neither
-    /// as idle nor as having had an effect.
+    /// Whether the step succeeded by checking that an event does not occur, as a `forbid` step does. Such a step is not
+    /// listed as having had no effect, but it does not count as an effective fault either.
     pub(super) confirmed_absence: bool,
     /// Whether the step injects a fault, rather than running a command or ending a fault.
     pub(super) is_fault: bool,
-    /// Set if the step began but had no effect, to the reason why.
+    /// If the step began but had no effect, the reason why.
     pub(super) no_effect_reason: Option<String>,
     /// The time between the step's start and its effect, if the system reported it as unusually long. Otherwise 0.
     pub(super) delay_ms: u64,
@@ -102,13 +102,14 @@ impl Effects {
     }
 
     /// Returns whether the run proves nothing, because none of the plan's faults had an effect. If the plan has no
-    /// faults, its commands are considered instead. A plan without steps is never vacuous.
+    /// faults, its commands are considered instead. Returns `false` for a plan without steps.
     pub(super) fn is_vacuous(&self) -> bool {
         if !self.are_reported {
             return false;
         }
 
         let has_faults = self.steps.iter().any(|effect| effect.is_fault);
+        // Look only at the faults if there are any, and otherwise at the commands.
         let mut relevant =
             self.steps.iter().filter(|effect| effect.is_fault == has_faults && !effect.confirmed_absence).peekable();
         relevant.peek().is_some() && relevant.all(|effect| effect.idle_reason().is_some())
@@ -127,7 +128,7 @@ fn describe_timeout(on: &On) -> String {
 mod tests {
     use super::*;
 
-    /// A fault that was injected and had an effect.
+    /// Returns the outcome of a step whose fault was injected and had an effect.
     fn fault() -> StepEffect {
         StepEffect {
             kind: "kind",
@@ -140,27 +141,27 @@ mod tests {
         }
     }
 
-    /// A fault that was injected, but had no effect.
+    /// Returns the outcome of a step whose fault was injected, but had no effect.
     fn missed_fault() -> StepEffect {
         StepEffect { no_effect_reason: Some("no file".to_owned()), ..fault() }
     }
 
-    /// A fault whose step never began.
+    /// Returns the outcome of a fault step that never began.
     fn unstarted_fault() -> StepEffect {
         StepEffect { has_begun: false, ..fault() }
     }
 
-    /// A command that ran and had an effect.
+    /// Returns the outcome of a step whose command ran and had an effect.
     fn command() -> StepEffect {
         StepEffect { is_fault: false, ..fault() }
     }
 
-    /// A command that ran, but was refused.
+    /// Returns the outcome of a step whose command ran, but was refused.
     fn refused_command() -> StepEffect {
         StepEffect { no_effect_reason: Some("refused".to_owned()), ..command() }
     }
 
-    /// The effects of a run that reported these steps.
+    /// Returns the tracker of a run whose plan steps had these outcomes.
     fn effects<const N: usize>(steps: [StepEffect; N]) -> Effects {
         Effects { steps: steps.into(), are_reported: true }
     }

@@ -19,28 +19,32 @@ use crate::{
 };
 
 /// The special value of [`RunOptions::log`] that requests the full timeline instead of process logs. A log filter is
-/// used for this because the released `RunOptions` cannot get another field. No process logs under this name.
+/// used for this, because adding a field to `RunOptions` would break the public API. No process writes logs under the
+/// name `timeline`.
 pub(crate) const TIMELINE_LOG_FILTER: &str = "timeline=info";
 
-/// The special value of [`RunOptions::log`] that requests the full timeline, extended by every kind of fact that occurs
-/// only rarely in the run.
+/// The special value of [`RunOptions::log`] that requests the full timeline, extended by every kind of event that
+/// processes report only rarely in the run.
 pub(crate) const VERBOSE_TIMELINE_LOG_FILTER: &str = "timeline=debug";
 
-/// The verbose timeline includes a minor kind of fact only if it occurs at most this often after the steps begin.
+/// The verbose timeline also shows the kinds of process events that timelines normally omit, but only those that occur
+/// at most this often after the plan's steps begin.
 const RARE_FACT_COUNT_MAX: u64 = 40;
 
-/// Collects the unabridged timeline of a run: its steps, server starts and exits, and important facts. Unlike the short
-/// timeline, it formats each line right away, and has no size limit.
+/// Collects the unabridged timeline of a run: its steps, server starts and exits, and the important events that
+/// processes report. Unlike the short timeline, it formats each line right away, and has no size limit.
 pub(super) struct FullTimeline {
     /// Whether the user asked for this timeline. If not, it is only collected in case the run fails.
     pub(super) was_requested: bool,
+    /// The name of each process, indexed by its `NodeId`.
     node_names: Vec<String>,
+    /// The name and fields of each kind of fact (an event that a process reports).
     fact_specs: Arc<[FactSpec]>,
     /// Whether each kind of fact is always shown, because the system lists it for timelines or the plan refers to it.
     /// Indexed like `fact_specs`.
     is_always_shown: Vec<bool>,
-    /// How often each other kind of fact occurred since the steps began, indexed like `fact_specs`. Empty unless the
-    /// verbose timeline was requested.
+    /// How often each minor kind of fact (one that is not always shown) occurred since the steps began, indexed like
+    /// `fact_specs`. Empty unless the verbose timeline was requested.
     minor_fact_counts: Vec<u64>,
     /// The latest field values of each stateful object, such as a replica, keyed by its name and its process's name.
     /// Only used until the steps begin.
@@ -54,7 +58,8 @@ pub(super) struct FullTimeline {
 
 /// One formatted line of the full timeline.
 struct Line {
-    /// For a fact that is only shown if its kind turns out to be rare in this run, the index of that kind.
+    /// If the line is shown only if its kind of event turns out to be rare in this run, the index of that kind in
+    /// `fact_specs`. `None` for a line that is always shown.
     minor_fact: Option<usize>,
     /// The line, including its time. Empty if it was removed.
     text: String,
@@ -62,7 +67,7 @@ struct Line {
 
 impl FullTimeline {
     /// Creates an empty timeline if the run needs one: either the user requested it, or a run of a system file collects
-    /// data for a report.
+    /// data for a report. Returns `None` otherwise.
     pub(super) fn new<S: System>(
         plan: &Plan<S>,
         header: &Header,
@@ -129,10 +134,11 @@ impl FullTimeline {
     }
 
     /// Adds a line for an event if the timeline shows its kind, or if it set off a waiting step (`is_awaited`). Before
-    /// the plan's steps begin, facts only update the list of objects that the timeline starts with.
+    /// the plan's steps begin, the events of processes only update the list of objects that the timeline starts with.
     #[inline(never)]
     pub(super) fn on_event<S: System>(&mut self, event: &Event<S>, state: &S::State, is_awaited: bool) {
         let node = self.node_names.get(usize::from(event.node)).map_or("simulator", String::as_str);
+        // Return if the event is not shown. Otherwise `None` means always shown, and `Some` means shown only if rare.
         let minor_fact = match &event.body {
             Body::Node(_) if self.began_ns.is_none() => {
                 for subject in S::subjects(event, state) {
@@ -161,19 +167,21 @@ impl FullTimeline {
             Body::Simulator(_) | Body::Client(_) => return,
         };
 
-        let description = readable::describe(&event.body, &self.fact_specs, state, true);
+        let is_short = true;
+        let description = readable::describe(&event.body, &self.fact_specs, state, is_short);
         self.push_line(event.time_ns, minor_fact, &with_process_name(node, &event.body, &description));
     }
 
-    /// Appends a line with its time, unless the plan's steps have not begun. See [`Line`] for `minor_fact`.
+    /// Appends a line with its time. Does nothing before the plan's steps begin. If `minor_fact` is set, the line is
+    /// dropped later unless the kind of event with that index stays rare.
     fn push_line(&mut self, now_ns: u64, minor_fact: Option<usize>, text: &str) {
         if let Some(began_ns) = self.began_ns {
             self.lines.push(Line { minor_fact, text: with_timestamp(now_ns.saturating_sub(began_ns), text) });
         }
     }
 
-    /// Finishes the timeline, and returns its lines. It drops the minor facts that turned out to be frequent, and ends
-    /// with the violation if there is one.
+    /// Finishes the timeline, and returns its lines. Events that are shown only if they are rare are dropped if they
+    /// turned out to be frequent. The last line states the violation, if there is one.
     pub(super) fn into_lines(mut self, violation: Option<&ViolationRecord>) -> Vec<String> {
         if let Some(record) = violation {
             self.push_line(record.time_ns, None, &describe_violation(record));
@@ -185,8 +193,8 @@ impl FullTimeline {
     }
 }
 
-/// Returns the names of the facts that the full timeline always shows because `plan` refers to them: those in its
-/// triggers, and those that a step waits for without any filter on node, fields or count.
+/// Returns the names of the events that the full timeline always shows because `plan` refers to them: those in its
+/// `trigger` list, and those that a step waits for without any filter on node, fields or count.
 fn facts_named_by_plan<S: System>(plan: &Plan<S>) -> Vec<String> {
     let trigger_parts = plan.trigger.iter().flat_map(|name| trigger::parts(name));
     let mut names: Vec<String> = trigger_parts.map(|part| trigger::name_and_node(&part).0.to_owned()).collect();

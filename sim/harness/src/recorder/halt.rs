@@ -9,8 +9,8 @@ pub const HALTED: &str = "reenact-halted";
 
 /// Blocks forever, so that simulated time stands still. `at_ns` is the time to show to the user.
 pub fn halt(at_ns: u64) -> ! {
-    // Process 1 of a PID namespace has a different PID outside it, which only its parent knows. In that case, the
-    // parent prints the instructions.
+    // If this is process 1 of a PID namespace, a debugger needs its PID outside the namespace. Only the parent knows
+    // that PID, so the parent then prints the instructions.
     if process::id() != 1 {
         say(Nanos(at_ns), &[(process::id(), "the simulation")]);
     }

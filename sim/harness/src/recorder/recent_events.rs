@@ -16,7 +16,9 @@ const DESCRIPTION_CHARS_MAX: usize = 220;
 
 /// A ring buffer with the last events of a run, which are shown to the user if it fails.
 pub(super) struct RecentEvents<S: System> {
+    /// The name of each process, indexed by its `NodeId`.
     node_names: Vec<String>,
+    /// The name and fields of each kind of event that processes report.
     fact_specs: Arc<[FactSpec]>,
     /// The events, each with the number of its step in the simulator's trace.
     events: Vec<(u64, Event<S>)>,
@@ -56,7 +58,8 @@ impl<S: System> RecentEvents<S> {
         let micros = offset_ns % 1_000_000_000 / 1_000;
 
         let node = self.node_names.get(usize::from(event.node)).map_or("simulator", String::as_str);
-        let description = readable::describe(&event.body, &self.fact_specs, state, false);
+        let is_short = false;
+        let description = readable::describe(&event.body, &self.fact_specs, state, is_short);
         let description = readable::truncate(description, DESCRIPTION_CHARS_MAX);
         format!("#{trace_step} {sign}{secs}.{micros:06}s {node}: {description}")
     }

@@ -14,7 +14,8 @@ use crate::{plan::Action as _, system::System};
 impl<S: System> EventRecorder<S> {
     /// Sets the runner that executes waiting steps when their events occur. Panics if one is already set.
     ///
-    /// A run with a runner must report the effect of each step. Without one, no step is reported as idle.
+    /// A run with a runner must report the effect of each step. Without a runner, no step is listed as having had no
+    /// effect.
     pub fn set_runner(&self, runner: Weak<dyn StepRunner>) {
         assert!(self.runner.set(runner).is_ok(), "a run has one step runner");
         self.inner.lock().effects.are_reported = true;
@@ -83,7 +84,7 @@ impl<S: System> EventRecorder<S> {
         }
     }
 
-    /// Records that the command at index `position` took effect only now, `delay_ns` after its step began.
+    /// Records that the command of the step at index `position` took effect only now, `delay_ns` after its step began.
     pub fn step_was_late(&self, position: usize, now_ns: u64, delay_ns: u64) {
         let mut inner = self.inner.lock();
         inner.effects.steps[position].delay_ms = delay_ns / 1_000_000;
@@ -92,8 +93,8 @@ impl<S: System> EventRecorder<S> {
         }
     }
 
-    /// Removes the step at index `position` from the timeline, and from the highlighted rows of the HTML report. Use it
-    /// for steps that only wait or count, which would crowd out the cause of a failure.
+    /// Removes the step at index `position` from the timeline, and from the rows that the HTML report shows at first.
+    /// Use it for steps that only wait or count, which would crowd out the cause of a failure.
     pub fn hide_step(&self, position: usize) {
         let mut inner = self.inner.lock();
         inner.timeline.remove_step(position);
@@ -145,13 +146,13 @@ impl<S: System> EventRecorder<S> {
         self.inner.lock().waiting.iter().any(|step| step.is_waiting(now_ns))
     }
 
-    /// Returns whether any step is currently waiting for the fact with this name.
+    /// Returns whether any step is currently waiting for the kind of event named `fact`.
     pub fn is_waiting_for(&self, fact: &str, now_ns: u64) -> bool {
         self.inner.lock().waiting.iter().any(|step| step.is_waiting(now_ns) && step.fact() == fact)
     }
 
-    /// Calls `visit` with the name of each fact that a step is currently waiting for. The recorder is locked meanwhile,
-    /// so `visit` must not use it.
+    /// Calls `visit` with the name of each kind of event that a step is currently waiting for. The recorder is locked
+    /// meanwhile, so `visit` must not use it.
     #[doc(hidden)]
     pub fn for_each_awaited_fact(&self, now_ns: u64, mut visit: impl FnMut(&str)) {
         for step in &self.inner.lock().waiting {
@@ -161,8 +162,9 @@ impl<S: System> EventRecorder<S> {
         }
     }
 
-    /// Stops matching events against the waiting step at index `position`. The caller then counts the step's events
-    /// itself, and calls [`EventRecorder::step_is_due`] when the awaited one occurs.
+    /// Hands the waiting step at index `position` over to the caller: the recorder stops matching events against it.
+    /// The caller then counts the step's events itself, and calls [`EventRecorder::step_is_due`] when the awaited one
+    /// occurs.
     #[doc(hidden)]
     pub fn leave_step_to_run(&self, position: usize) {
         self.with_waiting_step(position, WaitingStep::match_externally);

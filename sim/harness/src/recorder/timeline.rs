@@ -20,8 +20,8 @@ const RECENT_ENTRIES: usize = 40;
 /// The limit on older timeline entries that are kept because they may be the cause of a failure.
 const OLDER_ENTRIES_MAX: usize = 2_000;
 
-/// The number of final lines that the formatted timeline keeps. Before those, it shows only the last fault and the
-/// first error.
+/// The number of final lines that the formatted timeline keeps. From the earlier lines, it shows only the last fault
+/// and the first error.
 const TAIL_LINES: usize = 60;
 
 /// The number of characters after which a timeline line is truncated.
@@ -73,14 +73,16 @@ pub(super) fn with_process_name<S: System>(node: &str, body: &Body<S>, descripti
     }
 }
 
-/// Returns the text of a failing timeline's last line, which names the checker and the violated rule.
+/// Returns the text of the last line in a failed run's timeline, which names the checker and the violated rule.
 pub(super) fn describe_violation(record: &ViolationRecord) -> String {
     format!("the checker `{}` reports `{}`", record.violation.check, record.violation.rule)
 }
 
 /// Collects the steps and important events of a run in bounded memory, for the short timeline of a failure.
 pub(super) struct Timeline<S: System> {
+    /// The name of each process, indexed by its `NodeId`.
     node_names: Vec<String>,
+    /// The name and fields of each kind of fact (an event that a process reports).
     fact_specs: Arc<[FactSpec]>,
     /// Whether the system wants each kind of fact in its timelines, indexed like `fact_specs`.
     is_timeline_fact: Vec<bool>,
@@ -88,7 +90,8 @@ pub(super) struct Timeline<S: System> {
     pub(super) began_ns: Option<u64>,
     /// The latest entries, each with its time.
     recent: VecDeque<(u64, Entry<S>)>,
-    /// The entries that dropped out of `recent`, but may be the cause of a failure. Gaps stand for the others.
+    /// The entries that dropped out of `recent`, but may be the cause of a failure. An `Entry::Gap` stands for each
+    /// series of other entries.
     older: Vec<(u64, Entry<S>)>,
 }
 
@@ -114,13 +117,13 @@ impl<S: System> Timeline<S> {
 
     /// Removes the step at index `position` in the plan from the timeline.
     pub(super) fn remove_step(&mut self, position: usize) {
-        let is_other = |(_, entry): &(u64, Entry<S>)| !matches!(entry, Entry::Step(step, _) if *step == position);
-        self.recent.retain(is_other);
-        self.older.retain(is_other);
+        let should_keep = |(_, entry): &(u64, Entry<S>)| !matches!(entry, Entry::Step(step, _) if *step == position);
+        self.recent.retain(should_keep);
+        self.older.retain(should_keep);
     }
 
-    /// Adds an event to the timeline if it is important: one of the system's timeline facts, a server's start or exit,
-    /// the end of all faults, or an event that set off a waiting step (`is_awaited`).
+    /// Adds an event to the timeline if it is important: a kind that the system lists in [`System::timeline_facts`], a
+    /// server's start or exit, the end of all faults, or an event that set off a waiting step (`is_awaited`).
     #[inline]
     pub(super) fn on_event(&mut self, event: &Event<S>, is_awaited: bool) {
         let is_shown = match &event.body {
@@ -137,8 +140,10 @@ impl<S: System> Timeline<S> {
         }
     }
 
-    /// Appends an entry, unless the plan's steps have not begun. If `recent` overflows, its oldest entry moves to
-    /// `older` if it may be the cause of a failure, and otherwise becomes a gap.
+    /// Appends an entry to the timeline. Does nothing before the plan's steps begin.
+    ///
+    /// When `recent` overflows, its oldest entry is evicted. That entry moves to `older` if it may be the cause of a
+    /// failure, and otherwise becomes a gap.
     fn push(&mut self, time_ns: u64, entry: Entry<S>) {
         if self.began_ns.is_none() {
             return;
@@ -158,14 +163,14 @@ impl<S: System> Timeline<S> {
 
     /// Returns whether an old entry is worth keeping, because it may be the cause of a failure.
     ///
-    /// That is true of all steps and simulator events. A fact qualifies only if its process exited at the same instant,
-    /// because it may then explain the exit.
+    /// That is true of all steps and simulator events. An event that a process reported qualifies only if that process
+    /// exited at the same instant, because the event may then explain the exit.
     fn may_be_cause(&self, entry: &Entry<S>) -> bool {
         let Entry::Event(fact @ Event { body: Body::Node(_), .. }) = entry else { return true };
 
         let simultaneous = self.older.iter().rev().take_while(|(time_ns, _)| *time_ns == fact.time_ns);
-        // The position is irrelevant here.
-        let mut process_events = simultaneous.filter_map(|(_, entry)| entry.to_process_event(0));
+        let unused_position = 0;
+        let mut process_events = simultaneous.filter_map(|(_, entry)| entry.to_process_event(unused_position));
         process_events.any(|event| event.is_exit() && event.node == fact.node)
     }
 
@@ -219,7 +224,10 @@ impl<S: System> Timeline<S> {
     fn describe(&self, entry: &Entry<S>, state: &S::State) -> String {
         match entry {
             Entry::Step(position, action) => describe_step(*position, action),
-            Entry::Event(event) => readable::describe(&event.body, &self.fact_specs, state, true),
+            Entry::Event(event) => {
+                let is_short = true;
+                readable::describe(&event.body, &self.fact_specs, state, is_short)
+            }
             Entry::Gap => String::new(),
         }
     }

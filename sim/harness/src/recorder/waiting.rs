@@ -14,12 +14,13 @@ use crate::{
 pub struct WaitingStep {
     /// The step's index in the plan.
     position: usize,
+    /// The step's `on` table, which describes the event that it waits for.
     condition: On,
     /// The index of the awaited fact in [`System::facts`], or `None` if the step waits for a file operation.
     fact_index: Option<usize>,
     /// The process that the event must come from, or `None` for any process.
     node: Option<NodeId>,
-    /// The true time at which the step gives up, or `None` before its wait starts.
+    /// The simulated time at which the step gives up, or `None` before its wait starts.
     deadline_ns: Option<u64>,
     /// The number of matching events since the wait started.
     match_count: u64,
@@ -82,12 +83,12 @@ impl WaitingStep {
         self.is_due = true;
     }
 
-    /// Returns the true time at which the step gives up waiting, or `None` before its wait starts.
+    /// Returns the simulated time at which the step gives up waiting, or `None` before its wait starts.
     pub fn deadline_ns(&self) -> Option<u64> {
         self.deadline_ns
     }
 
-    /// Returns the name of the fact or file operation that the step waits for.
+    /// Returns the name of the kind of event that the step waits for, such as `file-renamed`.
     pub fn fact(&self) -> &str {
         &self.condition.fact
     }
@@ -121,7 +122,8 @@ impl WaitingStep {
         self.is_due.then_some(self.position)
     }
 
-    /// Returns whether a fact has all the field values that the step's `on` condition requires.
+    /// Returns whether `fact`, an event that a process reported, has all the field values that the step's `on`
+    /// condition requires.
     fn fields_match<S: System>(&self, fact: &S::Fact) -> bool {
         let mut required = self.condition.fields.iter();
         required.all(|(name, wanted)| S::fact_field(fact, name).is_some_and(|found| value_matches(wanted, &found)))
@@ -136,7 +138,8 @@ impl WaitingStep {
     }
 }
 
-/// Returns whether a fact's field has the value that a step waits for. Text is matched as a pattern with `*` wildcards.
+/// Returns whether a field of an event has the value that a step waits for. Text is matched as a pattern with `*`
+/// wildcards.
 fn value_matches(wanted: &FactValue, found: &Value<'_>) -> bool {
     match (wanted, found) {
         (FactValue::Number(wanted), Value::Number(found)) => wanted == found,

@@ -11,19 +11,20 @@ use crate::{
 /// The result of a control run (a failing plan without its faults), which shows whether the faults caused the failure.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Blame {
-    /// How the control run's verdict compares with the original failure.
+    /// How the verdict of the run without faults compares with the original failure.
     result: Without,
-    /// The control run's fingerprint, unless it passed.
+    /// The fingerprint of the run without faults, or `None` if that run passed.
     fingerprint: Option<String>,
-    /// An extra line for the report, which the system may supply if the control run also fails.
+    /// An extra line for the report, which the system may supply if the run without faults also fails.
     advice: Option<String>,
 }
 
 impl Blame {
-    /// Compares the verdict of the failing run with that of its control run.
+    /// Compares the verdict of a failing run with `control`, the verdict of the same plan without faults. `advice` is
+    /// an extra line for the report.
     pub fn new(failure: &Verdict, control: &Verdict, advice: Option<String>) -> Self {
         let result = match control.class {
-            // Without its faults, a plan is not expected to reach its triggers.
+            // `Unarmed` counts as a pass: without its faults, a plan is not expected to reach the events that it tests.
             Class::Pass | Class::Unarmed => Without::Passes,
             Class::Inconclusive | Class::Harness => Without::ProvesNothing,
             _ if control.fingerprint == failure.fingerprint => Without::FailsAlike,
@@ -43,7 +44,8 @@ impl Blame {
         self.result == Without::FailsAlike
     }
 
-    /// Returns a sentence that states the control run's result, followed by the system's advice, if there is any.
+    /// Returns a sentence that says what happened when the plan ran without its faults, followed by the system's
+    /// advice, if there is any.
     pub fn sentences(&self) -> impl Iterator<Item = String> {
         let fingerprint = inline(self.fingerprint.as_deref().unwrap_or_default());
         let result = match self.result {
@@ -63,8 +65,8 @@ pub(crate) fn lines(blame: Option<&Blame>) -> String {
     blame.sentences().map(|sentence| format!("  {}\n", continued(&sentence, "  "))).collect()
 }
 
-/// Adds the result of a control run (the same plan without faults) to a failure's text report. It goes first if the
-/// control run also failed, and last otherwise.
+/// Adds the result of a control run (the same plan without faults) to a failure's text report. The result goes first if
+/// the control run also failed, and last otherwise.
 pub(crate) fn add_to_report(blame: Option<&Blame>, report: &str) -> String {
     if blame.is_some_and(Blame::fails_without_faults) {
         format!("{}{report}", lines(blame).trim_start())

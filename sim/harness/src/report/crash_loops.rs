@@ -50,6 +50,7 @@ pub(crate) enum LifecycleKind {
     },
     /// A step killed or stopped the process.
     Kill,
+    /// Any event that neither starts nor ends the process.
     Other,
 }
 
@@ -75,7 +76,8 @@ impl ProcessEvent {
     }
 }
 
-/// One incarnation of a process that exited or crashed by itself, rather than being killed or still running.
+/// One incarnation of a process (its life from a start to its end) that exited or crashed by itself, rather than being
+/// killed or still running.
 struct ExitedIncarnation<'a> {
     /// Its events, from its start to its exit, plus any that follow the exit at the same instant.
     events: &'a [ProcessEvent],
@@ -90,8 +92,8 @@ struct ExitedIncarnation<'a> {
 impl CrashAnalysis {
     /// Finds the first error among `events`, and collapses their crash loops.
     ///
-    /// If `failed_node`, the process that the violation is about, exited and never recovered, the first error is the
-    /// exit that began that final series. Otherwise it is the earliest error exit of any process.
+    /// `failed_node` is the process that the violation is about. If it kept exiting and never recovered, the first
+    /// error is the first of those exits. Otherwise the first error is the earliest error exit of any process.
     ///
     /// `began_ns` is when the plan's steps began. `describe` returns the description of the event at a position,
     /// without its process name.
@@ -133,10 +135,11 @@ impl CrashAnalysis {
         analysis
     }
 
-    /// Summarizes the events of one incarnation of a process, or returns `None` if it did not exit by itself.
+    /// Summarizes the events of one incarnation of a process, from one start up to the next. Returns `None` if the
+    /// process did not exit by itself.
     ///
-    /// The process may report a fact at the instant of its exit that repeats the exit's description and adds details,
-    /// such as a log line. This merges the two: the exit gets the fact's text, and the fact is hidden.
+    /// At the instant of the exit, another event may repeat the exit's description and add details, such as a log line.
+    /// This function merges the two: the exit gets the longer text, and the other event is hidden.
     fn analyze_incarnation<'a>(
         &mut self,
         events: &'a [ProcessEvent],
@@ -149,7 +152,7 @@ impl CrashAnalysis {
 
         let mut description = describe(exit.position);
         for event in &after_exit[..simultaneous_count] {
-            // Facts are opaque to the harness, so only its text shows that a fact is about the exit.
+            // The harness cannot look inside a system's own events, so only the text shows that one is about the exit.
             let detailed = describe(event.position);
             if detailed.starts_with(&description) {
                 self.edits.insert(event.position, Edit::Hide);
@@ -185,14 +188,15 @@ impl CrashAnalysis {
     }
 }
 
-/// Returns whether two consecutive incarnations of a process both exited by themselves, and for the same reason. They
-/// then belong to the same crash loop.
+/// Returns whether a process exited by itself for the same reason after two consecutive starts, which then belong to
+/// the same crash loop. An argument is `None` if the process did not exit by itself after that start.
 fn exited_the_same_way(one: &Option<ExitedIncarnation<'_>>, next: &Option<ExitedIncarnation<'_>>) -> bool {
     matches!((one, next), (Some(one), Some(next)) if one.exit_signature == next.exit_signature)
 }
 
 /// Returns the position of the exit from which a process never recovered: the first in the unbroken series of exits at
-/// the end of `incarnations`. An item is `None` if that incarnation did not exit by itself.
+/// the end of `incarnations`. There is one item for each start of the process, which is `None` if the process then did
+/// not exit by itself.
 fn first_unrecovered_exit(incarnations: &[Option<ExitedIncarnation<'_>>]) -> Option<usize> {
     // The last incarnation may still be running when a checker notices the crash loop.
     let finished = match incarnations {
@@ -207,8 +211,8 @@ fn first_unrecovered_exit(incarnations: &[Option<ExitedIncarnation<'_>>]) -> Opt
 mod tests {
     use super::*;
 
-    /// Analyzes events that are one second apart, each given as its process and description, for a violation on
-    /// process 0. Returns the lines that remain, and the position of the first error.
+    /// Collapses the crash loops in a run that failed on process 0. Each event is given as its process and description,
+    /// and they are one second apart. Returns the timeline lines that remain, and the index of the first error.
     fn analyze(events: &[(NodeId, &str)]) -> (Vec<String>, Option<usize>) {
         let mut process_events = Vec::new();
         for (position, &(node, text)) in events.iter().enumerate() {
@@ -222,7 +226,9 @@ mod tests {
         }
 
         let describe = |position: usize| events[position].1.to_owned();
-        let analysis = CrashAnalysis::new(&process_events, Some(0), 0, &describe);
+        let failed_node = Some(0);
+        let began_ns = 0;
+        let analysis = CrashAnalysis::new(&process_events, failed_node, began_ns, &describe);
         let line = |position| match analysis.edits.get(&position) {
             Some(Edit::Hide) => None,
             Some(Edit::Replace(text)) => Some(text.clone()),

@@ -44,8 +44,8 @@ pub type History = RunHistory;
 pub struct Lane {
     /// The name of the process or client.
     pub name: String,
-    /// The changes to the process's clock. Each gives the true time of the change, how far the clock had drifted from
-    /// true time since it started, in nanoseconds, and its new drift rate in parts per million.
+    /// The changes to the process's clock, as `(time_ns, drift_ns, rate_ppm)`. These are the true time of the change,
+    /// how far the clock had drifted from true time since it started, and its new drift rate in parts per million.
     pub clock: Vec<(u64, i64, i64)>,
 }
 
@@ -64,7 +64,7 @@ pub struct Thing {
 pub enum Kind {
     /// A step of the plan took effect.
     Step,
-    /// A process reported a fact.
+    /// A process reported an event about itself.
     Fact,
     /// The simulator reported a change to a process, a clock or a disk.
     Simulator,
@@ -81,7 +81,7 @@ pub enum Kind {
 pub struct Moment {
     /// The true time at which it happened.
     pub time_ns: u64,
-    /// The trace step in which it happened.
+    /// The step of the simulator's trace in which it happened. This is not a step of the plan.
     pub step: u64,
     /// The process that it is about, or `None` if it is not about a single process.
     pub lane: Option<u16>,

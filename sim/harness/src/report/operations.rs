@@ -12,12 +12,13 @@ use crate::{
 /// A completed client operation in a recording: a request event and its response event.
 #[derive(Clone)]
 pub(super) struct Operation {
+    /// The client that sent the request.
     client: NodeId,
     /// The index of the request among the recording's entries.
     pub(super) request_position: usize,
     /// The index of the response among the recording's entries.
     pub(super) response_position: usize,
-    /// The trace steps from the request to the response.
+    /// The steps of the simulator's trace (not of the plan) from the request to the response.
     trace_steps: RangeInclusive<u64>,
     /// The times from the request to the response.
     times_ns: RangeInclusive<u64>,

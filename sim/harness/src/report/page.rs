@@ -91,12 +91,14 @@ pub enum Without {
     FailsAlike,
     /// The run fails in a different way.
     FailsOtherwise,
-    /// The run proves nothing. It has no verdict or, if a single step was removed, it missed the events that it tests.
+    /// The run proves nothing, because it has no verdict. If a single step was removed, this also covers a run that
+    /// missed the events that it is meant to test.
     ProvesNothing,
 }
 
 impl Without {
-    /// Returns the note that the report shows above a step, if this was the outcome without that step.
+    /// Returns the note that the HTML report shows above a step of the plan, given that `self` is the outcome of
+    /// rerunning the plan without that step.
     fn step_note(self) -> &'static str {
         match self {
             Self::Passes => "without it, the run passes",
@@ -267,8 +269,8 @@ impl AnyPage<'_> {
         }
     }
 
-    /// Returns the note to show above the plan's step with this number (starting at 1): what happens without the step
-    /// if that is known, or else that the step had no effect.
+    /// Returns the note to show above the plan's step with this number (starting at 1). The note says what happens
+    /// without the step if that is known, or else that the step had no effect. Returns `None` if neither applies.
     fn step_note(&self, number: usize) -> Option<String> {
         if let Some(without) = self.others.without_step.get(number - 1) {
             return Some(without.step_note().to_owned());
@@ -284,6 +286,7 @@ impl AnyPage<'_> {
     fn last_events_section(&self) -> Markup {
         let mut important: Vec<&Moment> = self.history.moments.iter().filter(|moment| moment.matters).collect();
         // A client's response carries the time at which it was printed, which can be earlier than the previous event.
+        // So sort by time, but keep the violation last.
         important.sort_by_key(|moment| (moment.kind == Kind::Violation, moment.time_ns));
         let last = &important[important.len().saturating_sub(LAST_EVENTS_SHOWN)..];
 

@@ -23,15 +23,20 @@ pub use events::MessageEnd;
 
 /// Everything that happened in a run, kept in memory for its HTML report.
 pub struct Recording<S: System> {
+    /// The name of each process, indexed by its `NodeId`.
     pub(super) node_names: Vec<String>,
+    /// The name and fields of each kind of event that processes report.
     pub(super) fact_specs: Arc<[FactSpec]>,
-    /// All events, executed steps and fired failpoints, in order. A *position* in the recording is an index into this.
+    /// All events, executed steps and fired failpoints, in order. A *position* in the recording is an index into this
+    /// list.
     pub(super) entries: Vec<Entry<S>>,
+    /// All network messages, in the order in which they were first reported.
     pub(super) messages: Vec<RecordedMessage>,
     /// The messages that a fault delayed, blocked or duplicated, and that may still arrive. Maps each message's number
     /// to its index in `messages`.
     messages_in_flight: BTreeMap<u64, usize>,
-    /// The periods during which the plan's lasting faults were active. One that is still active ends at `u64::MAX`.
+    /// The periods during which the plan's lasting faults were active. The period of a fault that is still active ends
+    /// at `u64::MAX`.
     fault_bands: Vec<Band>,
     /// The lasting faults that are still active. Maps each one's step index in the plan to its index in `fault_bands`.
     active_faults: BTreeMap<usize, usize>,
@@ -91,6 +96,7 @@ pub(super) struct RecordedMessage {
     pub(super) sent: Stamp,
     /// When the message arrived or was lost. While it is in flight, this is when a fault interfered with it.
     pub(super) end: Stamp,
+    /// Whether the message arrived, and whether a fault interfered with it.
     pub(super) fate: Fate,
     pub(super) describe: Describe,
 }
@@ -125,7 +131,7 @@ impl Outage {
 }
 
 impl<S: System> Recording<S> {
-    /// Creates an empty recording for a run with these process names and kinds of facts.
+    /// Creates an empty recording for a run with these process names, and these kinds of events that processes report.
     pub fn new(node_names: Vec<String>, fact_specs: Arc<[FactSpec]>) -> Self {
         Self {
             node_names,
@@ -158,7 +164,8 @@ impl<S: System> Recording<S> {
         self.push(at, EntryContent::Step { position, description: describe_step(position, action) });
     }
 
-    /// Records that the step at index `position` started a lasting fault. Does nothing unless that step was recorded.
+    /// Records that the step at index `position` started a lasting fault. The diagram shows it as a band. Does nothing
+    /// unless that step was recorded.
     pub fn fault_began(&mut self, position: usize, now_ns: u64) {
         let description = self.entries.iter().rev().find_map(|entry| match &entry.content {
             EntryContent::Step { position: step, description } if *step == position => Some(description.clone()),
@@ -186,7 +193,7 @@ impl<S: System> Recording<S> {
         self.push(at, EntryContent::Failpoint { node, site });
     }
 
-    /// Appends an entry, and remembers its stamp as the latest point in the run.
+    /// Appends an event, step or failpoint to the recording, and remembers `at` as the latest point in the run.
     fn push(&mut self, at: Stamp, content: EntryContent<S>) {
         self.latest = at;
         self.entries.push(Entry { at, content });
@@ -260,6 +267,7 @@ impl<S: System> Recording<S> {
     /// still open lasts until `end_ns`.
     fn outage_bands(&self, end_ns: u64) -> Vec<Band> {
         let mut bands = Vec::new();
+        // For each process that is not running, its state and the time since when it has been in that state.
         let mut ongoing = BTreeMap::<NodeId, (Outage, u64)>::new();
         for entry in &self.entries {
             let EntryContent::Event(Event { node, body: Body::Simulator(event), time_ns, .. }) = &entry.content else {

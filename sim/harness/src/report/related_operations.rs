@@ -4,7 +4,7 @@
 
 use super::history::{Kind, Moment, RunHistory};
 
-/// The most client operations that the terminal lists for a violation.
+/// The maximum number of client operations that the terminal lists for a violation.
 const OPERATIONS_MAX: usize = 8;
 
 /// Returns a line for each of the latest client operations that the violation contradicts, or that involve the same key
@@ -20,6 +20,7 @@ pub fn lines(history: &RunHistory) -> Vec<String> {
     moments.sort_by_key(|moment| moment.contradicted.is_none());
     moments.truncate(OPERATIONS_MAX);
 
+    // Undo the first reversal, so that operations with the same time are not listed backwards.
     moments.reverse();
     moments.sort_by_key(|moment| moment.time_ns);
     moments.into_iter().map(|moment| format_line(history, moment)).collect()

@@ -1,5 +1,6 @@
 //! Works out what a violation is about: where it occurred, which objects and client operations it involves, and which
-//! earlier events it contradicts. `select` uses this to decide which events and messages a report highlights.
+//! earlier events it contradicts. `select` uses this to decide which events and messages a report highlights, that is,
+//! shows in its initial view.
 //!
 //! The objects, such as keys or regions, come from the events involved. They also come from the violation's message and
 //! from the descriptions of network messages, which are searched for the objects' names.
@@ -9,7 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{Subject, operations::Operation, recording::Recording};
 use crate::{event::NodeId, recorder::ViolationRecord, system::System};
 
-/// The number of most recent client operations on a violation's objects, such as its key, that the report highlights.
+/// The number of most recent client operations on a violation's objects, such as its key, that the HTML report shows in
+/// its initial view.
 const RECENT_OPERATIONS: usize = 6;
 
 /// The part of a recorded run that its violation involves. If the run passed, this covers the whole run.
@@ -27,14 +29,15 @@ pub(super) struct ViolationScope {
     pub(super) objects: BTreeSet<String>,
     /// The positions of the earlier events that the violation contradicts, each with the checker's explanation.
     pub(super) contradicted: BTreeMap<usize, String>,
-    /// The client operations to highlight: those that exposed or contradict the violation, and the most recent ones on
-    /// its objects.
+    /// The client operations to show in the report's initial view: those that exposed or contradict the violation, and
+    /// the most recent ones on its objects.
     pub(super) operations: Vec<Operation>,
 }
 
 impl ViolationScope {
-    /// Determines what the violation in `record` involves. `subjects` has the objects that each entry of the recording
-    /// is about, and `operations` has the completed client operations, by the position of their response.
+    /// Determines what the violation in `record` involves. `subjects` lists the objects, such as keys or regions, that
+    /// each entry of the recording is about. `operations` lists the completed client operations, by the position of
+    /// their response.
     pub(super) fn new<S: System>(
         recording: &Recording<S>,
         subjects: &[Vec<Subject>],
@@ -88,8 +91,8 @@ impl ViolationScope {
         self.objects.is_empty() || subjects.iter().any(|subject| self.objects.contains(&subject.name))
     }
 
-    /// Returns the last few client operations on the violation's objects that completed by the time of the violation,
-    /// newest first.
+    /// Returns the last few client operations that completed by the time of the violation, and that are about the same
+    /// objects, such as its key. The newest comes first.
     fn recent_operations(&self, subjects: &[Vec<Subject>], operations: &BTreeMap<usize, Operation>) -> Vec<Operation> {
         if self.objects.is_empty() {
             return Vec::new();
@@ -99,8 +102,8 @@ impl ViolationScope {
         related.take(RECENT_OPERATIONS).cloned().collect()
     }
 
-    /// Adds the stateful objects that are named in the network messages of the violation's client operations. For
-    /// example, this finds the region that holds a key.
+    /// Extends the objects that the violation is about with those that the network messages of its client operations
+    /// name. Only objects with a tracked state are added. For example, this finds the region that holds a key.
     fn add_objects_from_messages<S: System>(&mut self, recording: &Recording<S>, subjects: &[Vec<Subject>]) {
         let stateful = subjects.iter().flatten().filter(|subject| !subject.fields.is_empty());
         let stateful_names = stateful.map(|subject| subject.name.as_str()).collect();

@@ -1,8 +1,9 @@
 //! Reduces the recording of a run to the part that an HTML report shows.
 //!
 //! A violation is about certain objects, such as a key or a region. The report *highlights* what may have caused it,
-//! mainly the events about those objects in the violation's causal past. Its initial view shows only those. The rest of
-//! its size limit is filled with other events and messages from the end of the run.
+//! mainly the events about those objects in the violation's causal past. The report's initial view shows only the
+//! highlighted events. The rest of the report, up to its size limit, is filled with other events and messages from the
+//! end of the run.
 //!
 //! | module | job |
 //! |---|---|
@@ -100,7 +101,8 @@ pub(super) fn history<S: System>(
 struct EntrySubjects {
     /// The objects of each entry, indexed like the recording's entries. Steps and failpoints have none.
     by_position: Vec<Vec<Subject>>,
-    /// For each client response that names no object and inherits those of its request, the position of that request.
+    /// Maps the index of each client response that names no object to the index of its request, whose objects it
+    /// inherits.
     inherited_from: BTreeMap<usize, usize>,
 }
 
@@ -127,7 +129,8 @@ impl EntrySubjects {
     }
 }
 
-/// Finds the first error and the crash loops among the servers' events since the plan's steps began.
+/// Finds the process exit with which the failure began, and the crash loops, among the servers' events since the plan's
+/// steps began.
 fn analyze_crashes<S: System>(
     recording: &Recording<S>,
     violation: Option<&ViolationRecord>,
@@ -160,8 +163,8 @@ struct MomentBuilder<'a, S: System> {
 }
 
 impl<S: System> MomentBuilder<'_, S> {
-    /// Returns a moment for each entry that `selection` keeps. Every entry is applied to `object_states`, so each
-    /// moment also carries the state changes of the omitted entries before it.
+    /// Returns a row of the report for each recorded entry that `selection` keeps. Every entry is applied to
+    /// `object_states`, so each row also carries the state changes of the omitted entries before it.
     fn build(&self, selection: &Selection, object_states: &mut ObjectStates) -> Vec<Moment> {
         let mut moments = Vec::new();
         for (position, entry) in self.recording.entries.iter().enumerate() {
@@ -187,8 +190,9 @@ impl<S: System> MomentBuilder<'_, S> {
         moments
     }
 
-    /// Returns the text that the report shows for the entry at `position`. The crash analysis may reword it. A client
-    /// response that doesn't say what it is about is prefixed with its request.
+    /// Returns the text that the report shows for the entry at `position`. The text of an exit or a restart may be
+    /// replaced, for example by the summary of a crash loop. A client response that doesn't say what it is about is
+    /// prefixed with its request.
     fn text(&self, position: usize) -> String {
         let mut text = match self.crashes.edits.get(&position) {
             Some(Edit::Replace(replacement)) => replacement.clone(),
@@ -240,7 +244,10 @@ fn describe_entry<S: System>(recording: &Recording<S>, position: usize, state: &
     match &recording.entries[position].content {
         EntryContent::Step { description, .. } => description.clone(),
         EntryContent::Failpoint { site, .. } => format!("failpoint {site} fires"),
-        EntryContent::Event(event) => readable::describe(&event.body, &recording.fact_specs, state, true),
+        EntryContent::Event(event) => {
+            let is_short = true;
+            readable::describe(&event.body, &recording.fact_specs, state, is_short)
+        }
     }
 }
 
@@ -275,7 +282,8 @@ mod tests {
         report::{Fate, MessageEnd},
     };
 
-    /// One report about a network message to the other of the two test processes.
+    /// One call to `EventRecorder::message` in a test. It says what happened to a network message from one of the two
+    /// test processes to the other.
     struct MessageReport {
         number: u64,
         from: u16,
@@ -284,13 +292,14 @@ mod tests {
         end: MessageEnd,
     }
 
-    /// Returns a report about a message that process 0 sent at trace step 2.
+    /// Describes the message `number`, which process 0 sent at trace step 2. At `end_step`, it is delivered, dropped or
+    /// blocked, as `end` says.
     fn message(number: u64, end_step: u64, end: MessageEnd) -> MessageReport {
         MessageReport { number, from: 0, sent_step: 2, end_step, end }
     }
 
     /// Records a run of two counter processes, with data for a report. Each event is given as its trace step, its
-    /// process and its fact.
+    /// process and its content.
     fn record_run(messages: &[MessageReport], events: &[(u64, u16, Fact)]) -> RecordedRun {
         let header = Header::new(vec!["a".to_owned(), "b".to_owned()], "");
         let options = RunOptions { report: true, ..RunOptions::default() };
@@ -305,7 +314,8 @@ mod tests {
                 let times = (at(message.sent_step), at(message.end_step));
                 recorder.message(message.number, ends, times, message.end, Box::new(|| "the counter".to_owned()));
             }
-            recorder.record(*node, 1, at(*step), Body::Node(*fact));
+            let incarnation = 1;
+            recorder.record(*node, incarnation, at(*step), Body::Node(*fact));
         }
         recorder.recorded()
     }
@@ -315,7 +325,8 @@ mod tests {
         history.moments.iter().find(|moment| moment.step == step).expect("a short run has all moments")
     }
 
-    /// Process 0 counts up to 6, and process 1 then restarts with only 2. The lost additions are a violation.
+    /// The events for `record_run`, as trace step, process and content. Process 0 counts up to 6, and process 1 then
+    /// restarts with only 2. The lost additions are a violation.
     const EVENTS: &[(u64, u16, Fact)] =
         &[(1, 0, Fact::Added { value: 5 }), (4, 0, Fact::Added { value: 6 }), (6, 1, Fact::Restarted { value: 2 })];
 

@@ -12,8 +12,8 @@ use crate::{
     verdict::Verdict,
 };
 
-/// The most semicolon-separated parts of a failure's detail that its summary shows. Some details list hundreds of
-/// regions.
+/// The maximum number of semicolon-separated parts of a failure's detail that its summary shows. Some details list
+/// hundreds of regions.
 const DETAIL_PARTS_MAX: usize = 3;
 
 /// A failure's summary, in two parts so that the HTML report can style them differently.
@@ -72,8 +72,8 @@ impl AnySystem {
 }
 
 impl Sentence {
-    /// Builds a summary from the fields of a verdict. `property` is the guarantee that the checker named `check` tests.
-    /// It is `None` if there is no such checker, as for a pass or a lost worker.
+    /// Builds a summary from the fields of a verdict. `property` is the guarantee that the checker named `check` tests,
+    /// or `None` if there is no such checker, as for a pass or a lost worker.
     fn new(property: Option<&str>, check: &str, fingerprint: &str, detail: &str, at: Option<Nanos>) -> Self {
         let detail = shorten_detail(check, fingerprint, detail);
         let Some(property) = property else {
@@ -101,8 +101,8 @@ fn failure_time(verdict: &Verdict, stats: &RunStats) -> Nanos {
     Nanos::millis(verdict.time_ns.saturating_sub(stats.began_ns) / 1_000_000)
 }
 
-/// Removes the `rule: site: ` prefix from a verdict's detail, because those are the checker's internal names. They are
-/// taken from the fingerprint, which has the form `check/rule/site`.
+/// Returns a verdict's detail (its message) without the `rule: site: ` prefix, because those are the checker's internal
+/// names. The two names are taken from the fingerprint, which has the form `check/rule/site`.
 pub(crate) fn strip_rule_prefix<'a>(check: &str, fingerprint: &str, detail: &'a str) -> &'a str {
     let rule_and_site = fingerprint.strip_prefix(check).and_then(|rest| rest.strip_prefix('/')).unwrap_or_default();
     let prefix = rule_and_site.replacen('/', ": ", 1);

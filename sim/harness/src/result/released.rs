@@ -7,8 +7,9 @@ use super::{RunResult, SystemNotes};
 use crate::{check::CYCLE_SITE, evidence::Evidence, failure::ReportedFailure, run::Outcome};
 
 impl RunResult {
-    /// Moves the fields of an outcome into a result, and derives the only failure from the verdict. Unlike
-    /// `From<Outcome>`, it neither extracts evidence from the failpoint counts nor parses the fingerprint.
+    /// Moves the fields of an outcome into a result. Unless the verdict is a pass, it becomes the only entry in
+    /// `failures`. Unlike `From<Outcome>`, it neither extracts evidence from the failpoint counts nor parses the
+    /// fingerprint.
     pub(super) fn from_outcome_fields(outcome: Outcome) -> Self {
         let Outcome { verdict, triggers, stats, trace_hash, last_events, timeline, history, state, losses } = outcome;
         Self {

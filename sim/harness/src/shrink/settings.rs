@@ -7,7 +7,8 @@ use crate::{
     system::{Setup as _, System},
 };
 
-/// Returns the simplifications of a plan's setup, knobs and enabled defects, in that order.
+/// Returns the simplifications for shrinking to try outside a plan's steps: a simpler setup (such as fewer nodes),
+/// settings at their defaults, and fewer enabled defects, in that order.
 pub(super) fn reductions<S: System>(plan: &Plan<S>) -> Vec<Reduction<S>> {
     let mut reductions = Vec::new();
     for (description, setup) in plan.setup.simpler() {
@@ -39,8 +40,8 @@ fn knob_resets<S: System>(plan: &Plan<S>) -> Vec<Reduction<S>> {
     reductions
 }
 
-/// Proposes disabling each of the plan's defects in turn. The last one always stays, because a plan without defects
-/// could only fail for a different reason.
+/// Proposes disabling each of the plan's defects (deliberately enabled bugs) in turn. At least one defect always stays,
+/// because a plan without defects could only fail for a different reason.
 fn defect_removals<S: System>(plan: &Plan<S>) -> Vec<Reduction<S>> {
     if plan.defects.len() + plan.test_defects.len() < 2 {
         return Vec::new();

@@ -66,8 +66,8 @@ fn set_duration(action: &mut impl Action, index: usize, time: Nanos) {
     });
 }
 
-/// Returns variants of a failpoint action such as `1*sleep(4333ms)`, each with one of its numbers rounded down to one
-/// significant digit.
+/// Returns simpler variants, for shrinking to try, of a failpoint action such as `1*sleep(4333ms)`, each with one of
+/// its numbers rounded down to one significant digit.
 pub fn rounder(action: &str) -> Vec<String> {
     let mut variants = Vec::new();
     let mut from = 0;

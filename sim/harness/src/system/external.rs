@@ -31,8 +31,9 @@ pub trait External<S: System>: Sync {
     /// on which plans were generated before it.
     fn planner(&self, setup: &S::Setup, plans: PlansFor) -> Option<FalliblePlanner<S>>;
 
-    /// Returns a planner that also returns evidence from the recording runs that each plan needed. That evidence is
-    /// added to the result of the plan's run.
+    /// Returns a function that generates plans, like [`External::planner`]. With each plan, it also returns coverage
+    /// data from the recording runs (which find places to inject faults). That data is added to the evidence in the
+    /// result of the plan's run.
     fn planner_with_evidence(&self, setup: &S::Setup, plans: PlansFor) -> Option<PlannerWithEvidence<S>> {
         let planner = self.planner(setup, plans)?;
         Some(Box::new(move |scenario, seed, options| Ok((planner(scenario, seed, options)?, Vec::new()))))
@@ -50,18 +51,19 @@ pub trait External<S: System>: Sync {
         None
     }
 
-    /// Performs the recording runs, which find places to inject faults. Returns the plan of the first one that ends in
-    /// a violation that is not a known failure.
+    /// Performs the recording runs, which find places to inject faults. Returns the plan of the first such run that
+    /// finds a bug, unless the user listed that failure under `known`.
     fn failed_recording(&self, _setup: &S::Setup) -> Option<Plan<S>> {
         None
     }
 
-    /// Generates the plan for a scenario and a seed, for systems without a planner.
+    /// Generates the plan for a scenario and a seed. This is used if [`External::planner`] returns `None`.
     fn plan(&self, setup: &S::Setup, scenario: &Scenario<S>, seed: u64, options: &GenerateOptions) -> Plan<S> {
         Plan { setup: setup.clone(), ..(scenario.generate)(seed, options) }
     }
 
-    /// Returns the steps, knobs and faults that random plans deliberately omit for this system file.
+    /// Returns the steps, settings and faults that random plans deliberately omit for this system file, so that
+    /// campaigns do not report them as gaps in coverage.
     fn left_out(&self, setup: &S::Setup) -> Vec<LeftOut>;
 
     /// Returns, as text, the parts of a system file that determine which plan each seed generates. A failure rate
@@ -74,8 +76,8 @@ pub trait External<S: System>: Sync {
     /// Returns `None` if that list does not depend on the system file.
     fn list(&self, setup: &S::Setup, list: &str, pattern: Option<&str>) -> Option<Result<Vec<Entry>, String>>;
 
-    /// Returns the text to print for a term, such as the name of an obligation, or `None` if the system has no wording
-    /// for it.
+    /// Returns the text to print for a [`Term`], a structured identifier such as `["fault", "kill"]`. Returns `None` if
+    /// the system has no wording for it.
     fn words(&self, term: &Term) -> Option<String> {
         let _ = term;
         None
@@ -106,7 +108,8 @@ pub trait External<S: System>: Sync {
         [None, None]
     }
 
-    /// Returns a saved plan with its system file replaced by `setup`, and a sentence for each difference.
+    /// Returns a copy of the saved `plan` whose system file is replaced by `setup`, and a sentence for each difference
+    /// between the two files.
     fn moved(&self, plan: &Plan<S>, setup: &S::Setup) -> (Plan<S>, Vec<String>) {
         (Plan { setup: setup.with_choices_of(&plan.setup), ..plan.clone() }, Vec::new())
     }
@@ -129,8 +132,9 @@ pub trait External<S: System>: Sync {
         true
     }
 
-    /// Returns labels for the parts of a failing plan that may have caused the failure: kinds of steps, crash points
-    /// and choices. They distinguish failures with the same fingerprint, and contain no commas.
+    /// Returns labels for the parts of a failing plan that may have caused the failure: kinds of steps, crash points,
+    /// and the values that the plan picked from lists in the system file. The labels distinguish failures with the same
+    /// fingerprint, and contain no commas.
     ///
     /// Returns `None` if fingerprints alone distinguish this system's failures.
     fn ingredients(&self, plan: &Plan<S>, outcome: &Outcome) -> Option<Vec<String>>;
@@ -140,7 +144,7 @@ pub trait External<S: System>: Sync {
     fn shortcuts(&self, plan: &Plan<S>, outcome: &Outcome) -> Vec<(String, Plan<S>)>;
 
     /// Returns a copy of the plan without its faults. Commands run it after a violation, to see whether the failure
-    /// depends on a fault.
+    /// depends on a fault. Returns `None` if the system does not support that.
     fn without_faults(&self, plan: &Plan<S>) -> Option<Plan<S>>;
 
     /// Returns an extra line of advice for the report when the plan also fails without its faults, with this `verdict`.
@@ -166,7 +170,8 @@ pub trait External<S: System>: Sync {
         true
     }
 
-    /// Whether this binary has the `enter` command, so that failure reports can suggest it.
+    /// Whether this binary has the `enter` command, which runs the user's commands on the machines of a replayed run.
+    /// If so, failure reports suggest it.
     fn can_enter(&self) -> bool;
 
     /// Returns the environment variables that a worker process from an earlier Reenact build needs in order to serve
@@ -174,12 +179,12 @@ pub trait External<S: System>: Sync {
     fn earlier_worker_variables(&self) -> &'static [&'static str];
 }
 
-/// A [`FalliblePlanner`] that returns rows of evidence with each plan, such as what its recording runs missed.
+/// A [`FalliblePlanner`] that returns rows of evidence with each plan, such as the crash points that the plan aims at.
 pub type PlannerWithEvidence<S> =
     Box<dyn Fn(&str, u64, &GenerateOptions) -> Result<(Plan<S>, Vec<Row>), Box<Unplanned<S>>> + Send + Sync>;
 
-/// Whether any of the `known` entries of a system file matches this fingerprint, ignoring the cause that an entry may
-/// also require.
+/// Whether any of the `known` entries of a system file (the failures that the user accepts) matches this fingerprint.
+/// An entry may also require a cause, such as a kind of step, which this function ignores.
 pub fn may_be_known(entries: &[String], fingerprint: &str) -> bool {
     let entries: Vec<_> = entries.iter().map(|text| known::KnownEntry::parse(text)).collect();
     known::may_accept(&entries, fingerprint)

@@ -15,8 +15,8 @@ pub trait Setup: Clone + fmt::Debug + PartialEq + Eq + Send + Sync + 'static {
     #[doc(hidden)]
     const KERNELS: Option<crate::plan::KernelVersions> = None;
 
-    /// Alternative names for kinds of steps, as `(alias, name that Reenact writes)`. Unlike an old name, an alias
-    /// causes no hint.
+    /// Alternative names for kinds of steps, as `(alias, name that Reenact writes)`. Unlike an outdated name, an alias
+    /// does not make commands suggest the other name.
     #[doc(hidden)]
     const STEP_ALIASES: &'static [(&'static str, &'static str)] = &[];
 
@@ -47,16 +47,16 @@ pub trait Setup: Clone + fmt::Debug + PartialEq + Eq + Send + Sync + 'static {
         self.known_failures().iter().map(|text| super::KnownEntry::parse(text)).collect()
     }
 
-    /// Returns all values that a text field of a fact can have, or `None` if it holds free text. Commands use this to
-    /// catch a step that waits for an impossible value.
+    /// Returns all values that a text field can have in events of the kind `fact`, or `None` if it holds free text.
+    /// Commands use this to catch a step that waits for an impossible value.
     #[doc(hidden)]
     fn field_values(&self, fact: &str, field: &str) -> Option<Vec<String>> {
         let _ = (fact, field);
         None
     }
 
-    /// Returns text that covers everything that the setup says about the system under test, but not where its file is.
-    /// A campaign resumes only if this text is unchanged.
+    /// Returns a text that identifies the system under test. It includes everything in the setup except the location of
+    /// its file. A campaign resumes only if this text is unchanged.
     #[doc(hidden)]
     fn identity(&self) -> String {
         let mut text = String::new();
@@ -84,16 +84,19 @@ pub trait Setup: Clone + fmt::Debug + PartialEq + Eq + Send + Sync + 'static {
         Err("this system has no installed programs".to_owned())
     }
 
-    /// Returns a copy of the setup that takes the values that `other` picked, for each choice that both have. A choice
-    /// is a list of values in a system file, of which each plan picks one.
+    /// Returns a copy of the setup with the same choices as `other`. A choice is a list of values in a system file, of
+    /// which each plan picks one. Only choices that both setups have are copied.
     #[must_use]
     fn with_choices_of(&self, other: &Self) -> Self {
         let _ = other;
         self.clone()
     }
 
-    /// For each choice (a list of values, of which a plan picks one) that `picked` made, returns the label for its
-    /// value in a failure's cause, and a copy of `picked` for each other value that this setup allows.
+    /// Returns the variants of `picked` that differ in one choice. A choice is a list of values in a system file, of
+    /// which each plan picks one.
+    ///
+    /// There is one item per choice: the label for the picked value in a failure's cause, and a copy of `picked` for
+    /// each other value that `self` allows.
     #[doc(hidden)]
     fn other_choices(&self, picked: &Self) -> Vec<(String, Vec<Self>)> {
         let _ = picked;
@@ -107,8 +110,8 @@ pub trait Setup: Clone + fmt::Debug + PartialEq + Eq + Send + Sync + 'static {
         if path.or(upgrade).is_some() { self.with_paths(path, upgrade) } else { Ok(self.clone()) }
     }
 
-    /// Returns a sentence for each pinned value that has changed since, such as an image tag that now refers to another
-    /// image.
+    /// Returns a sentence for each value that changed after a saved plan pinned it, such as an image tag that now
+    /// refers to another image.
     #[doc(hidden)]
     fn outdated(&self) -> Vec<String> {
         Vec::new()

@@ -31,8 +31,8 @@ impl CausalPast {
             None => last_step_by_node.fill(scope.trace_step),
         }
 
-        // Visit the latest arrivals first. A message is sent before it arrives, so by the time one is visited, every
-        // message that could extend its receiver's past to include it was already visited.
+        // Visit the latest arrivals first. A message matters only if its receiver later sent another one that matters.
+        // That later message arrived later, too, so it was already visited, and a single pass is enough.
         let mut arrived: Vec<&RecordedMessage> =
             messages.iter().map(|candidate| candidate.message).filter(|message| message.has_arrived()).collect();
         arrived.sort_by_key(|message| Reverse(message.end.step));
@@ -45,8 +45,8 @@ impl CausalPast {
         Self { last_step_by_node }
     }
 
-    /// Returns whether something that happened in process `node` at `trace_step` can have influenced the violation.
-    /// Anything that belongs to no single process always can.
+    /// Returns whether something that happened in process `node` at `trace_step` can have influenced the violation. If
+    /// `node` is `None`, as for a step of the plan, the result is always `true`.
     pub(super) fn contains(&self, node: Option<NodeId>, trace_step: u64) -> bool {
         let Some(node) = node else { return true };
         self.last_step_by_node.get(usize::from(node)).is_some_and(|last_step| trace_step <= *last_step)

@@ -17,15 +17,17 @@ use crate::{
     trigger::Triggers,
 };
 
-/// The number of events, steps and failpoints up to which a report is filled.
+/// The target size of an HTML report, in events, steps and failpoints. After the important entries, the run's last ones
+/// are added until the report has this many.
 const ENTRIES_MAX: usize = 3_000;
 
 /// The limit on the entries that a report highlights, that is, shows in its initial view. Steps, the first error, and
-/// the events and operations that the violation refers to are highlighted even beyond it.
+/// the events and operations that the violation refers to are highlighted even beyond this limit.
 const HIGHLIGHTED_MAX: usize = 120;
 
-/// The number of most recent events about the violation's objects that a report highlights for each of two processes:
-/// the one where the violation occurred, and the last one that sent it a related message.
+/// The number of most recent events about the violation's objects, such as its key, that a report's initial view shows
+/// per process. This applies to two processes: the one where the violation occurred, and the last one that sent it a
+/// related message.
 const RECENT_EVENTS_PER_NODE: usize = 6;
 
 /// The recorded entries that an HTML report includes, by their index in the recording.
@@ -36,13 +38,17 @@ pub(super) struct Selection {
     pub(super) kept: BTreeSet<usize>,
 }
 
-/// The analysis results that decide which recorded entries an HTML report keeps and highlights.
+/// The analysis results that decide which recorded entries an HTML report keeps, and which of them its initial view
+/// shows.
 pub(super) struct EntrySelector<'a, S: System> {
     pub(super) recording: &'a Recording<S>,
     /// The objects that each entry is about, indexed like the recording's entries.
     pub(super) subjects: &'a [Vec<Subject>],
+    /// The process, objects and operations that the violation involves.
     pub(super) scope: &'a ViolationScope,
+    /// The events that can have influenced the violation.
     pub(super) past: &'a CausalPast,
+    /// The first error, and the repeated crashes to hide.
     pub(super) crashes: &'a CrashAnalysis,
     /// The process where the violation occurred, and the last one that sent it a related message. Empty if the
     /// violation is not about a single process.
@@ -50,8 +56,8 @@ pub(super) struct EntrySelector<'a, S: System> {
 }
 
 impl<S: System> EntrySelector<'_, S> {
-    /// Chooses the report's entries: first the highlighted ones, then other possible causes of the violation, and then
-    /// the run's last entries, until the report is full.
+    /// Chooses the report's entries: first the highlighted ones, which its initial view shows, then other possible
+    /// causes of the violation, and then the run's last entries, until the report is full.
     pub(super) fn select(&self) -> Selection {
         let trigger_events = self.last_trigger_events();
         let mut highlighted = BTreeSet::new();
@@ -101,26 +107,28 @@ impl<S: System> EntrySelector<'_, S> {
         Selection { highlighted, kept }
     }
 
-    /// Returns whether the entry at `position` may have caused the violation: it is about one of the same objects, and
-    /// lies in the violation's causal past.
+    /// Returns whether the entry at `position` may have caused the violation: it is about one of the same objects, such
+    /// as a key, and a chain of network messages or of events in one process leads from it to the violation.
     fn is_possible_cause(&self, position: usize) -> bool {
         let entry = &self.recording.entries[position];
         let subjects = &self.subjects[position];
         !subjects.is_empty() && self.scope.involves(subjects) && self.past.contains(entry.content.node(), entry.at.step)
     }
 
-    /// Tries to count an event of `node` among the few most recent possible causes that the report highlights, and
-    /// returns whether there was room for it. Call this for the newest event first.
+    /// Returns whether an event of `node` is one of the last few possible causes of the violation, which the report's
+    /// initial view shows. If so, counts the event in `counts`. Call this for the newest event first.
     ///
     /// Each of `closest_nodes` has its own quota in `counts`, and other processes have none. If there are no closest
     /// nodes, all processes share one quota.
     fn count_as_recent(&self, node: Option<NodeId>, counts: &mut BTreeMap<Option<NodeId>, usize>) -> bool {
-        let quota = match node {
-            _ if self.closest_nodes.is_empty() => None,
-            Some(node) if self.closest_nodes.contains(&node) => Some(node),
-            _ => return false,
+        let quota_owner = if self.closest_nodes.is_empty() {
+            None
+        } else if node.is_some_and(|node| self.closest_nodes.contains(&node)) {
+            node
+        } else {
+            return false;
         };
-        let count = counts.entry(quota).or_default();
+        let count = counts.entry(quota_owner).or_default();
         let has_room = *count < RECENT_EVENTS_PER_NODE;
         if has_room {
             *count += 1;
@@ -128,9 +136,9 @@ impl<S: System> EntrySelector<'_, S> {
         has_room
     }
 
-    /// Returns whether an entry deserves highlighting because of its kind. That applies to steps that had an effect, to
-    /// failpoints, and to major simulator events on servers, such as a start or a power loss. It also applies to the
-    /// facts that the system lists for timelines, but only if they may have caused the violation.
+    /// Returns whether an entry belongs in the report's initial view because of its kind. That applies to steps that
+    /// had an effect, to failpoints, and to major simulator events on servers, such as a start or a power loss. It also
+    /// applies to the events in [`System::timeline_facts`], but only if they may have caused the violation.
     fn is_important_kind(&self, content: &EntryContent<S>, is_possible_cause: bool) -> bool {
         match content {
             EntryContent::Step { position, .. } => !self.recording.idle_steps.contains(position),
@@ -146,7 +154,8 @@ impl<S: System> EntrySelector<'_, S> {
         }
     }
 
-    /// Returns the position of the last event that reached each trigger, among the possible causes of the violation.
+    /// Returns the index of the last event that reached each trigger (an event that a scenario requires its runs to
+    /// reach). Only possible causes of the violation count. The report's initial view shows these events.
     ///
     /// This considers the triggers of all the system's scenarios, not only those of the plan, because reaching any of
     /// them shows that the run got into a dangerous state.

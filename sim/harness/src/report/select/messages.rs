@@ -16,17 +16,20 @@ use crate::{
     system::System,
 };
 
-/// The number of network messages up to which a report is filled.
+/// The target size of an HTML report, in network messages. After the important messages, the latest ones are added
+/// until the report has this many.
 const MESSAGES_MAX: usize = 3_000;
 
 /// The number of network messages before the violation that are described and considered for the report. Older ones
 /// are ignored.
 const CANDIDATES_MAX: usize = 60_000;
 
-/// The number of most recent undelivered (lost, reset or still blocked) related messages that a report highlights.
+/// The number of undelivered (lost, reset or still blocked) network messages that a report's initial view shows. They
+/// are the most recent ones that are related to the violation.
 const UNDELIVERED_HIGHLIGHTED: usize = 4;
 
-/// The number of final network messages that a report highlights for each client operation that the violation involves.
+/// The number of final network messages that a report's initial view shows for each client operation that the violation
+/// involves.
 const HIGHLIGHTED_PER_OPERATION: usize = 4;
 
 /// A network message that is recent enough to be considered for the report, with its description.
@@ -39,7 +42,7 @@ pub(super) struct Candidate<'a> {
 }
 
 impl<'a> Candidate<'a> {
-    /// Describes a message, and decides whether it is related to the violation.
+    /// Formats a network message's description, and decides whether the message is related to the violation.
     fn new(message: &'a RecordedMessage, scope: &ViolationScope) -> Self {
         let mut description = (message.describe)();
         let mentions_object = |text: &str| scope.objects.iter().any(|name| mentions(text, name));
@@ -96,10 +99,11 @@ pub(super) fn closest_nodes(scope: &ViolationScope, candidates: &[Candidate<'_>]
     }
 }
 
-/// Chooses the report's network messages: first the highlighted ones, then the latest related ones, and then the latest
-/// others, until the report is full. Returns them in the order in which they arrived or were lost.
+/// Chooses the report's network messages: first the highlighted ones, which its initial view shows, then the latest
+/// ones that are related to the violation, and then the latest others, until the report is full. Returns them in the
+/// order in which they arrived or were lost.
 ///
-/// `highlighted_entries` has the indices of the recorded entries that the report highlights.
+/// `highlighted_entries` holds the indices of the recorded events, steps and failpoints in the initial view.
 pub(super) fn select<S: System>(
     recording: &Recording<S>,
     candidates: Vec<Candidate<'_>>,
@@ -125,9 +129,10 @@ pub(super) fn select<S: System>(
     messages
 }
 
-/// Returns the indices in `candidates` of the messages that the report's initial view shows. These are the last related
-/// messages that were not delivered, the last messages of each client operation that the violation involves, and the
-/// last related message that arrived before each highlighted event, because it may have caused that event.
+/// Returns the indices in `candidates` of the messages that the report's initial view shows. These are:
+/// * the last undelivered messages that are related to the violation;
+/// * the last messages of each client operation that the violation involves;
+/// * the last related message that arrived before each of `highlighted_entries`, because it may have caused that event.
 fn choose_highlighted<S: System>(
     recording: &Recording<S>,
     candidates: &[Candidate<'_>],

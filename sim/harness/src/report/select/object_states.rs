@@ -25,8 +25,8 @@ pub(super) struct ObjectStates {
 }
 
 impl ObjectStates {
-    /// Applies the field changes of one event to the objects of process `node`. An event without a process is
-    /// attributed to process 0.
+    /// Applies the field changes of one event, such as a replica's new role, to the objects of process `node`. An event
+    /// without a process is attributed to process 0.
     pub(super) fn apply(&mut self, node: Option<NodeId>, subjects: &[Subject]) {
         let lane = node.unwrap_or(0);
         for Subject { name, fields } in subjects {
