@@ -1,4 +1,5 @@
-//! Runs a plan in an isolated process, along with the control runs that its verdict depends on.
+//! Runs a plan in an isolated process, along with the control runs that its verdict depends on. A control run repeats
+//! the plan with one possible cause of a failure removed.
 //!
 //! The calling process, usually a worker, prepares a [`Job`] and sends it to a new *isolated process*, which has its
 //! own namespaces. There, [`serve`] creates the simulated machines, executes the job and responds with JSON. Functions
@@ -10,9 +11,9 @@
 //! |---|---|
 //! | `workloads` | the workloads, each with its state and its actions in every stage |
 //! | `script` | takes a run through its phases, with their requests and waits |
-//! | `world` | joins the core and the parts, and contains the loop that advances time |
+//! | `world` | joins `core` and `parts`, and contains the loop that advances time |
 //! | `parts` | servers, clients, operator, invariants, logs and others; each owns its state |
-//! | `core` | the cluster, the recorder and the agenda; the errors of commands, steps and isolated processes |
+//! | `core` | the state that all parts share (cluster, event recorder, scheduled tasks), and the error types |
 //!
 //! The other modules prepare runs, start them for various purposes, or process their results.
 //!
@@ -29,7 +30,7 @@
 //! | `users` | retries as an ordinary user if the programs refuse to run as root |
 //! | `failures` | adds the kind of machine and the related step to each failure |
 //! | `story` | tells what happened to the value that was lost or duplicated |
-//! | `summary` | summarises what runs checked and excused |
+//! | `summary` | summarises what runs checked, and which failures they tolerated |
 //! | `used` | the notes and disks that a failing run leaves, and the host files that runs use |
 //! | `stalls` | describes where the threads of a failing run stalled |
 //! | `halted` | prints `gdb` commands for the processes of a halted run |
@@ -96,8 +97,8 @@ pub use self::{
     world::enter,
 };
 
-/// A run is stopped if simulated time hardly advances while the programs use a lot of CPU time. That amount is the
-/// run's real-time limit divided by this number, which gives 30 CPU seconds by default.
+/// A run is stopped if simulated time hardly advances while the programs use a lot of CPU time. The allowed CPU time is
+/// the run's real-time limit divided by this number, which gives 30 seconds by default.
 const STANDSTILL_DIVISOR: u32 = 20;
 
 /// The CPU time that programs may always use while simulated time stands still, however short the run's time limit is.
@@ -119,15 +120,15 @@ pub enum Purpose {
     Count,
     /// Record the file operations and log lines at which plans can inject faults.
     Recording,
-    /// Record the functions at which plans can hold threads.
+    /// Record the functions at which plans can suspend threads.
     RecordingFunctions,
-    /// Record which stall points of a test access only private memory, so that other runs can skip them.
+    /// Record which instructions of a test access only private memory, so that other runs do not stall threads there.
     RecordingPlaces,
     /// List the programs' functions, and find out which of them the plan reaches.
     Cover,
     /// List the host files that the system uses.
     ListFiles,
-    /// Start the system, and run the user's `learn` command.
+    /// Start the system, and run the user's `learn` command, whose output is the input for generating operations.
     Learn,
 }
 
@@ -136,11 +137,11 @@ pub enum Purpose {
 enum IsolatedRequest {
     /// Run a plan.
     Run(Box<Request<Job>>),
-    /// Run a node's `once` command, and return the disk that it leaves.
+    /// Run a node's `once` command, such as `initdb`, and return the disk that it leaves.
     Once(once::OnceRequest),
     /// Check whether the host files that a cache entry depends on are unchanged.
     Compare(cache::InputCheck),
-    /// Run the user's `generate` command.
+    /// Run the user's `generate` command, which prints the operations for one plan.
     Generate(generator::GenerateRequest),
 }
 
@@ -168,29 +169,33 @@ pub struct Job {
     coverage: counts::CoverageRequest,
     /// The commands that run the user's test, or the reason why it does not compile. `None` if the run has no test.
     compiled: Option<Result<TestCommands, CompileError>>,
-    /// The power loss that failed in a sweep, if this run repeats it as an ordinary step.
+    /// Set if this run confirms a failure that a `sweep` step found: the power loss that it repeats as an ordinary
+    /// step.
     swept: Option<sweeps::SweptPowerLoss>,
     /// The state that each `begin` step's operation produces if no fault interrupts it, as control runs found it.
     #[serde(rename = "foresight")]
     expected_state: ExpectedState,
     /// Overrides the system file's `recovery` time, for a control run that waits longer for a missing item.
     recovery_ns: Option<u64>,
-    /// The exits that this run allows because a control run attributed them to a watchdog. Each one is identified by
-    /// its site, which is the last part of its fingerprint.
+    /// The server exits that this run allows, because a control run showed that the server's own watchdog causes them
+    /// while a thread is suspended. Each one is identified by its site, which is the last part of its fingerprint.
     watchdogs: Vec<String>,
-    /// The stall points that this run skips because they access only private memory, or the reason why the recording
-    /// run could not find them.
+    /// The instructions at which this run stalls no thread, because they access only private memory. An error means
+    /// that the recording run that looks for them failed.
     private_places: Result<PrivateStallPoints, sharing::RecordingError>,
 }
 
 impl Job {
-    /// Prepares a job for `plan`. This can be slow: it runs `once` commands, compiles the test, records its stall
-    /// points and runs a control for each `begin` step, as far as the plan needs these.
+    /// Prepares a job for `plan`. This can be slow. Depending on the plan, it prepares the initial disks, compiles the
+    /// user's test, finds where to stall the test's threads, and performs a control run for each `begin` step, which
+    /// starts an operation that a fault may interrupt.
+    ///
+    /// `limit` is the real time that each of these runs, and the job's own run, may take.
     pub fn new(plan: &Plan<Installed>, purpose: Purpose, as_ordinary_user: bool, limit: Option<Duration>) -> Self {
         let disks = once::prepare_disks(plan, as_ordinary_user, limit);
         // These recording runs end after the faults, before the test would start.
         let ends_before_test = matches!(purpose, Purpose::Recording | Purpose::RecordingFunctions);
-        let test = plan.setup.test.as_ref().filter(|_| !ends_before_test);
+        let test = if ends_before_test { None } else { plan.setup.test.as_ref() };
         let mut job = Self {
             mask: secrets::Mask::default(),
             purpose,
@@ -210,8 +215,9 @@ impl Job {
         job
     }
 
-    /// Returns the job for a control run that finds the state after an operation. It reuses this job's disks, compiled
-    /// test and stall points. `expected_state` names the operation, and holds the states that are already known.
+    /// Returns the job for a control run, which finds the state that an operation produces if no fault interrupts it.
+    /// The new job reuses this job's prepared inputs, such as its disks. `expected_state` names the operation, and
+    /// holds the states that are already known.
     fn for_state_control(&self, expected_state: ExpectedState) -> Self {
         Self {
             mask: secrets::Mask::default(),
@@ -245,8 +251,8 @@ impl Job {
     /// process. That process must respond with a [`Cacheable`].
     pub fn run_cached<T: Serialize + DeserializeOwned>(mut self, plan: &Plan<Installed>) -> Result<T, RunError> {
         self.mask = secrets::Mask::for_system(&plan.setup);
-        // With the values of the variables filled in, the request holds everything that the process learns about the
-        // plan, so it can serve as the cache key.
+        // With the values of the variables filled in, the request holds everything that the isolated process learns
+        // about the plan, so the request can serve as the cache key.
         let setup = secrets::revealed(&plan.setup).map_err(RunError::missing_variables)?;
         let plan = Plan { setup, ..plan.clone() };
         let disks = self.disks.clone();
@@ -273,7 +279,7 @@ impl Job {
 
         world.cluster().limits.deadline = self.limit.and_then(|limit| Instant::now().checked_add(limit));
         // A test may legitimately compute for a long time without waiting for a timer, so it has no standstill limit.
-        let limit = self.limit.filter(|_| plan.setup.test.is_none());
+        let limit = if plan.setup.test.is_some() { None } else { self.limit };
         world.cluster().limits.standstill = limit.map(|limit| (limit / STANDSTILL_DIVISOR).max(STANDSTILL_MIN));
 
         world.cluster().losses.wanted.clone_from(&options.losses);
@@ -288,15 +294,16 @@ impl Job {
         Ok(world)
     }
 
-    /// Returns what the script needs besides the world: the initial disks, and the time at which to halt for a
-    /// debugger.
+    /// Returns the inputs for `script`, which takes the run through its phases: the initial disks, and the time at
+    /// which to halt for a debugger.
     fn script_inputs(&self, options: &RunOptions) -> ScriptInputs<'_> {
         ScriptInputs { disks: &self.disks, halt: options.stop_at_ns.map(Nanos) }
     }
 }
 
-/// Runs a plan in an isolated process, along with any control runs that its verdict depends on. The result's texts
-/// hide the values of secret variables. `limit` is the real time that each of these runs may take.
+/// Runs a plan in an isolated process, along with any control runs (reruns with a changed plan) that its verdict
+/// depends on. The result's texts hide the values of secret variables. `limit` is the real time that each of these runs
+/// may take.
 pub fn run_plan(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Duration>) -> RunResult {
     let mut result = run_with_controls(plan, options, limit);
     let mask = secrets::Mask::for_system(&plan.setup);
@@ -306,8 +313,9 @@ pub fn run_plan(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Dura
     result
 }
 
-/// Runs a plan, and then the control runs that settle a sweep's suspect, a possible setup mistake, or which steps the
-/// failure needs. The result may still contain secrets.
+/// Runs a plan, and then any control runs (reruns with a changed plan) that its result calls for. They confirm a
+/// failure that a `sweep` step found, tell a bug from a mistake in the system file, or show which steps the failure
+/// needs. The result may still contain secrets.
 fn run_with_controls(plan: &Plan<Installed>, options: &RunOptions, limit: Option<Duration>) -> RunResult {
     if let Err(error) = ensure_variables_and_images(plan) {
         return RunResult::harness(error.check_name(), error.to_string());
@@ -322,7 +330,8 @@ fn run_with_controls(plan: &Plan<Installed>, options: &RunOptions, limit: Option
             |loss: &sweeps::SweptPowerLoss| run_checked(&loss.to_ordinary_plan(plan), options, limit, Some(loss)).0;
         return sweeps::confirm_suspect(&suspect, run_power_loss);
     }
-    // If the host lacks something that the simulation needs, that explains the missing verdict best.
+    // If the host lacks something that the simulation needs, report that instead, because it is the likeliest reason
+    // why the run has no verdict.
     if result.verdict.class == Class::Harness
         && let Some(refusal) = machine::needs::refusal()
     {
@@ -346,10 +355,11 @@ fn run_with_controls(plan: &Plan<Installed>, options: &RunOptions, limit: Option
     result
 }
 
-/// Runs a plan to a verdict, and writes its event file if `options` ask for one. Also returns the questions that only
-/// further control runs can settle. `swept` is the sweep's power loss that `plan` repeats, if there is one.
+/// Runs a plan to a verdict, and writes its event file if `options` ask for one. Also returns the findings that the
+/// caller must still check with control runs. `swept` is set if `plan` repeats a power loss that failed in a `sweep`
+/// step.
 ///
-/// The plan is run again if its programs refuse root, if an exit came from a watchdog, or if the state after an
+/// The plan is run again if its programs refuse root, if a server's own watchdog made it exit, or if the state after an
 /// interrupted operation may depend on random numbers.
 fn run_checked(
     plan: &Plan<Installed>,
@@ -370,7 +380,8 @@ fn run_checked(
     })
 }
 
-/// Runs a plan with `recovery` instead of the system file's recovery time, to see whether a missing item is only late.
+/// Runs a plan with `recovery` instead of the system file's recovery time, to see whether data that seems to be lost,
+/// such as a job or a set element, only arrives late.
 pub fn run_with_recovery_time(plan: &Plan<Installed>, recovery: Nanos) -> RunResult {
     let (result, ()) = users::run_as_root_or_user(|as_ordinary_user| {
         let new_job = |plan: &_| Job {
@@ -386,8 +397,8 @@ pub fn run_with_recovery_time(plan: &Plan<Installed>, recovery: Nanos) -> RunRes
 /// Runs a plan. If a program exits during a long hold (a suspended thread), and a control run attributes that exit to
 /// the program's watchdog, runs the plan again with the exit allowed.
 ///
-/// Returns the last run of the plan, and the sites of the exits that it allowed. `new_job` creates the job for each
-/// run.
+/// Returns the last run of the plan, and the exits that it allowed, each identified by the last part of its
+/// fingerprint. `new_job` creates the job for each run.
 fn run_allowing_watchdogs(
     plan: &Plan<Installed>,
     options: &RunOptions,
@@ -431,7 +442,8 @@ pub fn enter(plan: &Plan<Installed>, request: &enter::EnterRequest) -> Result<bo
     ensure_variables_and_images(plan)?;
     users::try_as_root_or_user(|as_ordinary_user| {
         let new_job = |plan: &_| Job::new(plan, Purpose::Test, as_ordinary_user, None);
-        // The user must see the same run as `replay` shows, so first find the watchdog exits that it allows.
+        // The user must see the same run as `replay` shows, so first find the exits that `replay` would attribute to a
+        // watchdog and allow.
         let watchdogs = if watchdogs::may_trip(plan) {
             run_allowing_watchdogs(plan, &RunOptions::default(), new_job).1
         } else {
@@ -484,7 +496,7 @@ pub fn respond_and_exit(response: &impl Serialize) -> ! {
 }
 
 /// Returns the plan as the isolated process executes it: variables are replaced by their values, the job's user and
-/// recovery time apply, and the plan's `time` knob caps the system file's run time.
+/// recovery time apply, and the plan's `time` setting caps the system file's run time.
 ///
 /// Missing variables are ignored here, because [`ensure_variables_and_images`] reports them before the run.
 fn resolve_plan(plan: &Plan<Installed>, job: &Job) -> Plan<Installed> {

@@ -8,7 +8,7 @@
 //! * The host files that the programs look up are known only after the run. The entry stores them as [`Inputs`], and on
 //!   each hit, an isolated process compares them with the current files.
 //!
-//! The `store` module keeps the entries on disk.
+//! Nothing is cached if an input changes during the run. The `store` module keeps the entries on disk.
 
 mod store;
 
@@ -44,6 +44,7 @@ pub struct Cacheable<T> {
 
 /// A request to an isolated process that is sent only if the cache has no valid response to it.
 pub(super) struct CachedRequest<'a> {
+    /// The system under test. Its directory and its container mounts are part of the cache key.
     pub system: &'a SystemFile,
     /// The project files that programs see in `/here`.
     pub here: &'a [PathBuf],
@@ -83,7 +84,7 @@ impl CachedRequest<'_> {
         }
 
         let (response, bytes) = compute()?;
-        // If the host changed during the run, the response may not belong to the key.
+        // If the host changed during the run, the response may not match the snapshot in the key.
         if response.inputs.is_some() && self.host_snapshot() == Some(snapshot) {
             store.save(&key, &response, &bytes);
         }
@@ -108,7 +109,8 @@ impl CachedRequest<'_> {
     }
 
     /// Hashes the parts of the host that affect a run although no program looks them up, including everything that is
-    /// mounted into containers. Returns `None` if the mounts are too large, in which case nothing is cached.
+    /// mounted into containers. Returns `None` if the mounts are too large, in which case nothing is cached. The hash
+    /// goes into the cache key.
     fn host_snapshot(&self) -> Option<Snapshot> {
         let system = self.system;
         let project = Path::new(&system.directory);

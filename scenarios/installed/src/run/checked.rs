@@ -57,34 +57,36 @@ impl CheckedRun {
     }
 }
 
-/// The findings of a run that need a control run (a rerun with a changed plan) before the verdict is final. For a
-/// control run, it also carries the state that the control was asked to find.
+/// The findings of a run that need a control run (a rerun with a changed plan) before the verdict is final. If the run
+/// is itself a control that looks for the state after an operation, this also carries that state.
 #[derive(Default, Serialize, Deserialize)]
 pub struct OpenQuestions {
     /// A command failed that has never succeeded, so the cause may be a mistake in the system file instead of a bug.
     pub possible_mistake: Option<SuspectedMistake>,
-    /// The first simulated power loss whose disk state failed in a sweep. An ordinary power loss must confirm it.
+    /// The first power loss that failed among those that `sweep` steps tried by rewinding the disks. A run with an
+    /// ordinary power loss at the same time must confirm the failure.
     pub sweep_suspect: Option<sweeps::SweptPowerLoss>,
     /// A program exited cleanly while one of its threads was suspended for long, so its watchdog may have stopped it.
     pub exit_during_hold: Option<ExitDuringHold>,
-    /// The state after the operation of a `begin` step, if this run is the control that was asked to find it.
+    /// The outputs of the invariants after an uninterrupted operation. It is set only if this is the control run for a
+    /// `begin` step, which starts that operation.
     pub state_after_operation: Option<StateOutputs>,
 }
 
-/// How the script of a run ended. A violation is not included, because the recorder holds it.
+/// The outcome of taking a run through its phases. A violation is not included, because the event recorder holds it.
 struct ScriptEnd {
     /// Whether the run got through all of its phases.
     is_complete: bool,
-    /// The reason why the run has no verdict.
+    /// The error that left the run without a verdict, if any.
     failure: Option<Failure>,
     /// Set if the violation may be a mistake in the system file.
     possible_mistake: Option<SuspectedMistake>,
-    /// The first simulated power loss whose disk state failed in a sweep.
+    /// The first power loss that failed among those that `sweep` steps tried by rewinding the disks.
     sweep_suspect: Option<sweeps::SweptPowerLoss>,
 }
 
-/// File listings that a run's result needs from the host. They are read before the run, because creating the machines
-/// replaces this process's root file system.
+/// Lists of the host's files, which go into a run's result to say which files it used. They are read before the run,
+/// because creating the machines replaces this process's root file system.
 struct HostListings {
     /// The files in the directories of the system's first release and of the one that it upgrades to.
     releases: Releases,
@@ -101,8 +103,8 @@ struct HostListings {
 pub fn run_inside(original_plan: &Plan<Installed>, options: &RunOptions, job: &Job) -> Result<CheckedRun, Stop> {
     let plan = &resolve_plan(original_plan, job);
 
-    // Everything that needs the host's file system comes before `create_world`. That includes the transcript, which
-    // this process writes itself because it can be too large for memory.
+    // Everything that needs the host's file system comes before `create_world`. That includes the transcript of system
+    // calls, which this process writes itself because it can be too large for memory.
     let transcript = options.record.as_deref().map(create_file).transpose()?;
     let listings = HostListings {
         releases: Releases::list(&plan.setup.paths),
@@ -133,8 +135,8 @@ fn create_file(path: &Path) -> Result<File, Stop> {
     File::create(path).or_else(|error| fail("files", format!("cannot write {}: {error}", path.display())))
 }
 
-/// Takes the run through all of its phases. If it passes, checks that it tested enough, and then checks the disk states
-/// of its sweeps.
+/// Takes the run through all of its phases. If it passes, checks that it tested enough, and then tries the power losses
+/// that its `sweep` steps picked.
 fn run_script(world: &mut World<'_>, inputs: ScriptInputs<'_>) -> ScriptEnd {
     let played = script::run_all_phases(world, inputs);
     let mut end = ScriptEnd { is_complete: played.is_ok(), failure: None, possible_mistake: None, sweep_suspect: None };
@@ -161,7 +163,7 @@ fn run_script(world: &mut World<'_>, inputs: ScriptInputs<'_>) -> ScriptEnd {
 }
 
 /// Tells the user of the `enter` command how the run ended, and keeps executing their commands until they leave.
-/// Returns only if the simulation cannot continue, or if the run must be repeated as an ordinary user.
+/// Returns only with an error: either the simulation cannot continue, or the run must be repeated as an ordinary user.
 fn serve_user_after_run(world: &mut World<'_>, end: ScriptEnd) -> Failure {
     let outcome = match end.failure {
         Some(failure) if failure.check == users::NEEDS_USER => return failure,
@@ -172,8 +174,9 @@ fn serve_user_after_run(world: &mut World<'_>, end: ScriptEnd) -> Failure {
     enter::serve_after_run(world, &outcome)
 }
 
-/// Assembles the response for a run whose script has ended: the verdict, the evidence, the open questions and, after a
-/// violation, the notes and the disks.
+/// Assembles the isolated process's response after a run: the verdict, the counts of what the run did and checked, and
+/// the findings that need a control run. After a violation, it adds the nodes' disks, and notes for shrinking and
+/// explaining the failure.
 fn build_response(
     world: &mut World<'_>,
     original_plan: &Plan<Installed>,
@@ -201,7 +204,8 @@ fn build_response(
     let ended = Ended { steps: stamp.step, trace_hash, simulated_ns: stamp.time_ns, failure: end.failure };
     let mut result = RunResult::new(original_plan, ended, record);
     result.cases = workloads::test::cases(world);
-    // Real time determines where an endless loop is stopped, so two such runs agree only on the failure itself.
+    // Real time determines where an endless loop is stopped, so two such runs agree only on the failure itself. Clear
+    // the fields that would differ in a replay.
     if world.cluster().endless_loop().is_some() {
         result.verdict.step = 0;
         result.verdict.trace = 0;
@@ -235,7 +239,7 @@ fn build_response(
 }
 
 /// Collects what later commands need to shrink and explain a failure, such as the steps that took effect and the
-/// threads' delays. The caller fills in the notes that do not come from the world.
+/// threads' delays. The caller fills in `used`, `listing` and `swept`.
 fn failure_notes(world: &mut World<'_>) -> RunNotes {
     let stall_totals = world.cluster().stall_totals();
     let stalls = stalls::describe(world);

@@ -1,11 +1,11 @@
-//! Control runs: extra runs of a plan, usually with one possible cause removed, that show how to interpret the plan's
-//! own run. They work because runs are deterministic, so a control differs only in what was changed.
+//! Control runs: extra runs of a plan, usually with one possible cause removed, that show how to interpret the result
+//! of the original run. They work because runs are deterministic, so a control differs only in what was changed.
 //!
 //! | module | the question that its control settles |
 //! |---|---|
 //! | `blame` | Does a command fail because of a bug, or because of a mistake in the system file? |
 //! | `symptoms` | Does a failure need the steps that wait for the failure's own log line? |
-//! | `sweeps` | Does a disk state that failed in a sweep also fail after an ordinary power loss? |
+//! | `sweeps` | Does a failure that a `sweep` step found by rewinding the disks also follow an ordinary power loss? |
 //! | `expected_state` | Which state would an operation have produced if no crash had interrupted it? |
 //! | `watchdogs` | Did a program exit only because one of its threads was suspended for long? |
 

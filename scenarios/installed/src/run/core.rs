@@ -62,8 +62,10 @@ pub struct Core<'a> {
     pub machines: Machines<'a>,
     pub cluster: Cluster,
     pub recorder: Arc<EventRecorder<Installed>>,
-    /// Tracks which of the things that the system file declares, such as admin tables, this run exercised.
+    /// Tracks which of the things that the system file declares, such as admin commands, this run exercised. A pass
+    /// counts only if some run exercises each of them.
     pub obligations: ObligationTracker,
+    /// The details that are needed after the run to explain or shrink its failure.
     pub journal: Journal,
     /// The callbacks of a recording run, which see each event from the fault phase on. `None` in any other run.
     pub observer: Option<Observer<'a>>,
@@ -78,16 +80,17 @@ pub struct Core<'a> {
     agenda: BTreeMap<(u64, u64), Task>,
     /// The sequence number of the last task that was added to `agenda`.
     last_task_number: u64,
+    /// The steps whose awaited event has happened, and that have not run yet.
     due_steps: Arc<DueSteps>,
-    /// The machine of each step, by position: first the one on which its awaited fact happened, and then the one on
-    /// which it took effect.
+    /// The machine of each step, by position. While the step is due, it is the machine on which the awaited event
+    /// happened. After the step acted on a node, it is that node.
     step_hosts: BTreeMap<usize, usize>,
     /// The position and the simulated time of each step that took effect, in chronological order.
     effective_steps: Vec<(usize, u64)>,
-    /// The starts of each node's server.
+    /// For each node, how often its server has started, and with which release.
     starts: Vec<Starts>,
-    /// The lineages of the processes that were running when a node became ready, each with that node. Index 0 is for
-    /// the initial release, and 1 for the upgraded one.
+    /// The processes that were running when a node became ready, each as that node and the executables of the process
+    /// and its ancestors. Index 0 is for the initial release, and 1 for the upgraded one.
     ready_lineages: [BTreeSet<(usize, Lineage)>; 2],
     /// The failures, such as a server's next exit, that the checkers currently tolerate.
     excuses: ActiveExcuses,
@@ -106,6 +109,8 @@ struct Starts {
 }
 
 impl<'a> Core<'a> {
+    /// Creates the shared state for a run whose servers have not started yet. Fails if the event recorder cannot be
+    /// created.
     pub fn new(machines: Machines<'a>, mut cluster: Cluster, options: &RunOptions) -> Result<Self, Stop> {
         let Machines { plan, system, .. } = machines;
         let recorder = EventRecorder::new(plan, &Header::new(machines.names().to_vec(), ""), options)
@@ -153,7 +158,8 @@ impl Core<'_> {
         self.phase
     }
 
-    /// Moves the run to `phase`. The fault phase lets steps begin to wait, and its end drops the scheduled tasks.
+    /// Moves the run to `phase`. When the fault phase begins, the plan's steps start waiting for their events. When it
+    /// ends, the scheduled tasks are dropped.
     pub fn enter_phase(&mut self, phase: Phase) {
         self.phase = phase;
         self.show_phase();
@@ -197,7 +203,8 @@ impl Core<'_> {
 
     /// Makes the task that ends the fault phase due now, and gets the clients to drop their remaining work.
     pub fn end_fault_phase_early(&mut self) {
-        // The deadlines of the clients' orders are wall-clock times, so move their clocks past the planned end.
+        // Each batch of requests that a client has received expires at a wall-clock time. Move the clients' clocks past
+        // the planned end, so that all batches expire.
         let length_ns = i64::try_from(self.fault_phase_length.0).unwrap_or(i64::MAX);
         for client in self.machines.client(0)..self.machines.operator() {
             self.cluster.step_clock(client as HostId, length_ns);
@@ -253,7 +260,7 @@ impl Core<'_> {
         self.agenda.retain(|_, task| !should_cancel(*task));
     }
 
-    /// Removes and returns the next task that is due now. Steps whose awaited fact has happened come first.
+    /// Removes and returns the next task that is due now. Steps whose awaited event has happened come first.
     pub fn take_due(&mut self) -> Option<Task> {
         let due_step = self.due_steps.lock().pop_front();
         let now_ns = self.now_ns();
@@ -273,10 +280,12 @@ impl Core<'_> {
 
 /// The steps of the plan.
 impl Core<'_> {
-    /// Returns the node that the step at `position` means if it names none: the node on which its awaited fact
-    /// happened, or, for a step that follows another after a delay, the node of that other step.
+    /// Returns the default target of the plan step at `position`, which is the node on which its awaited event
+    /// happened. A step that follows another one after a delay inherits that step's node. Returns `None` if there is no
+    /// such node.
     pub fn implied_node(&self, position: usize) -> Option<usize> {
         let source = match self.plan.steps[position].when {
+            // Plans number their steps from 1.
             When::After { step, .. } => step as usize - 1,
             _ => position,
         };
@@ -377,13 +386,14 @@ impl Core<'_> {
     }
 
     /// Returns the lineage (the executables of a process and its ancestors) of each process that was running when a
-    /// node became ready, together with that node. `is_upgraded` selects the release that the node was running.
+    /// node became ready, together with that node. `is_upgraded` selects the release that the node was running. The run
+    /// uses them to check that each release's programs really ran.
     pub fn ready_lineages(&self, is_upgraded: bool) -> &BTreeSet<(usize, Lineage)> {
         &self.ready_lineages[usize::from(is_upgraded)]
     }
 
-    /// Returns the word for a machine in fingerprints: the name of its table, such as `db`, or `client`. An upgraded
-    /// node is `upgraded db`, because each release has its own bugs.
+    /// Returns the word for a machine in fingerprints: the name of its `[node.NAME]` table, such as `db`, or else
+    /// `client`. An upgraded node is `upgraded db`, because each release has its own bugs.
     pub fn machine_kind(&self, host: usize) -> String {
         match self.system.nodes.get(host) {
             Some(node) if self.is_upgraded(host) => format!("upgraded {}", node.kind),
@@ -397,7 +407,7 @@ impl Core<'_> {
 impl Core<'_> {
     /// Tells the checkers to tolerate the failures that `cause` explains on `nodes`, and counts that for the summary.
     pub fn excuse(&mut self, cause: ExcuseReason<'_>, nodes: &[usize]) {
-        // An empty disk only excuses the outputs of invariants.
+        // An empty disk relaxes only the checks of invariants, so without any there is nothing to record.
         if matches!(cause, ExcuseReason::EmptyDisk) && self.system.operator.invariants.is_empty() {
             return;
         }
@@ -422,7 +432,8 @@ impl Core<'_> {
         self.excuse_and_gap_counts.insert(Row::Gap(gap.into()), 1);
     }
 
-    /// Returns rows for the summary: how often the run tolerated each kind of failure, and what it could not check.
+    /// Returns the counters for the summary that is printed after the runs: how often the run tolerated each kind of
+    /// failure, and what it could not check.
     pub fn excuse_and_gap_counts(&self) -> &BTreeMap<Row, u64> {
         &self.excuse_and_gap_counts
     }
@@ -430,7 +441,8 @@ impl Core<'_> {
 
 /// Events and the log.
 impl Core<'_> {
-    /// Records a fact about a machine, such as a log line or an exit, as an event that happens now.
+    /// Records that something happened on a machine just now, such as a log line or an exit. The checkers and the
+    /// waiting steps see it as an event.
     pub fn record_fact(&mut self, host: usize, fact: Fact) {
         if let (Fact::Ready {}, Some(starts)) = (&fact, self.starts.get(host)) {
             let lineages = self.cluster.lineages(host as HostId).into_iter().map(|lineage| (host, lineage));
@@ -456,7 +468,7 @@ impl Core<'_> {
         self.record(host, time_ns, Body::Client(operation));
     }
 
-    /// Passes an event to everything that follows the run, including the checkers and the steps that wait for a fact.
+    /// Passes an event to everything that follows the run, including the checkers and the steps that wait for it.
     /// `time_ns` is the simulated time of the event, which may be in the past.
     pub fn record(&mut self, host: usize, time_ns: u64, body: Body<Installed>) {
         match &body {
@@ -475,7 +487,7 @@ impl Core<'_> {
         self.excuses.observe(host as NodeId, &body);
         self.journal.record(host, stamp, &body);
 
-        // The machines of the clients and the operator never restart.
+        // Only nodes restart. Any other machine counts as started once.
         let start_count = self.starts.get(host).map_or(1, |starts| starts.count);
         let is_operation = matches!(body, Body::Client(_));
         self.recorder.record(host as NodeId, start_count, stamp, body);

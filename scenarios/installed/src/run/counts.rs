@@ -21,8 +21,8 @@ use super::{
 };
 use crate::spec::Installed;
 
-/// The maximum number of times that a recording run notes entering the same function after the steps begin. It is
-/// limited because each entry costs two signals.
+/// The maximum number of entries into one function whose times a recording run keeps, once the plan's steps have begun.
+/// Later plans suspend threads at these entries. The number is limited because each entry costs two signals.
 pub const RECORDED_ENTRIES_MAX: u8 = 32;
 
 /// The error message for a system in which Reenact finds no functions, because none of its programs is compiled.
@@ -67,7 +67,7 @@ pub struct RunCoverage {
     pub left_out: BTreeSet<String>,
     /// Whether a checker reported a violation, which ended the run early.
     pub has_failed: bool,
-    /// The reason why the run has no verdict.
+    /// The message of the error that left the run without a verdict, if any.
     pub problem: Option<String>,
     /// Whether the programs seem to refuse root, so that the run should be repeated as an ordinary user.
     needs_user: bool,
@@ -84,7 +84,10 @@ pub struct FunctionInfo {
     pub is_named: bool,
     /// The function's other symbols. Steps accept these too.
     pub aliases: Vec<String>,
+    /// The address of the function's entry in its file. [`RunCoverage::reached`] identifies functions by it.
     pub address: u64,
+    /// The function's Go package, Rust module or C++ namespace. In C, it is the source file, or else the first word of
+    /// the function's name.
     pub package: String,
     /// The source file and the line number, if they are known.
     pub source: Option<(String, u32)>,
@@ -113,8 +116,8 @@ pub struct FunctionEntryTimes {
     pub times_ns: Vec<u64>,
 }
 
-/// Runs a plan in an isolated process, and returns the functions that it reached. If the system does not start, a
-/// control run checks whether the breakpoints are to blame, and the result's `problem` then says so.
+/// Runs a plan in an isolated process, and returns the functions that it reached. If the system does not start, this
+/// runs the plan again without breakpoints. If it starts then, the result's `problem` blames the breakpoints.
 pub fn run_coverage(plan: &Plan<Installed>, request: &CoverageRequest) -> RunCoverage {
     let from_error = |error: RunError| RunCoverage { problem: Some(error.to_string()), ..RunCoverage::default() };
     if let Err(error) = ensure_variables_and_images(plan) {
@@ -209,8 +212,8 @@ fn describe_functions(file: &CodeFile) -> Vec<FunctionInfo> {
     description.functions.iter().filter(|function| function.role != Role::Wrapper).map(describe).collect()
 }
 
-/// Executes a recording run with breakpoints in this isolated process. Returns how it ended, and when each function was
-/// entered, by name.
+/// Runs a plan with a breakpoint at each function in this isolated process, so that the search can learn where to
+/// suspend threads. Returns how the run ended, and when each function was entered, by name.
 ///
 /// A program that checks its own code may not start with breakpoints. That is not an error, and yields no functions.
 pub fn record_functions_inside(

@@ -9,18 +9,19 @@ use harness::{
 use super::core::Core;
 use crate::spec::steps::Action;
 
-/// Sets the machine kind and the number of the related step in each failure of `record`. It does nothing if the run had
-/// no violation.
+/// Sets the machine kind and the number of the related step in each failure of `record`, which holds what the event
+/// recorder collected during the run. It does nothing if the run had no violation.
 pub fn add_machine_kind_and_step(core: &Core<'_>, record: &mut Record) {
     let Some(violation) = &record.run.violation else { return };
-    // A crash can be reported at the end of the run. Its violation has the time of the crash, so later steps drop out.
+    // A crash may be reported only at the end of the run. Its violation still has the time of the crash, so the steps
+    // after the crash are left out.
     let effective_steps: Vec<usize> = core.effective_steps_until(violation.time_ns).collect();
 
     for failure in &mut record.failures {
-        let about = &mut failure.details;
-        let node = core.system.nodes.iter().position(|node| about.machine.as_ref() == Some(&node.name));
-        about.machine_kind = node.map(|node| core.system.nodes[node].kind.clone());
-        about.step = related_step(core, &effective_steps, about, node).map(|position| position + 1);
+        let details = &mut failure.details;
+        let node = core.system.nodes.iter().position(|node| details.machine.as_ref() == Some(&node.name));
+        details.machine_kind = node.map(|node| core.system.nodes[node].kind.clone());
+        details.step = related_step(core, &effective_steps, details, node).map(|position| position + 1);
     }
 }
 
@@ -31,14 +32,14 @@ pub fn add_machine_kind_and_step(core: &Core<'_>, record: &mut Record) {
 fn related_step(
     core: &Core<'_>,
     effective_steps: &[usize],
-    about: &FailureDetails,
+    details: &FailureDetails,
     node: Option<usize>,
 ) -> Option<usize> {
     let action = |position: usize| &core.plan.steps[position].action;
     let latest_first =
         || effective_steps.iter().rev().copied().filter(|position| !action(*position).step_kind().is_passive());
 
-    let admin_subject = about.subject.as_ref().filter(|subject| subject.kind == SubjectKind::Admin);
+    let admin_subject = details.subject.as_ref().filter(|subject| subject.kind == SubjectKind::Admin);
     let failing_admin = admin_subject.map(|subject| &subject.name);
     let starts_failing_admin =
         |position: &usize| matches!(action(*position), Action::Admin { name, .. } if Some(name) == failing_admin);

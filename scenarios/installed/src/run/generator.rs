@@ -48,8 +48,8 @@ impl<'a> GeneratorCommands<'a> {
     }
 }
 
-/// Returns the output of the user's `learn` command for the system of `plan`, which has no steps. It comes from the
-/// cache if possible.
+/// Returns the output of the user's `learn` command, which inspects the running system so that `generate` can produce
+/// operations for it. `plan` provides the system, and has no steps. The output comes from the cache if possible.
 pub fn learn(plan: &Plan<Installed>) -> Output {
     images::fetch(&plan.setup).map_err(RunError::missing_images)?;
     users::try_as_root_or_user(|as_ordinary_user| {
@@ -73,8 +73,8 @@ pub fn learn_inside(plan: &Plan<Installed>, job: &Job) -> Cacheable<Output> {
         Ok(output) => Ok(job.mask.hide(&job.mask.with_references(&output))),
         Err(stop) => Err(learn_error(&mut world, stop).masked(&job.mask)),
     };
-    let inputs = world.cluster().inputs().filter(|_| value.is_ok());
-    Cacheable { value, inputs }
+    let inputs = world.cluster().inputs();
+    if value.is_ok() { Cacheable { value, inputs } } else { Cacheable { value, inputs: None } }
 }
 
 /// Converts the reason why the run for the `learn` command ended early into an error for the user.
@@ -88,8 +88,8 @@ fn learn_error(world: &mut World<'_>, stop: Stop) -> RunError {
     }
 }
 
-/// Runs the user's `generate` command with the seed of `plan`, which has no steps, and with `learned` as its input. The
-/// output may contain secrets, but an error does not.
+/// Runs the user's `generate` command with the seed of `plan`, which has no steps, and with `learned` as its input.
+/// Returns the operations that it printed. They may contain secrets, but an error does not.
 pub fn generate(plan: &Plan<Installed>, learned: &str) -> Output {
     images::fetch(&plan.setup).map_err(RunError::missing_images)?;
     let revealed = Plan { setup: secrets::revealed(&plan.setup).map_err(RunError::missing_variables)?, ..plan.clone() };
@@ -108,7 +108,8 @@ pub fn serve(request: &GenerateRequest) -> ! {
     super::respond_and_exit(&generate_inside(request).map_err(RunError::from))
 }
 
-/// Creates the machines, without starting any server, and runs the user's `generate` command on them.
+/// Creates the machines, without starting any server, runs the user's `generate` command on them, and returns the
+/// operations that it printed.
 fn generate_inside(request: &GenerateRequest) -> Result<String, Stop> {
     let plan = Plan::<Installed>::parse(&request.plan, &Vocabulary::of::<Installed>());
     let plan = plan.or_else(|error| fail("plan", error.to_string()))?;
@@ -120,11 +121,12 @@ fn generate_inside(request: &GenerateRequest) -> Result<String, Stop> {
     run_command(&mut world, "generate", command, &request.learned)
 }
 
-/// Runs `command` on the operator's machine with `input` as its standard input, and returns its output. `key` is the
-/// command's key in the system file, for the error message.
+/// Runs `command` on the machine for admin commands, with `input` as its standard input, and returns its output. `key`
+/// is the command's key in the system file, for the error message.
 fn run_command(world: &mut World<'_>, key: &str, command: &str, input: &str) -> Result<String, Stop> {
     world.cluster().limits.deadline = Instant::now().checked_add(Installed::RUN_TIMEOUT);
-    let mut program = client_shell_program(world.machines(), command, 0);
+    let client_number = 0;
+    let mut program = client_shell_program(world.machines(), command, client_number);
     input.clone_into(&mut program.input);
     let output = world.run_command(world.machines().operator(), &program, SETUP_TIMEOUT)?;
     output.or_else(|why| fail("operations", format!("`{key}` fails: {why}")))

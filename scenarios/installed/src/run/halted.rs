@@ -38,6 +38,7 @@ pub fn print_gdb_commands_when_halted(at: Nanos) {
     let script =
         fs::create_dir_all(GDB_SCRIPT_DIRECTORY).and_then(|()| fs::write(GDB_SCRIPT_PATH, include_str!("stack.gdb")));
     let script_option = if script.is_ok() { format!(" -x {GDB_SCRIPT_PATH}") } else { String::new() };
+    // Print only the headline. The commands below also name the script and the machine.
     say(at, &[]);
 
     let mut commands = String::new();

@@ -18,14 +18,14 @@ use super::{
 };
 use crate::spec::Installed;
 
-/// The checks that can fail because of the host's load or memory. The same run may pass the next time, so a recording
-/// run that fails one of them is not cached.
+/// The codes of the errors that the host's load or memory can cause. The same run may succeed the next time, so a
+/// recording run that ends with one of them is not cached.
 const HOST_DEPENDENT_CHECKS: [&str; 4] = [RUN_TIMEOUT, "machine", DISK_SPACE, "files"];
 
 /// The simulated time for which a recording run continues after its steps have ended.
 const RECORDING_TAIL: Nanos = Nanos::secs(1);
 
-/// How a recording run ended.
+/// How a recording run ended. Such a run collects the events at which later plans inject faults.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RecordingOutcome {
     /// The run ended without a failure.
@@ -33,7 +33,8 @@ pub enum RecordingOutcome {
     Ended,
     /// A checker reported a violation with this fingerprint.
     Violated(String),
-    /// The run ended without a verdict after its setup succeeded. The reason, which is given, depends only on the plan.
+    /// The run ended without a verdict after its setup succeeded. The text is the reason, which depends only on the
+    /// plan.
     Stopped(String),
     /// The programs seem to refuse root, so the run should be repeated as an ordinary user.
     NeedsUser,
@@ -52,8 +53,8 @@ pub struct Measurement {
     pub faults: u64,
 }
 
-/// Executes a recording run in this isolated process, and passes its events to `observer`. The run ends one simulated
-/// second after its steps, without the recovery and the final checks.
+/// Executes a recording run in this isolated process, and passes its events to `observer`, so that later plans can
+/// inject faults at them. The run ends one simulated second after its steps, without the recovery and the final checks.
 pub fn record_events_inside(plan: &Plan<Installed>, job: &Job, observer: Observer<'_>) -> RecordingOutcome {
     let options = RunOptions::default();
     let mut world = match job.create_world(plan, &options) {
@@ -107,7 +108,8 @@ pub fn measure(plan: &Plan<Installed>, job: &Job) -> Result<Measurement, RunErro
     let options = RunOptions::default();
     let mut world = job.create_world(plan, &options)?;
     let played = script::run_all_phases(&mut world, job.script_inputs(&options));
-    // A campaign also pays for the runs that its faults end early, so these count when measuring random plans.
+    // In a real search, a run that its faults end early costs CPU time too. So such a run is not an error when
+    // measuring random plans.
     let may_end_early = matches!(job.purpose, Purpose::Count) && world.phase() >= Phase::Work;
     if !may_end_early {
         played?;

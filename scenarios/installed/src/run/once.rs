@@ -36,8 +36,11 @@ use super::{
 };
 use crate::spec::{Installed, SystemFile, kernel, machines::Machines, secrets, settings::Variables};
 
-/// Everything that determines the disk that a `once` command prepares, apart from the host's files. It is the key under
-/// which the disk is reused. It contains the values of secret variables.
+/// The user ID of root on the simulated machines.
+const ROOT_UID: u32 = 0;
+
+/// Everything that determines the disk that a node's one-time setup command (`once`) prepares, apart from the host's
+/// files. It is the key under which the disk is reused. It contains the values of secret variables.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 struct Recipe {
     /// The arguments of the shell that runs the command.
@@ -46,11 +49,12 @@ struct Recipe {
     machine: OnceMachine,
 }
 
-/// The simulated machine on which a `once` command runs.
+/// The simulated machine on which a node's one-time setup command (`once`) runs.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 enum OnceMachine {
     /// For a node without a container image: the only machine of an otherwise empty cluster.
-    Alone {
+    #[serde(rename = "Alone")]
+    WithoutImage {
         /// The ID of the user who runs the command.
         user: u32,
         /// The limit on the total size of all files, in bytes.
@@ -59,6 +63,7 @@ enum OnceMachine {
         kernel: u32,
         /// Whether `epoll_ctl` wakes the threads that are in `epoll_wait`.
         has_epoll_wakes: bool,
+        /// The date at which the machine's clock starts, or 0 for the default.
         date_ns: u64,
     },
     /// For a node with a container image: that node's machine. It sees the other machines' names and shares volumes
@@ -66,7 +71,7 @@ enum OnceMachine {
     InImage { plan: String, node: usize },
 }
 
-/// Asks an isolated process to run a `once` command, and to return the disk that it leaves.
+/// Asks an isolated process to run a node's one-time setup command (`once`), and to return the disk that it leaves.
 #[derive(Serialize, Deserialize)]
 pub struct OnceRequest {
     recipe: Recipe,
@@ -76,19 +81,19 @@ pub struct OnceRequest {
     limit: Duration,
 }
 
-/// The JSON part of the response to a [`OnceRequest`]: the host files that the command used, and the lines that it sent
-/// through an assertion SDK. The disk follows as raw bytes.
+/// The JSON part of the response to a [`OnceRequest`]: the host files that the setup command used, and the messages
+/// that it sent through an Antithesis SDK. The disk follows as raw bytes.
 type UsedFilesAndSdkLines = (Vec<PathBuf>, Vec<String>);
 
-/// Everything that a successful `once` command leaves behind.
+/// Everything that a node's one-time setup command (`once`) leaves behind if it succeeds.
 struct OnceOutput {
-    /// The host files that the command used, its SDK lines, and the inputs that the cache must check.
+    /// The host files that the command used, its Antithesis SDK messages, and the inputs that the cache must check.
     response: Cacheable<UsedFilesAndSdkLines>,
     disk: Image,
 }
 
-/// Returns the initial disk for each kind of node in `plan` that has a `once` command. It runs the commands whose disks
-/// are neither in this process's memory nor in the cache, each within the real time `limit`.
+/// Returns the initial disk for each kind of node in `plan` that has a one-time setup command (`once`). It runs the
+/// commands whose disks are neither in this process's memory nor in the cache, each within the real time `limit`.
 pub fn prepare_disks(plan: &Plan<Installed>, as_ordinary_user: bool, limit: Option<Duration>) -> PreparedDisks {
     let mut disks = PreparedDisks::new();
     if plan.setup.nodes.iter().all(|node| node.once.is_none()) {
@@ -108,8 +113,9 @@ pub fn prepare_disks(plan: &Plan<Installed>, as_ordinary_user: bool, limit: Opti
     disks
 }
 
-/// Returns the recipe for the disk of `node`, and the system in which its `once` command runs. Returns `None` if the
-/// node has no such command. `system` is that of `plan`, with its variables and its user filled in.
+/// Returns everything that determines the initial disk of `node`, and the system in which the node's `once` command
+/// prepares that disk. Returns `None` if the node has no such command. `system` is the system file of `plan`, with its
+/// variables and its user filled in.
 fn recipe_for_node(plan: &Plan<Installed>, system: &SystemFile, node: usize) -> Option<(Recipe, SystemFile)> {
     let Program { arguments, environment, .. } = commands::once_program(system, node)?;
     let login = &system.nodes[node].login;
@@ -118,12 +124,13 @@ fn recipe_for_node(plan: &Plan<Installed>, system: &SystemFile, node: usize) -> 
     if login.container.is_some() {
         // The values of `choices` reach the command only through its own variables, which are in the recipe. Leaving
         // them out of the system lets plans with different values share a disk.
-        let plan = Plan { knobs, ..Plan::<Installed>::new(HAND_WRITTEN, 0, system.with_only_counts()) };
+        let seed = 0;
+        let plan = Plan { knobs, ..Plan::<Installed>::new(HAND_WRITTEN, seed, system.with_only_counts()) };
         let machine = OnceMachine::InImage { plan: plan.to_string(), node };
         return Some((Recipe { arguments, environment, machine }, plan.setup));
     }
 
-    let machine = OnceMachine::Alone {
+    let machine = OnceMachine::WithoutImage {
         user: login.user,
         disk_space: system.limits.disk_space.0,
         kernel: kernel::version(&knobs),
@@ -184,7 +191,7 @@ fn run_inside(OnceRequest { recipe, here, limit }: OnceRequest) -> Result<OnceOu
     let Recipe { arguments, environment, machine } = recipe;
     let program = Program { arguments, environment, ..Program::shell("", "") };
     match machine {
-        OnceMachine::Alone { user, disk_space, kernel, has_epoll_wakes, date_ns } => {
+        OnceMachine::WithoutImage { user, disk_space, kernel, has_epoll_wakes, date_ns } => {
             let mut cluster = Cluster::new(BootOptions::default(), &here)?;
             cluster.limits.space = Some(disk_space);
             cluster.set_kernel_version(kernel);
@@ -212,7 +219,7 @@ fn run_on_single_machine(
     // Root first hands the working directory over to the user.
     let mut sdk_lines = Vec::new();
     let chown = Program::shell(&format!("chown {user}:{user} ."), "");
-    run_to_completion(&mut cluster, host, &chown, 0, &mut sdk_lines)?;
+    run_to_completion(&mut cluster, host, &chown, ROOT_UID, &mut sdk_lines)?;
     run_to_completion(&mut cluster, host, &program, user, &mut sdk_lines)?;
     cluster.kill(host);
     sdk_lines.extend(cluster.take_notes().into_iter().map(|note| note.line));
@@ -267,6 +274,7 @@ fn run_to_completion(
     let id = cluster.start_as(host, program, user)?;
     while cluster.now_ns() < deadline_ns {
         cluster.go_on(deadline_ns)?;
+        // Processes that a signal killed are ignored. Only the program's own exit status counts.
         drop(cluster.take_deaths());
         sdk_lines.extend(cluster.take_notes().into_iter().map(|note| note.line));
 

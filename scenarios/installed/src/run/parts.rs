@@ -1,4 +1,5 @@
-//! The components of a run. Each one owns its state and borrows the core.
+//! The components of a run. Each one owns its state, and borrows [`Core`](super::core::Core), the state that all of
+//! them share.
 //!
 //! A part never advances simulated time. The loop in `run/world` does that, and calls the parts when something happens.
 //!
@@ -9,19 +10,19 @@
 //! | `containers` | builds the file systems of machines that have a container image, and runs programs in them |
 //! | `disks` | gives nodes the disks that their `once` commands prepared |
 //! | `forks` | starts Python scripts by forking an interpreter that is already running |
-//! | `logs` | reads program output and log files, looks for alarms, and limits their size |
+//! | `logs` | reads program output and log files, looks for forbidden texts, and limits their size |
 //! | `faults` | tracks the active faults, such as partitions, and applies them to the cluster |
 //! | `delays` | delays and stalls threads, as a busy host would |
 //! | `sweep` | saves the disk histories at `sweep` steps, and picks the times of the power losses to try |
-//! | `breakpoints` | serves the steps that wait for a function, and counts function entries |
-//! | `calls` | serves the steps that wait for a system call, and makes that call fail |
-//! | `pairs` | records which activities happened under which cluster conditions |
+//! | `breakpoints` | triggers the steps that wait for a function, and counts function entries |
+//! | `calls` | triggers the steps that wait for a system call, and makes that call fail |
+//! | `pairs` | records which combinations occurred, such as a restart during a partition, for coverage reports |
 //! | `throttle` | slows the network while programs send messages in a tight loop |
 //! | `traffic` | ranks the nodes by how much they send |
 //! | `servers` | starts and stops the programs under test, and classifies their exits and crashes |
 //! | `missing_files` | explains how a file disappeared, if a server's error says that it is missing |
-//! | `clients` | runs the client programs of all workloads, sends them orders and counts their operations |
-//! | `successes` | decides whether each client function kept succeeding after the trial |
+//! | `clients` | runs the client programs of all workloads, tells them which operations to perform, and counts those |
+//! | `successes` | decides whether each client operation, such as `write`, still worked after the fault-free first phase |
 //! | `operator` | queues the admin steps, and tracks the admin commands that are running |
 //! | `invariants` | runs the invariants' commands in the background during the fault phase |
 //! | `assertions` | handles the messages that programs send through the Antithesis SDKs |

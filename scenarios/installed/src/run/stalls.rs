@@ -45,8 +45,10 @@ struct StallDescription {
     tid: u32,
     /// The thread's name, which is usually that of its program.
     thread: String,
+    /// The point at which the thread stalled.
     site: Site,
-    /// The IDs of the other threads that ran during the stall, each with the sites that it passed.
+    /// The IDs of the other threads that ran during the stall, each with the code locations or system calls that it
+    /// passed.
     meanwhile: Vec<(u32, Vec<Site>)>,
 }
 
@@ -85,8 +87,9 @@ pub(super) fn describe(world: &mut World<'_>) -> Stalls {
     Stalls { count, described: stalls.into_iter().map(describe_stall).collect() }
 }
 
-/// Groups the sites that threads passed during a stall by thread ID, in order of first appearance and without
-/// duplicates. If any of the sites is in the program's code, all others, such as system calls, are dropped.
+/// Groups the sites (code locations and system calls) that other threads passed during a stall by thread ID, in order
+/// of first appearance and without duplicates. If any of the sites is in the program's code, all others, such as system
+/// calls, are dropped.
 fn group_by_thread(passed: Vec<(u32, cluster::Site)>) -> Vec<(u32, Vec<Site>)> {
     let mut threads: Vec<(u32, Vec<Site>)> = Vec::new();
     for (tid, site) in passed {
@@ -111,8 +114,8 @@ fn group_by_thread(passed: Vec<(u32, cluster::Site)>) -> Vec<(u32, Vec<Site>)> {
 impl Stalls {
     /// Returns the section of a failure report that lists the stalls.
     ///
-    /// If there are too many to describe, it only gives their number. If the plan also `has_steps`, it is empty,
-    /// because the steps are the more likely cause.
+    /// If there are too many stalls to describe, the section only gives their number. If, in addition, the plan has
+    /// steps (`has_steps`), the section is empty, because the steps are the more likely cause.
     pub fn lines(&self, has_steps: bool) -> Vec<String> {
         let count = self.count;
         let are_too_many = self.described.is_empty();

@@ -33,7 +33,8 @@ const FAULTS_SHOWN_MAX: usize = 6;
 const TERMINATING_STEPS: [StepKind; 5] =
     [StepKind::Kill, StepKind::PowerLoss, StepKind::Restart, StepKind::KillProcess, StepKind::Upgrade];
 
-/// One event in the story of a lost or duplicated item.
+/// One line in the section of a failure report that tells what happened to a lost or duplicated item, such as a key's
+/// value.
 struct StoryLine {
     /// The simulated time of the event.
     at_ns: u64,
@@ -62,7 +63,8 @@ struct WriteLoss {
     unsynced: u64,
 }
 
-/// How closely a fault is related to the lost or duplicated item. The likeliest cause sorts first.
+/// How closely a fault is related to the item, such as a key's value, that was lost or duplicated. The likeliest cause
+/// sorts first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Distance {
     /// The fault terminated a process on a machine that had the item.
@@ -75,8 +77,9 @@ enum Distance {
     Elsewhere,
 }
 
-/// If the run's first failure is about a lost or duplicated item, adds that item's story to `record`, and ranks the
-/// faults as suspects. It does nothing unless the run is collecting a story for a report.
+/// Adds to `record` the report section that tells what happened to a lost or duplicated item, such as a key's value,
+/// and ranks the faults by how likely they caused that. It does nothing unless the run produces a report, and its first
+/// failure is about such an item. `mask` hides secrets in quoted log lines.
 pub fn add_item_story(core: &Core<'_>, mask: &Mask, record: &mut Record) {
     let Some(story) = &mut record.story else { return };
     let Some(violation) = &record.run.violation else { return };
@@ -177,7 +180,8 @@ fn write_loss_at(core: &Core<'_>, at_ns: u64, node: Option<usize>) -> Option<Wri
 
 impl Fault {
     /// Ranks the fault as a cause of the item's loss or duplication. `holders` are the machines that had the item, and
-    /// `since_ns` is the last time at which it was known to be correct. An earlier crash does not count as a crash.
+    /// `since_ns` is the last time at which it was known to be correct. A crash before that time ranks like any other
+    /// fault, because the item survived it.
     fn distance(&self, holders: &BTreeSet<usize>, since_ns: u64) -> Distance {
         // A network fault targets no single machine.
         let Some(node) = self.node else { return Distance::NearItem };

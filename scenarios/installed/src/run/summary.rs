@@ -1,5 +1,5 @@
-//! Summarises a set of runs for the user: how the client operations ended, how much each checker checked, what was
-//! excused, and what could not be checked.
+//! Summarises a set of runs for the user: how the client operations ended, how much each checker checked, which
+//! failures were tolerated (*excused*), and what could not be checked.
 //!
 //! Each run reports its numbers as evidence rows. The harness adds up the rows of all runs, and [`lines`] turns the
 //! totals into text.
@@ -20,7 +20,8 @@ use crate::{
 };
 
 /// Returns the counts that one finished run contributes to the summary: its operations by outcome, the number of items
-/// that each checker checked, its excuses and gaps, its assertions, and the disk states that its sweeps checked.
+/// that each checker checked, the failures that it tolerated, the things that it could not check, its assertions, and
+/// the power losses that its `sweep` steps tried.
 pub(super) fn evidence_rows(world: &mut World<'_>) -> Vec<(Row, u64)> {
     let total = |count: fn(&OperationCounts) -> u64| world.clients().counts().values().map(count).sum();
     let mut rows = vec![
@@ -41,8 +42,8 @@ pub(super) fn evidence_rows(world: &mut World<'_>) -> Vec<(Row, u64)> {
     rows
 }
 
-/// Returns the summary that is printed after a set of runs: what they checked, what they excused, and what they could
-/// not check. `coverage` and `evidence` are the totals over all of the runs.
+/// Returns the summary that is printed after a set of runs: what they checked, which failures they tolerated, and what
+/// they could not check. `coverage` and `evidence` are the totals over all of the runs.
 pub fn lines(system: &SystemFile, coverage: &Coverage, evidence: &Evidence) -> Vec<String> {
     let mut lines = checked_lines(system, coverage, evidence);
     lines.extend(harness::properties::summary_lines(evidence));

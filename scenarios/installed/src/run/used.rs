@@ -52,7 +52,8 @@ pub struct RunNotes {
     pub has_lost_writes: bool,
     /// The number of system calls, and the simulated nanoseconds, from the end of the faults to the end of the run.
     pub recovery: (u64, u64),
-    /// For a passing run: the kinds of state lines that it compared, as pairs of an invariant's name and a kind.
+    /// For a passing run: which kinds of output lines it compared before and after faults, as pairs of an invariant's
+    /// name and a kind of line. A later pass of a saved plan must compare the kind that failed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub compared: Vec<(String, String)>,
     /// The function in which a program crashed, if that crash is the run's failure.
@@ -67,7 +68,8 @@ pub struct RunNotes {
     pub groups_of_delays: [u64; GROUPINGS],
     /// Where the threads stalled, for the failure report.
     pub stalls: Stalls,
-    /// The power loss that failed in a sweep, if this run repeated it as an ordinary step.
+    /// Set if this run confirmed a failure that a `sweep` step found: the power loss that it repeated as an ordinary
+    /// step.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub swept: Option<sweeps::SweptPowerLoss>,
     /// The output of the user's own test, if the system file has one.
@@ -102,8 +104,8 @@ pub fn files_used_by_system(system: &SystemFile) -> Vec<String> {
     names
 }
 
-/// Returns the names of the existing files, in the project or in a release directory, that match a word in the text of
-/// the system file.
+/// Returns the names of the existing files that the system file mentions: those in the project, or in the directory of
+/// a release under test, whose path is a word in its text.
 fn mentioned_files(system: &SystemFile) -> Vec<String> {
     // Skip comments, because they may mention any file.
     let lines =

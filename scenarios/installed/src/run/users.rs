@@ -9,18 +9,19 @@ use harness::{result::RunResult, run::Failure};
 use super::{RunError, world::World};
 use crate::spec::SystemFile;
 
-/// The check name for a failed start that running as root may have caused. It tells the caller to retry as an ordinary
+/// The error code for a failed start that running as root may have caused. It tells the caller to retry as an ordinary
 /// user, and appears in reports only if the system does not start as that user either.
 pub const NEEDS_USER: &str = "system-starts-as-root";
 
-/// The names of the checks that fail if a server does not start, or if the client's setup command fails.
+/// The error codes for a server that does not start, and for a client's setup command that fails. Running as root can
+/// cause both.
 const STARTUP_CHECKS: [&str; 2] = ["system-starts", "client-setup"];
 
 /// The user ID of the account `user` on the simulated machines, under which programs run if they refuse root.
 const ORDINARY_USER_ID: u32 = 1000;
 
 /// Calls `run(false)` to run as root, and then `run(true)` to run as an ordinary user if the programs seem to refuse
-/// root. If the system does not start as that user either, returns the first attempt.
+/// root. If the system does not start as that user either, returns the first attempt, and otherwise the last one.
 pub fn run_as_root_or_user<T>(run: impl Fn(bool) -> (RunResult, T)) -> (RunResult, T) {
     let as_root = run(false);
     if as_root.0.verdict.check != NEEDS_USER {
@@ -51,8 +52,9 @@ pub fn apply_user(mut system: SystemFile, as_ordinary_user: bool) -> SystemFile 
     system
 }
 
-/// Changes the check of a startup failure to [`NEEDS_USER`] if running as root may be its cause: a program complained
-/// about root or a permission, and every node runs as root and outside a container. Other failures are returned as is.
+/// Changes the error code of a startup failure to [`NEEDS_USER`] if running as root may be its cause: a program
+/// complained about root or a permission, and every node runs as root and outside a container. Other failures are
+/// returned as is.
 pub fn flag_root_refusal(world: &World<'_>, failure: Failure) -> Failure {
     let all_run_as_root =
         world.system().nodes.iter().all(|node| node.login.user == 0 && node.login.container.is_none());

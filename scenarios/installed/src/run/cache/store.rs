@@ -107,8 +107,8 @@ impl Store {
         Some((value, contents))
     }
 
-    /// Writes the entry `key`, and evicts old entries to make up for it. An entry that is too large or cannot be
-    /// written is silently dropped.
+    /// Writes the entry `key`, and then evicts old entries if the cache exceeds its size limit. An entry that is too
+    /// large or cannot be written is silently dropped.
     pub fn save(&self, key: &str, value: &impl Serialize, raw_bytes: &[u8]) {
         let json_line = serde_json::to_string(value).expect("an entry is plain data") + "\n";
         let parts = [json_line.as_bytes(), raw_bytes, &checksum(key, json_line.as_bytes(), raw_bytes)];

@@ -2,6 +2,8 @@
 //!
 //! A control run tries the command again without faults. If it works there, the system is to blame, and the violation
 //! stands. If it fails there too, the system file is to blame, and the run has no verdict.
+//!
+//! Whether an admin step has ever succeeded is tracked separately for each machine that the plan names.
 
 use harness::{
     Plan,
@@ -22,17 +24,18 @@ use crate::{
 /// blamed. One is not enough, because a race can make the command fail without any fault.
 const ADMIN_CONTROL_SEEDS: u64 = 3;
 
-/// The simulated run time of a control that runs only one admin command. Querying the role that the command targets may
-/// take five seconds.
+/// The simulated run time of a control run that retries one admin command without faults. It leaves time to find the
+/// machine that the command targets, such as the leader, which may take five seconds.
 const ADMIN_CONTROL_TIME: Nanos = Nanos::secs(6);
 
-/// Returns the final result of a run that failed in a command that has never succeeded.
+/// Decides whether a command that failed, and has never succeeded, reveals a bug or a mistake in the system file. It
+/// retries the command in control runs without faults, and returns the run's final result.
 ///
-/// If the same command fails in every control run that reaches a verdict, and in at least one, the result blames the
-/// system file and has no verdict. Otherwise `result` is returned unchanged.
+/// Control runs without a verdict are ignored. If the same command fails in all the others, and there is at least one,
+/// the returned result blames the system file and has no verdict. Otherwise `result` is returned unchanged.
 ///
-/// `possible_mistake` identifies the command. `run_control` runs a control plan, and likewise identifies the command if
-/// the control fails in one that has never succeeded.
+/// `possible_mistake` identifies the command. `run_control` runs a control plan, and returns its result along with its
+/// own possible mistake, if any.
 pub fn decide(
     plan: &Plan<Installed>,
     result: RunResult,
@@ -49,7 +52,7 @@ pub fn decide(
 
     let mut first_same_failure = None;
     for control in controls {
-        // If the plan already is its own control, there is no need to run it again.
+        // If the control is identical to the original plan, its result is already known.
         let (control_result, control_mistake) =
             if control == *plan { (result.clone(), Some(possible_mistake.clone())) } else { run_control(&control) };
         match control_mistake {
@@ -79,8 +82,8 @@ fn into_setup_mistake(mut result: RunResult, check: &str, message: String) -> Ru
     result
 }
 
-/// Returns a control plan whose only step runs the admin table `name` for `node`, right after the first start. Its seed
-/// is that of `plan` plus `seed_offset`.
+/// Returns a plan without faults, whose only step runs the system file's `[admin.NAME]` task `name` for `node`, right
+/// after the first start. It shows whether that task can work at all. Its seed is that of `plan` plus `seed_offset`.
 fn admin_only_plan(plan: &Plan<Installed>, name: &str, node: Option<&String>, seed_offset: u64) -> Plan<Installed> {
     let action = Action::Admin { name: name.to_owned(), node: node.map(Target::new) };
     let steps = vec![Step { when: When::At(Nanos::ZERO), action }];
@@ -90,10 +93,10 @@ fn admin_only_plan(plan: &Plan<Installed>, name: &str, node: Option<&String>, se
     Plan { seed, steps, knobs, trigger: vec!["admin-ended".to_owned()], ..plan.clone() }
 }
 
-/// Returns a copy of a plan without its fault steps, and with the knobs that inject faults reset.
+/// Returns a copy of a plan without its fault steps, and with the settings that inject faults reset to their defaults.
 ///
 /// Admin steps, upgrades, checks and steps that control the workload stay. A fault that comes before one of them is
-/// replaced by a `mark` step, which does nothing, so that the steps keep their numbers and can still follow it.
+/// replaced by a `mark` step, which does nothing, so that later steps keep their numbers and can still refer to it.
 pub fn without_faults(plan: &Plan<Installed>) -> Plan<Installed> {
     let mut plan = Plan { trigger: Vec::new(), recorded: None, ..plan.clone() };
     if plan.setup.standalone_test().is_some() {

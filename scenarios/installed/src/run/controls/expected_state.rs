@@ -23,16 +23,18 @@ use crate::{
     spec::{Installed, steps::StepKind},
 };
 
-/// Runs one control for each `begin` step in `plan`, and returns the states after their operations. The controls reuse
-/// the prepared inputs of `job`, which is the job of the plan's own run.
+/// Returns the state that the operation of each `begin` step in `plan` produces if no fault interrupts it. Each state
+/// comes from a control run: the same plan, without faults once the operation begins. The controls reuse the prepared
+/// inputs of `job`, which is the job of the plan's own run.
 pub fn find(plan: &Plan<Installed>, job: &Job) -> ExpectedState {
     run_controls(plan, job, ExpectedState::default())
 }
 
-/// Runs the control for each `begin` step again, with another seed and a later start, and returns the states after the
-/// operations by step position. Comparing them with the first controls shows which words depend on chance or time.
+/// Runs the operation of each `begin` step again without interruption, with another seed and a later start, and returns
+/// the resulting states by step position. Comparing them with the states from [`find`] shows which words of a state,
+/// such as IDs and timestamps, depend on chance or time.
 ///
-/// Returns `None`, and runs nothing, unless `result` is a `survives` failure that such words could explain. `new_job`
+/// Returns `None`, and runs nothing, unless `result` reports a wrong state that such words could explain. `new_job`
 /// creates the job for a plan.
 pub fn find_reseeded(
     plan: &Plan<Installed>,
@@ -61,8 +63,10 @@ pub fn find_reseeded(
     Some(states)
 }
 
-/// Returns a job for `plan` that tolerates the words that vary between the ordinary controls and the `reseeded` ones
-/// from [`find_reseeded`]. The ordinary controls are run again, with the same tolerance for earlier operations.
+/// Returns a job for `plan` that tolerates different random values, such as IDs, in the state after an interrupted
+/// operation. A word may vary if it differs between the ordinary control run and the `reseeded` state from
+/// [`find_reseeded`]. This repeats the ordinary control runs, so that they too tolerate such words in earlier
+/// operations.
 pub fn job_with_reseeded(
     plan: &Plan<Installed>,
     reseeded: &BTreeMap<usize, StateOutputs>,
@@ -73,14 +77,15 @@ pub fn job_with_reseeded(
     Job { expected_state: run_controls(plan, &job, known), ..job }
 }
 
-/// Creates the job for `plan` without running the controls for its `begin` steps, which [`Job::new`] would do if it saw
-/// the steps.
+/// Creates the job for `plan`, but skips the control runs that find the state after each `begin` step's operation. To
+/// do so, it hides the plan's steps from [`Job::new`].
 fn job_without_controls(plan: &Plan<Installed>, new_job: &dyn Fn(&Plan<Installed>) -> Job) -> Job {
     new_job(&Plan { steps: Vec::new(), ..plan.clone() })
 }
 
-/// Runs one control for each `begin` step, in order, and adds the state after its operation to `known`. Each control is
-/// given the states of the earlier ones, so that it behaves like the plan's own run up to its operation.
+/// Performs one control run for each `begin` step, in order, and returns `known` plus the state that each step's
+/// operation produces if no fault interrupts it. Each control is given the states of the earlier ones, so that it
+/// behaves like the plan's own run up to its operation.
 fn run_controls(plan: &Plan<Installed>, job: &Job, mut known: ExpectedState) -> ExpectedState {
     for position in begin_positions(plan) {
         let request = ExpectedState { control_step: Some(position), ..known.clone() };

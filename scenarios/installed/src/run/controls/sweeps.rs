@@ -1,9 +1,9 @@
 //! Decides whether a disk state that failed in a sweep reveals a bug.
 //!
-//! A sweep rewinds the disks to many earlier times, and checks what a power loss would have left. It only finds
-//! suspects. Runs are deterministic, so the same plan with an ordinary power loss at the suspect's time produces the
-//! same disks, and the result of that control run replaces the sweep's. Sweeps therefore need no rules of their own,
-//! and their failures have the usual fingerprints.
+//! A sweep rewinds the disks to many earlier times, and checks what a power loss would have left. A failure there is
+//! only a *suspect*. Runs are deterministic, so the same plan with an ordinary power loss at the suspect's time
+//! produces the same disks, and the result of that control run replaces the sweep's. Sweeps therefore need no rules of
+//! their own, and their failures have the usual fingerprints.
 
 use harness::{
     Plan,
@@ -20,12 +20,14 @@ use crate::spec::{
 
 pub use crate::run::parts::sweep::SweptPowerLoss;
 
-/// The name of the evidence row that counts how many disk states passed a run's sweeps.
+/// The name of the counter, in a run's result, of the power losses that `sweep` steps tried and the system recovered
+/// from.
 pub const SWEEP_STATES_ROW: &str = "sweep-states";
 
 impl SweptPowerLoss {
-    /// Returns `plan` with this power loss as ordinary steps, instead of its sweeps. If only one machine loses power,
-    /// the other running machines are killed at the same time. The existing steps keep their numbers.
+    /// Returns `plan` with this power loss as ordinary steps, instead of its `sweep` steps, so that a normal run can
+    /// confirm the failure. If only one machine loses power, the other running machines are killed at the same time.
+    /// The existing steps keep their numbers.
     pub fn to_ordinary_plan(&self, plan: &Plan<Installed>) -> Plan<Installed> {
         let mut plan = Plan { trigger: Vec::new(), ..plan.clone() };
         for step in &mut plan.steps {
@@ -51,15 +53,17 @@ impl SweptPowerLoss {
     }
 }
 
-/// Repeats the power loss that failed in a sweep as an ordinary step, and returns that run's result in place of the
-/// sweep's. If the failure does not recur, the result records that the sweep was left unfinished.
+/// Confirms a failure that a `sweep` step found by rewinding the disks. It reruns the plan with an ordinary power loss
+/// at the time of `suspect`, and returns that run's result, which replaces the original one. If the failure does not
+/// recur, the result records that the sweep was left unfinished.
 ///
 /// `run_power_loss` runs the plan with the given power loss instead of its sweeps.
 pub fn confirm_suspect(suspect: &SweptPowerLoss, run_power_loss: impl Fn(&SweptPowerLoss) -> RunResult) -> RunResult {
     let mut power_loss = suspect.clone();
     let mut result = run_power_loss(&power_loss);
     if !result.verdict.class.is_violation() {
-        // If a timer woke the thread at exactly this time, the step ran before the thread's file operation.
+        // If a timer woke the writing thread at exactly this time, the power loss came before the thread's file
+        // operation. So try again a nanosecond later.
         power_loss.at_ns += 1;
         result = run_power_loss(&power_loss);
     }

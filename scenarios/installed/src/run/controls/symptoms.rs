@@ -18,11 +18,15 @@ use crate::spec::{Installed, steps::Action};
 /// The field in which a step that waits for a `log` event gives the pattern for the line.
 const LINE_FIELD: &str = "line";
 
-/// A pattern that no log line matches, because events never contain control characters.
+/// A pattern that no log line matches, because events never contain control characters. A control run gives it to a
+/// waiting step to disable that step.
 const UNMATCHABLE_PATTERN: &str = "\u{1}";
 
-/// If steps wait for a log line that the failure in `result` quotes, runs a control in which they never fire. If the
-/// control fails with the same fingerprint, `result` takes over its list of the steps that the failure does not need.
+/// Marks steps in `result` as unnecessary for its failure if they only react to the failure's own log line, which a fix
+/// would remove.
+///
+/// It reruns the plan with every step disabled that waits for a log line that the failure quotes. If that control run
+/// fails with the same fingerprint, its list of unnecessary steps replaces the one in `result`.
 pub fn mark_needless_steps(
     plan: &Plan<Installed>,
     result: &mut RunResult,
@@ -44,7 +48,7 @@ fn control_plan(plan: &Plan<Installed>, result: &RunResult) -> Option<Plan<Insta
     if !result.verdict.class.is_violation() {
         return None;
     }
-    // Unlike `wildcard::find`, this accepts the pattern's parts in any order, and ignores the spaces around them.
+    // Unlike `wildcard::find`, this test accepts the pattern's parts in any order, and ignores the spaces around them.
     let is_quoted = |pattern: &str| pattern.split('*').all(|part| result.quoted_output().contains(part.trim()));
 
     let mut control = plan.clone();

@@ -2,7 +2,8 @@
 //!
 //! The control run is the same as the original run up to the hold, and after that, nothing else happens. If the program
 //! exits in the same way while its thread is still suspended, the hold alone is the cause, and the plan runs again with
-//! that exit allowed. A race needs either the steps during the hold or the thread to resume, so it remains a failure.
+//! that exit allowed. A race remains a failure, because it shows only if other steps run during the hold, or after the
+//! thread resumes.
 
 use harness::{Plan, plan::Nanos};
 
@@ -13,14 +14,17 @@ use crate::{
 
 pub use crate::run::parts::servers::ExitDuringHold;
 
-/// The maximum number of different exits that one run may attribute to watchdogs. Any further exit is a failure.
+/// The maximum number of different exits that one run may attribute to a server's own watchdog, which fires while a
+/// step suspends a thread. Any further exit is a failure.
 pub const WATCHDOGS_MAX: usize = 4;
 
-/// Returns the control plan for an exit during a hold: the hold lasts longer, and the steps that had not taken effect
-/// before it do nothing. All steps keep their numbers, and wait for the same events.
+/// Returns a plan that shows whether suspending a thread is enough to cause a server's `exit`. Its `hold` step lasts
+/// longer, and the steps that had not taken effect before it do nothing. All steps keep their numbers, and wait for the
+/// same events.
 pub fn control_plan(plan: &Plan<Installed>, exit: &ExitDuringHold) -> Plan<Installed> {
     let mut control = Plan { trigger: Vec::new(), ..plan.clone() };
-    // Extend the hold, so that a watchdog that fired just after it fires during it.
+    // The watchdog may have fired just after the thread resumed. Extend the hold, so that the thread is still suspended
+    // at that time.
     if let Action::Hold { lasting } = &mut control.steps[exit.hold].action {
         *lasting = Nanos(lasting.0.saturating_add(2 * WATCHDOG_THRESHOLD.0));
     }
@@ -39,7 +43,7 @@ pub fn control_plan(plan: &Plan<Installed>, exit: &ExitDuringHold) -> Plan<Insta
 }
 
 /// Whether the control run shows that suspending a thread was enough to cause `exit`: the program exited in the same
-/// way during the same hold, before the thread resumed.
+/// way during the same `hold` step, before the thread resumed.
 pub fn is_caused_by_hold(exit: &ExitDuringHold, control_exit: &ExitDuringHold) -> bool {
     control_exit.is_held && control_exit.hold == exit.hold && control_exit.site == exit.site
 }

@@ -29,7 +29,8 @@ pub enum RunError {
     /// A container image that the plan needs is not available on this host.
     #[error(transparent)]
     Images(MissingInput),
-    /// The run stopped without a verdict. `check` is a short name for the problem, and `detail` is the message.
+    /// The run stopped without a verdict. `check` is a code for the problem, such as `log-space`, and not the name of a
+    /// checker. `detail` is the message.
     #[error("{detail}")]
     Stopped { check: String, detail: String },
     /// A checker reported a violation in a job that injects no faults, such as a `once` command.
@@ -54,8 +55,7 @@ pub enum RunError {
 #[error("{message}")]
 pub struct MissingInput {
     message: String,
-    /// The original error, which is not serializable. It arises before an isolated process starts, so it is normally
-    /// never sent.
+    /// The original error. It is not serialized, which is harmless because it normally arises in the parent process.
     #[serde(skip)]
     source: Option<Arc<SystemError>>,
 }
@@ -67,7 +67,8 @@ impl From<SystemError> for MissingInput {
 }
 
 impl RunError {
-    /// Returns the short name, such as `images`, under which a run's result reports this error.
+    /// Returns the code for this kind of error, such as `images`. A run's result stores it in the field that otherwise
+    /// names the failing checker.
     pub fn check_name(&self) -> &str {
         match self {
             Self::Variables(_) => "variables",
@@ -106,6 +107,8 @@ impl From<Stop> for RunError {
     fn from(stop: Stop) -> Self {
         match stop {
             Stop::Failed(failure) => failure.into(),
+            // `ObserverDone` is no violation, but the runs that can end with it handle it themselves, and do not
+            // convert it.
             Stop::Violated | Stop::NeedsControl(_) | Stop::ObserverDone => Self::Violated,
         }
     }

@@ -22,7 +22,8 @@ pub struct StepTiming {
     /// The index of the step in the plan.
     pub position: usize,
     pub at_ns: u64,
-    /// The last file operation on the step's machine before the step: its time, and its fact, such as `file-synced`.
+    /// The last file operation on the step's machine before the step: its time, and the name of its event, such as
+    /// `file-synced`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after_file: Option<(u64, String)>,
 }
@@ -44,14 +45,16 @@ pub struct Journal {
     entries: Option<Vec<JournalEntry>>,
     /// The number of events so far, including those that are not kept.
     event_count: u64,
+    /// Whether any power loss discarded an unsynced write.
     has_lost_writes: bool,
     /// The point at which the fault phase ended.
     healed: Option<Stamp>,
-    /// For each step's position, the time and the fact name of the last file operation on its machine before it.
+    /// For each step's position, the time and the event name of the last file operation on its machine before it.
     last_file_operations: BTreeMap<usize, (u64, &'static str)>,
 }
 
 impl Journal {
+    /// Creates an empty journal. It keeps events only if `is_for_report` says that the run produces a failure report.
     pub fn new(is_for_report: bool) -> Self {
         Self { entries: is_for_report.then(Vec::new), ..Self::default() }
     }
@@ -72,7 +75,8 @@ impl Journal {
         }
     }
 
-    /// Remembers the latest file operation on `node`. Call it just before the step at `position` acts on that node.
+    /// Remembers the latest file operation on `node`, so that `shrink` can make the step wait for that operation. Call
+    /// it just before the step at `position` acts on that node.
     pub fn note_last_file_operation(&mut self, position: usize, cluster: &mut Cluster, node: usize) {
         let Some((at_ns, operation)) = cluster.last_disk_operation(node as HostId) else { return };
         let fact = match operation {

@@ -17,7 +17,7 @@ pub struct Observer<'a> {
     pub on_inputs: Box<dyn FnOnce(Inputs) + 'a>,
     /// The run stops once its programs have made more system calls than this.
     pub system_calls_max: u64,
-    /// Whether the run also records a `calls` fact for each system call of a server that a step could make fail.
+    /// Whether the run also records a `calls` event for each system call of a server that a step could make fail.
     pub wants_failable_calls: bool,
 }
 

@@ -15,24 +15,26 @@ pub enum Stop {
     /// A checker reported a violation, but the failing command may never have been able to work. Only a control run
     /// (another run, without faults) can show whether the system or the system file is to blame.
     NeedsControl(SuspectedMistake),
-    /// A recording run reached its observer's limit of system calls.
+    /// A run that needs no verdict has collected enough. Either a recording run reached its limit of system calls, or a
+    /// control run finished the operation whose resulting state it was asked for.
     ObserverDone,
     /// The run cannot reach a verdict, for example because its setup is wrong or because it tested too little.
     Failed(Failure),
 }
 
-/// A violation that may be a mistake in the system file and not a bug. It describes the control run that decides which.
+/// A violation that may be a mistake in the system file and not a bug. It describes the control run (a rerun without
+/// faults) that tells the two apart.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct SuspectedMistake {
-    /// The name of the admin table that the control runs on its own, and the node that the plan named for it, if any.
-    /// With `None`, the control is the same plan without faults.
+    /// The name of the `[admin.NAME]` task that the control runs on its own, and the node that the plan named for it,
+    /// if any. With `None`, the control is the same plan without faults.
     pub table: Option<(String, Option<String>)>,
     /// The message that blames the system file. It is reported if the same command also fails in the control run.
     pub mistake: String,
 }
 
-/// Returns the error that stops the run without a verdict. `check` is a short name for the problem, such as
-/// `log-space`, and `detail` is the message for the user.
+/// Returns the error that stops the run without a verdict. `check` is a code for the problem, such as `log-space`, and
+/// `detail` is the message for the user.
 pub fn fail<T>(check: &'static str, detail: impl Into<String>) -> Result<T, Stop> {
     Err(Stop::Failed(Failure::harness(check, detail)))
 }

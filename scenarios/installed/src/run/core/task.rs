@@ -1,7 +1,7 @@
 //! The work that a run schedules for later.
 //!
-//! Most tasks are due at a simulated time, and wait in the core's agenda. A step that waits for a fact is due as soon
-//! as the recorder sees that fact, and waits in [`DueSteps`]. `run/world` carries out both.
+//! Most tasks are due at a simulated time, and wait in the agenda of [`Core`](super::Core). A step that waits for an
+//! event is due as soon as the recorder sees that event, and is queued in [`DueSteps`]. `run/world` carries out both.
 
 use std::{
     collections::VecDeque,
@@ -28,7 +28,7 @@ pub enum Task {
     QueryInvariant(usize),
     /// Resume the clients, which were paused when an admin command began.
     ResumeClients,
-    /// Call `wake` on the workload with this name.
+    /// Call `wake` on the workload with this name, which scheduled this task as a timer.
     WakeWorkload(&'static str),
     /// End the fault phase.
     Heal,
@@ -36,7 +36,7 @@ pub enum Task {
     Halt,
 }
 
-/// The queue of plan steps whose awaited fact has happened, but that the run has not carried out yet.
+/// The queue of plan steps whose awaited event has happened, but that the run has not carried out yet.
 #[derive(Default)]
 pub(super) struct DueSteps(Mutex<VecDeque<usize>>);
 

@@ -1,8 +1,8 @@
 //! Handles the assertions and other messages that programs send through the Antithesis SDKs.
 //!
 //! An SDK writes each message as a line of JSON, either through the library `libvoidstar.so` or to a file that an
-//! environment variable names. Reenact provides both, and both lead to the machine's notes file. The run passes each
-//! line of that file to [`Assertions`], which turns it into facts for the checkers.
+//! environment variable names. Reenact provides both, and both write to one file that the cluster reads, [`NOTES`]. The
+//! run passes each line of that file to [`Assertions`], which turns it into events for the checkers.
 
 mod json;
 
@@ -49,7 +49,7 @@ const SDK_OUTPUT_FILE: &str = "/machine/output-of-programs/sdk.jsonl";
 /// The maximum number of distinct assertions in a run. More suggests that their messages contain changing values.
 const PROPERTIES_MAX: usize = 10_000;
 
-/// The JSON `details` of an SDK message are truncated to this length in its fact.
+/// The JSON `details` of an SDK message are truncated to this many bytes before they are recorded as an event.
 const DETAILS_BYTES_MAX: usize = 2000;
 
 /// The assertions that programs have declared or evaluated in this run, and the other state that SDK messages set.
@@ -171,8 +171,8 @@ impl Assertions {
         Ok(())
     }
 
-    /// Declares an assertion and, if the program evaluated it, counts the result and records it as a fact. `line` is
-    /// the raw message, for errors.
+    /// Declares an assertion and, if the program evaluated it, counts the result and records it as an event for the
+    /// checkers. `line` is the raw message, for errors.
     fn handle_assertion(
         &mut self,
         core: &mut Core<'_>,
@@ -183,6 +183,7 @@ impl Assertions {
         let Assertion { message, id, assert_type, hit, must_hit, condition, location, details } = assertion;
         // A mere declaration needs no condition.
         let condition = if hit { condition } else { condition.or(Some(false)) };
+        // Reaching a `reachable` assertion satisfies it, and reaching an `unreachable` one violates it.
         let (kind, holds) = match (&assert_type[..], must_hit, condition) {
             ("reachability", true, _) => ("reachable", true),
             ("reachability", false, _) => ("unreachable", false),

@@ -1,4 +1,4 @@
-//! Serves the plan steps that wait until a node enters a function or returns from it, and counts function entries.
+//! Triggers the plan steps that wait until a node enters a function or returns from it, and counts function entries.
 //!
 //! Both rely on breakpoints in the programs. Each waiting step has a *watch* in the cluster, which counts the entries
 //! of the functions that match the step's pattern. Only the entry that the step waits for stops the machines and
@@ -32,7 +32,7 @@ pub struct FunctionWatcher {
 struct FunctionStep {
     /// The index of the step in the plan.
     position: usize,
-    /// The step's condition.
+    /// The event that the step waits for: an entry or a return, on which node, and which occurrence.
     on: On,
     /// The pattern for the function's name, such as `*.applySnapshot`.
     pattern: String,
@@ -48,7 +48,7 @@ impl FunctionWatcher {
         let mut steps = Vec::new();
         for (position, step) in core.plan.steps.iter().enumerate() {
             if let Some((on, pattern)) = awaited_function(step) {
-                // The cluster counts the entries, so the recorder must not match facts against this step.
+                // The cluster counts the entries, so the recorder must not match events against this step.
                 core.recorder.leave_step_to_run(position);
                 let pattern = pattern.to_owned();
                 steps.push(FunctionStep { position, on: on.clone(), pattern, is_armed: false, hit: None });
@@ -62,8 +62,8 @@ impl FunctionWatcher {
         watcher
     }
 
-    /// Enables breakpoints on the nodes for the steps' patterns. With `counted_files`, entries can also be counted: in
-    /// the code of the system under test, and in the files whose names match these patterns.
+    /// Enables breakpoints on the nodes for the steps' patterns. If `counted_files` is set, function entries can also
+    /// be counted, both in the code of the system under test and in the files that match one of its patterns.
     fn enable_breakpoints(&self, core: &mut Core<'_>, counted_files: Option<Vec<String>>) {
         let patterns = self.steps.iter().map(|step| step.pattern.clone()).collect();
         core.cluster.use_breakpoints(core.system.nodes.len(), patterns, counted_files);
@@ -104,8 +104,8 @@ impl FunctionWatcher {
         }
     }
 
-    /// If the cluster stopped at an awaited function entry or return, records it as a fact and makes the steps that
-    /// waited for it due.
+    /// If the cluster stopped at an awaited function entry or return, records it as an event, and queues the steps that
+    /// waited for it.
     pub fn record_hit(&mut self, core: &mut Core<'_>) {
         let Some((entry, watch_bits)) = core.cluster.take_entry() else { return };
         let mut is_return = false;
@@ -124,7 +124,7 @@ impl FunctionWatcher {
     }
 
     /// Notes that the `hold` step at `position` suspends a thread for `lasting_ns`. If the thread is at an awaited
-    /// function, this records a `held` fact that names the function, which reports show instead of the step.
+    /// function, this records a `held` event that names the function, which reports show instead of the step.
     pub fn note_hold(&self, core: &mut Core<'_>, position: usize, lasting_ns: u64) {
         // The `hold` step either waits for the function itself, or follows an `await` step that does.
         let follows_await = matches!(core.plan.steps[position].when, When::After { .. });
@@ -146,8 +146,8 @@ impl FunctionWatcher {
 
         let is_generated = core.plan.scenario != HAND_WRITTEN;
         for (watch, step) in self.steps.iter().enumerate() {
-            // A generated plan may pick other choices than the run that recorded the function, and so run other code.
-            // Its `await` step then simply times out.
+            // A generated plan may pick another configuration of the system than the run that recorded the function,
+            // and so run other code. Its `await` step then simply times out.
             let is_optional = is_generated && core.plan.steps[step.position].action.step_kind() == StepKind::Await;
             if is_optional || core.cluster.has_function(watch) {
                 continue;
@@ -166,7 +166,8 @@ impl FunctionWatcher {
         Ok(())
     }
 
-    /// Adds advice to the report for each step that waited in vain, if calls can bypass the entry of its function.
+    /// Explains in the report why a step never saw the function that it waited for, if calls can bypass that function's
+    /// breakpoint, for example because the compiler inlined its start.
     fn explain_missed_entries(&self, core: &mut Core<'_>) {
         for (watch, step) in self.steps.iter().enumerate().filter(|(_, step)| step.is_armed && step.hit.is_none()) {
             if let Some(advice) = core.cluster.detour(watch) {

@@ -1,7 +1,7 @@
 //! Makes single system calls of servers fail, and recognises the resulting errors in their logs.
 //!
-//! A step waits for the `calls` fact, which stops a server just before a call that can fail, and then injects an error.
-//! The server may report that error and give up, but it must not crash by accident while handling it.
+//! A step waits for the `calls` event, which stops a server just before a call that can fail, and then injects an
+//! error. The server may report that error and give up, but it must not crash by accident while handling it.
 
 use harness::{event::Text, plan::Nanos};
 use machine::cluster::{CallAttempt, HostId};
@@ -77,6 +77,7 @@ pub struct CallWatcher {
 }
 
 impl CallWatcher {
+    /// Finds the plan's steps that wait for a system call.
     pub fn new(core: &Core<'_>) -> Self {
         let steps = core.plan.steps.iter().enumerate();
         let waiting_steps =
@@ -106,7 +107,7 @@ impl CallWatcher {
         self.pending = None;
     }
 
-    /// Records a `calls` fact for each system call of a server that the cluster reported. Other commands on a node
+    /// Records a `calls` event for each system call of a server that the cluster reported. Other commands on a node
     /// belong to the test and not to the system, so steps never see their calls.
     pub fn record_calls(&mut self, core: &mut Core<'_>, programs: &Programs) {
         for attempt in core.cluster.take_call_attempts() {
@@ -119,7 +120,8 @@ impl CallWatcher {
         }
     }
 
-    /// Makes the system call that a server is about to make return an error. Nodes with `keep-up` are spared.
+    /// Makes the system call that a server is about to make return an error. Fails if no call is pending, or if the
+    /// node's `keep-up` key protects it from faults.
     pub fn fail_pending_call(&mut self, core: &mut Core<'_>) -> Result<(), NoEffect> {
         let (node, attempt) = self.pending.take().ok_or(NoEffect::NoPendingCall)?;
         if core.system.nodes[node].is_kept_up || !core.cluster.fail_call(node as HostId) {
@@ -131,7 +133,7 @@ impl CallWatcher {
     }
 }
 
-/// Returns the two fields of a fact about a system call: its kind, and what it acts on, such as a file.
+/// Returns the two fields of an event about a system call: its kind, and what it acts on, such as a file.
 fn kind_and_subject(attempt: &CallAttempt) -> (Text, Text) {
     (Text::from(attempt.kind.name()), Text::from(&attempt.subject[..]))
 }

@@ -43,11 +43,12 @@ const ORDERS_DIR: &str = "/machine/orders";
 /// How long the run waits for a client to respond to one of the run's own requests, such as a final read.
 pub const CLIENT_RESPONSE_TIMEOUT: Nanos = Nanos::secs(60);
 
-/// How far in advance the run sends a client its orders. The run sees a client's output up to a second late, and the
-/// client must not run out of work in the meantime.
+/// How far in advance the run sends a client its orders (batches of requests). The run sees a client's output up to a
+/// second late, and the client must not run out of work in the meantime.
 pub const ORDER_LEAD_TIME: Nanos = Nanos::millis(1500);
 
-/// How long after an order's scheduled start a client keeps working on it. It then drops the remaining requests.
+/// How long a client keeps working on an order (a batch of requests) after its scheduled start. It then drops the
+/// remaining requests.
 pub const ORDER_LIFETIME: Nanos = Nanos::secs(1);
 
 /// The client programs of all workloads in a run, and the counts of their operations.
@@ -57,30 +58,32 @@ pub struct Clients {
     counts: BTreeMap<ClientFunction, OperationCounts>,
     /// The sum of `begun` over all `counts`. It is cached because the run's main loop reads it in every iteration.
     begun: u64,
-    /// Whether any client is known to have exchanged bytes with a node. It stays set when the network's record of
-    /// contacts is cleared.
+    /// Whether any client is known to have exchanged bytes with a node. It stays set even if the simulated network
+    /// later forgets which machines have talked.
     ever_contacted_node: bool,
     successes: Successes,
 }
 
 /// One client program that the run started, and what its output has revealed so far.
 pub struct Client {
-    /// Whether the client serves a `[workload.KIND]` table, and not the keys of `[client]`. Their orders differ.
+    /// Whether the client serves a `[workload.KIND]` table, such as a queue, instead of the key-value workload of
+    /// `[client]`. The two kinds expect different orders.
     is_worker: bool,
     /// The simulated machine on which the client runs.
     host: usize,
     program: ProgramId,
-    /// The file from which the client reads its orders, one per line.
+    /// The file from which the client reads its orders (batches of requests), one per line.
     orders: File,
     /// Whether the client has announced that it imported Reenact's Python module.
     has_imported: bool,
-    /// Whether the client has announced that it reads orders. A user's program may choose its own operations instead.
+    /// Whether the client has announced that it performs the operations that the run sends it. A user's program may
+    /// choose its own operations instead.
     takes_orders: bool,
-    /// The number of orders that the client was sent and has not finished yet.
+    /// The number of orders (batches of requests) that the client was sent and has not finished yet.
     unfinished: u32,
     /// The results of the client's operations since the last call of `Clients::send_requests`.
     replies: Vec<Result<Value, OperationError>>,
-    /// The client's latest output lines that are not notices.
+    /// The client's latest output lines, except for its protocol messages.
     log_tail: LogTail,
     /// `None` while the client is running.
     exit: Option<ClientExit>,
@@ -90,7 +93,8 @@ pub struct Client {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ClientFunction {
     pub workload: &'static str,
-    /// The index among the workload's functions. It sorts them, and messages name the first one that fails.
+    /// The index among the workload's functions. It determines their sort order, and so which one a message names if
+    /// several fail.
     pub position: u8,
     pub name: &'static str,
     /// Whether a successful call changes the data.
@@ -106,8 +110,8 @@ pub struct OperationCounts {
     pub succeeded: u64,
     /// The number of operations that definitely failed. Those with an unknown outcome are not included.
     pub failed: u64,
-    /// The number of operations that began while the cluster was healthy: no fault was active, no procedure was
-    /// running, and all servers were serving.
+    /// The number of operations that began while the cluster was healthy: no fault was active, no multi-step admin task
+    /// was running, and all servers were serving.
     pub begun_while_healthy: u64,
     /// The number of operations that began while the cluster was healthy, and succeeded or were validly refused.
     pub succeeded_while_healthy: u64,
@@ -128,12 +132,14 @@ impl Client {
         self.host
     }
 
-    /// Whether the client serves a `[workload.KIND]` table, and not the keys of `[client]`.
+    /// Whether the client serves a `[workload.KIND]` table, such as a queue, instead of the key-value workload of
+    /// `[client]`.
     pub fn is_worker(&self) -> bool {
         self.is_worker
     }
 
-    /// Whether the client has imported Reenact's Python module, which suggests that it will take orders.
+    /// Whether the client has imported Reenact's Python module, which suggests that it will let the run choose its
+    /// operations.
     pub fn has_imported(&self) -> bool {
         self.has_imported
     }
@@ -158,7 +164,8 @@ impl Client {
         self.exit.is_some()
     }
 
-    /// Whether the client has nothing left to do: its program is gone, or it has finished all its orders.
+    /// Whether the client has nothing left to do: its program is gone, or it has finished all the requests that the run
+    /// sent it.
     pub fn is_idle(&self) -> bool {
         self.is_gone() || self.takes_orders && self.unfinished == 0
     }
@@ -190,8 +197,9 @@ impl Clients {
         self.by_id.get_mut(&id).expect("the client was started")
     }
 
-    /// Starts `program` as the client `id` on the machine `host`, with an empty file of orders. `table` is the name of
-    /// the `[workload.KIND]` table that it serves, or `None` for a client of the keys in `[client]`.
+    /// Starts `program` as the client `id` on the machine `host`, and creates the file through which the run will send
+    /// it requests. `table` is the name of the `[workload.KIND]` table that it serves, or `None` for a client of the
+    /// key-value workload in `[client]`.
     pub fn start(
         &mut self,
         core: &mut Core<'_>,
@@ -261,8 +269,8 @@ impl Clients {
         std::mem::take(&mut self.get_mut(id).replies)
     }
 
-    /// Parses a line that a client printed as a protocol notice, and updates the client's state. Any other line is
-    /// added to the client's log tail, and yields `None`.
+    /// Parses a line of a client's output as a protocol message (a notice), updates the client's state, and returns the
+    /// notice for the workload to handle. Any other line is added to the client's log tail, and yields `None`.
     pub fn handle_line(&mut self, id: ClientId, line: &str, at_ns: u64) -> Option<Notice> {
         let client = self.get_mut(id);
         let notice = if line.is_empty() { None } else { serde_json::from_str(line).ok() };
@@ -289,8 +297,8 @@ impl Clients {
         matches!(exit, ClientExit::Exited(_))
     }
 
-    /// Whether any client has exchanged bytes with any node in this run. Traffic from the operator's machine, such as
-    /// the query of a role, does not count.
+    /// Whether any client has exchanged bytes with any node in this run. Traffic from the machine that runs admin
+    /// commands, such as a query for the leader, does not count.
     pub fn ever_contacted_node(&mut self, core: &Core<'_>) -> bool {
         if !self.ever_contacted_node {
             self.ever_contacted_node = core.machines.nodes().any(|node| any_client_contacted(core, node));
@@ -301,8 +309,8 @@ impl Clients {
 
 /// The counts of operations.
 impl Clients {
-    /// Counts an operation that a client has just begun. `is_healthy` says that no fault is active, no procedure is
-    /// running, and all servers are serving.
+    /// Counts an operation that a client has just begun. `is_healthy` says that no fault is active, no multi-step admin
+    /// task is running, and all servers are serving.
     pub fn count_begin(&mut self, function: ClientFunction, is_healthy: bool) {
         self.begun += 1;
         let counts = self.counts.entry(function).or_default();
@@ -327,8 +335,8 @@ impl Clients {
         }
     }
 
-    /// Counts a finished call towards the obligation `function`, which requires that function to keep succeeding after
-    /// the trial.
+    /// Adds a finished call to the success rates of `function`. A pass counts only if each client function keeps
+    /// succeeding after the fault-free first phase of a run.
     pub fn count_call(&mut self, core: &Core<'_>, function: Obligation, call: &FinishedCall) {
         self.successes.add(core, function, call);
     }
@@ -349,15 +357,16 @@ impl Clients {
     }
 }
 
-/// Whether any client's machine has exchanged bytes with `node` since the network's record of contacts was last
-/// cleared.
+/// Whether any client's machine has exchanged bytes with `node` since the run last made the simulated network forget
+/// which machines have talked.
 pub fn any_client_contacted(core: &Core<'_>, node: usize) -> bool {
     let mut clients = core.machines.client(0)..core.machines.operator();
     clients.any(|client| core.cluster.wire.have_talked(client as HostId, node as HostId))
 }
 
-/// Records the result of a client's own checks, or of the `verify` command. If the error looks like a setup mistake,
-/// such as a syntax error, this stops the run so that a control run without faults can settle it.
+/// Passes the result of a client's own checks, or of the `verify` command, to the checkers. An error is a violation. If
+/// the error looks like a setup mistake, such as a syntax error, this stops the run so that a rerun without faults can
+/// show whether the system file is to blame.
 pub fn record_verdict(core: &mut Core<'_>, host: usize, verdict: Result<(), impl FrozenText>) -> Result<(), Stop> {
     let (objection, site) = match verdict {
         Ok(()) => (String::new(), None),

@@ -24,6 +24,9 @@ pub const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bi
 /// runtimes would use a single thread. Plans that stall threads set the variables to get more.
 const THREAD_COUNT_VARIABLES: [&str; 2] = ["GOMAXPROCS", "TOKIO_WORKER_THREADS"];
 
+/// The standard input of a command that reads none.
+const NO_INPUT: &str = "";
+
 /// Returns the program that runs the shell command `command` on a node, with that node's environment, such as `$NODE`.
 pub fn node_program(machines: &Machines<'_>, node: usize, command: &str) -> Program {
     let login = &machines.system.nodes[node].login;
@@ -38,19 +41,20 @@ pub fn node_program(machines: &Machines<'_>, node: usize, command: &str) -> Prog
         specific.extend(THREAD_COUNT_VARIABLES.map(|name| (name, thread_count.to_string())));
     }
 
-    Program { environment: build_environment(machines, login, specific), ..Program::shell(command, "") }
+    Program { environment: build_environment(machines, login, specific), ..Program::shell(command, NO_INPUT) }
 }
 
-/// Returns the program that runs a node's `once` command, if it has one. Its environment contains only `$PATH` and the
-/// variables in the node's `env`.
+/// Returns the program that runs a node's `once` command, if it has one. That command prepares the node's initial disk.
+/// Its environment contains only `$PATH` and the variables in the node's `env`.
 pub fn once_program(system: &SystemFile, node: usize) -> Option<Program> {
     let config = &system.nodes[node];
-    // The choices are present only while the values in `env`, which may refer to them, are expanded.
+    // The values in `env` may refer to the variables for which each plan picks a value (the choices). So add those
+    // first, and remove them again after the expansion.
     let mut environment = [&system.choices[..], &[("PATH".to_owned(), DEFAULT_PATH.to_owned())]].concat();
     append_expanded(&mut environment, &config.login.env);
     prepend_to_path(&mut environment, system.paths.first.as_ref());
     environment.drain(..system.choices.len());
-    Some(Program { environment, ..Program::shell(config.once.as_ref()?, "") })
+    Some(Program { environment, ..Program::shell(config.once.as_ref()?, NO_INPUT) })
 }
 
 /// Returns the program that runs the shell command `command` on a node, with `extra` variables. If `is_upgraded`, the
@@ -73,11 +77,14 @@ pub fn release_program(
 /// Returns the program that runs the shell command `command` in the system file's directory, with the environment of
 /// the client with this `number`.
 pub fn client_shell_program(machines: &Machines<'_>, command: &str, number: usize) -> Program {
-    Program { environment: client_variables(machines, number), ..Program::shell(&format!("cd {HERE}; {command}"), "") }
+    Program {
+        environment: client_variables(machines, number),
+        ..Program::shell(&format!("cd {HERE}; {command}"), NO_INPUT)
+    }
 }
 
 /// Returns the program for Reenact's built-in client, which performs each operation by running one of the user's shell
-/// `commands`. It carries out `orders` if they are given, and otherwise reads its orders from a file.
+/// `commands`. It performs the batches of requests in `orders`. With `None`, it reads such batches from a file instead.
 pub fn builtin_client_program(
     machines: &Machines<'_>,
     number: usize,
@@ -115,7 +122,8 @@ pub fn client_variables(machines: &Machines<'_>, number: usize) -> Variables {
 }
 
 /// Returns the environment of a command. In order of rising precedence, it contains the variables that all commands
-/// get, those in `specific`, the plan's choices, and the user's `env` from `login`.
+/// get, those in `specific`, the values that the plan picked from the system file's lists, and the user's `env` from
+/// `login`.
 fn build_environment<'a>(
     machines: &Machines<'_>,
     login: &Login,
@@ -135,7 +143,8 @@ fn build_environment<'a>(
     environment
 }
 
-/// Returns the variable `name`, set to the IP addresses of `nodes`, if the plan provides address variables at all.
+/// Returns the variable `name`, set to the IP addresses of `nodes`. Returns `None` if the plan provides no address
+/// variables.
 ///
 /// A program in a container image may read `$ADDRESS` as a setting of its own, which Docker would not set. So a machine
 /// with an image gets the variable only if the system file mentions it.

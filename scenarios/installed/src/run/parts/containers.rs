@@ -34,10 +34,12 @@ use crate::{
     },
 };
 
-/// Environment variables that Reenact normally sets, but omits on any machine whose image or service defines them.
+/// Environment variables that Reenact normally sets, but omits on any machine whose container image or compose service
+/// defines them.
 const OVERRIDABLE_VARIABLES: [&str; 4] = ["NODE", "NODES", "MEMBERS", "ADDRESSES"];
 
-/// Further environment variables that Reenact omits if the image or service defines them, but only on nodes.
+/// Environment variables that Reenact normally sets, but omits on a server's machine if its container image or compose
+/// service defines them. Clients always get Reenact's values.
 const OVERRIDABLE_NODE_VARIABLES: [&str; 4] = ["ADDRESS", "PEER_ADDRESSES", "FIRST", "PYTHONUNBUFFERED"];
 
 /// The installed container images of a run's machines. Machines without an image have no entries here.
@@ -47,6 +49,7 @@ pub struct Containers {
     images: BTreeMap<usize, Vec<InstalledImage>>,
     /// For each machine, the index in `images` of the one that it currently runs. A missing entry means 0.
     active_image: BTreeMap<usize, usize>,
+    /// The bind mounts in which the cluster tracks the files that programs use.
     project_mounts: BTreeSet<ProjectMount>,
 }
 
@@ -93,7 +96,7 @@ impl InstalledImage {
         Self { root, env, entrypoint, default_command, stop_signal: stop_signal.unwrap_or(libc::SIGTERM) }
     }
 
-    /// Merges the image's variables into a program's `environment`, on a node or else on a client's machine.
+    /// Merges the image's variables into a program's `environment`. `is_node` is false on a client's machine.
     ///
     /// The program's variables normally win. The exceptions are the default directories in `$PATH`, because the image
     /// knows where its executables are, and a few generic names that the image may use for its own settings.
@@ -103,7 +106,7 @@ impl InstalledImage {
             *value = value.replace(DEFAULT_PATH, image_path);
         }
 
-        // Clients need their other variables.
+        // Clients need Reenact's other variables, so an image can override those only on a node.
         let is_overridable =
             |name: &str| OVERRIDABLE_VARIABLES.contains(&name) || is_node && OVERRIDABLE_NODE_VARIABLES.contains(&name);
         let is_defined_by_image = |name: &str| self.env.iter().any(|(defined, _)| defined == name);
@@ -204,8 +207,8 @@ impl Containers {
     }
 }
 
-/// Returns the words of a command that the system file gives as a list. The parser encodes such a command as a JSON
-/// array, as in a Dockerfile, so it arrives here as the script of `/bin/sh -c`.
+/// Returns the words of a command that the system file gives as a list, or `None` for a shell command. The parser
+/// encodes such a command as a JSON array, as in a Dockerfile, so it arrives here as the script of `/bin/sh -c`.
 fn command_as_list(program: &Program) -> Option<Vec<String>> {
     if program.path != Path::new("/bin/sh") {
         return None;

@@ -32,10 +32,12 @@ impl Delays {
         Self::default()
     }
 
+    /// Returns how many times a thread was delayed after a system call. Stalls are not included.
     pub fn count(&self) -> u64 {
         self.count
     }
 
+    /// Returns the length of the longest delay after a system call. Stalls are not included.
     pub fn longest_ns(&self) -> u64 {
         self.longest_ns
     }
@@ -45,7 +47,7 @@ impl Delays {
         self.total_ns
     }
 
-    /// Records a `delayed` fact for each new thread delay that began by `until_ns`, and updates the statistics.
+    /// Records a `delayed` event for each new thread delay that began by `until_ns`, and updates the statistics.
     pub fn record_until(&mut self, core: &mut Core<'_>, until_ns: u64) {
         for delay in core.cluster.take_delays(until_ns) {
             let thread = Text::from(log_tail::display_line(&delay.thread));
@@ -60,7 +62,7 @@ impl Delays {
     }
 }
 
-/// Starts delaying and stalling threads as the plan's knobs specify, except for the delays that `shrink` removed.
+/// Starts delaying and stalling threads as the plan's settings specify, except for the delays that `shrink` removed.
 pub fn enable(Core { plan, cluster, .. }: &mut Core<'_>) {
     cluster.set_delays(plan.knobs.get(knobs::DELAY).0, plan.knobs.get(knobs::DELAY_PERCENT), kept_delay_part(plan));
     cluster.set_stalls(plan.knobs.get(knobs::STALL).0);
@@ -69,6 +71,9 @@ pub fn enable(Core { plan, cluster, .. }: &mut Core<'_>) {
 
 /// Stops injecting new thread delays and stalls.
 pub fn disable(core: &mut Core<'_>) {
-    core.cluster.set_delays(0, 0, 1);
+    let longest_ns = 0;
+    let percent = 0;
+    let part = 1;
+    core.cluster.set_delays(longest_ns, percent, part);
     core.cluster.set_stalls(0);
 }

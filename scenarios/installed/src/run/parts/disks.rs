@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::run::core::{Core, RunError, Stop, fail};
 
-/// The disk that a node's `once` command left behind, from which runs start.
+/// The disk that a node's one-time setup command (`once`), such as `initdb`, left behind, from which runs start.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct PreparedDisk {
     /// The serialized disk [`Image`]. These bytes are sent to an isolated process after the JSON of its request.

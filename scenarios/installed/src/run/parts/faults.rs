@@ -32,6 +32,7 @@ pub struct Faults {
     active: BTreeMap<usize, ActiveFault>,
     /// The thread suspensions that are over, keyed by the position of their `hold` step.
     past_holds: BTreeMap<usize, Hold>,
+    /// Slows all links down while programs send messages in a tight loop.
     throttle: Throttle,
     /// The simulated time until which no step may inject a fault.
     suspended_until_ns: u64,
@@ -98,7 +99,8 @@ pub struct LinkQuality {
 
 /// The record of injected faults.
 impl Faults {
-    /// Notes that a step of the plan begins. Returns whether it is the first one in this run.
+    /// Notes that a step of the plan begins. Returns true if it is the first step of this run, so that the caller can
+    /// notify the workloads.
     pub fn note_step(&mut self) -> bool {
         let is_first = !self.any_step_began;
         self.any_step_began = true;
@@ -116,7 +118,8 @@ impl Faults {
         core.recorder.fault(kind);
     }
 
-    /// Notes that a step killed one process of a node's server, which excuses the server's exit soon afterwards.
+    /// Notes that a step killed one process of a node's server, so that the run tolerates it if the whole server exits
+    /// soon afterwards.
     pub fn note_killed_process(&mut self, node: usize, now_ns: u64) {
         self.process_killed_ns.insert(node, now_ns);
     }
@@ -229,7 +232,7 @@ impl Faults {
     }
 
     /// Keeps steps from injecting faults for `duration`, for example because a program asked for that. During the fault
-    /// phase, this also ends the active faults, and restarts the servers that are down at once.
+    /// phase, this also ends the active faults, and immediately restarts the servers that are waiting to start again.
     pub fn suspend(&mut self, core: &mut Core<'_>, duration: Nanos) {
         self.suspended_until_ns = self.suspended_until_ns.max(core.deadline_after(duration));
         if core.phase() == Phase::Work {
@@ -260,7 +263,8 @@ impl Faults {
         self.throttle.suspects_loop()
     }
 
-    /// Resets all network links, and then applies the throttle and every active fault to the links and the machines.
+    /// Resets all network links, and then applies every active fault to the links and the machines. While programs send
+    /// messages in a tight loop, it also adds the throttle's delay to every link.
     fn apply_to_cluster(&self, core: &mut Core<'_>) {
         core.cluster.wire.heal_all();
         if self.throttle.is_on() {
@@ -308,7 +312,7 @@ impl Faults {
     }
 
     /// Returns the positions of the `hold` steps that currently suspend a thread on `node`. The result is empty if the
-    /// plan's kernel version cannot end a hold early.
+    /// plan's version of the simulated kernel cannot resume a thread early.
     pub fn healable_holds(&self, core: &Core<'_>, node: usize) -> Vec<usize> {
         if !kernel::has_long_holds(&core.plan.knobs) {
             return Vec::new();
@@ -316,8 +320,8 @@ impl Faults {
         self.active_holds().filter(|(_, hold)| hold.node == node).map(|(position, _)| position).collect()
     }
 
-    /// Ends each thread suspension whose server has exited or restarted since it began, if the plan's kernel version
-    /// can end a hold early. `is_running` says whether a node's server is running.
+    /// Ends each thread suspension whose server has exited or restarted since it began, if the plan's version of the
+    /// simulated kernel can resume a thread early. `is_running` says whether a node's server is running.
     pub fn end_stale_holds(&mut self, core: &mut Core<'_>, is_running: impl Fn(usize) -> bool) {
         if self.active.is_empty() {
             return;

@@ -1,4 +1,4 @@
-//! Starts the Python scripts of clients and of the operator by forking an interpreter that has already imported their
+//! Starts the Python scripts of clients and of admin commands by forking an interpreter that has already imported their
 //! libraries.
 //!
 //! A run has dozens of such commands, and each start of Python costs as much real time as simulating a cluster for a
@@ -24,7 +24,8 @@ use crate::{
 /// The directory that contains `fork.py`, and one file of requests for each fork server.
 const FORKS_DIR: &str = "/machine/forks";
 
-/// The Python fork servers of a run, keyed by machine and by interpreter command, such as `python3 -S`.
+/// The Python processes that stay running to fork later scripts, which saves the cost of starting Python. They are
+/// keyed by machine and by interpreter command, such as `python3 -S`.
 #[derive(Default)]
 pub struct ForkServers(BTreeMap<(usize, String), ForkServer>);
 
@@ -46,9 +47,10 @@ pub enum Launch {
 }
 
 impl ForkServers {
-    /// Hands `program` to the machine's fork server if it is a plain Python script of a client or the operator, and the
-    /// plan allows that. If there is no such server yet, this rewrites `program` to create one. The machine must not
-    /// have a container image.
+    /// Hands `program` to the machine's fork server if it is a plain Python script that does not run on a node, and the
+    /// plan allows forking. A fork is much cheaper than starting Python again. If there is no such server yet, this
+    /// rewrites `program` to create one. The result says whether the caller must still start the program. The machine
+    /// must not have a container image.
     pub fn try_fork(&mut self, core: &mut Core<'_>, host: usize, program: &mut Program) -> Result<Launch, Stop> {
         let is_node = core.machines.nodes().contains(&host);
         if is_node || !program.input.is_empty() || !core.plan.knobs.get(knobs::FORKS) {

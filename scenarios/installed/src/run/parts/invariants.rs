@@ -28,8 +28,8 @@ pub const VIOLATION_EXIT_CODE: i32 = 99;
 /// How long an invariant's command may run before it is killed.
 pub const INVARIANT_TIMEOUT: Nanos = Nanos::secs(10);
 
-/// If several nodes print the same value for an `at-most-one` invariant, they are queried again at once. This limits
-/// how often in a row one node's unchanged output causes that.
+/// If several nodes print the same value for an `at-most-one` invariant, such as the term in which each claims to lead,
+/// they are queried again at once. One node's unchanged output triggers at most this many such queries in a row.
 const REQUERIES_MAX: u32 = 3;
 
 /// The invariant commands that are running in the background, and the latest outputs of `at-most-one` invariants.
@@ -39,6 +39,7 @@ pub struct InvariantQueries {
     pending: BTreeMap<(usize, usize), PendingQuery>,
     /// The latest output of each `at-most-one` invariant, keyed by the invariant's index and the node.
     claims: BTreeMap<(usize, usize), Claim>,
+    /// Whether new commands are kept from starting.
     are_paused: bool,
 }
 
@@ -81,7 +82,7 @@ impl InvariantQueries {
 
     /// Starts the command of the invariant at `index` for each of its nodes, or just for `only_node`, without waiting.
     /// It skips nodes whose server is down or whose previous query is still running, and invariants that are checked
-    /// only at rest.
+    /// only at rest, when no fault is active and no client is working.
     pub fn start_queries(
         &mut self,
         InvariantContext { core, programs, servers, operator }: &mut InvariantContext<'_, '_>,
@@ -136,7 +137,8 @@ impl InvariantQueries {
             }
             // For `at-most-one`, a failed command counts as an empty output, which claims nothing.
             if exit_code == Some(0) || is_at_most_one {
-                record_output(context.core, invariant, (node, started_ns, value), false);
+                let is_at_rest = false;
+                record_output(context.core, invariant, (node, started_ns, value), is_at_rest);
             }
         }
         Ok(())
@@ -177,16 +179,16 @@ pub fn are_queried_rarely(core: &Core<'_>) -> bool {
     core.plan.knobs.get(knobs::INVARIANTS_EVERY) > 0
 }
 
-/// Whether the `check` step at `position` queries the invariants. Every one does, unless the `invariants-every` knob
-/// limits that to every nth.
+/// Whether the `check` step at `position` runs the invariants' commands. Every `check` step does, unless the plan's
+/// `invariants-every` setting limits that to every nth one.
 pub fn are_due_at_check(core: &Core<'_>, position: usize) -> bool {
     let checks =
         core.plan.steps[..=position].iter().filter(|step| step.action.step_kind() == StepKind::Check).count() as u64;
     !are_queried_rarely(core) || checks.is_multiple_of(core.plan.knobs.get(knobs::INVARIANTS_EVERY))
 }
 
-/// Returns the current members for which an invariant's command runs: those that its `node` key names, or else those
-/// with data, or else all of them.
+/// Returns the nodes for which an invariant's command runs, among those that currently belong to the system. These are
+/// the nodes that the invariant's `node` key names, or else those that store data, or else all of them.
 pub fn nodes_to_query(machines: &Machines<'_>, invariant: &Invariant) -> Vec<usize> {
     if let Some(name) = &invariant.node {
         return machines.resolve_name(name).into_iter().filter(|node| !machines.is_absent(*node)).collect();
@@ -195,7 +197,7 @@ pub fn nodes_to_query(machines: &Machines<'_>, invariant: &Invariant) -> Vec<usi
     if data_nodes.is_empty() { machines.members() } else { data_nodes }
 }
 
-/// Records the output of an invariant's command as a fact for the checker. `is_at_rest` says that no fault was active
+/// Records the output of an invariant's command as an event for the checker. `is_at_rest` says that no fault was active
 /// and no client was working.
 pub fn record_output(
     core: &mut Core<'_>,

@@ -34,10 +34,12 @@ use crate::{
     runners::clean_output_line,
 };
 
-/// The message for `EROFS` without its first letter, which only some programming languages capitalise.
+/// The message for `EROFS` without its first letter, which only some programming languages capitalise. The run searches
+/// logs for it, to notice writes to the read-only parts of a container image.
 pub const READ_ONLY_ERROR: &str = "ead-only file system";
 
-/// When a log line contains an alarm text, the report quotes the line from at most this many bytes before that text.
+/// When a log line contains a text that the system file forbids (an alarm), the report quotes the line from at most
+/// this many bytes before that text.
 const ALARM_CONTEXT_BYTES: usize = 200;
 
 /// The logs of all machines in a run: their sizes, their open files, and the latest lines of each server.
@@ -92,7 +94,8 @@ impl Logs {
     /// file's forbidden texts. Stops the run if the logs exceed the `log-space` limit.
     pub fn add_line(&mut self, core: &mut Core<'_>, host: usize, line: &str, at_ns: u64) -> Result<(), Stop> {
         *self.bytes.entry(host).or_default() += line.len() + 1;
-        self.check_space(core, host, 0)?;
+        let pending_bytes = 0;
+        self.check_space(core, host, pending_bytes)?;
         if line.trim().is_empty() {
             return Ok(());
         }
@@ -115,6 +118,7 @@ impl Logs {
             }
         }
 
+        // A line with an alarm is recorded as an ordinary log line only if the alarm is tolerated.
         if alarm.is_none() || core.is_excused(host, Excused::Alarms) {
             // A server's lines lose their tabs, because that is the form in which steps wait for them.
             let is_test_output = core.system.test.is_some() && !(core.system.has_servers() && is_node);
@@ -177,7 +181,8 @@ impl Logs {
         node: usize,
         pick: fn(&LogTail) -> Option<String>,
     ) -> Result<Option<String>, Stop> {
-        self.read_files(core, node, true)?;
+        let flush = true;
+        self.read_files(core, node, flush)?;
         let tail = self.tails.entry(node).or_default();
         tail.clear_if_stale(core.now_ns());
         Ok(pick(tail))
@@ -205,7 +210,8 @@ impl Logs {
     }
 
     /// Chooses between two explanations for a server's exit. `reason` comes from the latest log lines, and normally
-    /// wins. The error in `report` replaces it if those lines lack the report's beginning, as they do for a long one.
+    /// wins. The error in `report`, a panic or an uncaught exception, wins if there is no `reason`, or if the report is
+    /// so long that the latest lines lack its beginning.
     pub fn reason_or_report(
         &self,
         node: usize,
@@ -318,8 +324,8 @@ impl Logs {
         &self.matched_patterns
     }
 
-    /// Stops the run without a verdict if a pattern in a member's `logs` key never matched a file. It is probably
-    /// misspelt, and then the run missed any alarms in that log.
+    /// Stops the run without a verdict if a pattern in the `logs` key of a node that belongs to the system never
+    /// matched a file. The pattern is probably misspelt, so the run would have missed any forbidden text in that log.
     pub fn require_log_files(&self, core: &Core<'_>) -> Result<(), Stop> {
         for (node, config) in core.system.nodes.iter().enumerate().filter(|(node, _)| !core.machines.is_absent(*node)) {
             let never_matched = |pattern: &&String| !self.matched_patterns.contains(&(node, (*pattern).clone()));

@@ -1,4 +1,5 @@
-//! The state of the simulated operator, who runs the system file's admin tables, such as a compaction or a restore.
+//! The state of the simulated operator, who runs the system file's admin tables. Each `[admin.NAME]` table describes
+//! one task, such as a compaction or a restore.
 //!
 //! Steps that take time wait in the operator's queue until the script carries them out. An admin table with a single
 //! command runs in the background, and faults may interrupt it. If it fails, it is retried only after the data has been
@@ -22,30 +23,34 @@ use crate::{
     spec::operator::Command,
 };
 
-/// The simulated operator: its queue of plan steps, the admin commands that are running, and their results so far.
+/// The state of the simulated operator, who carries out admin tasks and checks: the queue of plan steps, the admin
+/// commands that are running, and their results so far.
 #[derive(Default)]
 pub struct Operator {
     /// The positions of the plan steps that are due but take time, such as `admin` and `check`, oldest first.
     queue: VecDeque<usize>,
-    /// Whether a procedure (an admin table with several steps) is running.
+    /// Whether a procedure (an admin task with several steps) is running.
     is_in_procedure: bool,
     /// Whether the current step, such as a `check`, needs the clients to stay paused.
     keeps_clients_paused: bool,
+    /// The admin commands that are running in the background.
     running: Vec<RunningCommand>,
     /// The admin commands whose latest attempt failed, keyed by the table's index and the node.
     failed: BTreeMap<(usize, usize), AdminInvocation>,
+    /// The steps of admin tasks that have succeeded. If one of them fails later, the system file is not to blame.
     succeeded: BTreeSet<SucceededStep>,
     /// The number of commands that the operator has started. Each one derives its `$SEED` from this count.
     commands_started: u64,
 }
 
-/// One execution of an admin table: which table runs, and for which node.
+/// One execution of a task from the system file's `[admin.NAME]` tables: which task runs, and for which node.
 #[derive(Clone, Copy)]
 pub struct AdminInvocation {
-    /// The index of the admin table in the system file.
+    /// The index of the task among the system file's `[admin.NAME]` tables.
     pub admin: usize,
     pub node: usize,
-    /// Whether the plan's step named no node, so that the admin table chose one, for example by a role.
+    /// Whether the plan's step named no node, so that the task's `[admin.NAME]` table chose one, such as the current
+    /// leader.
     pub is_node_chosen_by_table: bool,
 }
 
@@ -57,28 +62,29 @@ struct RunningCommand {
     deadline_ns: u64,
 }
 
-/// A step of an admin table that has succeeded for a node.
+/// A step of an `[admin.NAME]` task that has succeeded for a node.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct SucceededStep {
-    /// The index of the admin table in the system file.
+    /// The index of the task among the system file's `[admin.NAME]` tables.
     admin: usize,
-    /// The number of the step within its table, starting at 1.
+    /// The number of the step within its task, starting at 1.
     step: u64,
     node: usize,
 }
 
 impl Operator {
-    /// Appends the plan step at `position` to the steps that are waiting for the operator.
+    /// Queues the plan step at `position`, such as an `admin` or a `check` step. It takes simulated time, so it waits
+    /// until the run's script carries it out.
     pub fn enqueue(&mut self, position: usize) {
         self.queue.push_back(position);
     }
 
-    /// Removes the plan step that has waited longest for the operator, and returns its position.
+    /// Removes the oldest queued plan step, such as an `admin` or a `check` step, and returns its position in the plan.
     pub fn pop_queued(&mut self) -> Option<usize> {
         self.queue.pop_front()
     }
 
-    /// Returns the positions of the plan steps that are waiting for the operator, oldest first.
+    /// Returns the positions of the queued plan steps, such as `admin` and `check` steps, oldest first.
     pub fn queued(&self) -> impl Iterator<Item = usize> {
         self.queue.iter().copied()
     }
@@ -88,7 +94,7 @@ impl Operator {
         self.queue.retain(|queued| *queued != position);
     }
 
-    /// Whether any plan step is waiting for the operator.
+    /// Whether any plan step that takes time, such as `admin` or `check`, is due but has not started.
     pub fn has_queued_steps(&self) -> bool {
         !self.queue.is_empty()
     }
@@ -98,12 +104,12 @@ impl Operator {
         !self.running.is_empty()
     }
 
-    /// Whether a procedure (an admin table with several steps) is running.
+    /// Whether a procedure (an admin task with several steps) is running.
     pub fn is_in_procedure(&self) -> bool {
         self.is_in_procedure
     }
 
-    /// Notes that a procedure (an admin table with several steps) begins or ends.
+    /// Notes that a procedure (an admin task with several steps) begins or ends.
     pub fn set_in_procedure(&mut self, is_in_procedure: bool) {
         self.is_in_procedure = is_in_procedure;
     }
@@ -118,19 +124,19 @@ impl Operator {
         self.keeps_clients_paused = keeps_clients_paused;
     }
 
-    /// Whether no step is queued, and neither a procedure nor an admin command is running.
+    /// Whether no step is queued, and no admin task is running, either in the background or as a multi-step procedure.
     pub fn is_idle(&self) -> bool {
         !(self.has_queued_steps() || self.is_in_procedure || self.has_running_commands())
     }
 
-    /// Notes that step number `step` of the admin table at index `admin` succeeded for `node`. Steps count from 1, and
-    /// a table with a single command has only step 1.
+    /// Notes that step number `step` of the `[admin.NAME]` task at index `admin` succeeded for `node`. Steps count from
+    /// 1, and a task with a single command has only step 1.
     pub fn note_success(&mut self, admin: usize, step: u64, node: usize) {
         self.succeeded.insert(SucceededStep { admin, step, node });
     }
 
-    /// Whether step number `step` of the admin table at index `admin` has succeeded in this run for `node`. With
-    /// `None`, a success for any node counts.
+    /// Whether step number `step` of the `[admin.NAME]` task at index `admin` has succeeded in this run for `node`.
+    /// With `None`, a success for any node counts.
     pub fn has_succeeded(&self, admin: usize, step: u64, node: Option<usize>) -> bool {
         self.succeeded.iter().any(|success| {
             success.admin == admin && success.step == step && node.is_none_or(|node| node == success.node)
@@ -166,7 +172,8 @@ impl Operator {
             match result {
                 Ok(_) => {
                     self.failed.remove(&(admin, node));
-                    self.note_success(admin, 1, node);
+                    let only_step = 1;
+                    self.note_success(admin, only_step, node);
                     core.record_fact(node, Fact::AdminEnded { name });
                 }
                 Err(error) if programs.exit_code(command.program) == Some(VIOLATION_EXIT_CODE) => {
@@ -186,8 +193,9 @@ impl Operator {
         std::mem::take(&mut self.failed).into_values().collect()
     }
 
-    /// Starts a command of an admin table or an invariant, with `$NODE` set to `node`. It runs on that node if it is
-    /// local, and otherwise on the operator's machine. The inner error means that the node has no power.
+    /// Starts a command of an admin task or an invariant, with `$NODE` set to `node`, and returns its program without
+    /// waiting. It runs on that node if `command.is_local`, and otherwise on the separate machine for admin commands.
+    /// The inner error means that the node has no power.
     pub fn start_command(
         &mut self,
         core: &mut Core<'_>,
@@ -202,7 +210,8 @@ impl Operator {
         let (host, mut program) = if command.is_local {
             (node, servers.shell_program(core, node, &command.text))
         } else {
-            (core.machines.operator(), client_shell_program(&core.machines, &command.text, 0))
+            let client_number = 0;
+            (core.machines.operator(), client_shell_program(&core.machines, &command.text, client_number))
         };
 
         self.commands_started += 1;
@@ -216,8 +225,8 @@ impl Operator {
     }
 }
 
-/// Records that a command of the admin table at index `admin` reported a violation through its exit code, and stops the
-/// run. The command is not retried, because another attempt might cover up what it found.
+/// Records that a command of the `[admin.NAME]` task at index `admin` reported a violation through its exit code, and
+/// stops the run. The command is not retried, because another attempt might cover up what it found.
 pub fn report_violation<T>(core: &mut Core<'_>, admin: usize, node: usize, error: &CommandError) -> Result<T, Stop> {
     let name = &core.system.operator.admins[admin].name;
     let site = format!("{name}: {}", cause_with_files(&error.frozen_text()));

@@ -28,13 +28,13 @@ enum Condition {
     Healthy,
     /// A fault of this kind, such as a partition, is active.
     Fault(StepKind),
-    /// Exactly one member's server is down.
+    /// Exactly one of the system's servers is down.
     OneDown,
-    /// More than one member's server is down.
+    /// More than one of the system's servers is down.
     SeveralDown,
-    /// Some of the members that can be upgraded have been, but not all.
+    /// Some of the nodes that can be upgraded run the new release, and the others do not.
     MixedReleases,
-    /// All members that can be upgraded have been.
+    /// All nodes that can be upgraded run the new release.
     Upgraded,
 }
 
@@ -49,7 +49,7 @@ pub enum Activity {
     Return,
     /// An `upgrade` step switches a node to the other release.
     Upgrade,
-    /// The admin table with this index in the system file begins.
+    /// The `[admin.NAME]` task with this index in the system file begins.
     Admin(usize),
 }
 
@@ -68,8 +68,8 @@ impl PairCoverage {
         }
     }
 
-    /// Records that `activity` happens under each condition that the cluster is in now. This does nothing outside the
-    /// fault phase.
+    /// Records, for coverage reports, that `activity` happens under each of the cluster's current conditions, such as a
+    /// partition. This does nothing outside the fault phase.
     pub fn note(&mut self, core: &Core<'_>, faults: &Faults, servers: &Servers, activity: Activity) {
         if core.phase() != Phase::Work {
             return;
@@ -107,8 +107,8 @@ impl PairCoverage {
         }
     }
 
-    /// Returns a row for the run's summary for each pair of a condition and an activity that occurred. Pairs that
-    /// generated plans cannot produce for this system are left out.
+    /// Returns one counter for the coverage report for each pair of a cluster condition and an activity that occurred,
+    /// such as a restart during a partition. Pairs that generated plans cannot produce for this system are left out.
     pub fn rows(&self, system: &SystemFile) -> Vec<(Row, u64)> {
         let conditions = possible_conditions(system);
         let activities = possible_activities(system);
@@ -130,7 +130,8 @@ impl PairCoverage {
     }
 }
 
-/// Returns the cluster conditions that generated plans can bring about in this system.
+/// Returns the cluster conditions, such as a partition or a server that is down, that generated plans can bring about
+/// in this system. Coverage is measured against this list.
 fn possible_conditions(system: &SystemFile) -> Vec<Condition> {
     let fault_kinds = faults::applicable_faults(system);
     let upgradable = system.members().filter(|node| system.nodes[*node].upgrade.is_some()).count();
@@ -153,7 +154,8 @@ fn possible_conditions(system: &SystemFile) -> Vec<Condition> {
     conditions
 }
 
-/// Returns the activities, such as client work or an admin table, that generated plans can bring about in this system.
+/// Returns the activities, such as client work or an admin task, that generated plans can bring about in this system.
+/// Coverage is measured against this list.
 fn possible_activities(system: &SystemFile) -> Vec<Activity> {
     let fault_kinds = faults::applicable_faults(system);
 

@@ -20,16 +20,18 @@ use super::{
 };
 use crate::run::core::{CommandError, Core, OutputTail, Stop, fail};
 
-/// The role of a program in a run, which decides where its output and its exit are sent.
+/// The part of the run that a program belongs to, which decides where its output and its exit are sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Owner {
     /// The program is the server on this node.
     Server(usize),
-    /// The program is a workload's client, to which the run may send orders.
+    /// The program is a workload's client, to which the run may send requests.
     Client(ClientId),
-    /// The program belongs to the workload with this name, but is not one of its clients.
+    /// The program belongs to the workload with this name, but is not one of its clients. The user's own test is an
+    /// example.
     Workload(&'static str),
-    /// The program is a command whose output and exit status the harness collects at the end.
+    /// The program is a command, such as a `ready` command, whose whole output and exit status Reenact collects when it
+    /// exits.
     Harness,
 }
 
@@ -49,8 +51,8 @@ pub struct Programs {
     fork_servers: ForkServers,
     /// The system calls that programs tried to make, but that the simulated machine does not implement.
     unsupported_calls: BTreeSet<String>,
-    /// The arguments of the harness's commands that have succeeded. If one of them fails later, the system file is not
-    /// to blame.
+    /// The arguments of the [`Owner::Harness`] commands that have succeeded. If one of them fails later, the system
+    /// file is not to blame.
     succeeded_commands: BTreeSet<Vec<String>>,
 }
 
@@ -95,6 +97,7 @@ impl Programs {
         }
     }
 
+    /// Returns the container images that are installed on the machines.
     pub fn containers(&mut self) -> &mut Containers {
         &mut self.containers
     }
@@ -160,13 +163,13 @@ impl Programs {
         self.started.keys().copied().collect()
     }
 
-    /// Returns the role of a program, and the simulated machine on which it was started.
+    /// Returns whether a program is a server, a client or a command, and the simulated machine on which it was started.
     pub fn owner_and_host(&self, id: ProgramId) -> (Owner, usize) {
         let started = &self.started[&id];
         (started.owner, started.host)
     }
 
-    /// Returns the role of a program, or `None` if the run has no record of it.
+    /// Returns whether a program is a server, a client or a command, or `None` if the run has no record of it.
     pub fn owner(&self, id: ProgramId) -> Option<Owner> {
         self.started.get(&id).map(|started| started.owner)
     }
@@ -240,7 +243,7 @@ impl Programs {
         }
     }
 
-    /// Removes and returns what one of the harness's commands has printed since the last call: first its standard
+    /// Removes and returns what an [`Owner::Harness`] command has printed since the last call: first its standard
     /// output, then its standard error.
     pub fn take_output(&mut self, id: ProgramId) -> String {
         std::mem::take(&mut self.started.get_mut(&id).expect("the run has started it").buffers).concat()
@@ -248,8 +251,9 @@ impl Programs {
 
     /// Adds `text` to a program's standard output (`stream` 0) or standard error (1).
     ///
-    /// Returns the lines that are now complete, without the final newline. If there are none, or if the harness keeps
-    /// the program's whole output, this returns the number of buffered bytes as `Err`.
+    /// Returns the lines that are now complete, without the final newline. If there are none, this returns the number
+    /// of buffered bytes as `Err`, which is not a failure. It always does that for an [`Owner::Harness`] command, whose
+    /// whole output is kept.
     pub fn buffer_output(&mut self, id: ProgramId, stream: usize, text: &str) -> Result<String, usize> {
         let started = self.started.get_mut(&id).expect("the run has started it");
         let buffer = &mut started.buffers[stream];
@@ -263,7 +267,7 @@ impl Programs {
     }
 
     /// Whether a program's standard output (`stream` 0) or standard error (1) ends in a line without a newline. This is
-    /// never true for the harness's commands, whose output is not split into lines.
+    /// never true for an [`Owner::Harness`] command, whose output is not split into lines.
     pub fn has_partial_line(&self, id: ProgramId, stream: usize) -> bool {
         let started = &self.started[&id];
         started.owner != Owner::Harness && !started.buffers[stream].is_empty()

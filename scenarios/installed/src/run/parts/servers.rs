@@ -1,6 +1,7 @@
 //! Starts and stops the servers, which are the programs under test, and tracks whether they are ready.
 //!
-//! Each node runs one server. The child modules deal with servers that exit or crash by themselves:
+//! Each node runs one server. A *procedure* is an admin task with several steps, which can stop and start servers. The
+//! child modules deal with servers that exit or crash by themselves:
 //!
 //! | module | responsibility |
 //! |---|---|
@@ -48,7 +49,8 @@ use crate::{
     spec::settings::Variables,
 };
 
-/// The name under which a run without a verdict reports a mistake in an admin table, such as one that never succeeds.
+/// The error code with which a run ends without a verdict if an `[admin.NAME]` task in the system file is wrong, for
+/// example because it never succeeds.
 pub const ADMIN_WORKS: &str = "admin-works";
 
 /// The label bits for servers of the initial release (index 0) and of the upgraded one (index 1). The cluster tags the
@@ -77,10 +79,11 @@ pub struct Servers {
     late_crash: Option<LateCrash>,
     /// The function in which a server crashed, if that crash fails the run.
     crashed_in: Option<String>,
-    /// The fingerprint sites of exits that are excused during a long `hold`, because a control run showed that a
-    /// watchdog causes them.
+    /// The exits that are tolerated while a `hold` step suspends a thread for long, because a control run showed that
+    /// the server's watchdog causes them. Each is identified by the last part of its fingerprint.
     watchdog_sites: Vec<String>,
-    /// The exit that fails the run, if it happened during a long `hold` and so may be due to a watchdog.
+    /// The exit that fails the run, if it happened while a `hold` step suspended a thread for long, and so may be due
+    /// to a watchdog.
     exit_during_hold: Option<ExitDuringHold>,
     /// The simulated time at which `poll_ports` last looked for new listening ports.
     ports_polled_ns: u64,
@@ -97,9 +100,11 @@ struct Server {
     is_off: bool,
     /// Whether the next start runs the release from the node's `upgrade` key.
     wants_upgrade: bool,
-    /// Whether a procedure has stopped the server, so that nothing else may start it.
+    /// Whether a procedure (an admin task with several steps) has stopped the server, so that nothing else may start
+    /// it.
     is_held_down: bool,
-    /// Set while a procedure that started the server waits for it to be ready. Each start then gets these variables.
+    /// Set while a procedure (an admin task with several steps) that started the server waits for it to be ready. Each
+    /// start then gets these variables.
     procedure_variables: Option<Variables>,
     /// Whether the server started during the fault phase, and has not been seen listening yet.
     is_starting: bool,
@@ -119,8 +124,9 @@ struct Server {
     early_crash: Option<Termination>,
     /// Whether the server counted as ready before `early_crash`.
     was_ready_before_crash: bool,
+    /// The exits that the node's `restart` key allowed.
     allowed_exits: AllowedExits,
-    /// The fingerprint site of the server's latest failure.
+    /// The part of the fingerprint that identifies the server's latest failure.
     last_failure_site: String,
     /// How many times in a row the server failed with `last_failure_site`, after the fault phase and with all peers up.
     repeated_failures: u32,
@@ -179,7 +185,7 @@ impl Servers {
         self.by_node[node].is_off
     }
 
-    /// Whether a procedure (an admin table with several steps) keeps the node's server from starting.
+    /// Whether a procedure (an admin task with several steps) keeps the node's server from starting.
     pub fn is_held_down(&self, node: usize) -> bool {
         self.by_node[node].is_held_down
     }
@@ -189,13 +195,14 @@ impl Servers {
         self.by_node[node].is_held_down = is_held_down;
     }
 
-    /// Whether a procedure has started the node's server, and is waiting for it to become ready.
+    /// Whether a procedure (an admin task with several steps) has started the node's server, and is waiting for it to
+    /// become ready.
     pub fn is_awaited_by_procedure(&self, node: usize) -> bool {
         self.by_node[node].procedure_variables.is_some()
     }
 
-    /// Notes that a procedure is waiting for the node's server to become ready. Until then, each start of the server
-    /// gets the additional environment `variables`. `None` ends the wait.
+    /// Notes that a procedure (an admin task with several steps) is waiting for the node's server to become ready.
+    /// Until then, each start of the server gets the additional environment `variables`. `None` ends the wait.
     pub fn set_awaited_start(&mut self, node: usize, variables: Option<Variables>) {
         self.by_node[node].procedure_variables = variables;
     }
@@ -228,8 +235,9 @@ impl Servers {
             .position(|server| server.program.is_none() && server.repeated_failures >= CRASH_LOOP_FAILURES)
     }
 
-    /// Whether a server's state can change without an event, so that the run must poll it. That is so if it runs in the
-    /// background, or if it is starting and the caller needs to know when it listens (`awaits_ready`).
+    /// Whether a server's state can change without an event, so that the run must poll it. This is the case if a
+    /// server's first process has exited while others may still run. With `awaits_ready`, it is also the case if a
+    /// server is starting, because opening a port causes no event.
     pub fn need_polling(&self, awaits_ready: bool) -> bool {
         self.by_node.iter().any(|server| server.first_process_status.is_some() || awaits_ready && server.is_starting)
     }
@@ -238,7 +246,8 @@ impl Servers {
 /// Starts and stops.
 impl Servers {
     /// Returns the program that runs the shell command `command` on a node, in the environment of its server: with the
-    /// selected release, the variables of a waiting procedure, and `$FIRST` set during the system's first start.
+    /// selected release, the variables of an admin task that is starting the server, and `$FIRST` set during the
+    /// system's first start.
     pub fn shell_program(&self, core: &Core<'_>, node: usize, command: &str) -> Program {
         let server = &self.by_node[node];
         let first = if core.phase() == Phase::Start { "yes" } else { "" };
@@ -248,7 +257,8 @@ impl Servers {
     }
 
     /// Powers a node on if necessary, and starts its server with the selected release. This does nothing if the server
-    /// is running or the node is not a member. If a procedure keeps the server down, the node only gets power.
+    /// is running or the node does not currently belong to the system. If an admin task keeps the server down, the node
+    /// only gets power.
     pub fn start(
         &mut self,
         core: &mut Core<'_>,
@@ -342,8 +352,8 @@ impl Servers {
         self.by_node[node].program.is_some_and(|program| core.cluster.kill_process(program, nth_youngest))
     }
 
-    /// Cuts a node's power. The disk `model` and the number `draw` decide which unsynced file operations survive.
-    /// Returns how many were unsynced, and how many of those were lost.
+    /// Cuts a node's power. The disk `model` and the random number `draw` decide which unsynced file operations
+    /// survive. Returns the number of unsynced operations, and how many of them were lost.
     pub fn cut_power(
         &mut self,
         core: &mut Core<'_>,
@@ -359,6 +369,7 @@ impl Servers {
         if self.is_running(node) {
             self.kill(core, node, Exit::Killed);
         }
+        // This disk model keeps every write, so the random number does not matter.
         self.cut_power(core, node, (DiskModel::Kill, 0))?;
         core.machines.set_absent(node, true);
         core.excuse(ExcuseReason::EmptyDisk, &[node]);
@@ -366,8 +377,8 @@ impl Servers {
         Ok(())
     }
 
-    /// Takes a node out of the system because it no longer works after a `damage` step. No procedure replaces it, so
-    /// the run stops without a verdict if it was the last node with data.
+    /// Takes a node out of the system because it no longer works after a `damage` step. Nothing replaces it, so the run
+    /// stops without a verdict if it was the last node with data.
     pub fn abandon_damaged_node(&mut self, core: &mut Core<'_>, node: usize) -> Result<(), Stop> {
         let had_data = core.machines.data_nodes().contains(&node);
         self.lose_node(core, node)?;
@@ -389,7 +400,8 @@ impl Servers {
         }
     }
 
-    /// Replaces a server's known ports with the current ones, if it now listens on more. Returns whether it does.
+    /// Replaces a server's known ports with the current ones, if it now listens on more. Returns true in that case,
+    /// which shows that the server was still starting.
     pub fn note_new_ports(&mut self, core: &mut Core<'_>, node: usize) -> bool {
         let listening = core.cluster.listens(node as HostId);
         let has_more = listening.len() > self.by_node[node].ports.len();
@@ -424,12 +436,13 @@ impl Servers {
         !self.has_ports(node) && !self.by_node[node].has_listened
     }
 
-    /// Whether any server from the same node table, and with the same release as this node, has been ready in this run.
+    /// Whether any server from the same `[node.NAME]` table as this node, and with the same release, has been ready in
+    /// this run. If so, the system file is not to blame for a later failure to start.
     pub fn kind_has_been_ready(&self, core: &Core<'_>, node: usize) -> bool {
         self.ready_kinds.contains(&core.machine_kind(node))
     }
 
-    /// Records the `ready` fact for a node whose server can be used.
+    /// Records the `ready` event for a node whose server can be used.
     pub fn note_ready(&mut self, core: &mut Core<'_>, node: usize) {
         self.ready_kinds.insert(core.machine_kind(node));
         if !self.has_ports(node) {
@@ -438,8 +451,8 @@ impl Servers {
         core.record_fact(node, Fact::Ready {});
     }
 
-    /// Records the `ready` fact if the node's server restarted during the fault phase and has just reopened its ports.
-    /// Returns whether it did.
+    /// Records the `ready` event if the node's server restarted during the fault phase and has just reopened its ports.
+    /// Returns whether it recorded the event.
     pub fn poll_ready(&mut self, core: &mut Core<'_>, node: usize) -> bool {
         let became_ready =
             self.by_node[node].is_starting && core.phase() == Phase::Work && self.check_listening(core, node).is_ok();
@@ -452,8 +465,8 @@ impl Servers {
 
     /// Checks that a node's server is running and listens on all its known ports.
     ///
-    /// If it has no known ports, or has a `ready` command, then any port is enough, and so is having run for
-    /// `STARTUP_GRACE`. A finished job always passes.
+    /// A server without known ports, or with a `ready` command, passes once it listens on any port or has run for
+    /// [`STARTUP_GRACE`]. A one-off job that has finished always passes.
     pub fn check_listening(&self, core: &mut Core<'_>, node: usize) -> Result<(), NotReady> {
         let server = &self.by_node[node];
         let listening = core.cluster.listens(node as HostId);
@@ -475,7 +488,8 @@ impl Servers {
     }
 }
 
-/// Stops the run without a verdict if no member with data is left. `lost` is the node that left last, for the message.
+/// Stops the run without a verdict if the system has no node left that stores data. `lost` is the node that left last,
+/// for the message.
 pub fn require_data_node(core: &Core<'_>, lost: usize) -> Result<(), Stop> {
     if !core.machines.data_nodes().is_empty() {
         return Ok(());

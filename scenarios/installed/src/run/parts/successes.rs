@@ -1,10 +1,12 @@
-//! Decides whether each client function, such as `write`, kept succeeding after the trial.
+//! Decides whether each client function, such as `write`, kept succeeding after the *trial*, which is the fault-free
+//! first phase of a run.
 //!
-//! The trial at the start of a run only shows that a function can work. If nearly all later calls fail, the checkers
-//! see almost nothing and a pass means little. So each function has an obligation, for which this module gathers the
-//! evidence.
+//! The trial only shows that a function can work. If nearly all later calls fail, the checkers see almost nothing and a
+//! pass means little. So a pass counts only if each function keeps working in at least one run. This module gathers the
+//! evidence for that *obligation*.
 //!
-//! The cluster counts as *healthy* while no fault is active, no procedure is running, and all servers are serving.
+//! The cluster counts as *healthy* while no fault is active, no multi-step admin task is running, and all servers are
+//! serving.
 
 use std::collections::BTreeMap;
 
@@ -14,28 +16,29 @@ use crate::{
     spec::{obligations::Obligation, terms::UnmetReason},
 };
 
-/// A client function counts as working only if at least one in this many of its calls succeeds.
+/// A client function, such as `write`, counts as working only if at least one in this many of its calls succeeds.
 pub const CALLS_PER_SUCCESS_MAX: u64 = 10;
 
 /// The number of calls to a healthy cluster that are needed before their failures show that a client function is
 /// broken. Fewer prove nothing, because a system needs some time to recover after each fault.
 pub const HEALTHY_CALLS_MIN: u64 = 5;
 
-/// How often each client function succeeded after the trial, keyed by the obligation that it must keep working.
+/// How often each client function, such as `write`, succeeded after the fault-free first phase of the run. The key
+/// names the function, in the form of the requirement that it keeps working.
 #[derive(Default)]
 pub struct Successes(BTreeMap<Obligation, FunctionStats>);
 
 /// A call of a client function, such as `write`, that has returned.
 pub struct FinishedCall {
     pub began_ns: u64,
-    /// Whether the cluster was healthy when the call began: no fault was active, no procedure was running, and all
-    /// servers were serving.
+    /// Whether the cluster was healthy when the call began: no fault was active, no multi-step admin task was running,
+    /// and all servers were serving.
     pub was_healthy: bool,
     /// Whether the call succeeded, or was refused in a valid way, as a `cas` may be.
     pub has_worked: bool,
 }
 
-/// The success rates of one client function after the trial.
+/// The success rates of one client function, such as `write`, after the fault-free first phase of the run.
 #[derive(Default)]
 struct FunctionStats {
     /// The calls that began during the fault phase.
@@ -68,8 +71,9 @@ impl SuccessRate {
 }
 
 impl FunctionStats {
-    /// Says whether the function met its obligation to keep working. A low success rate during the fault phase counts
-    /// against the function only if its calls to a healthy cluster also failed. Otherwise it is merely inconclusive.
+    /// Returns whether this run showed that the client function keeps working (`Met`), showed that it does not
+    /// (`Against`), or is inconclusive (`Lacking`). A low success rate during the fault phase counts against the
+    /// function only if its calls to a healthy cluster also failed.
     fn evidence(&self) -> ObligationStatus {
         if self.during_faults.is_too_low() {
             let fails_when_healthy = self.while_healthy.calls >= HEALTHY_CALLS_MIN && self.while_healthy.is_too_low();
@@ -110,7 +114,8 @@ impl Successes {
         }
     }
 
-    /// Returns, for each client function that was called, whether it met its obligation to keep working.
+    /// Returns, for each client function that was called, whether this run showed that it keeps working once faults
+    /// begin.
     pub fn evidence(&self) -> impl Iterator<Item = (Obligation, ObligationStatus)> {
         self.0.iter().map(|(function, stats)| (function.clone(), stats.evidence()))
     }

@@ -26,7 +26,7 @@ pub struct Sweep {
     passed_states: u64,
 }
 
-/// Everything that one `sweep` step saved: the history of each member's disk, and the power losses to try.
+/// Everything that one `sweep` step saved: the history of each node's disk, and the power losses to try.
 pub struct SweepSnapshot {
     pub members: Vec<MemberSnapshot>,
     /// The only node that loses power, while the others are just killed. With `None`, all of them lose power.
@@ -35,7 +35,7 @@ pub struct SweepSnapshot {
     pub power_losses_ns: Vec<u64>,
 }
 
-/// A node as it was at a `sweep` step.
+/// A node as it was at a `sweep` step, from which its disk can be rewound to try an earlier power loss.
 pub struct MemberSnapshot {
     pub node: usize,
     /// Whether the node was running the release from its `upgrade` key.
@@ -44,12 +44,13 @@ pub struct MemberSnapshot {
     pub disk_history: Past,
 }
 
-/// One power loss that a sweep tried, described so that a control run can repeat it with ordinary steps.
+/// One power loss that a `sweep` step tried by rewinding the disks. If it fails, another run repeats it with ordinary
+/// steps to confirm the failure.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SweptPowerLoss {
     /// The time of the power loss, counted from the start of the fault phase.
     pub at_ns: u64,
-    /// The number that selects which unsynced writes survive.
+    /// The random number that selects which unsynced writes survive.
     pub draw: u64,
     /// The names of the nodes that were running.
     pub members: Vec<String>,
@@ -58,8 +59,8 @@ pub struct SweptPowerLoss {
 }
 
 impl Sweep {
-    /// If the plan has a `sweep` step, makes the record of acknowledged writes keep its history, so that it can be
-    /// rewound along with the disks.
+    /// If the plan has a `sweep` step, tells the ledger of acknowledged client writes to keep its history, so that the
+    /// ledger can be rewound along with the disks.
     pub fn new(core: &Core<'_>) -> Self {
         if core.plan.steps.iter().any(|step| step.action.step_kind() == StepKind::Sweep) {
             core.recorder.with_state(|ledger| ledger.keep_history());
@@ -67,7 +68,7 @@ impl Sweep {
         Self::default()
     }
 
-    /// Carries out a `sweep` step: saves the history of every member's disk, and picks up to `states_max` earlier times
+    /// Carries out a `sweep` step: saves the history of every node's disk, and picks up to `states_max` earlier times
     /// for a power loss. These lie within the fault phase, and after the latest start of any server. With `only_node`,
     /// just that node will lose power.
     pub fn save_snapshot(

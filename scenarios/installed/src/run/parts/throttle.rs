@@ -10,24 +10,27 @@ use crate::{
     spec::knobs,
 };
 
-/// The latency that is added to every network link while the throttle is on.
+/// The latency that is added to every network link while programs send messages in a tight loop, so that the loop makes
+/// fewer round trips.
 pub const EXTRA_DELAY: Nanos = Nanos::millis(5);
 
-/// How long the throttle stays on after it last detected a message loop.
+/// How long the network links stay slowed down after a tight message loop was last detected.
 const THROTTLE_DURATION: Nanos = Nanos::secs(4);
 
-/// The minimum length of the time window over which the throttle counts messages.
+/// The minimum length of the time window over which network messages are counted to detect a tight loop.
 const WINDOW: Nanos = Nanos::millis(250);
 
-/// The number of network messages per [`WINDOW`] that the throttle accepts without any client operations.
+/// The number of network messages per [`WINDOW`] that is considered normal without any client operations. More suggests
+/// a tight loop.
 const MESSAGES_PER_WINDOW_MAX: u64 = 1000;
 
-/// The number of additional network messages that the throttle accepts for each client operation.
+/// The number of network messages that each client operation adds to the limit above which a tight loop is suspected.
 const MESSAGES_PER_OPERATION_MAX: u64 = 50;
 
 /// Decides when all links should be slowed down, because programs send far more messages than their clients justify.
 #[derive(Default)]
 pub struct Throttle {
+    /// The totals at the start of the current counting window.
     window_start: Counters,
     /// Whether the last window had too many messages, or was throttled. It takes another such window to switch the
     /// throttle on, because a single one may only be a file transfer.
@@ -45,7 +48,8 @@ struct Counters {
 }
 
 impl Throttle {
-    /// Whether the last counting window had too many messages, or was throttled.
+    /// Whether programs may be sending messages in a tight loop: the last counting window had too many, or was
+    /// throttled.
     pub fn suspects_loop(&self) -> bool {
         self.suspects_loop
     }

@@ -1,7 +1,7 @@
 //! Ranks the nodes by how many bytes they recently sent to each other, and finds the nodes that a client can reach.
 //!
 //! A leader or a primary sends each write to all other nodes, so it is usually the busiest. Plans can therefore aim
-//! faults at it even if the system file defines no role.
+//! faults at it even if the system file has no command that finds the leader.
 
 use std::cmp::Reverse;
 

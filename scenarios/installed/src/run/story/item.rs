@@ -62,7 +62,7 @@ struct Read {
     occurrences: usize,
 }
 
-/// A client's request from the run's journal, paired with its response.
+/// A client's request from the run's saved events, paired with its response.
 struct PairedOperation<'j> {
     call: Call,
     request: &'j Operation,
@@ -122,6 +122,7 @@ impl Item {
                 reads.push(Read { call, occurrences: 1 });
             }
         }
+        // Keep the reads that began after the write was acknowledged.
         reads.retain(|read| Some(read.call.began_ns) >= write.call.succeeded_ns);
         reads.sort_by_key(|read| read.call.began_ns);
 
@@ -223,11 +224,12 @@ impl Item {
             // The cause of a duplicate may be much older than the duplicate itself.
             return (self.write.began_ns, end_of(read));
         }
-        let last_intact = self.last_read_with_item().filter(|_| self.are_reads_complete).unwrap_or(&self.write);
+        let last_intact =
+            if self.are_reads_complete { self.last_read_with_item().unwrap_or(&self.write) } else { &self.write };
         (last_intact.began_ns, self.first_read_after_loss().map_or(failed_ns, end_of))
     }
 
-    /// Returns the story's lines about what the clients saw: the write, its acknowledgement, and the reads before and
+    /// Returns the report's lines about what the clients saw: the write, its acknowledgement, and the reads before and
     /// after the item went wrong. `failed_ns` is the time of the run's violation.
     pub fn client_lines(&self, core: &Core<'_>, failed_ns: u64) -> Vec<StoryLine> {
         let client = core.machine_name(self.write.client);
@@ -262,8 +264,8 @@ fn normalize(json: &str) -> String {
     ledger::normalize_value(&facts::json_to_text(&json.parse().unwrap_or_default()))
 }
 
-/// Pairs each client request in the journal with its response, if it succeeded. The operations are returned in the
-/// order in which they began.
+/// Pairs each client request among the run's saved events with its response, if it succeeded. The operations are
+/// returned in the order in which they began.
 fn pair_operations(entries: &[JournalEntry]) -> Vec<PairedOperation<'_>> {
     let mut operations = Vec::<PairedOperation<'_>>::new();
     // Maps the number of each operation that awaits its response to its index in `operations`.

@@ -1,8 +1,9 @@
 //! Follows the bytes of a lost or duplicated item through the machines' messages, files and logs.
 //!
-//! An item is often a small number, and unrelated data contains such numbers too. So a match counts only if the same
-//! connection, file or log never contained the number before the client sent it, and if its machine received the number
-//! from a machine that already had it. An item that travels in binary or encrypted form leaves no trail.
+//! An item is often a small number, and unrelated data contains such numbers too. So a match must meet two conditions.
+//! The same connection, file or log must not have contained the number before the client sent it. And the machine must
+//! have received the number from another machine that already had it. An item that travels in binary or encrypted form
+//! leaves no trail.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +19,8 @@ const TRAIL_LINES_MAX: usize = 12;
 /// The number of bytes of a log line that a report quotes on each side of the item.
 const LOG_CONTEXT_BYTES: usize = 45;
 
-/// The text that precedes a length in the redis protocol, or in HTTP's `Content-Length` header.
+/// The text that precedes a length in the redis protocol, or in HTTP's `Content-Length` header. A number after one of
+/// these is not mistaken for the item that is being traced.
 const LENGTH_PREFIXES: [&[u8]; 3] = [b"$", b"*", b"ength: "];
 
 /// The path that a lost or duplicated item took through the cluster.
@@ -126,7 +128,7 @@ fn involves_only_known_machines(core: &Core<'_>, occurrence: &Occurrence) -> boo
 }
 
 /// Returns the part of a log line around the first match of `text` that is not merely part of a longer value. An
-/// ellipsis marks each end at which the line was cut.
+/// ellipsis marks each end at which the line was cut. Returns `None` if there is no such match.
 fn excerpt_around(line: &str, text: &str) -> Option<String> {
     let is_whole = boundary_test(text);
     let bytes = line.as_bytes();

@@ -30,12 +30,14 @@ use crate::{
 /// If a signal kills a program, the shell reports this number plus the signal's number as the exit status.
 const SIGNAL_STATUS_OFFSET: i32 = 128;
 
-/// The advice that is shown to the user if [`can_replace_directories`] is false on this host.
+/// The advice that is shown to the user if this host's overlay file systems cannot replace a directory, as
+/// [`can_replace_directories`] finds out.
 pub const OVERLAY_REMEDY: &str =
     "before Linux 6.6, overlays need a disk; set TMPDIR to a directory on ext4, XFS or btrfs";
 
-/// The shell script that runs one part of a test in the sandbox. Its arguments are a directory and the part's number
-/// `N`. It runs `N.sh`, and writes the output to `N.out` and the exit status to `N.status`.
+/// The shell script that runs one part of a test, such as the program of one Go package, in the sandbox. Its arguments
+/// are a directory and the part's number `N`. It runs `N.sh`, and writes the output to `N.out` and the exit status to
+/// `N.status`.
 ///
 /// It traps signals because a test that calls `kill 0` also signals this script.
 const RUN_PART_SCRIPT: &str =
@@ -88,8 +90,8 @@ impl NativeTest {
         Ok(Self { test, commands, sandbox, project, added_variables: variables.split_off(inherited_count) })
     }
 
-    /// Runs the test, and returns the results that its test runner reported. The flag says whether every part of the
-    /// test that started exited with status 0.
+    /// Runs the test, and returns the results that its test runner reported. The `bool` is true if each of the test's
+    /// shell commands that started exited with status 0.
     pub fn run_and_report(&self) -> io::Result<(TestReport, bool)> {
         let directory = tempfile::tempdir()?;
         runners::prepare_results_directory(directory.path())?;

@@ -54,11 +54,12 @@ const OUTPUT_SUBDIRECTORY: &str = "reenact-tests";
 /// The age after which a build removes a stored test program or build result from `target/reenact-tests`.
 const STORED_FILE_AGE_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// The prefix for the name of a build's temporary directory, which holds the recorder and the calls that it saves.
+/// The prefix for the name of a build's temporary directory, which holds the script that stands in for the test
+/// programs, and the calls that this script saves.
 const TEMPORARY_PREFIX: &str = ".tmp";
 
 /// The options of `go test` and `cargo test` that Reenact rejects. With them, the tool would either start no test
-/// program, or run it on the host instead of handing it to the recorder.
+/// program, or run it on the host instead of handing it to Reenact's script, which only records the call.
 const UNSUPPORTED_OPTIONS: [&str; 4] = ["-c", "-fuzz", "--no-run", "--doc"];
 
 /// The number of lines from the end of a failed build's output that the error message includes.
@@ -68,8 +69,9 @@ const ERROR_TAIL_LINES: usize = 30;
 /// unless another run of the same Reenact command already did.
 pub fn commands(system: &SystemFile, test: &Test) -> Result<TestCommands, CompileError> {
     let (runner, subcommand_index) = Runner::detect(test);
-    let Some(tool) = runner.tool.filter(|_| may_compile_on_host(test, subcommand_index)) else {
-        return Ok(TestCommands::single(Runner::instrumented_command(test)));
+    let tool = match runner.tool {
+        Some(tool) if may_compile_on_host(test, subcommand_index) => tool,
+        _ => return Ok(TestCommands::single(Runner::instrumented_command(test))),
     };
     let commands = Build::new(system, test, tool, subcommand_index).and_then(|build| build.load_or_compile());
     commands.map_err(|source| CompileError { command: test.command_line.clone(), source })
@@ -77,8 +79,9 @@ pub fn commands(system: &SystemFile, test: &Test) -> Result<TestCommands, Compil
 
 /// Whether a Go or Rust test may be compiled on the host, instead of by the tool inside the simulation.
 ///
-/// That is always so, except for a `[test]` table in the format of release 0.5.0. Its saved plans must replay exactly,
-/// so only the forms that were already compiled on the host qualify: `go test`, and `cargo [+toolchain] test`.
+/// The answer is always yes, except for a `[test]` table in the format of release 0.5.0. Its saved plans must replay
+/// exactly, so only the commands that this release compiled on the host qualify: `go test`, and
+/// `cargo [+toolchain] test`.
 fn may_compile_on_host(test: &Test, subcommand_index: usize) -> bool {
     if test.environment_mode != EnvironmentMode::Released {
         return true;
@@ -116,8 +119,8 @@ impl<'a> Build<'a> {
         let lock = File::create(&lock_path).with_path(&lock_path)?;
         lock.lock().with_path(&lock_path)?;
 
-        let Test { command_words: words, env, directory, environment_mode: surroundings, .. } = self.test;
-        let key = format!("{:?}", (invocation_id()?, words, env, directory, surroundings, self.tool_variables()));
+        let Test { command_words: words, env, directory, environment_mode, .. } = self.test;
+        let key = format!("{:?}", (invocation_id()?, words, env, directory, environment_mode, self.tool_variables()));
         let stored = self.output_directory.join(format!("{:032x}.json", xxh3_128(key.as_bytes())));
         if let Ok(json) = fs::read_to_string(&stored) {
             return Ok(serde_json::from_str(&json)?);
@@ -132,8 +135,8 @@ impl<'a> Build<'a> {
         Ok(commands)
     }
 
-    /// Runs the user's command with the recorder in place of the test programs, and turns the recorded calls into shell
-    /// commands for the runs.
+    /// Builds the test programs by running the user's command, with a script that records how each program would be
+    /// started. Returns those calls as shell commands for the simulated runs.
     fn compile(&self) -> Result<TestCommands, BuildError> {
         let is_unsupported = |word: &&str| UNSUPPORTED_OPTIONS.contains(&word.split('=').next().unwrap_or(word));
         if let Some(option) = self.tool_words().find(is_unsupported) {
@@ -163,6 +166,7 @@ impl<'a> Build<'a> {
             return self.single_script(&calls).map(TestCommands::single);
         }
 
+        // Only a Go build has no cargo metadata.
         let mut commands = match cargo_metadata {
             None => TestCommands {
                 parts: go::test_parts(self, calls, &finished.output),
@@ -192,8 +196,8 @@ impl<'a> Build<'a> {
         Ok(format!("status=0\n{lines}exit $status"))
     }
 
-    /// Returns the shell command that repeats a recorded call of a test program. If the test runs in a recorded shell
-    /// environment, the project's real path is replaced by the path that the plan recorded for it.
+    /// Returns the shell command that repeats a recorded call of a test program. If the plan saved the user's shell
+    /// environment, the project's path on this host is replaced by the path that the plan saved.
     fn shell_line(&self, call: &RecordedCall) -> String {
         let recorded_path = self.test.directory.as_deref().filter(|_| self.test.shell.is_some());
         let real_path = self.project.to_string_lossy();
@@ -209,14 +213,16 @@ impl<'a> Build<'a> {
         format!("cd {} && exec env {}", word(Path::new(&directory)), test::shell_join(&env_arguments))
     }
 
-    /// Returns the part of the test that repeats `call`. `has_cases` says whether the program reports its test cases
-    /// individually. Otherwise, the whole program counts as one case.
+    /// Returns the separately runnable part of the test that starts one test program, as recorded in `call`.
+    /// `has_cases` says whether the program reports its test cases individually. Otherwise, the whole program counts as
+    /// one case.
     fn test_part(&self, name: String, call: &RecordedCall, has_cases: bool) -> TestPart {
         TestPart { name, line: self.shell_line(call), has_cases }
     }
 
     /// Runs the build `command` in a sandbox without a network. If it fails, downloads the dependencies and tries once
-    /// more. Each attempt first empties `calls_directory`, to which the recorder writes.
+    /// more. Each attempt first empties `calls_directory`, in which the build saves how it would start each test
+    /// program.
     ///
     /// Returns the successful attempt's output and, unless the tool is Go, cargo's metadata.
     fn run_in_sandbox(
@@ -266,7 +272,7 @@ impl<'a> Build<'a> {
     }
 
     /// Returns the user's command, changed so that it builds the test programs but does not run them: Go and cargo hand
-    /// them to the recorder in `temporary_directory`, and nextest stops after the build.
+    /// them to the script in `temporary_directory` that records their calls, and nextest stops after the build.
     fn recording_command(&self, temporary_directory: &Path) -> Command {
         let mut command = self.tool_command();
         let path = format!("{}:{}", temporary_directory.display(), self.variable("PATH").unwrap_or_default());
@@ -299,8 +305,9 @@ impl<'a> Build<'a> {
         leading_words.iter().position(|word| word == "nextest").unwrap_or(self.subcommand_index)
     }
 
-    /// Returns the environment variables to set for the build tool: those of the recorded shell, followed by the test's
-    /// `env`. Recorded variables that contain a path are left out, because that path may not exist on this host.
+    /// Returns the environment variables to set for the build tool: those that were saved from the user's shell,
+    /// followed by the test's `env`. Saved variables that contain a path are left out, because that path may not exist
+    /// on this host.
     fn tool_variables(&self) -> Vec<(String, String)> {
         let recorded =
             self.test.shell.iter().flat_map(|shell| &shell.recorded).filter(|(_, value)| !value.contains('/'));
@@ -386,8 +393,8 @@ fn tool_error(finished: &Finished) -> BuildError {
     BuildError::ToolFailed { output: output_tail(finished) }
 }
 
-/// Returns the last lines of a build tool's standard output and standard error, without those that the recorder
-/// printed.
+/// Returns the last lines of a build tool's standard output and standard error, for an error message. The lines that
+/// Reenact's recorder script printed are left out.
 fn output_tail(finished: &Finished) -> String {
     let output = go::json_to_plain_output(&finished.output);
     let lines: Vec<&str> =

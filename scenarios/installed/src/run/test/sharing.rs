@@ -21,9 +21,9 @@ use crate::{
     spec::{Installed, knobs},
 };
 
-/// Seeds that are multiples of this number may stall threads at every stall point, including those that seemed to
-/// access only private memory, because the recording run sees only some thread schedules. The recording run's seed, 0,
-/// is one of them.
+/// Seeds that are multiples of this number may stall threads even at instructions that seemed to access only private
+/// memory. They are a safeguard, because the recording run that classifies the instructions sees only some thread
+/// schedules. That run's own seed, 0, is such a multiple.
 const UNFILTERED_SEED_INTERVAL: u64 = 5;
 
 /// The longest thread stall in the recording run that finds which instructions share memory.
@@ -33,7 +33,7 @@ const RECORDING_STALL: Nanos = Nanos::millis(1);
 /// memory.
 const RECORDING_TEST_THREADS: u64 = 4;
 
-/// The reason why the recording run that looks for a test's private stall points has no result.
+/// The reason why the recording run that finds which of a test's instructions access only private memory has no result.
 #[derive(Clone, Debug, thiserror::Error, Serialize, Deserialize)]
 pub enum RecordingError {
     #[error(transparent)]
@@ -44,12 +44,14 @@ pub enum RecordingError {
 }
 
 thread_local! {
-    /// The private stall points of the tests that this thread has recorded, by the system file's directory and text.
+    /// For each test that this thread has recorded, the instructions that access only private memory. The key is the
+    /// system file's directory and text.
     static RECORDED: RefCell<BTreeMap<(String, String), PrivateStallPoints>> = RefCell::default();
 }
 
-/// Returns the stall points that a run of `plan` skips because they access only private memory, and performs the
-/// recording run if necessary. The set is empty unless the plan stalls the threads of a standalone test.
+/// Returns the instructions at which a run of `plan` stalls no thread, because they access only private memory. The
+/// first call for a test finds them with a recording run. The set is empty unless the plan stalls the threads of a test
+/// that runs without servers.
 ///
 /// If this returns an error, the plan's run must end without a verdict, because it would not be repeatable.
 pub(in crate::run) fn private_stall_points(
@@ -78,8 +80,8 @@ pub(in crate::run) fn private_stall_points(
     Ok(points)
 }
 
-/// Runs the test in this isolated process, and returns the stall points that accessed only private memory. Returns
-/// `None` if the run reached its real-time limit.
+/// Runs the test in this isolated process, and returns the instructions that accessed only private memory, so that
+/// later runs need not stall threads there. Returns `None` if the run reached its real-time limit.
 pub fn record_inside(plan: &Plan<Installed>, job: &Job) -> Option<PrivateStallPoints> {
     let options = RunOptions::default();
     // If the machine cannot be created, the plan's own run fails in the same way, and reports the reason.

@@ -42,7 +42,7 @@ pub struct RootBuilder<'a> {
     bind_paths: BTreeMap<PathBuf, PathBuf>,
     /// The mount sources that several mounts share, each with the path of its files once they have been created.
     shared: BTreeMap<MountSource, Option<PathBuf>>,
-    /// The things that the run cannot check because of its mounts.
+    /// The things that the run cannot check because of its mounts, for the summary's `not checked` lines.
     gaps: BTreeSet<Term>,
 }
 
@@ -78,8 +78,8 @@ impl<'a> RootBuilder<'a> {
         self.gaps
     }
 
-    /// Fills the disk of the machine called `name`, and builds a root for each of its `images`: the initial one, and
-    /// then the one to upgrade to, if any.
+    /// Fills the disk of the machine called `name`, and returns a root file system, with its settings, for each of its
+    /// `images`: the initial one, and then the one to upgrade to, if any.
     pub(super) fn build_machine(
         &mut self,
         host: HostId,
@@ -137,7 +137,7 @@ impl<'a> RootBuilder<'a> {
         for (path, is_dir) in OF_MACHINE {
             layout::add_empty(&mut disk.files, &format!("{top}{path}"), is_dir);
         }
-        disk.files.add(&format!("{top}{sdk_library}"), Content::File(SDK_LIBRARY_BYTES), 0o755, [0; 2], 0);
+        disk.files.add(&format!("{top}{sdk_library}"), Content::File(SDK_LIBRARY_BYTES), 0o755, layout::ROOT_OWNER, 0);
         self.add_mounts(&mounts, image, disk, root)?;
         self.add_mount_points(&mounts, disk, root)?;
         if is_working_dir_missing {
@@ -185,6 +185,7 @@ impl<'a> RootBuilder<'a> {
             let is_dir = disk.storage[&mount.target].is_dir;
             let outer = parent_dirs(target).find_map(|dir| root.mounts.get_key_value(dir));
 
+            // Inside a read-only bind mount of the user's own files, the mount point must already exist on the host.
             if let Some((outer_target, Mount::Real(outer_path, true))) = outer
                 && let Some(container::Mount { source: MountSource::Path(outer_source), .. }) = mounts.get(outer_target)
                 && self.bind_paths.get(outer_source) == Some(outer_path)
@@ -210,8 +211,9 @@ impl<'a> RootBuilder<'a> {
 
     /// Creates the files behind `mount`, whose mount point in `image` is `target`.
     ///
-    /// They normally go to `disk_path` in the machine's `files`, where a power loss can affect them. A source that
-    /// several mounts share gets a disk of its own. A host directory that is too large to copy is mounted read-only.
+    /// They normally go to `disk_path` in the machine's `files`, where a power loss can affect them. They belong to
+    /// `owner`, a user and a group ID, unless they come from the image. A source that several mounts share gets a disk
+    /// of its own. A host directory that is too large to copy is mounted read-only.
     fn create_storage(
         &mut self,
         mount: &container::Mount,
@@ -226,6 +228,7 @@ impl<'a> RootBuilder<'a> {
         let is_dir = !matches!(source, MountSource::Text(_)) && bind_path.is_none_or(|path| path.is_dir());
         let is_shared = self.shared.contains_key(source);
 
+        // An earlier mount already created the files of this shared source.
         if let Some(Some(shared_path)) = self.shared.get(source) {
             return Ok(Storage { mount: Mount::Real(shared_path.clone(), mount.is_read_only), is_dir });
         }
@@ -238,6 +241,7 @@ impl<'a> RootBuilder<'a> {
                 return Ok(Storage { mount: Mount::Real(HERE.into(), true), is_dir: true });
             }
             host_files = layout::list_host_files(bind_path, mount.is_read_only && !is_shared)?;
+            // The files are too large to copy, so mount them read-only.
             if host_files.is_none() {
                 return Ok(Storage { mount: Mount::Real(bind_path.clone(), true), is_dir });
             }
@@ -260,7 +264,8 @@ impl<'a> RootBuilder<'a> {
             return Ok(Storage { mount: Mount::Disk(disk_path.to_owned(), mount.is_read_only), is_dir });
         }
 
-        // The source may be a single file, so it is one entry on the shared disk and not the top of it.
+        // The source may be a single file, so it becomes an entry in the shared disk's root directory, instead of that
+        // directory itself.
         let mut shared_files = Files::default();
         add_contents(&mut shared_files, "/it")?;
         let shared_path = self.cluster.share(shared_files)?.join("it");

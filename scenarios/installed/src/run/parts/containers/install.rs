@@ -66,7 +66,8 @@ impl ContainerSources {
     }
 
     /// Gives each machine that has an image its disk, its root directory and its DNS names. `machine_names` lists all
-    /// machines of the run. Also returns the gaps: things that the run cannot check, such as a shared volume.
+    /// machines of the run. Returns the installed images, and the things that the run cannot check, such as a shared
+    /// volume.
     pub fn install(
         self,
         machine_names: &[String],
@@ -125,8 +126,8 @@ fn open(path: &Path) -> Result<Outside, ImageError> {
     Outside::open(path).map_err(|source| ImageError::Mount { path: path.to_owned(), source })
 }
 
-/// Returns the index and the container settings of each machine that has an image, among the first `machine_count`.
-/// The machines after the nodes belong to the clients and the operator, and all use the settings in `[client]`.
+/// Returns the index and the container settings of each machine that has an image, among the first `machine_count`. The
+/// machines after the nodes run the clients and the admin commands, and all use the settings in `[client]`.
 fn containers_by_host(system: &SystemFile, machine_count: usize) -> Vec<(usize, &Container)> {
     let logins = system.nodes.iter().map(|node| &node.login).chain(std::iter::repeat(&system.client.login));
     let logins = logins.take(machine_count).enumerate();

@@ -35,21 +35,27 @@ const VOLUME_MAX: TreeSize = TreeSize { entries: 10_000, bytes: 256 << 20 };
 /// the files the owner that programs expect.
 const READ_ONLY_BIND_MAX: TreeSize = TreeSize { entries: 500, bytes: 2 << 20 };
 
-/// The top-level directories that hold executables and libraries. Unlike other shallow directories, they and their
-/// children are writable only if their owner or mode suggests it, or if they are a home or working directory.
+/// The top-level directories that hold executables and libraries. These directories and their children are normally
+/// mounted read-only from the image. One of them goes on the writable disk only if its owner or mode suggests writes,
+/// or if it is a home or working directory.
 const PROGRAM_DIRS: [&str; 8] = ["bin", "lib", "lib32", "lib64", "libx32", "nix", "sbin", "usr"];
 
-/// Directories at most this deep, such as `/var/log`, are made writable whoever owns them.
+/// An image's directories that are at most this deep, such as `/var/log`, are made writable whoever owns them.
 const SHALLOW_DEPTH_MAX: usize = 2;
 
-/// The maximum number of directories that are made writable because of their owner or their mode.
+/// The maximum number of an image's directories that are put on the writable disk because a user other than root can
+/// write to them.
 const USER_DIRS_MAX: usize = 32;
 
-/// A user's directory with more children than this stays read-only, because each large child would need a mount.
+/// A home directory or user-writable directory of an image stays read-only if it has more children than this, because
+/// each large child would need a mount.
 const USER_DIR_CHILDREN_MAX: usize = 500;
 
-/// A large directory inside another user-writable one stays read-only if it has more children than this.
+/// A large directory of an image, inside another user-writable one, stays read-only if it has more children than this.
 const NESTED_USER_DIR_CHILDREN_MAX: usize = 32;
+
+/// The user and group IDs of root.
+pub const ROOT_OWNER: [u32; 2] = [0; 2];
 
 /// The size of a file or a directory tree.
 #[derive(Clone, Copy, Default)]
@@ -96,8 +102,8 @@ fn ancestor_dirs(path: &str) -> impl Iterator<Item = &str> {
     path.match_indices('/').map(|(end, _)| &path[..end])
 }
 
-/// A directory that a user other than root can write to, and that may therefore be put on the disk. Only the first few
-/// are, so the fields are in order of priority for sorting.
+/// A directory that a user other than root can write to, and that may therefore be put on the disk. Only the first
+/// [`USER_DIRS_MAX`] in sort order are chosen, so the order of the fields sets the priority.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct UserDir<'a> {
     /// Whether its parent is user-writable too.
@@ -130,7 +136,8 @@ fn writable_dirs<'a>(image: &'a Image, homes: &[&'a str]) -> BTreeSet<&'a str> {
 
         let parent = &path[..path.rfind('/').unwrap_or(0)];
         let is_owned_by_root = entry.owner[0] == 0;
-        if is_user_writable(entry) && (parent.is_empty() || !image.tree.get(parent).is_some_and(is_user_writable)) {
+        let is_in_user_dir = || !parent.is_empty() && image.tree.get(parent).is_some_and(is_user_writable);
+        if is_user_writable(entry) && !is_in_user_dir() {
             user_dirs.push(UserDir { is_nested: false, is_owned_by_root, depth, path });
         } else if !is_owned_by_root
             && has_children_at_most(path, NESTED_USER_DIR_CHILDREN_MAX)
@@ -220,7 +227,7 @@ fn size_within(image: &Image, path: &str, limit: TreeSize) -> Option<TreeSize> {
 
 /// Adds an empty directory or an empty file that root owns, typically as a mount point. An existing path is kept.
 pub fn add_empty(files: &mut Files, path: &str, is_dir: bool) {
-    files.add(path, if is_dir { Content::Folder } else { Content::File(&[]) }, 0o755, [0; 2], 0);
+    files.add(path, if is_dir { Content::Folder } else { Content::File(&[]) }, 0o755, ROOT_OWNER, 0);
 }
 
 /// Creates a volume at `disk_path`. As in Docker, it starts with a copy of the image's files at its mount point `path`.

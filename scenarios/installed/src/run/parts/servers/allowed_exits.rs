@@ -1,14 +1,16 @@
 //! Counts the exits that a node's `restart` key allows, and how long the server ran before them.
 //!
-//! At the end of a run, such a server must stay up for longer than that, to show that it is not in a crash loop. This
-//! applies whatever the exit status was, because a pipe or a wrapper script can hide it. The exception is a *repeated
-//! job*: a program without a port that exits with status 0, and did not begin to do so only because of the faults.
+//! At the end of a run, such a server must stay up for longer than it did before any of these exits, to show that it is
+//! not in a crash loop. This applies whatever the exit status was, because a pipe or a wrapper script can hide it. The
+//! exception is a *repeated job*: a program without a port that exits with status 0, and did not begin to do so only
+//! because of the faults.
 
 use harness::plan::Nanos;
 
 use super::Servers;
 
-/// The runs of a repeated job may vary in length by one part in this many.
+/// The tolerance for recognising a job that exits and is restarted again and again: its run times may vary by one part
+/// in this many.
 const JOB_JITTER_DIVISOR: u64 = 10;
 
 /// The exits of one node's server that were tolerated, and after which its `restart` policy started it again.
@@ -46,12 +48,14 @@ impl AllowedExits {
         self.first_start_ns.get_or_insert(now_ns);
     }
 
-    /// Counts an exit after the server ran for `uptime`, unless it ends a run of a repeated job. `looks_like_job` says
-    /// that the status was 0, the log names no error, and the program never listened on a port.
+    /// Counts an exit after the server ran for `uptime`, unless the program is a job that normally exits and is
+    /// restarted again and again. `looks_like_job` says that the status was 0, the log names no error, and the program
+    /// never listened on a port.
     pub fn note_exit(&mut self, uptime: Nanos, looks_like_job: bool, first_fault_ns: Option<u64>) {
         self.is_known_job |= looks_like_job && first_fault_ns.is_none();
 
-        // If the program ran for longer than `uptime` before the first fault without exiting, the faults made it exit.
+        // Before the first fault, the program may have stayed up for longer than it did this time. In that case the
+        // faults caused this exit, and it is not the normal end of a job.
         let fault_free_ns = first_fault_ns.unwrap_or(0).saturating_sub(self.first_start_ns.unwrap_or(0));
         let may_be_natural_end = uptime.0 + uptime.0 / JOB_JITTER_DIVISOR >= fault_free_ns;
 

@@ -1,4 +1,4 @@
-//! Describes the exits and crashes of servers, and records them as facts for the checkers.
+//! Describes the exits and crashes of servers, and records them as events for the checkers.
 //!
 //! Two kinds of crashes are recorded only later:
 //!
@@ -23,7 +23,7 @@ use crate::{
 /// The maximum number of stack frames that the message about a crash lists.
 const FRAMES_MAX: usize = 8;
 
-/// The description of a server's exit or crash, from which its `ended` fact is built.
+/// The description of a server's exit or crash, from which the event for the checkers is built.
 #[derive(Clone)]
 pub struct Termination {
     /// The start of the message: how the server terminated, and the reason from its log.
@@ -54,17 +54,18 @@ pub struct LateCrash {
 }
 
 impl Termination {
-    /// Describes an exit or a crash of a node's server. `how` says for the message how it terminated, and `frozen_how`
-    /// says that for the fingerprint, in words that never change. `reason` is the explanation from its log.
-    pub fn new(core: &Core<'_>, node: usize, how: &str, frozen_how: &str, reason: Option<&str>) -> Self {
+    /// Describes an exit or a crash of a node's server. `headline` says how it terminated, for the message.
+    /// `frozen_headline` says the same for the fingerprint, in words that never change between releases. `reason` is
+    /// the explanation from its log.
+    pub fn new(core: &Core<'_>, node: usize, headline: &str, frozen_headline: &str, reason: Option<&str>) -> Self {
         let site = format!(
-            "{}: {frozen_how}{}",
+            "{}: {frozen_headline}{}",
             core.machine_kind(node),
             log_tail::fingerprint_clauses(reason.unwrap_or_default())
         );
         let summary = match reason {
-            Some(reason) => format!("{how}: {}", log_tail::display_line(reason)),
-            None => how.to_owned(),
+            Some(reason) => format!("{headline}: {}", log_tail::display_line(reason)),
+            None => headline.to_owned(),
         };
         Self {
             summary,
@@ -131,13 +132,15 @@ impl Termination {
 }
 
 impl Servers {
-    /// Records the `ended` fact for a server that has just exited or crashed. Unless it is excused, it fails the run.
+    /// Tells the checkers that a server has just exited or crashed. That fails the run, unless they were told to
+    /// tolerate it.
     pub(super) fn report(&mut self, core: &mut Core<'_>, node: usize, termination: Termination) {
         let now_ns = core.now_ns();
         self.report_at(core, node, now_ns, termination);
     }
 
-    /// Records the `ended` fact for a server that exited or crashed at `at_ns`. Unless it is excused, it fails the run.
+    /// Tells the checkers that a server exited or crashed at `at_ns`. That fails the run, unless they were told to
+    /// tolerate it.
     fn report_at(&mut self, core: &mut Core<'_>, node: usize, at_ns: u64, termination: Termination) {
         let message = termination.short_message()
             + &termination.stack_clause
@@ -199,8 +202,9 @@ impl Servers {
         }
     }
 
-    /// Stores a crash that is to fail the run only at its end. The first such crash wins. But a later one from the same
-    /// start of the same server replaces it, because a server's exit says more than the crash report before it.
+    /// Stores a crash that the server recovers from, so that it fails the run only at the end. Only the first such
+    /// crash is kept. The exception is a later crash from the same start of the same server, which replaces the stored
+    /// one, because a server's exit says more than the crash report before it.
     pub(super) fn defer_late_crash(&mut self, core: &mut Core<'_>, node: usize, termination: Termination) {
         let start_count = core.start_count(node);
         if self.late_crash.as_ref().is_none_or(|stored| stored.node == node && stored.start_count == start_count) {
@@ -231,9 +235,11 @@ impl Servers {
         }
     }
 
-    /// Stores the crash of one process of a running server for the end of the run. It is ignored if a damaged file or
-    /// an injected error explains it, or if the process only gave up, for example on reaching a peer.
+    /// Stores the crash of one process of a running server for the end of the run. The crash is ignored if a damaged
+    /// file or an injected error explains it, or if the process only gave up, for example because it could not reach a
+    /// peer.
     fn handle_survived_crash(&mut self, context: &mut ExitContext<'_, '_>, node: usize, report: &CrashReport) {
+        // A node is allowed to stop responding after a step damaged one of its files.
         let is_damaged = context.core.is_excused(node, Excused::Silence);
         if !is_damaged
             && !report.gives_up()

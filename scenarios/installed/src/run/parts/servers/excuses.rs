@@ -32,7 +32,8 @@ pub enum ExitManner {
 }
 
 /// A server's clean exit during or just after a long `hold` step, which suspended one of its threads. Only a control
-/// run can show whether the server's own watchdog caused it, in which case it is not a bug.
+/// run (a rerun without the later steps) can show whether the server's own watchdog caused it, in which case it is not
+/// a bug.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct ExitDuringHold {
     /// The position of the `hold` step in the plan.
@@ -46,8 +47,8 @@ pub struct ExitDuringHold {
 }
 
 impl Servers {
-    /// Excuses a server's exit or crash if an injected disk error or a failed system call explains it. `reason` is the
-    /// explanation from its log.
+    /// Tells the checkers to tolerate a server's exit or crash if an injected disk error or a failed system call
+    /// explains it. `reason` is the explanation from its log.
     pub(super) fn excuse_injected_error(
         &self,
         context: &mut ExitContext<'_, '_>,
@@ -111,12 +112,14 @@ impl Servers {
             || names_disk_error && elapsed_ns <= STOP_TIMEOUT.0
     }
 
-    /// Handles a server's clean exit that may come from its watchdog, because a `hold` step has long suspended one of
-    /// its threads. The exit is excused if its fingerprint `site` is known to be that of a watchdog. Otherwise it is
-    /// stored, so that a control run can find out.
+    /// Handles a server's clean exit that may come from its watchdog, because a `hold` step suspended one of its
+    /// threads for a long time. `site` is the part of the fingerprint that identifies the exit. If a control run
+    /// already attributed that site to a watchdog, the checkers tolerate the exit. Otherwise it is stored, so that a
+    /// control run can find out.
     pub(super) fn excuse_watchdog(&mut self, context: &mut ExitContext<'_, '_>, node: usize, site: &str) {
         let ExitContext { core, logs, faults, .. } = context;
         let Some((hold, span_ns)) = faults.recent_long_hold(core, node) else { return };
+        // An exit is attributed to a watchdog only if the server logged something after the suspension began.
         if !logs.has_printed_since(node, span_ns.start) {
             return;
         }
@@ -130,14 +133,14 @@ impl Servers {
         }
     }
 
-    /// Allows servers to exit with one of these fingerprint `sites` during a long `hold` step. Control runs have shown
-    /// that a watchdog causes these exits.
+    /// Allows certain server exits while a `hold` step suspends a thread for long, because control runs showed that a
+    /// watchdog causes them. `sites` identifies each exit by the last part of its fingerprint.
     pub fn allow_watchdogs(&mut self, sites: &[String]) {
         self.watchdog_sites = sites.to_vec();
     }
 
-    /// Returns the server exit that failed the run, if it happened during a long `hold` step and so may be due to a
-    /// watchdog.
+    /// Returns the server exit that failed the run, if it happened while a `hold` step suspended a thread for long, and
+    /// so may be due to the server's watchdog.
     pub fn exit_during_hold(&self) -> Option<&ExitDuringHold> {
         self.exit_during_hold.as_ref()
     }

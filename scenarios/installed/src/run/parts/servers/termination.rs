@@ -2,7 +2,8 @@
 //!
 //! The run learns about that in three ways: the server's first process exits, its last background process is gone, or a
 //! signal kills one of its processes. This module then tells the cases apart: a finished job, a daemon that forked into
-//! the background, a requested stop, a mistake in the system file, an excused exit, or a bug.
+//! the background, a requested stop, a mistake in the system file, an *excused* exit, which the checkers tolerate, or a
+//! bug.
 
 use std::{os::unix::process::ExitStatusExt as _, process::ExitStatus};
 
@@ -35,15 +36,15 @@ use crate::{
     spec::{container::StartCondition, settings::Restart, terms::CoverageGap},
 };
 
-/// How long a server stays down after an excused exit, before the run starts it again.
+/// How long a server stays down after an exit that the checkers tolerate, before the run starts it again.
 const RESTART_DELAY: Nanos = Nanos::secs(1);
 
 /// A signal whose delivery means that a process crashed, as opposed to being told to stop.
 struct CrashSignal {
     number: i32,
     name: &'static str,
-    /// Whether an injected error can excuse the crash. A program may abort on purpose after an error, and a
-    /// memory-mapped file reports I/O errors with SIGBUS.
+    /// Whether the crash is tolerated if it follows an injected error. A program may abort on purpose after an error,
+    /// and a memory-mapped file reports I/O errors with SIGBUS.
     is_excusable: bool,
 }
 
@@ -127,8 +128,10 @@ impl Servers {
     }
 
     /// Takes a node out of the system if its program was a one-off job that has just succeeded, and returns whether it
-    /// did. A program is such a job if another node waits for it to be `done` during the first start, or if it runs in
-    /// a container image, never listened on a port, and is not always restarted.
+    /// did.
+    ///
+    /// A program counts as a job in two cases. Either another node waits for it to be `done` during the first start. Or
+    /// it runs in a container image, never listened on a port, and does not have `restart` set to `always`.
     fn retire_if_finished_job(
         &mut self,
         context: &mut ExitContext<'_, '_>,
@@ -179,7 +182,7 @@ impl Servers {
     }
 
     /// Completes the stop of a server that was asked to stop, and schedules its restart. A panic during the shutdown is
-    /// reported. The exit status alone is not, because many programs use it to report the stop signal.
+    /// reported. A non-zero exit status alone is not reported, because many programs use it to report the stop signal.
     fn handle_requested_stop(
         &mut self,
         context: &mut ExitContext<'_, '_>,
@@ -195,8 +198,8 @@ impl Servers {
         let has_crashed = report.is_some() || context.logs.has_panic(node) && !status.success();
         if has_crashed && let Some(reason) = context.logs.reason_or_report(node, reason, report.as_ref()) {
             self.excuse_injected_error(context, node, ExitManner::Crash, &reason);
-            let how = "it panics while it stops";
-            let termination = Termination::new(context.core, node, how, frozen::PANIC_DURING_STOP, Some(&reason))
+            let headline = "it panics while it stops";
+            let termination = Termination::new(context.core, node, headline, frozen::PANIC_DURING_STOP, Some(&reason))
                 .with_status(known_status.map(ProcessStatus::from).unwrap_or_default())
                 .with_report(report.as_ref());
             self.report(context.core, node, termination);
@@ -208,8 +211,9 @@ impl Servers {
         Ok(())
     }
 
-    /// Handles the exit of a server that no step asked to stop. If the exit is excused, the server restarts, or leaves
-    /// the system if its disk was damaged. Otherwise it is a violation, except during the system's first start.
+    /// Handles the exit of a server that no step asked to stop. If something excuses the exit, such as an injected
+    /// error or the `restart` key, the server restarts, or leaves the system if its disk was damaged. Any other exit is
+    /// a violation, except during the system's first start.
     fn handle_unexpected_exit(
         &mut self,
         context: &mut ExitContext<'_, '_>,
@@ -228,7 +232,7 @@ impl Servers {
         let has_crashed = report.as_ref().is_some_and(|report| !report.gives_up());
         let manner = if report.is_none() && reason.is_some() { ExitManner::Clean } else { ExitManner::Crash };
 
-        // Look for an excuse. A node with a damaged file already has one that covers all its exits.
+        // Look for a reason to tolerate the exit. All exits of a node with a damaged file are already tolerated.
         let is_damaged = context.core.is_excused(node, Excused::Silence);
         if !is_damaged {
             self.excuse_exit(context, node, status, manner, full_reason);
@@ -280,8 +284,9 @@ impl Servers {
         fail_command_not_found(&format!("`{key}` of `{}`", core.machine_name(node)), reason)
     }
 
-    /// Excuses a server's exit if one of these explains it: its `restart` policy, faults while a procedure adds it to
-    /// the cluster, a step that killed one of its processes, or an injected error. `reason` is from the server's log.
+    /// Tells the checkers to tolerate a server's exit if one of these explains it: its `restart` policy, faults while
+    /// an admin task adds it to the cluster, a step that killed one of its processes, or an injected error. `reason` is
+    /// from the server's log.
     fn excuse_exit(
         &self,
         context: &mut ExitContext<'_, '_>,
@@ -310,8 +315,9 @@ impl Servers {
         }
     }
 
-    /// Counts an excused exit of a server that has a `restart` policy, with the time for which it had been running.
-    /// `has_error` says whether its log ends with an error or a crash report.
+    /// Counts a tolerated exit of a server that has a `restart` policy, with the time for which it had been running.
+    /// The end of the run uses these numbers to rule out a crash loop. `has_error` says whether its log ends with an
+    /// error or a crash report.
     fn count_allowed_exit(
         &mut self,
         context: &mut ExitContext<'_, '_>,
@@ -328,8 +334,9 @@ impl Servers {
         }
     }
 
-    /// Counts how many times in a row a server has failed with this fingerprint `site`, to detect a crash loop. The
-    /// count is reset if the fault phase is not over or a peer is down, because either could explain the failure.
+    /// Counts how many times in a row a server has failed in the same way, to detect a crash loop. `site` is the part
+    /// of the fingerprint that identifies the failure. The count is reset if the fault phase is not over or a peer is
+    /// down, because either could explain the failure.
     fn count_repeated_failure(&mut self, core: &Core<'_>, node: usize, site: &str) {
         let are_peers_up = core.machines.members().into_iter().all(|peer| peer == node || self.is_up(peer));
         let server = &mut self.by_node[node];
@@ -362,11 +369,11 @@ impl Servers {
         }
 
         let executable = log_tail::display_line(&death.path.file_name().unwrap_or_default().to_string_lossy());
-        let how = format!("`{executable}` dies of {}", signal.name);
+        let headline = format!("`{executable}` dies of {}", signal.name);
         // Fingerprints contain no numbers, so `python3.12` becomes `python`.
         let without_digits = executable.replace(char::is_numeric, "");
-        let frozen_how = frozen::killed_by_signal(signal.name, without_digits.trim_end_matches(['.', '-']));
-        let termination = Termination::new(context.core, node, &how, &frozen_how, reason.as_deref())
+        let frozen_headline = frozen::killed_by_signal(signal.name, without_digits.trim_end_matches(['.', '-']));
+        let termination = Termination::new(context.core, node, &headline, &frozen_headline, reason.as_deref())
             .with_status(status)
             .with_function(death.function.as_deref())
             .with_report(report.as_ref())
@@ -392,9 +399,9 @@ fn describe_exit(
     report: Option<&CrashReport>,
 ) -> Termination {
     // Without a reason in the log, only the status tells exits apart.
-    let frozen_how =
+    let frozen_headline =
         if reason.is_some() { frozen::EXIT.to_owned() } else { frozen::silent_exit(&status_in_words(status)) };
-    Termination::new(core, node, &status.to_string(), &frozen_how, reason)
+    Termination::new(core, node, &status.to_string(), &frozen_headline, reason)
         .with_report(report)
         .with_status(status)
         .with_missing_file(core, programs, node, reason)

@@ -17,7 +17,8 @@ use crate::{
 };
 
 /// The environment variables that tell cargo which program should start the tests for a particular target triple. They
-/// take precedence over the `cfg(all())` setting that installs Reenact's recorder, so a build overrides them too.
+/// take precedence over the `cfg(all())` setting that makes cargo call Reenact's recorder script, so a build overrides
+/// them too.
 const RUNNER_VARIABLES: [&str; 2] =
     ["CARGO_TARGET_X86_64_UNKNOWN_LINUX_GNU_RUNNER", "CARGO_TARGET_X86_64_UNKNOWN_LINUX_MUSL_RUNNER"];
 
@@ -56,8 +57,9 @@ struct Target {
 }
 
 impl Metadata {
-    /// Runs `cargo metadata`, and lets the build's `sandbox` write to the directories that cargo needs: the caches of
-    /// cargo and rustup, the target and build directories, and the workspace root, where writes are discarded.
+    /// Runs `cargo metadata` and returns its output. It also lets the build's `sandbox` write to the directories that
+    /// cargo needs: the caches of cargo and rustup, the target and build directories, and the workspace root, where
+    /// writes are discarded.
     pub fn query(build: &Build<'_>, sandbox: &mut Confined) -> Result<Self, BuildError> {
         allow_cache_writes(build, sandbox);
         // This command may use the network, because rustup may have to download the toolchain first.
@@ -95,11 +97,11 @@ impl Metadata {
         Some(format!("CARGO_NET_OFFLINE=true {} --doc {}", shell_join(cargo_test), shell_join(arguments)))
     }
 
-    /// Makes cargo rerun the workspace's build scripts next time, if the sandbox `discarded` any file other than
-    /// `Cargo.lock`.
+    /// Makes cargo rerun the workspace's build scripts next time, if the build wrote any project file other than
+    /// `Cargo.lock`. `discarded` lists those files, which the sandbox threw away.
     ///
-    /// Otherwise the next build, which may be the user's own, would assume that those files exist. Any script may have
-    /// written them, so this removes the fingerprints of all of them.
+    /// Otherwise the next build, which may be the user's own, would assume that those files exist. Any build script may
+    /// have written them, so this removes cargo's fingerprint files for all build scripts.
     pub fn invalidate_build_scripts(&self, discarded: &[PathBuf]) {
         if discarded.iter().all(|file| file.ends_with("Cargo.lock")) {
             return;
@@ -201,8 +203,8 @@ fn request_json_events(call: &mut RecordedCall) {
         }
     }
 
-    // libtest allows unstable options if this variable has any value. If the test starts a compiler, that one reads the
-    // value as the name of a crate, which does not exist, so it unlocks nothing.
+    // libtest allows unstable options if this variable has any value. A compiler that the test starts reads the value
+    // as a crate name instead. No such crate exists, so the compiler enables no unstable features.
     if std::env::var_os("RUSTC_BOOTSTRAP").is_none() {
         call.variables.push("RUSTC_BOOTSTRAP=reenact_asks_for_json".to_owned());
     }

@@ -34,7 +34,8 @@ struct Event {
 /// Asks `go env` for Go's build, module and checksum caches, and lets the build's `sandbox` write to them.
 pub fn allow_cache_writes(build: &Build<'_>, sandbox: &mut Confined) -> Result<(), BuildError> {
     let mut command = build.tool_command();
-    // The project may ask for another toolchain. That one has the same caches, and cannot be downloaded yet.
+    // The project may ask for another toolchain. That toolchain uses the same caches, but cannot be downloaded yet, so
+    // ask the local one.
     command.args(["env", "GOCACHE", "GOMODCACHE", "GOPATH"]).env("GOTOOLCHAIN", "local");
     let finished = sandbox.run(&command)?;
     if !finished.is_success {
@@ -60,8 +61,9 @@ pub fn names_output_file(argument: &str) -> bool {
     argument.split_once('=').is_some_and(|(option, _)| OUTPUT_FILE_OPTIONS.contains(&option))
 }
 
-/// Appends `test` and the user's arguments to a `go` command. It adds `-exec` with the recorder script, and removes the
-/// user's own `-exec`, which [`test_parts`] puts back for the runs.
+/// Appends `test` and the user's arguments to a `go` command. It adds `-exec` with Reenact's recorder script, so that
+/// Go builds the test programs without running them. It removes the user's own `-exec`, which [`test_parts`] puts back
+/// for the runs.
 pub fn add_test_arguments(build: &Build<'_>, command: &mut Command) {
     let mut arguments = build.test.command_words[build.subcommand_index + 1..].iter().map(String::as_str).peekable();
     command.arg("test");
@@ -120,7 +122,8 @@ pub fn test_parts(build: &Build<'_>, calls: Vec<RecordedCall>, build_output: &st
         call.words.splice(..0, compose::words::split(&wrapper).unwrap_or_default());
         let package = call.record.file_name().and_then(|name| package_by_record.get(name.to_str()?));
         let name = package.unwrap_or(&call.working_directory).clone();
-        parts.push(build.test_part(name, &call, true));
+        let has_cases = true;
+        parts.push(build.test_part(name, &call, has_cases));
     }
     parts
 }

@@ -99,6 +99,7 @@ impl RecordedCall {
     }
 }
 
+/// Splits a list of NUL-terminated strings, as `env -0` prints it.
 fn split_at_nul(text: &str) -> Vec<String> {
     text.split_terminator('\0').map(str::to_owned).collect()
 }
