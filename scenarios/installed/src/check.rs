@@ -7,12 +7,12 @@
 //! |---|---|
 //! | `acknowledged` | the system returns every acknowledged write, and no value that was never written |
 //! | `agree` | all machines return the same data |
-//! | `linearizable` | the operations on keys have an order that explains their results |
+//! | `linearizable` | the key-value operations have an order that explains their results |
 //! | `workload` | transactions, logs, queues and the other workloads keep their guarantees |
 //! | `invariants` | the output of each invariant command has the properties that the system file declares |
-//! | `single_event` | no event is a failure in itself, as a crash or a failed assertion is |
+//! | `single_event` | no crash, failed assertion or similar event occurs |
 //!
-//! The other modules support the checkers, and the run uses most of them, too:
+//! The other modules support the checkers. The code that drives a run uses most of them, too:
 //!
 //! | module | purpose |
 //! |---|---|
@@ -20,7 +20,7 @@
 //! | `shards` | tracks which machine stores which key in a sharded system |
 //! | `cas_mismatch` | finds a `cas` that wrongly reported a mismatch |
 //! | `history_checker` | feeds a workload's operations to the `histories` crate |
-//! | `state` | compares two outputs of a `survives` invariant |
+//! | `state` | compares the system's state before and after a fault, for a `survives` invariant |
 //! | `evidence` | tracks which parts of the system file a run exercised |
 
 mod acknowledged;
@@ -42,7 +42,8 @@ use histories::workload::Kind;
 pub use self::invariants::parse_number;
 use self::{
     CheckerTag::{
-        AdminTables, Data, IgnoresLoss, IgnoresRecoveryTime, InvariantTables, Keys, MayBeIdle, OneMachine, Servers,
+        AdminTables, Data, InvariantTables, Keys, MayBeIdle, OneMachine, Servers, UnaffectedByAllowedLoss,
+        UnaffectedByRecoveryTime,
     },
     single_event::SingleEventChecker,
     workload::WorkloadChecker,
@@ -61,26 +62,29 @@ pub const COMES_BACK: &str = "comes-back";
 /// The name of the checker that reports replicas that return different values for a key.
 pub const MACHINES_AGREE: &str = "machines-agree";
 
-/// The name of the checker that reports operations on keys that are not linearizable.
+/// The name of the checker that reports key-value operations that are not linearizable.
 pub const LINEARIZABLE: &str = "linearizable";
 
 /// The name of the checker that reports a failure of a client's own checks, or of the `verify` command.
 pub const CLIENT_AGREES: &str = "client-agrees";
 
-/// The name of the checker that reports a violated `[invariant.NAME]` table, or a failed check in an admin procedure.
+/// The name of the checker that reports a violated `[invariant.NAME]` table, or a failed check in a procedure (an
+/// `[admin.NAME]` table with several steps).
 pub const INVARIANTS: &str = "invariants";
 
-/// The name of the checker that reports a failed assertion inside a program, or a failed command in a test template.
+/// The name of the checker that reports a failed assertion inside a program, or a failed command in an Antithesis test
+/// template (a directory of test scripts).
 pub const ASSERTIONS: &str = "assertions";
 
 /// The name of the checker that reports a lost write or removal of a key, or a value that no client wrote.
 pub const ACKNOWLEDGED: &str = "acknowledged";
 
-/// The name of the checker that reports an admin command or procedure that still fails after the faults end.
+/// The name of the checker that reports an `[admin.NAME]` task, such as a backup, that still fails after the faults
+/// end.
 pub const PROCEDURES_END: &str = "procedures-end";
 
-/// The name of the checker that reports that the output of a `survives` invariant changed without an operation to
-/// explain it.
+/// The name of the checker that reports an unexplained change in the system's state. The command of a `survives`
+/// invariant prints that state, and only the plan's operations may change it.
 pub const SURVIVES: &str = "survives";
 
 /// The name of the checker that reports a failure of the user's own test, which the `[test]` table defines.
@@ -89,17 +93,20 @@ pub const TEST_PASSES: &str = harness::cases::TEST_CHECKER;
 /// The name that reports show in place of a checker if the user's test ran no test cases, and so proves nothing.
 pub const NO_CASE_RAN: &str = "test-runs";
 
-/// The name under which a run's evidence counts the test cases that the user's test ran.
+/// The name under which a run's evidence (its tally of what it checked) counts the test cases that the user's test ran.
 pub const TEST_CASES: &str = "test-cases";
 
 /// All checkers for installed programs. If several fail at the same time, the first one in this table gives the
 /// verdict.
+///
+/// Each row lists the checker's name, the noun for what it counts, its verdict class, its tags, the property that it
+/// tests, and its constructor.
 pub const CHECKERS: &[CheckerRow] = &[
     row(
         PROGRAMS_GO_ON,
         "program state",
         Class::Crash,
-        &[Servers, OneMachine, IgnoresLoss, IgnoresRecoveryTime],
+        &[Servers, OneMachine, UnaffectedByAllowedLoss, UnaffectedByRecoveryTime],
         "all programs keep running",
         || Box::new(SingleEventChecker::NO_EXITS),
     ),
@@ -107,7 +114,7 @@ pub const CHECKERS: &[CheckerRow] = &[
         NO_ALARMS,
         "log line",
         Class::Crash,
-        &[OneMachine, MayBeIdle, IgnoresLoss, IgnoresRecoveryTime],
+        &[OneMachine, MayBeIdle, UnaffectedByAllowedLoss, UnaffectedByRecoveryTime],
         "no log has a line that the system file calls a failure",
         || Box::new(SingleEventChecker::NO_ALARMS),
     ),
@@ -115,7 +122,7 @@ pub const CHECKERS: &[CheckerRow] = &[
         COMES_BACK,
         "answer",
         Class::Liveness,
-        &[Servers, OneMachine, IgnoresLoss],
+        &[Servers, OneMachine, UnaffectedByAllowedLoss],
         "every program becomes usable again soon after the faults end",
         || Box::new(SingleEventChecker::RECOVERY),
     ),
@@ -204,7 +211,7 @@ pub const CHECKERS: &[CheckerRow] = &[
         PROCEDURES_END,
         "procedure",
         Class::Liveness,
-        &[AdminTables, IgnoresLoss],
+        &[AdminTables, UnaffectedByAllowedLoss],
         "once all faults have ended, each admin command soon succeeds",
         || Box::new(SingleEventChecker::PROCEDURES),
     ),
@@ -212,11 +219,11 @@ pub const CHECKERS: &[CheckerRow] = &[
         ASSERTIONS,
         "assertion",
         Class::Safety,
-        &[MayBeIdle, IgnoresLoss, IgnoresRecoveryTime],
+        &[MayBeIdle, UnaffectedByAllowedLoss, UnaffectedByRecoveryTime],
         "the assertions inside of programs hold, and test commands succeed",
         || Box::new(SingleEventChecker::ASSERTIONS),
     ),
-    row(TEST_PASSES, "test run", Class::Safety, &[IgnoresRecoveryTime], "the test passes", || {
+    row(TEST_PASSES, "test run", Class::Safety, &[UnaffectedByRecoveryTime], "the test passes", || {
         Box::new(SingleEventChecker::USER_TEST)
     }),
     row(SURVIVES, "state", Class::Safety, &[Data, InvariantTables], "only operations change the state", || {
@@ -239,6 +246,10 @@ pub const CHECK_SPECS: &[CheckSpec<Installed>] = &{
     specs
 };
 
+/// The topics (groups of events) to which every checker subscribes. Installed programs have only the topic `()`, which
+/// covers all events.
+const ALL_EVENTS: &[()] = &[()];
+
 /// Creates a fresh instance of a checker for one run.
 type MakeChecker = fn() -> Box<dyn harness::check::Check<Installed>>;
 
@@ -250,6 +261,7 @@ pub struct CheckerRow {
     pub counted_noun: &'static str,
     /// The verdict class of the checker's violations, such as safety or liveness.
     class: Class,
+    /// The tags that decide what a passing run must exercise to confirm a fix.
     tags: &'static [CheckerTag],
     /// The property that the checker tests. Reports print it after "Expected:".
     property: &'static str,
@@ -268,8 +280,8 @@ const fn row(
     CheckerRow { name, counted_noun, class, tags, property, make }
 }
 
-/// Classifies a checker. When a saved plan no longer fails, the tags of the checker that it failed decide what the
-/// passing run must have exercised to count as evidence of a fix.
+/// Classifies a checker. To confirm a fix, a passing run of a saved plan must exercise whatever failed originally. The
+/// tags of the checker that reported the failure say what that is.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum CheckerTag {
     /// The checker tests that servers keep running, or recover.
@@ -278,8 +290,8 @@ pub enum CheckerTag {
     Data,
     /// The checker tests the key-value workload.
     Keys,
-    /// The checker's failures are caused by the program on the machine that they name. Wrong data, in contrast, may
-    /// originate on any machine.
+    /// Each of the checker's failures names a machine, and the program on that machine caused it. Wrong data, in
+    /// contrast, may originate on any machine.
     OneMachine,
     /// The checker's failures can concern an `[admin.NAME]` table.
     AdminTables,
@@ -287,10 +299,10 @@ pub enum CheckerTag {
     InvariantTables,
     /// A correct system may give the checker nothing to check, so a pass counts even then.
     MayBeIdle,
-    /// The checker's failures cannot be hidden by a procedure that is allowed to lose writes.
-    IgnoresLoss,
+    /// The checker's failures cannot be hidden by an admin task that is allowed to lose writes, such as a restore.
+    UnaffectedByAllowedLoss,
     /// The checker's failures cannot be hidden by raising the `recovery` time in the system file.
-    IgnoresRecoveryTime,
+    UnaffectedByRecoveryTime,
 }
 
 /// Whether the checker with this name has `tag`. Returns false for an unknown name.
@@ -303,6 +315,6 @@ impl CheckerRow {
     const fn spec(&self) -> CheckSpec<Installed> {
         let Self { name, class, property, make, .. } = *self;
         let source = "what users expect of every system";
-        CheckSpec { name, family: "programs", class, property, source, topics: &[()], make }
+        CheckSpec { name, family: "programs", class, property, source, topics: ALL_EVENTS, make }
     }
 }

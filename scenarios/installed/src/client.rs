@@ -1,8 +1,8 @@
 //! The built-in client, which runs the shell commands from the system file, such as `write` and `read`.
 //!
-//! This is the Reenact binary itself, started on a simulated client machine. It receives [orders] from the run,
-//! executes one command for each operation, and prints the results to standard output. Clients written in Python speak
-//! the same protocol through `reenact.py`.
+//! This is the Reenact binary itself, started on a simulated client machine. It receives [orders] (batches of requests)
+//! from the run, executes one command for each operation, and prints the results to standard output. Clients written in
+//! Python speak the same protocol through `reenact.py`.
 //!
 //! This file contains the main loop and the operations on keys. `worker` handles the other workloads, and `results`
 //! normalizes what their commands print.
@@ -39,7 +39,8 @@ use crate::{facts::frozen, log_tail, spec::workloads::Function};
 /// other failure, the outcome of a write is unknown.
 const REFUSED_STATUS: i32 = 98;
 
-/// How long the client sleeps at the end of its orders file, before it checks whether the run has appended a new order.
+/// How often the client polls for new work. The run appends each order (a batch of requests) to a file that the client
+/// reads.
 const ORDER_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The configuration of the built-in client, which it reads as JSON from standard input.
@@ -48,7 +49,7 @@ pub struct ClientConfig {
     pub commands: ClientCommands,
     /// How long a command may run before the client kills it, and reports that it got no response.
     pub timeout: Duration,
-    /// A fixed list of orders, which the client executes if it is not given an orders file.
+    /// A fixed list of request batches, which the client executes if the run gives it no file to read them from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub orders: Option<Vec<Order>>,
 }
@@ -68,14 +69,15 @@ pub enum ClientCommands {
 enum Flow {
     /// Proceed with the next request.
     Continue,
-    /// The command for an operation on a key failed. Skip the rest of the order, unless the order has a deadline.
+    /// The command for an operation on a key failed. Skip the remaining requests in this batch, unless the batch has a
+    /// deadline.
     Failed,
     /// Exit at once, because the request asked the client to simulate a crash.
     Crash,
 }
 
-/// The entry point of the built-in client. Reads its configuration from standard input, and executes orders until the
-/// run tells it to stop. An I/O or protocol error is printed to standard error.
+/// The entry point of the built-in client. Reads its configuration from standard input, and executes the run's requests
+/// until it is told to stop. An I/O or protocol error is printed to standard error.
 pub fn main() -> ExitCode {
     match serve_orders() {
         Ok(()) => ExitCode::SUCCESS,
@@ -86,8 +88,9 @@ pub fn main() -> ExitCode {
     }
 }
 
-/// Announces which operations this client supports, then executes each order that the run appends to the orders file.
-/// Without such a file, it executes the fixed orders in its configuration instead.
+/// Announces which operations this client supports, then executes each order (a batch of requests) that the run appends
+/// to the file named by `$REENACT_ORDERS`. Without that variable, it executes the fixed orders in its configuration
+/// instead.
 fn serve_orders() -> io::Result<()> {
     let config_json = io::read_to_string(io::stdin())?;
     std::env::set_current_dir(HERE)?;
@@ -116,8 +119,8 @@ fn serve_orders() -> io::Result<()> {
     Ok(())
 }
 
-/// Polls the orders file until it has another line, and parses that. Returns `None` if the run tells the client to
-/// exit.
+/// Waits until the run appends another line to the file `orders`, and parses it as the next batch of requests. Returns
+/// `None` if the run tells the client to exit.
 fn next_order(orders: &mut impl BufRead) -> io::Result<Option<Order>> {
     let mut line = String::new();
     while orders.read_line(&mut line)? == 0 {
@@ -131,8 +134,9 @@ fn unix_time() -> f64 {
     SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs_f64()
 }
 
-/// Sleeps until the order is due, then executes its requests one by one. Stops early at the order's deadline or, if it
-/// has none, at the first failed operation on a key.
+/// Sleeps until `order`, a batch of requests, is due, and then executes them one by one. Stops early at the order's
+/// deadline or, if it has none, at the first failed operation on a key. Returns `Flow::Crash` if a request tells the
+/// client to exit.
 fn execute_order(config: &ClientConfig, worker: &mut Worker<'_>, order: &Order) -> io::Result<Flow> {
     let seconds_left = || order.until.map_or(f64::INFINITY, |deadline| deadline - unix_time());
     let delay = match order.start {
@@ -156,7 +160,7 @@ fn execute_order(config: &ClientConfig, worker: &mut Worker<'_>, order: &Order) 
 }
 
 /// Runs the user's command for one operation on `key` against `node`, and prints its invocation and its completion as
-/// lines of a history. `expected` is set only for a `cas`.
+/// lines of a history. `expected` is set only for a `cas`. Returns `Flow::Failed` if the command failed or timed out.
 fn execute_key_operation(
     config: &ClientConfig,
     kind: KeyOperation,
@@ -230,8 +234,9 @@ struct CommandOutput {
 struct CommandFailure {
     /// The exit status. `None` after a timeout or a signal.
     status: Option<i32>,
-    /// The error that the client reports for the operation. It quotes the end of the command's output. The run cannot
-    /// tell it from the error of a user's client, so it can reach a fingerprint, and its wording is frozen.
+    /// The error that the client reports for the operation. It quotes the end of the command's output. The run treats
+    /// it like an error from a user's own client, so it can become part of a fingerprint. Its wording must therefore
+    /// never change.
     message: String,
 }
 

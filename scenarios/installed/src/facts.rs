@@ -29,21 +29,24 @@ use crate::{
     },
 };
 
-/// The `kind` of the assertion facts that report whether a command in an Antithesis test template succeeded.
+/// The `kind` field of the assertion events that report whether a command in an Antithesis test template succeeded.
 pub const COMMAND_ASSERTION: &str = "command";
 
 /// The JSON result of a `cas` (compare-and-set) that failed because the key did not have the expected value. Unlike
 /// other failures, it proves that the request reached the system, so the checkers treat it as a read.
 pub const CAS_MISMATCH: &str = r#"{"mismatch":true}"#;
 
-/// The name of [`Fact::FileWritten`], which machines report only while a step is waiting for it.
+/// The name by which plans refer to the event [`Fact::FileWritten`]. Machines report it only while a step is waiting
+/// for it.
 pub const FILE_WRITTEN: &str = "file-written";
-/// The name of [`Fact::MessageSent`], which machines report only while a step is waiting for a message.
+/// The name by which plans refer to the event [`Fact::MessageSent`]. Machines report it only while a step is waiting
+/// for a message.
 pub const MESSAGE_SENT: &str = "message-sent";
-/// The name of [`Fact::MessageReceived`], which machines report only while a step is waiting for a message.
+/// The name by which plans refer to the event [`Fact::MessageReceived`]. Machines report it only while a step is
+/// waiting for a message.
 pub const MESSAGE_RECEIVED: &str = "message-received";
 
-/// The key-value pairs of the system under test, as facts carry them. Both keys and values are encoded as JSON.
+/// The key-value pairs of the system under test, as events carry them. Both keys and values are encoded as JSON.
 pub type Entries = Vec<(Text, Text)>;
 
 // Each row is a variant of `Fact`: its name in plans, the fields that steps can match, and the fields that only
@@ -149,7 +152,7 @@ harness::facts! {
 }
 
 impl Fact {
-    /// Returns the sentence that reports print for this fact, after the name of its machine.
+    /// Returns the sentence that reports print for this event, after the name of its machine.
     pub fn in_words(&self) -> String {
         match self {
             Self::TestEnded { failure, .. } if failure.is_empty() => "the test passes".to_owned(),
@@ -252,12 +255,16 @@ impl Fact {
     }
 }
 
-/// Returns the report sentence for a program that exited or crashed. If `how` starts with an exit status or a signal,
-/// the sentence begins like the one for the simulator's own exit event, so that a report shows only one of the two.
+/// Returns the report sentence for a program that exited or crashed. `how` describes the exit. If it starts with an
+/// exit status or a signal, the sentence is worded like the simulator's own exit event. A report then recognises the
+/// two as duplicates, and shows only one.
 fn describe_exit(how: &Text) -> String {
     let exit = SimulatorEvent::ProcessExited { cause: Exit::Exited(how.clone()) };
     let has_status = how.starts_with("exit status: ") || how.starts_with("signal: ");
-    exit.in_words().filter(|_| has_status).unwrap_or_else(|| how.to_string())
+    match exit.in_words() {
+        Some(sentence) if has_status => sentence,
+        _ => how.to_string(),
+    }
 }
 
 /// Converts a JSON key or value to the text that a shell command would receive or print. Strings lose their quotes, so
@@ -321,13 +328,14 @@ impl TestFailureKind {
 }
 
 impl TestFailure {
-    /// Returns the identifier by which this failure is grouped and matched against `known`: `CHECKER/RULE/SITE`.
+    /// Returns the identifier by which this failure is grouped, and matched against the system file's `known` failures:
+    /// `CHECKER/RULE/SITE`.
     pub fn fingerprint(&self) -> String {
         format!("{}/{}/{}", harness::cases::TEST_CHECKER, self.way.as_str(), self.site)
     }
 
-    /// Whether the runner reported this as a failed test case. Unlike a hang or a crash, that lets it continue with the
-    /// other cases.
+    /// Whether the runner reported this as a failed test case. Unlike a hang or a crash, such a failure lets the runner
+    /// continue with the other cases.
     pub fn is_ordinary_case_failure(&self) -> bool {
         self.way == TestFailureKind::Fails && self.case.is_some()
     }
@@ -339,6 +347,7 @@ impl TestFailure {
 pub struct WrongLines {
     /// The first word of the lines, normalized for use in a fingerprint.
     pub kind: String,
+    /// Whether the lines were lost, changed or added, or belong to a half-done operation.
     pub how: LineChange,
     /// The first few differences, formatted like the output of `diff`.
     pub listing: String,
@@ -453,7 +462,7 @@ pub enum Operation {
         value: String,
         /// Set if this is a final read, which must return all acknowledged writes. Names the machine that is read.
         copy: Option<String>,
-        /// Set if this read records data that must survive a procedure that may lose writes, such as a restore.
+        /// Set if this read records data that must survive an admin task that may lose writes, such as a restore.
         /// Identifies the group of reads that it belongs to.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         kept: Option<u64>,

@@ -52,12 +52,16 @@ const CAUSE_CHARS_MAX: usize = 100;
 /// The number of final lines that summarize a command's output if none of its lines looks like an error.
 const SUMMARY_LINES: usize = 3;
 
+/// A log line about a crash with at most this many words, such as `ASSERTION FAILED`, is only a heading. The cause is
+/// on the next line.
+const HEADING_WORDS_MAX: usize = 2;
+
 /// Lower-case keywords that begin a crash report. The first line with one of them gives the cause, because later ones
 /// describe its effects.
 const CRASH_KEYWORDS: [&str; 5] = ["panic", "assert", "unrecoverable", "fatal error", "crashed"];
 
-/// Lower-case keywords of error messages, grouped by how informative they are. If a log has no crash report, the cause
-/// is the last line that matches the first group with any match.
+/// Lower-case keywords of error messages, grouped by how informative they are. If a log has no crash report, the groups
+/// are tried in order. The first group that matches wins, and its last matching line gives the cause.
 const ERROR_KEYWORDS: [&[&str]; 4] = [
     &["caused by"],
     &["fatal", "emerg"],
@@ -72,7 +76,7 @@ const NOISE_KEYWORDS: [&str; 2] = ["warn", "exiting"];
 /// line.
 const DATE_WORDS: &str = "Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec Mon Tue Wed Thu Fri Sat Sun UTC GMT";
 
-/// The log level markers, in several log formats, of lines in which a program says why it is giving up.
+/// The log levels with which a program says why it is giving up, as several log formats write them.
 const SEVERE_LEVELS: [&str; 6] = ["[ERROR]", "[FATAL]", "[CRITICAL]", " FATAL", " PANIC", " C | "];
 
 /// The log levels after which a program usually exits, although it may keep logging for some seconds.
@@ -132,8 +136,8 @@ impl LogTail {
         }
     }
 
-    /// Returns a fatal line that is too old to be in the tail, but recent enough to explain an exit at `now_ns`,
-    /// because a program can take many seconds to give up. Returns `None` if the tail itself reports a fatal error.
+    /// Returns a log line with a fatal level that is too old to be in the tail, but recent enough to explain an exit at
+    /// `now_ns`. A program can take many seconds to give up. Returns `None` if the tail itself reports a fatal error.
     pub fn earlier_fatal(&self, now_ns: u64) -> Option<&str> {
         let fatal = self.last_fatal.as_ref()?;
         let is_in_tail = self.lines.front().is_some_and(|oldest| oldest.at_ns <= fatal.at_ns);
@@ -164,7 +168,7 @@ impl LogTail {
             return Some(line.to_owned());
         }
 
-        let is_heading = stable_cause(line).split(' ').count() < 3 || line.ends_with(':');
+        let is_heading = stable_cause(line).split(' ').count() <= HEADING_WORDS_MAX || line.ends_with(':');
         match candidates.get(index + 1) {
             Some(next) if is_heading => Some(format!("{line} {}", next.text).trim_end().to_owned()),
             _ => Some(line.trim_end().to_owned()),
@@ -197,8 +201,9 @@ impl LogTail {
         self.error_line().map(|error| self.with_later_cause(self.with_banner_details(error)))
     }
 
-    /// Appends a later log line to `reason` if the tail's error line may be harmless, as in `the server has crashed
-    /// before`. The later line goes last, so that `known` entries for the first line still match.
+    /// Appends a later log line to `reason` if the tail's error line may be harmless, as in
+    /// `the server has crashed before`. The later line goes last, so that users' `known` entries (fingerprints of
+    /// accepted failures) for the first line still match.
     pub fn with_later_cause(&self, reason: String) -> String {
         let candidates = self.candidates();
         let Some(error_index) = find_error(&candidates) else { return reason };
@@ -247,9 +252,12 @@ impl LogTail {
 
     /// Returns the log lines that explain why a program exited, or `None` if the tail is empty.
     ///
-    /// The first is the error line, or else the last line. Unless that is about a crash or has a severe log level, the
-    /// last line with such a level follows, because the search for an error misses lines that are indented or lack its
-    /// keywords. Additional lines always come after the first, so that `known` entries for the first line still match.
+    /// The result starts with the line that most likely names the error, or else the last line. The search for that
+    /// error misses lines that are indented or lack its keywords. So the last line with a severe log level is appended,
+    /// unless the first line already has such a level or mentions a crash.
+    ///
+    /// Additional lines always come after the first, so that users' `known` entries (fingerprints of accepted failures)
+    /// for the first line still match.
     pub fn exit_reason(&self) -> Option<String> {
         let reason = self.error_or_last_line()?;
         let is_conclusive =
@@ -276,8 +284,8 @@ fn find_error(lines: &[Candidate<'_>]) -> Option<usize> {
     lines.iter().position(Candidate::mentions_crash).or_else(|| find_last_error_message(lines))
 }
 
-/// Returns the index of the last line that matches the most informative group of [`ERROR_KEYWORDS`] with any match.
-/// Warnings, and lines that only announce the exit, are skipped.
+/// Tries the groups of [`ERROR_KEYWORDS`] in order, and returns the index of the last log line that matches the first
+/// successful group. Warnings, and lines that only announce the exit, are skipped.
 fn find_last_error_message(lines: &[Candidate<'_>]) -> Option<usize> {
     ERROR_KEYWORDS.iter().find_map(|keywords| {
         lines.iter().rposition(|line| {
@@ -360,6 +368,7 @@ fn log_message(line: &str) -> String {
 mod tests {
     use super::*;
 
+    /// Returns the text that a fingerprint would contain for a program that printed `log` and then exited.
     fn cause_in_log(log: &str) -> String {
         let tail = LogTail::from_lines(log.lines());
         stable_cause(&tail.error_or_last_line().expect("the log has a line"))

@@ -37,10 +37,11 @@ use crate::spec::test::{EnvironmentMode, Test, shell_join};
 /// outcome of each case.
 pub const RESULTS_VARIABLE: &str = "REENACT_RESULTS";
 
-/// The file in the results directory to which the [`HOOKS`] append an event whenever a test case starts or ends.
+/// The file in the results directory to which Reenact's test runner plugins ([`HOOKS`]) append an event whenever a test
+/// case starts or ends.
 const HOOK_EVENTS_FILE: &str = "cases";
 
-/// The subdirectory of the results directory that collects JUnit and TAP reports.
+/// The subdirectory that collects a test's JUnit and TAP reports, within the directory that `$REENACT_RESULTS` names.
 const REPORTS_DIRECTORY: &str = "reports";
 
 /// The file in the results directory to which a hanging Python test dumps its stack traces on [`STACKS_SIGNAL`].
@@ -52,8 +53,8 @@ pub const STACKS_SIGNAL: i32 = 61;
 /// The plugins that make pytest, unittest and `node --test` report each test case, as file names and contents. They are
 /// written to the results directory.
 ///
-/// These files run inside the test, so any change to them shifts the points at which saved plans stall its threads. Tie
-/// such a change to a new version of the simulated kernel.
+/// These files run inside the test, so any change to them shifts the points at which saved plans stall the test's
+/// threads. Tie such a change to a new version of the simulated kernel, so that those plans still replay.
 const HOOKS: [(&str, &str); 2] =
     [("sitecustomize.py", include_str!("runners/sitecustomize.py")), ("node.cjs", include_str!("runners/node.cjs"))];
 
@@ -88,10 +89,11 @@ pub struct Runner {
     fail_fast_options: &'static [&'static str],
     /// Whether the runner reports the end of every case that it starts, so that a missing end is a problem.
     reports_ends: bool,
-    /// Whether the runner always reports the cases that it runs. Otherwise, they are known only if a hook was loaded.
+    /// Whether the runner always reports the cases that it runs. Otherwise, they are known only if it loaded one of
+    /// Reenact's plugins.
     always_reports: bool,
-    /// Whether the reports alone decide the result. Exit status 0 then excuses neither a retried case nor an incomplete
-    /// report.
+    /// Whether the reports alone decide the result, which is the case if the user names them with `results`. A retried
+    /// case or an incomplete report then counts as a failure, even with exit status 0.
     ignores_status: bool,
 }
 
@@ -104,7 +106,7 @@ pub enum BuildTool {
 }
 
 /// The runner assumed for a command that is not recognised, such as a script. It may start pytest or unittest, so it
-/// gets the Python hook, which does no harm otherwise.
+/// gets Reenact's Python plugin, which does no harm otherwise.
 const UNKNOWN_RUNNER: Runner = Runner {
     find: |_| Some(0),
     tool: None,
@@ -121,7 +123,7 @@ const UNKNOWN_RUNNER: Runner = Runner {
     ignores_status: false,
 };
 
-/// The default field values for test runners that report their cases without the Python hook.
+/// The default field values for test runners that report their cases without Reenact's Python plugin.
 const RUNNER_DEFAULTS: Runner =
     Runner { variables: "", no_cases_statuses: &[], reports_ends: false, always_reports: true, ..UNKNOWN_RUNNER };
 
@@ -175,7 +177,7 @@ const RUNNERS: [Runner; 8] = [
         ..UNKNOWN_RUNNER
     },
     Runner {
-        find: |words| find_program(words, &["node", "nodejs"]).filter(|_| has_option(words, &["--test"])),
+        find: |words| if has_option(words, &["--test"]) { find_program(words, &["node", "nodejs"]) } else { None },
         options: node_reporter_options,
         failure_statuses: &[1],
         ..RUNNER_DEFAULTS
@@ -213,9 +215,9 @@ const RUNNERS: [Runner; 8] = [
 #[derive(Clone, Serialize, Deserialize)]
 pub struct TestCommands {
     pub parts: Vec<TestPart>,
-    /// The maximum number of parts that may run at the same time.
+    /// The maximum number of these commands that may run at the same time.
     pub parallel_max: u64,
-    /// The shell command that runs Rust's doctests. They run only in the baseline, outside the simulation.
+    /// The shell command that runs Rust's doctests. They run only once, outside the simulation.
     pub doctests: Option<String>,
 }
 
@@ -239,7 +241,8 @@ impl TestCommands {
 
 impl Runner {
     /// Determines which runner a test's command uses. Also returns the index of the word after which the runner's
-    /// options can be added. The `results` setting overrides any runner except those whose tests Reenact compiles.
+    /// options can be added. That index is 0 for an unknown runner. The `results` setting overrides any runner except
+    /// those whose tests Reenact compiles.
     pub fn detect(test: &Test) -> (&'static Self, usize) {
         let found = RUNNERS.iter().find_map(|runner| Some((runner, (runner.find)(&test.command_words)?)));
         match found {
@@ -255,7 +258,8 @@ impl Runner {
     }
 
     /// Returns the user's test command, extended with the options, variables and shell code that collect the result of
-    /// each case. The command of a `[test]` table without the `surroundings` key is returned unchanged.
+    /// each case. A `[test]` table from an earlier release, which lacks the `surroundings` key, keeps its command
+    /// unchanged.
     pub fn instrumented_command(test: &Test) -> String {
         if test.environment_mode == EnvironmentMode::Released {
             return test.command_line.clone();
@@ -287,8 +291,8 @@ impl Runner {
     }
 }
 
-/// Creates the directory to which a test runner writes its results, and puts the [`HOOKS`] in it. Everything in it is
-/// writable by all users.
+/// Creates the directory to which a test runner writes its results, and puts Reenact's runner plugins ([`HOOKS`]) in
+/// it. The directory and its contents are writable by all users.
 pub fn prepare_results_directory(directory: &Path) -> io::Result<()> {
     let reports = directory.join(REPORTS_DIRECTORY);
     fs::create_dir_all(&reports)?;
@@ -315,8 +319,9 @@ fn has_file_name(path: &str, names: &[&str]) -> bool {
     names.contains(&path.rsplit('/').next().unwrap_or(path))
 }
 
-/// Returns the index of the word that starts a program with one of these `names`, either directly or through a wrapper
-/// such as `timeout` or `python -m`. A mere argument with that name, as in `make ctest`, does not count.
+/// Returns the index of the word in a command that names a program to run, if that is one of `names`. The command may
+/// run it directly or through a wrapper such as `timeout` or `python -m`. A mere argument with that name, as in
+/// `make ctest`, does not count.
 fn find_program(words: &[String], names: &[&str]) -> Option<usize> {
     /// Programs that execute one of their later arguments.
     const WRAPPERS: [&str; 7] = ["env", "nice", "timeout", "time", "taskset", "stdbuf", "xvfb-run"];
@@ -348,7 +353,8 @@ fn has_option(words: &[String], names: &[&str]) -> bool {
 }
 
 /// Returns the options that add Reenact's reporter to `node --test`, while keeping a reporter for the user. With
-/// several reporters, Node.js requires a destination for each, so this also adds one that the user's command lacks.
+/// several reporters, Node.js requires a destination for each, so this also adds a destination for the user's reporter
+/// if it has none.
 fn node_reporter_options(words: &[String]) -> &'static str {
     macro_rules! hook_reporter_and {
         ($more:literal) => {
@@ -370,6 +376,7 @@ mod tests {
 
     #[test]
     fn a_runner_is_found_behind_options_and_wrappers() {
+        // Each expected pair is the row in `RUNNERS`, and the index of the word after which options go.
         for (command, expected) in [
             ("go -C test test -v", Some((0, 3))),
             ("cargo +nightly --color never --offline test", Some((1, 5))),

@@ -1,7 +1,7 @@
 //! Connects installed programs to the harness, by implementing its `System` and `Backend` traits.
 //!
-//! `System`, in this file, lists the steps, events, knobs and checkers, and runs a plan. `Backend` adds the hooks that
-//! commands need for system files and failures. The child modules implement those hooks:
+//! `System`, in this file, lists the steps, events, knobs and checkers, and runs a plan. `Backend` adds the methods
+//! that commands need for system files and failures. The child modules implement those methods:
 //!
 //! | module | purpose |
 //! |---|---|
@@ -90,7 +90,7 @@ impl System for Installed {
     }
 
     fn may_shrink(original: &Plan<Self>, smaller: &Plan<Self>) -> bool {
-        holds::longest_hold(smaller) <= holds::longest_hold(original) && delays::restores_no_delays(smaller, original)
+        holds::longest_hold(smaller) <= holds::longest_hold(original) && delays::keeps_delays_skipped(smaller, original)
     }
 
     fn swarm() -> &'static Scenario<Self> {
@@ -197,21 +197,22 @@ pub fn list_entries(system: &SystemFile, list: &str, pattern: Option<&str>) -> O
     }
 }
 
-/// Returns the directories that contain the programs of the release under test and of the release to upgrade to, as set
-/// by `--path` and `--upgrade-path` or by the system file.
+/// Returns two directories with programs: that of the release under test, and that of the release to upgrade to. Each
+/// is `None` unless the system file, `--path` or `--upgrade-path` sets it.
 pub fn release_directories(system: &SystemFile) -> [Option<PathBuf>; 2] {
     [&system.paths.first, &system.paths.upgrade].map(|directory| directory.as_ref().map(Into::into))
 }
 
-/// Returns the kinds of steps and the knobs that random plans for this system file are not expected to use, each with a
-/// reason, so that a campaign does not count them as gaps in its coverage.
+/// Returns the kinds of steps and the knobs (plan settings) that random plans for this system file are not expected to
+/// use, each with a reason, so that a `fuzz` campaign does not count them as gaps in its coverage.
 pub fn omitted_steps_and_knobs(system: &SystemFile) -> Vec<LeftOut> {
     let reason = "the system file does not ask for it";
     let knobs = search::knobs_left_out(system).into_iter().map(|name| LeftOut { target: Target::Knob, name, reason });
     omitted_steps(&expected_step_kinds(system)).into_iter().chain(knobs).collect()
 }
 
-/// Returns a [`LeftOut`] entry for every kind of step except those that random plans are `expected` to use.
+/// Returns a [`LeftOut`] entry for every kind of step except those that random plans are `expected` to use. The omitted
+/// kinds then do not count as gaps in coverage.
 fn omitted_steps(expected: &[StepKind]) -> Vec<LeftOut> {
     let omitted = StepKind::ALL.iter().filter(|kind| !expected.contains(kind));
     let reason = "the system file does not ask for it, or the system has no use for it";

@@ -23,6 +23,7 @@ use crate::{
 /// Checks each client read, and each machine's full set of keys, against the writes that the clients made.
 #[derive(Default)]
 pub struct AcknowledgedChecker {
+    /// Tracks which values each key may have.
     ledger: Ledger,
     /// The number of keys checked in machines' contents and in the client's final reads.
     keys_checked: u64,
@@ -32,9 +33,11 @@ pub struct AcknowledgedChecker {
     shards: Shards,
     /// The key that was checked last. After a violation, this is the key that is wrong.
     subject_key: Option<String>,
-    /// The shard to name in the failure, if it is not the machine of the event. `ALL_SHARDS` means no single machine.
+    /// The shard to name in the failure, if the wrong value came from a machine other than the one that was read.
+    /// `ALL_SHARDS` means that no single machine is to blame.
     blamed_shard: Option<String>,
-    /// For each other rule that the same contents violate, the first wrong key and its violation.
+    /// If a machine's data violates several rules, the first wrong key and its violation for each rule except the
+    /// reported one.
     other_violations: Vec<(String, Box<Violation>)>,
 }
 
@@ -61,7 +64,8 @@ impl AcknowledgedChecker {
             return Ok(());
         }
 
-        // A system that loses writes usually loses removals, too. Preferring one rule gives its runs one fingerprint.
+        // A system that loses writes usually loses removals, too. Always reporting the lost write gives all such runs
+        // the same fingerprint.
         let lost_write = first_per_rule.iter().position(|(_, violation)| violation.rule == LOST_WRITE);
         let (key, mut violation) = first_per_rule.remove(lost_write.unwrap_or(0));
         self.other_violations = first_per_rule;
@@ -103,13 +107,14 @@ impl AcknowledgedChecker {
 
 impl Check<Installed> for AcknowledgedChecker {
     fn on(&mut self, event: &Event<Installed>, (): &()) -> Judged {
-        if let Body::Node(Fact::Differences { copies }) = &event.body {
-            self.differences = copies.iter().map(|(name, entries)| (name.clone(), decode_entries(entries))).collect();
+        if let Body::Node(Fact::Differences { copies: replicas }) = &event.body {
+            self.differences = replicas.iter().map(|(name, entries)| (name.clone(), decode_entries(entries))).collect();
         }
 
         match &event.body {
             Body::Node(Fact::Contents { machine, entries }) => {
-                self.check_contents(&decode_entries(entries), machine, |_| true)
+                let every_key = |_: &str| true;
+                self.check_contents(&decode_entries(entries), machine, every_key)
             }
             Body::Node(Fact::ReadBack { entries }) => {
                 // The fact lists missing keys with an empty value, so a key that it omits was not read.

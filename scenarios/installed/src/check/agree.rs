@@ -18,6 +18,7 @@ use crate::{
 /// Compares each machine's keys and values with those of the first machine that returned its contents.
 #[derive(Default)]
 pub struct AgreementChecker {
+    /// `None` until the first machine returns its data.
     reference: Option<ReferenceContents>,
     /// The keys on each machine, if the system is sharded.
     shards: Shards,

@@ -4,7 +4,7 @@
 //! linearizability search cannot express that, because it only knows reads of one particular value. This module instead
 //! looks for proof that the key had the expected value during the whole `cas`.
 //!
-//! It never reports a linearizable history, but it may miss a violation if many writes overlap.
+//! The check has no false positives, but it may miss a violation if many writes overlap.
 
 use std::collections::BTreeMap;
 
@@ -48,8 +48,9 @@ struct Call {
 /// Returns the earliest `cas` that reported a mismatch although the key had the expected value. Keys that clients
 /// append to are skipped.
 ///
-/// `follows_loss` means that `events` start after a procedure that was allowed to lose writes. Writes from before it
-/// are then not in `events`, but may still take effect.
+/// `events` are the clients' requests and responses, each with its sequence number. `follows_loss` means that they
+/// start after an admin task that was allowed to lose writes, such as a restore. Earlier writes are then not in
+/// `events`, but may still take effect.
 pub fn find_false_mismatch(events: &[(u64, Operation)], ledger: &Ledger, follows_loss: bool) -> Option<FalseMismatch> {
     let mut false_mismatches = Vec::new();
     for (key, calls) in calls_by_key(events) {
@@ -77,8 +78,8 @@ pub fn find_false_mismatch(events: &[(u64, Operation)], ledger: &Ledger, follows
     false_mismatches.into_iter().min_by_key(|mismatch| mismatch.end_seq)
 }
 
-/// Tries to prove from the key's `calls` that it had the `expected` value throughout `cas`. On success, returns the
-/// sequence number of the earlier response since which it must have had that value.
+/// Tries to prove that a key had the `expected` value throughout `cas`, given all `calls` on that key. On success,
+/// returns the sequence number of the earlier response since which the key must have had that value.
 ///
 /// `may_be_initial` means that the key may also have had this value without any write. `follows_loss` means that writes
 /// missing from `calls` may still take effect.

@@ -1,7 +1,8 @@
 //! Tracks which [obligations](crate::spec::obligations) a run has met.
 //!
-//! An obligation is something that the system file declares and that at least one run must exercise, such as an admin
-//! table, a client function or an upgrade. Without this, a pass could hide that it was never tested.
+//! An obligation is something that the system file declares and that at least one run must exercise, such as an
+//! `[admin.NAME]` task, a client function or an upgrade. Without this tracking, a pass could hide that such a feature
+//! was never tested.
 //!
 //! The tracker derives most of the evidence from events. The run adds what only the simulator knows, such as the files
 //! that a program used.
@@ -26,11 +27,12 @@ use crate::{
     },
 };
 
-/// The workload name in obligations that concern the key-value workload, which the `[client]` table defines.
+/// The name that identifies the key-value workload (the `[client]` table) in obligations, the list of things that some
+/// run must exercise.
 pub const KEY_WORKLOAD: &str = "client";
 
 /// Whether one run met an obligation, which is something in the system file that some run must exercise. If it did not,
-/// the term gives the reason.
+/// the `Term` gives the reason, in a form that can be stored and counted.
 #[derive(Clone, PartialEq, Eq)]
 pub enum ObligationStatus {
     Met,
@@ -50,9 +52,11 @@ pub struct ObligationTracker {
     is_linearizable: bool,
     /// The name of the `[workload.KIND]` table that this run uses, once it has started.
     workload: String,
-    /// The workload calls in progress, by operation number. The obligation names the function and the workload.
+    /// The workload calls in progress, by operation number. Each is stored as the obligation to exercise its function
+    /// in its workload.
     pending_calls: BTreeMap<u64, Obligation>,
-    /// The nodes that switched releases and are not serving yet, each with `Sort::Upgrade` or `Sort::Rollback`.
+    /// The nodes that switched releases and are not serving yet, each with `ObligationKind::Upgrade` or
+    /// `ObligationKind::Rollback`.
     pending_release_changes: BTreeMap<usize, ObligationKind>,
     /// For each invariant, the nodes that have responded to its command.
     responders: BTreeMap<Text, InvariantResponders>,
@@ -73,7 +77,8 @@ struct InvariantResponders {
 }
 
 impl ObligationTracker {
-    /// Creates a tracker with the obligations that follow from the system file alone, none of them met yet.
+    /// Creates a tracker for everything in the system file that some run must exercise. Nothing counts as exercised
+    /// yet.
     pub fn new(system: &SystemFile) -> Self {
         Self {
             obligations: declared(system).into_iter().map(|obligation| (obligation, None)).collect(),
@@ -86,22 +91,25 @@ impl ObligationTracker {
         }
     }
 
-    /// Adds an obligation that becomes known only during the run. Does nothing if it is already declared.
+    /// Adds an obligation (something that some run must exercise) that becomes known only during the run. Does nothing
+    /// if it is already declared.
     pub fn declare(&mut self, obligation: Obligation) {
         self.obligations.entry(obligation).or_default();
     }
 
-    /// Adds the obligation to exercise the key-value operation with this name, such as `read` or `cas`.
+    /// Requires some run to exercise the key-value operation with this name, such as `read` or `cas`.
     pub fn declare_operation(&mut self, name: &str) {
         self.declare(ObligationKind::Function.qualified(name, KEY_WORKLOAD));
     }
 
-    /// Marks an obligation as met by this run. Does nothing if it was not declared.
+    /// Records that this run exercised `obligation`, a feature of the system file that some run must test. Does nothing
+    /// if it was not declared.
     pub fn meet(&mut self, obligation: Obligation) {
         self.set_status(obligation, ObligationStatus::Met);
     }
 
-    /// Records whether this run met an obligation. Does nothing if it was not declared, or is already met.
+    /// Records whether this run exercised `obligation`, a feature of the system file that some run must test. Does
+    /// nothing if it was not declared, or is already met.
     pub fn set_status(&mut self, obligation: Obligation, status: ObligationStatus) {
         if let Some(current) = self.obligations.get_mut(&obligation)
             && *current != Some(ObligationStatus::Met)
@@ -110,8 +118,8 @@ impl ObligationTracker {
         }
     }
 
-    /// Marks an obligation that seemed to be met as impossible to meet, because the events were misleading. For
-    /// example, an upgrade proves nothing if both releases are the same. Does nothing if the obligation is not met.
+    /// Retracts the finding that this run exercised `obligation`, and records `why` no run can. For example, an upgrade
+    /// proves nothing if both releases are the same. Does nothing unless the obligation counts as met.
     pub fn refute(&mut self, obligation: Obligation, why: Term) {
         if let Some(current) = self.obligations.get_mut(&obligation)
             && *current == Some(ObligationStatus::Met)
@@ -121,19 +129,21 @@ impl ObligationTracker {
     }
 
     /// Notes that a node's program is listening, or that its `ready` command succeeded. If the node just switched
-    /// releases, this meets the obligation to test that upgrade or rollback.
+    /// releases, that upgrade or rollback counts as tested.
     pub fn note_serving(&mut self, node: usize) {
-        if let Some(sort) = self.pending_release_changes.remove(&node) {
-            self.meet(sort.named(&self.node_kinds[node]));
+        if let Some(release_change) = self.pending_release_changes.remove(&node) {
+            self.meet(release_change.named(&self.node_kinds[node]));
         }
     }
 
-    /// Declares and meets the obligations that follow from an event on the machine `host`. Invariants and test
-    /// templates count as exercised only if `has_plan_started`, which means that the plan's steps have begun.
+    /// Uses an event on the machine `host` to update which features must be exercised, and which ones this run did
+    /// exercise. Invariants and Antithesis test templates count only if `has_plan_started`, which means that the plan's
+    /// steps have begun.
     pub fn observe(&mut self, host: usize, body: &Body<Installed>, has_plan_started: bool) {
         match body {
             Body::Client(operation) => self.observe_operation(operation),
             Body::Simulator(SimulatorEvent::ProcessStarted { .. }) if host < self.node_kinds.len() => {
+                // Only spare nodes, which start on demand, declare this obligation. For others, this does nothing.
                 self.meet(ObligationKind::Spare.named(&self.node_kinds[host]));
             }
             Body::Node(Fact::Upgraded {}) => {
@@ -158,8 +168,8 @@ impl ObligationTracker {
         }
     }
 
-    /// Declares the obligations of the workload that this run starts: one for each of its functions and, for a lease,
-    /// that some `acquire` finds it already held.
+    /// Declares what some run must exercise in the workload `name`, which this run starts. Each of its functions must
+    /// work. For a lease, some `acquire` must also find it already held.
     fn declare_workload(&mut self, name: &Text, guarantees: &workloads::Guarantees) {
         self.workload = name.to_string();
         if guarantees.ttl_ns > 0 {
@@ -175,8 +185,8 @@ impl ObligationTracker {
         }
     }
 
-    /// Declares an obligation for each type of key-value operation that a client starts. Also meets a lease's
-    /// obligation when an `acquire` is refused.
+    /// Notes a client's request or response. Once a client starts a type of key-value operation, some run must show
+    /// that this type works. A refused `acquire` counts as a test of the lease's mutual exclusion.
     fn observe_operation(&mut self, operation: &Operation) {
         match operation {
             Operation::Begins { function, value, .. } => {
@@ -204,8 +214,8 @@ impl ObligationTracker {
         }
     }
 
-    /// Records that `node` printed `value` for an invariant, and meets the obligation for each property that now has
-    /// enough responses to be tested. For example, `never-falls` needs two numbers from the same node.
+    /// Records that `node` printed `value` for an invariant, and marks each of its properties as tested once there are
+    /// enough responses. For example, `never-falls` needs two numbers from the same node.
     fn observe_invariant_response(
         &mut self,
         node: usize,
@@ -220,6 +230,7 @@ impl ObligationTracker {
             responders.at_rest.insert(node);
         }
         responders.has_claim |= !value.is_empty();
+        // `insert` returns false if the node printed a number before.
         let has_two_numbers = parse_number(value).is_some() && !responders.with_number.insert(node);
         if !has_plan_started {
             return;
@@ -238,7 +249,7 @@ impl ObligationTracker {
         }
     }
 
-    /// Returns one evidence row for each declared obligation, which says whether this run met it. Each row has the
+    /// Returns one row for each feature that some run must exercise, which says whether this run did. Each row has the
     /// count 1, and the harness adds up the counts of all runs.
     pub fn rows(&self) -> impl Iterator<Item = (Row, u64)> {
         self.obligations.iter().map(|(obligation, status)| {

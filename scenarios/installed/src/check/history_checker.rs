@@ -20,8 +20,8 @@ use crate::{
 
 /// Checks the history of a workload other than key-value, such as a queue or a bank, one event at a time.
 ///
-/// Some procedures, such as a restore, may lose writes. Before such a loss, the run makes *retained reads*, whose
-/// results must survive it. They come in numbered groups, and each loss names the groups that apply to it.
+/// Some admin tasks, such as a restore, may lose writes. Before such a task, the run makes *retained reads*, whose
+/// results must survive the loss. These reads come in numbered groups, and each loss names the groups that apply to it.
 pub struct HistoryChecker {
     /// Whether a number that `acquire` returns is a fencing token. Otherwise, it only means that the lease was granted.
     has_tokens: bool,
@@ -36,7 +36,7 @@ pub struct HistoryChecker {
     current_group: Option<u64>,
     /// The time of the latest event.
     time_ns: i64,
-    /// The number of results that were checked in the whole history. It is set when `checker` becomes `None`.
+    /// The number of results that were checked in the whole history. [`Self::conclude`] sets it.
     final_results_checked: u64,
 }
 
@@ -129,8 +129,9 @@ impl HistoryChecker {
         Ok(checker.anomalies().first())
     }
 
-    /// Allows all writes so far to be lost, except those that were returned by the reads in `retained_groups`. Returns
-    /// the first anomaly found so far.
+    /// Allows all writes so far to be lost, as in a restore from a backup. The exception is data that the run read
+    /// beforehand, in the groups of reads with the numbers in `retained_groups`. Returns the first anomaly found so
+    /// far.
     pub fn allow_loss(&mut self, retained_groups: &[u64]) -> Result<Option<&Anomaly>, HistoryError> {
         let Some(checker) = &mut self.checker else { return Ok(None) };
         let remembered_group = self.current_group.take().filter(|group| retained_groups.contains(group));
@@ -151,7 +152,7 @@ impl HistoryChecker {
         Ok(checker.anomalies().first())
     }
 
-    /// Ends the history, and checks it as a whole. Later events are ignored.
+    /// Ends the history, checks it as a whole, and returns the report with all anomalies. Later events are ignored.
     pub fn conclude(&mut self) -> Result<Report, HistoryError> {
         let checker = self.checker.take().ok_or(HistoryError::Ended)?;
         let report = checker.finish().map_err(HistoryError::Refused)?;

@@ -1,8 +1,8 @@
 //! The `invariants` checker: the output of each `[invariant.NAME]` command has the properties that the table declares.
 //!
 //! The run executes each command repeatedly for every machine. This checker compares the responses with each other, for
-//! `never-falls`, `equal-at-rest` and `at-most-one`. It also reports an invariant command or a procedure's check that
-//! fails. The `survives` property has its own checker.
+//! `never-falls`, `equal-at-rest` and `at-most-one`. It also reports an invariant command or a check in an
+//! `[admin.NAME]` procedure that fails. The `survives` property has its own checker.
 
 use std::{cmp::Ordering, collections::BTreeMap};
 
@@ -23,8 +23,8 @@ use crate::{
     spec::{Installed, operator::Property},
 };
 
-/// The longest pause between a response to an invariant and the next query for which two equal responses still count as
-/// proof that the machine had that value the whole time.
+/// The longest pause between a response to an invariant's command and the next query that still counts as continuous
+/// observation. If both responses are equal, the machine is assumed to have had that value in between.
 const QUERY_GAP_MAX_NS: u64 = 100_000_000;
 
 /// Compares each response to an invariant's command with the earlier responses from the same and from other machines.
@@ -82,8 +82,8 @@ impl PartialOrd for PrintedNumber {
 }
 
 impl InvariantChecker {
-    /// Discards the responses of a machine that may have lost data at `time_ns`, so that later ones may contradict
-    /// them.
+    /// Discards the stored invariant responses of a machine that may have lost data at `time_ns`. Its later responses
+    /// may then contradict them.
     fn forget_machine(&mut self, node: NodeId, time_ns: u64) {
         for responses in self.latest.values_mut() {
             responses.remove(&node);
@@ -91,13 +91,15 @@ impl InvariantChecker {
         self.data_lost_ns.insert(node, time_ns);
     }
 
-    /// Checks a new response from `node` for each of the invariant's `properties`, and stores it for later comparisons.
+    /// Checks a new response from `node` against each of the `properties` of the invariant `name`, and stores it for
+    /// later comparisons.
     fn check_response(&mut self, node: NodeId, name: &Text, properties: &[Property], mut response: Response) -> Judged {
         let others = self.latest.entry(name.clone()).or_default();
         let previous = others.remove(&node);
 
-        // The other machines delay the next query. At rest, the run queries one machine after another. Otherwise, it
-        // waits for the slowest one.
+        // If the value is unchanged and was observed without a gap, extend the period during which the machine had it.
+        // Allow for the other machines' latency, which delays the next query: at rest, the run queries one machine
+        // after another, and otherwise it waits for the slowest one.
         let others_latency_ns: u64 = others.values().map(|other| other.received_ns - other.queried_ns).sum();
         let start_or_exit_ns = self.start_or_exit_ns.get(&node).copied().unwrap_or(0);
         if let Some(previous) = &previous
@@ -131,7 +133,7 @@ impl Check<Installed> for InvariantChecker {
                 self.forget_machine(*node, event.time_ns);
             }
         }
-        // Earlier releases recorded no excuse for an empty disk.
+        // Earlier releases recorded no `excused` fact when a machine lost its disk.
         if matches!(event.body, Body::Node(Fact::Lost {}) | Body::Simulator(SimulatorEvent::DiskWiped {})) {
             self.forget_machine(event.node, event.time_ns);
         }
@@ -211,7 +213,8 @@ fn check_property(
     Err(violation_at(rule, name.to_owned(), detail).against(other.seq, "this was the other answer"))
 }
 
-/// Whether `current` is a lower number than `previous`. At rest, a response that is no longer a number counts as lower.
+/// Whether an invariant's `current` response is a lower number than its `previous` one. At rest (after all faults
+/// ended), a response that is not a number also counts as lower.
 fn has_fallen(previous: &Response, current: &Response) -> bool {
     let Some(previous_number) = parse_number(&previous.value) else { return false };
     match parse_number(&current.value) {
@@ -220,7 +223,8 @@ fn has_fallen(previous: &Response, current: &Response) -> bool {
     }
 }
 
-/// Whether two machines' responses prove that both had the same non-empty value at the same time.
+/// Whether two machines' responses prove that both had the same non-empty value at the same time, which violates an
+/// `at-most-one` invariant. For example, both claimed to be the leader.
 fn is_simultaneous_claim(one: &Response, other: &Response) -> bool {
     let periods_overlap = one.since_ns.max(other.since_ns) <= one.queried_ns.min(other.queried_ns);
     !one.value.is_empty() && other.value == one.value && periods_overlap

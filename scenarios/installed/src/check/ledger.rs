@@ -1,8 +1,8 @@
 //! Tracks which values each key may have, given the clients' operations so far.
 //!
-//! A key may hold the value of any write that has not been superseded. A write is superseded once another write both
-//! begins after its acknowledgement and is itself acknowledged. A write that gets no response may take effect at any
-//! later time, so it is never superseded.
+//! A key may hold the value of any write that has not been superseded. An acknowledged write is superseded by any
+//! acknowledged write that began after that acknowledgement. A write that gets no response may take effect at any later
+//! time, so it is never superseded.
 //!
 //! The `acknowledged` checker reports violations of these rules. The run has its own ledger, with which it decides
 //! which keys to read, and whether a replica still has to catch up.
@@ -57,7 +57,7 @@ pub struct Ledger {
     inferred_initial: Contents,
     /// Whether each read must see all writes that were acknowledged before it began.
     are_reads_fresh: bool,
-    /// Whether a procedure was allowed to lose the data that existed before the first operation.
+    /// Whether an admin task, such as a restore, was allowed to lose the data that existed before the first operation.
     may_have_lost_initial: bool,
     /// The number of client reads whose result was checked.
     pub reads_checked: u64,
@@ -72,11 +72,11 @@ struct KeyState {
     writes: BTreeMap<String, WritesOfValue>,
     /// The acknowledged write that began last. The key must not go back to a value that this write superseded.
     latest: Option<AcknowledgedWrite>,
-    /// The write that had to survive the last procedure that was allowed to lose writes.
+    /// The write that had to survive the last permitted loss of writes, such as a restore from a backup.
     retained: Option<AcknowledgedWrite>,
     /// The acknowledged appends, or `None` if no client has begun to append to this key.
     appends: Option<Vec<AcknowledgedWrite>>,
-    /// The number of appends that had to survive the last excused loss of writes. They come first in `appends`.
+    /// The number of appends that had to survive the last permitted loss of writes. They come first in `appends`.
     retained_appends: usize,
     /// The values of all appends that may have taken effect, which is all that were not refused.
     possible_appends: Vec<String>,
@@ -122,7 +122,8 @@ struct PendingOperation {
     /// If reads must be fresh, the key's latest acknowledged write when this operation began. A read must not return an
     /// older value.
     latest_at_start: Option<AcknowledgedWrite>,
-    /// Whether a procedure was allowed to lose writes while this one was pending. If so, its response proves nothing.
+    /// Whether an admin task, such as a restore, was allowed to lose writes while this operation was pending. If so,
+    /// the response proves nothing.
     may_be_lost: bool,
 }
 
@@ -167,8 +168,8 @@ impl Ledger {
         }
     }
 
-    /// Starts to store events, so that [`Ledger::as_of`] can reconstruct earlier states. A sweep needs this, because it
-    /// checks the effect of a power loss at earlier points in the run.
+    /// Starts to store events, so that [`Ledger::as_of`] can reconstruct earlier states. A `sweep` step needs this,
+    /// because it checks the effect of a power loss at earlier points in the run.
     pub fn keep_history(&mut self) {
         self.history = Some(Vec::new());
     }
@@ -228,6 +229,7 @@ impl Ledger {
                     (KeyFunction::Read, _) => {}
                     // The write stays undecided, so it may or may not be in effect from now on.
                     _ if *answer == Completion::Info || pending.may_be_lost => {}
+                    // The system either acknowledged or refused the write.
                     _ => self.finish_write(pending, (*answer == Completion::Ok).then_some(seq)),
                 }
             }
@@ -331,8 +333,8 @@ impl Ledger {
         has_value && removals.is_none_or(|removals| removals.undecided == 0)
     }
 
-    /// Returns the value that the key `name` is known to have had before the first operation, unless a procedure was
-    /// allowed to lose it.
+    /// Returns the value that the key `name` had before the first operation. Returns `None` if the key did not exist,
+    /// if the initial data is unknown, or if an admin task was allowed to lose it.
     fn surviving_initial_value(&self, name: &str) -> Option<&String> {
         if self.may_have_lost_initial {
             return None;
@@ -391,7 +393,8 @@ impl Ledger {
     }
 
     /// Reports a lost write if a key that existed before the first operation is missing, although no client tried to
-    /// remove it and no procedure was allowed to lose it.
+    /// remove it and no admin task was allowed to lose it. `found` is the key's current value, and `location` begins
+    /// the message.
     fn check_initial_key_exists(&self, name: &str, found: &str, location: &str) -> Judged {
         let Some(initial) = self.surviving_initial_value(name) else { return Ok(()) };
         let may_be_removed = self.keys.get(name).is_some_and(|key| key.writes.contains_key(""));
@@ -405,8 +408,8 @@ impl Ledger {
         Err(Violation::new(LOST_WRITE, detail))
     }
 
-    /// Checks that `found` is a value that the key `name` may have had, and that the write `latest` has not superseded
-    /// it. `location` begins the message of a violation.
+    /// Checks that `found` is a value that the key `name` may have had, and is not older than the acknowledged write
+    /// `latest`. `location` begins the message of a violation.
     fn check_value(&self, name: &str, found: &str, latest: Option<&AcknowledgedWrite>, location: &str) -> Judged {
         let writes = self.keys.get(name).and_then(|key| key.writes.get(found));
         let matches_initial = match self.initial.as_ref().unwrap_or(&self.inferred_initial).get(name) {
@@ -417,7 +420,7 @@ impl Ledger {
         let name = quoted(name);
         let value = abbreviated(found);
 
-        // The last event at which the key may have received this value.
+        // The last event at which the key may have received this value. The initial state counts as event 0.
         let written_until = match writes.and_then(WritesOfValue::last_possible_effect) {
             Some(seq) => seq,
             None if found.is_empty() || matches_initial => 0,
@@ -444,8 +447,9 @@ impl Ledger {
 mod tests {
     use super::*;
 
-    /// Runs a script of operations on the key `k`, and returns the rule that a read violates. If none does, checks
-    /// `found` as the final value, or as `KEY=VALUE` for another key.
+    /// Runs a script of operations on the key `k`, and then checks `found` as that key's final value. `KEY=VALUE` gives
+    /// the final value of another key instead. Returns the first rule that is violated, prefixed with `read: ` if one
+    /// of the script's reads violates it.
     ///
     /// In the script, `w1=a` begins write number 1, `a1=a` an append, `c1=a` a `cas` and `r1` a read. `ok1`, `ok1=a`,
     /// `fail1` and `info1` end operation 1.

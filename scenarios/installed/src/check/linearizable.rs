@@ -35,22 +35,28 @@ use crate::{
 /// The number of states that the search for a valid order may try before the verdict becomes inconclusive.
 const SEARCH_STATES_MAX: u64 = 5_000_000;
 
+/// The line number in the history for a write that this checker adds itself. Other lines have the sequence number of
+/// their event.
+const SYNTHETIC_WRITE_SEQ: u64 = 0;
+
 /// Collects the clients' operations on keys, and checks at the end that they are linearizable.
 ///
 /// A client may have several operations in progress, but a process in a history may not. Each operation therefore
 /// becomes a process of its own.
 #[derive(Default)]
 pub struct LinearizabilityChecker {
-    /// The clients' events since the last excused loss of writes, each with its sequence number.
+    /// The clients' events since the last permitted loss of writes (such as a restore from a backup), each with its
+    /// sequence number.
     events: Vec<(u64, Operation)>,
-    /// For each operation that began in `events`, its client and its type. The key is its process in the history.
+    /// For each operation that began in `events`, its client and its type, indexed by the operation's process in the
+    /// history.
     processes: BTreeMap<Value, (NodeId, KeyFunction)>,
     /// Supplies the values that keys had before the first operation.
     ledger: Ledger,
     /// The names of the servers and clients, indexed by `NodeId`.
     node_names: Vec<String>,
-    /// The keys, as JSON, that a removal from before an excused loss of writes may still delete. `None` if there was no
-    /// such loss.
+    /// The keys, as JSON, that a removal from before a permitted loss of writes may still delete. `None` if there was
+    /// no such loss.
     removed_before_loss: Option<BTreeSet<String>>,
     /// Set after a violation, if its key is known.
     offender: Option<Offender>,
@@ -101,8 +107,9 @@ impl Check<Installed> for LinearizabilityChecker {
 }
 
 impl LinearizabilityChecker {
-    /// Discards the history so far, because a procedure may have lost writes. Later operations may find any older
-    /// value, and the `acknowledged` checker decides whether it is too old. Only the removed keys are remembered.
+    /// Discards the history so far, because an admin task such as a restore was allowed to lose writes. Later
+    /// operations may find any older value, and the `acknowledged` checker decides whether it is too old. Only the
+    /// removed keys are remembered.
     fn allow_loss(&mut self) {
         let mut removals = BTreeMap::new();
         for (_, operation) in std::mem::take(&mut self.events) {
@@ -121,8 +128,9 @@ impl LinearizabilityChecker {
         self.processes.clear();
     }
 
-    /// Returns the key-value pairs, as JSON, that may stem from before the last excused loss of writes. These are the
-    /// earlier removals, and each value that a read returned or a `cas` expected before it was written since the loss.
+    /// Returns the key-value pairs, as JSON, that may stem from before the last permitted loss of writes, such as a
+    /// restore. These are the earlier removals, and each value that a read returned or a `cas` expected although no
+    /// write since the loss had stored it yet.
     fn values_from_before_loss(&self) -> BTreeSet<(&str, String)> {
         let removed_keys = self.removed_before_loss.iter().flatten();
         let mut older: BTreeSet<_> = removed_keys.map(|key| (key.as_str(), "null".to_owned())).collect();
@@ -218,26 +226,30 @@ impl LinearizabilityChecker {
         Ok(history)
     }
 
-    /// Adds a write that never completes for each value that may stem from before an excused loss of writes, so that
-    /// the value may appear at any time. The `acknowledged` checker decides which of these values are acceptable.
+    /// Adds a write that never completes for each value that may stem from before a permitted loss of writes, such as a
+    /// restore. The value may then appear at any time. The `acknowledged` checker decides which of these values are
+    /// acceptable.
     fn push_writes_from_before_loss(&self, history: &mut Builder) -> Judged {
         for (key, value) in self.values_from_before_loss() {
             let key: Value = parse(key)?;
             let value = normalize_for_history(&parse(&value)?, KeyFunction::Write);
             let process = Value::List([key.clone(), value.clone()].into_iter().collect());
             let write = history::Event::new(process, Phase::Invoke, history::Function::Write, value);
-            history.push(write.with_key(key), 0).map_err(unreadable)?;
+            history.push(write.with_key(key), SYNTHETIC_WRITE_SEQ).map_err(unreadable)?;
         }
         Ok(())
     }
 
-    /// Adds a completed write for each key that existed before the first operation.
+    /// Adds a completed write to `history` for each key that existed before the first operation, so that reads may
+    /// return its initial value.
     fn push_initial_writes(&self, history: &mut Builder) -> Judged {
         for (key, value) in self.ledger.initial_values() {
             for phase in [Phase::Invoke, Phase::Ok] {
                 let value = Value::Text(value.as_str().into());
                 let write = history::Event::new(Value::Nil, phase, history::Function::Write, value);
-                history.push(write.with_key(Value::Text(key.as_str().into())), 0).map_err(unreadable)?;
+                history
+                    .push(write.with_key(Value::Text(key.as_str().into())), SYNTHETIC_WRITE_SEQ)
+                    .map_err(unreadable)?;
             }
         }
         Ok(())
@@ -246,6 +258,7 @@ impl LinearizabilityChecker {
     /// Adds the clients' requests and responses to the history, except for writes that cannot have been observed.
     fn push_operations(&self, history: &mut Builder) -> Judged {
         // The whitespace in an appended item becomes part of the whole value, so values must not be normalized then.
+        // `unobserved_writes` compares whole values, so it does not apply either.
         let has_appends = self.processes.values().any(|(_, function)| *function == KeyFunction::Append);
         let omitted = if has_appends { BTreeSet::new() } else { self.unobserved_writes() };
 
@@ -257,7 +270,7 @@ impl LinearizabilityChecker {
                 Operation::Ends { number, answer: Completion::Info, value, .. } => (number, Phase::Info, value),
                 Operation::Calls { .. } | Operation::Returns { .. } => continue,
             };
-            // An operation that began before an excused loss of writes has no process.
+            // An operation that began before a permitted loss of writes has no process.
             let Some((_, function)) = self.processes.get(&process_id(*number)) else { continue };
             if omitted.contains(number) {
                 continue;

@@ -1,8 +1,8 @@
 //! Tracks which machine stores which key in a sharded system, where nodes set `stores = "part"`.
 //!
 //! The checkers compare complete data sets, so the run fills in the keys that a shard lacks from the other shards. This
-//! module keeps the data as each machine returned it. Reports need that to name the machine that a value really came
-//! from, and so does the `copies` setting, which says how many machines must store each key.
+//! module keeps the data as each machine returned it. Reports use that data to name the machine that a value really
+//! came from. It also shows whether each key is on as many machines as the `copies` setting requires.
 
 use harness::check::{Judged, Violation};
 
@@ -28,7 +28,8 @@ pub struct Shards {
 }
 
 impl Shards {
-    /// Reads the machines' data from a `parts` fact. Returns `None` for any other fact.
+    /// Reads the machines' data from a `parts` event, which lists the keys that each machine of a sharded system
+    /// returned. Returns `None` for any other event.
     pub fn from_fact(fact: &Fact) -> Option<Self> {
         let Fact::Parts { parts, whole, copies } = fact else { return None };
         let parse = |machines: &[(String, Entries)]| {
@@ -65,7 +66,8 @@ impl Shards {
         others.filter_map(|(name, data)| Some(format!("; {name} has {}", abbreviated(data.get(key)?)))).collect()
     }
 
-    /// Returns the keys that must exist, and that at least one machine stores, but fewer than `copies` requires.
+    /// Returns the keys that are stored on fewer machines than the `copies` setting requires. It skips keys that no
+    /// machine stores, and keys that the `ledger` allows to be missing.
     pub fn under_replicated_keys<'a>(&'a self, ledger: &'a Ledger) -> impl Iterator<Item = &'a str> {
         let is_under_replicated = |key: &&str| {
             let replicas = self.machines_with_key(key).count() as u64;

@@ -1,7 +1,8 @@
 //! The checkers for which a single event is already a violation, such as a crash, an alarm or a failed assertion.
 //!
-//! The run has already detected the problem, and recorded it as a fact. These checkers decide whether it is excused,
-//! and turn it into a violation with a fingerprint. They differ only in which facts they look at.
+//! The run has already detected the problem, and recorded it as a [`Fact`]. These checkers decide whether the problem
+//! must be tolerated, as an exit must be on a full disk. If not, they turn it into a violation with a fingerprint. They
+//! differ only in which facts they look at.
 
 use harness::{
     Event,
@@ -18,10 +19,12 @@ use crate::{
     spec::Installed,
 };
 
-/// Decides whether one fact satisfies or violates a property. Returns `None` if the fact is irrelevant to it.
+/// Decides whether one event, such as a crash, satisfies or violates a checker's property. Returns `None` if the event
+/// is irrelevant to that property.
 type CheckFact = fn(&Fact) -> Option<Judged>;
 
-/// A checker that looks at each fact in isolation. Its associated constants are the checkers of this type.
+/// A checker that looks at each event in isolation, to report a crash or a failed assertion, for example. Its
+/// associated constants are the checkers of this type.
 pub struct SingleEventChecker {
     check_fact: CheckFact,
     /// The exits and alarms that are currently tolerated, and never reach `check_fact`.
@@ -83,8 +86,8 @@ impl SingleEventChecker {
         _ => None,
     });
 
-    /// Checks that the output of each `survives` invariant matches the expected state. The fingerprint names the
-    /// invariant, and the first word of the wrong lines.
+    /// Checks that the system's state, as each `survives` invariant's command prints it, matches the expected state.
+    /// The fingerprint names the invariant, and the first word of the wrong lines.
     pub const STATE_SURVIVES: Self = Self::new(|fact| match fact {
         Fact::StateSurvived { .. } => Some(Ok(())),
         Fact::StateDiffers { name, kind, how, detail, .. } => {
@@ -93,7 +96,7 @@ impl SingleEventChecker {
         _ => None,
     });
 
-    /// Checks that every admin command and procedure eventually succeeds.
+    /// Checks that every `[admin.NAME]` task, such as a backup, eventually succeeds.
     pub const PROCEDURES: Self = Self::new(|fact| match fact {
         Fact::AdminEnded { .. } => Some(Ok(())),
         Fact::AdminFailed { name, why, site, is_check: false } => {
@@ -103,8 +106,8 @@ impl SingleEventChecker {
         _ => None,
     });
 
-    /// Checks that no assertion inside a program, and no command in a test template, fails. The fingerprint contains
-    /// the assertion's message, but not its source location or details.
+    /// Checks that no assertion inside a program, and no command in an Antithesis test template, fails. The fingerprint
+    /// contains the assertion's message, but not its source location or details.
     pub const ASSERTIONS: Self = Self::new(|fact| match fact {
         Fact::AssertionHeld { .. } => Some(Ok(())),
         Fact::AssertionFailed { message, kind, place, details } => {
@@ -126,8 +129,9 @@ impl SingleEventChecker {
     }
 }
 
-/// Creates a violation with the message `detail`. `rule` and `site` form its fingerprint. Unlike [`Violation::at`],
-/// this uses the site verbatim, without masking numbers.
+/// Creates a violation with the message `detail`. Its fingerprint consists of `rule`, which names the broken rule, and
+/// `site`, which tells different violations of that rule apart. Unlike [`Violation::at`], this uses the site verbatim,
+/// without masking numbers.
 pub(super) fn violation_at(rule: &'static str, site: String, detail: String) -> Box<Violation> {
     let mut violation = Violation::new(rule, detail);
     violation.site = site;
@@ -159,8 +163,9 @@ impl Check<Installed> for SingleEventChecker {
     }
 }
 
-/// Adds the details from `fact`, such as the subject and the exit status, to the failure that it caused. If the fact
-/// describes several failures, such as several failed test cases, the others follow `reported` in the result.
+/// Completes the `reported` failure with details from `fact`, the event that caused it: for example, the exit status,
+/// or the file or test case that is wrong. Returns that failure, followed by any others in the same event, such as
+/// further failed test cases.
 pub(super) fn failures_from_fact(reported: ReportedFailure, fact: &Fact) -> Vec<ReportedFailure> {
     let file = |path: &Option<String>| path.as_deref().map(|path| FailureSubject::new(SubjectKind::File, path));
     let failure = match fact {
@@ -222,8 +227,8 @@ fn convert_test_failures(
     failures
 }
 
-/// Returns `first`, followed by one failure for each other group of wrong lines in the output of the `survives`
-/// invariant `name`.
+/// Returns `first`, followed by one failure for each other group of wrong lines in the state that the `survives`
+/// invariant `name` printed. Each group gets its own fingerprint.
 fn convert_state_failures(first: ReportedFailure, name: &str, others: &[WrongLines]) -> Vec<ReportedFailure> {
     let mut failures = vec![first.clone()];
     for WrongLines { kind, how, listing } in others {
@@ -240,7 +245,8 @@ mod tests {
 
     use super::*;
 
-    /// Returns the site of the violation that `checker` reports for a fact, which is given as in an event file.
+    /// Returns the site (the last part of the fingerprint) of the violation that `checker` reports for `fact`, an event
+    /// in the JSON form of an event file.
     fn site(checker: &SingleEventChecker, fact: serde_json::Value) -> String {
         let fact = serde_json::from_value(fact).expect("the fact is valid");
         (checker.check_fact)(&fact).expect("the checker knows the fact").expect_err("the fact is a violation").site

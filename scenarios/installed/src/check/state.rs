@@ -54,12 +54,13 @@ struct LineInfo {
     node: Option<usize>,
 }
 
-/// One line that is missing, changed or unexpected in the output of a `survives` invariant. Sorting groups these by
-/// `kind`, and then by `how`.
+/// One line that is missing, changed or unexpected in the output of a `survives` invariant. The derived order sorts by
+/// `kind`, and then by `how`, which [`other_groups`] relies on.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LineDifference {
     /// The line's first word, normalized for use in a fingerprint.
     pub kind: String,
+    /// Whether the line was lost, changed or added, or belongs to a half-done operation.
     pub how: LineChange,
     /// The line's first two words.
     pub key: String,
@@ -127,6 +128,11 @@ impl StateLines {
         first_words.into_iter().map(line_kind)
     }
 
+    /// Iterates over the distinct lines in sorted order.
+    fn distinct_lines(&self) -> impl Iterator<Item = &String> {
+        self.0.keys()
+    }
+
     /// Returns the number of lines, including duplicates.
     pub fn count(&self) -> u64 {
         self.0.values().map(|info| info.count).sum()
@@ -158,9 +164,10 @@ impl StateLines {
             .map(|(line, info)| (line.as_str(), info.count))
     }
 
-    /// Compares this state with the `allowed` ones, and returns the sorted differences unless it fully matches one.
+    /// Compares this state with the `allowed` ones, and returns the sorted differences. The result is empty if this
+    /// state fully matches one of them.
     ///
-    /// Several states are allowed if a crash interrupted an operation. If this one is a mix of them, the differences
+    /// Several states are allowed if a crash interrupted an operation. If this state is a mix of them, the differences
     /// are those from the last allowed state, marked as half-done.
     pub fn differences(&self, allowed: &[&Self], exemptions: Exemptions<'_>) -> Vec<LineDifference> {
         let from_all = self.differences_from_all(allowed, exemptions);
@@ -177,8 +184,8 @@ impl StateLines {
         from_last.into_iter().map(|difference| LineDifference { how: LineChange::HalfDone, ..difference }).collect()
     }
 
-    /// Returns the sorted differences that no `allowed` state explains: lines that are missing here although all of
-    /// them contain the line, and lines that are here although none of them does.
+    /// Returns the sorted differences that no `allowed` state explains: lines that every allowed state contains but
+    /// this one lacks, and lines that this state contains but no allowed one does.
     fn differences_from_all(&self, allowed: &[&Self], exemptions: Exemptions<'_>) -> Vec<LineDifference> {
         let Some(last_allowed) = allowed.last() else { return Vec::new() };
         let is_lost_from = |state: &Self, line: &str| {
@@ -216,7 +223,8 @@ impl StateLines {
         differences
     }
 
-    /// Returns the first line in this state that begins with the two words `key`, provided that `later` lacks it.
+    /// Returns the first line in this state that begins with the two words `key`, provided that the state `later` lacks
+    /// it. A report shows it as the old version of a changed line.
     fn replaced_line(&self, key: &str, later: &Self) -> Option<&str> {
         let (line, _) = self.0.range::<str, _>((Bound::Included(key), Bound::Unbounded)).next()?;
         (line_key(line) == key && later.count_of(line) == 0).then_some(line)
@@ -303,7 +311,8 @@ fn line_key(line: &str) -> &str {
 mod tests {
     use super::*;
 
-    /// Returns the differences at Unix time 2000000100, each as `HOW KIND`. In the inputs, commas separate the lines.
+    /// Compares the state `found` with the `allowed` ones at Unix time 2000000100. Returns each difference as its type
+    /// of change and the line's first word, such as `lost user`. In the inputs, commas separate the lines.
     fn differences(allowed: &[&str], found: &str) -> String {
         let parse = |text: &str| StateLines::parse(&text.replace(", ", "\r\n"), &["idle *".to_owned()]).0;
         let allowed: Vec<StateLines> = allowed.iter().map(|text| parse(text)).collect();

@@ -25,11 +25,11 @@ pub struct WorkloadChecker {
     kind: Kind,
     /// `None` until the run starts a workload of this kind.
     history: Option<HistoryChecker>,
-    /// Whether to ignore the next `workload-ended` fact. In event files from earlier releases, one follows each
-    /// `may-lose` fact without ending the history.
+    /// Whether to ignore the next `workload-ended` fact. In event files from earlier releases, such a fact follows each
+    /// `may-lose` fact, although the history continues.
     ignores_next_end: bool,
-    /// The anomaly that caused the violation. If it was found at the end of the history, one anomaly of each other kind
-    /// follows it.
+    /// The anomalies to report. The first one caused the violation. If that was found at the end of the history, the
+    /// list also contains one anomaly of each other kind.
     anomalies: Vec<Anomaly>,
 }
 
@@ -94,7 +94,7 @@ impl Check<Installed> for WorkloadChecker {
     }
 }
 
-/// Formats a key or an element from a history as the subject of a failure. Strings are not quoted.
+/// Formats a key or an element from a history as the name by which a failure refers to it. Strings are not quoted.
 pub(super) fn subject_name(value: &histories::Value) -> String {
     match value {
         histories::Value::Text(text) => text.to_string(),

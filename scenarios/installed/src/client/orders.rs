@@ -1,8 +1,8 @@
 //! The protocol between a run and the clients that Reenact provides: the built-in client, and the `reenact.py` module.
 //!
 //! The run generates all operations, and appends them to a file as one JSON [`Order`] per line. The line `null` tells
-//! the client to exit. The client reports its progress by printing one [`Notice`] per line. Operations on keys are the
-//! exception. They are printed as lines of a history, because users' own client programs print that format, too.
+//! the client to exit. The client reports its progress by printing one [`Notice`] per line. For operations on keys, it
+//! prints lines of a history instead, because users' own client programs print that format, too.
 //!
 //! `reenact.py` must agree with these types. The encoding must also stay the same byte for byte, because it affects how
 //! many system calls a client makes, and so how saved plans replay.
@@ -12,7 +12,8 @@ use serde_json::Value;
 
 use crate::{facts::Completion, spec::workloads::Function};
 
-/// The environment variable that gives a client the path of the file from which it reads its orders.
+/// The environment variable that gives a client the path of the file from which it reads its orders, which are batches
+/// of requests to perform.
 pub const ORDERS_VARIABLE: &str = "REENACT_ORDERS";
 
 /// The environment variable that tells a client which workload to serve, such as `queue`. It is not set for the
@@ -30,7 +31,7 @@ pub struct Order {
     pub requests: Vec<Request>,
 }
 
-/// When a client begins to execute an [`Order`].
+/// When a client begins to execute an [`Order`], which is a batch of requests.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum OrderStart {
@@ -49,8 +50,8 @@ pub struct Request {
     pub node: String,
 }
 
-/// The action that a [`Request`] asks a client to perform. The run generates orders in advance, so the client fills in
-/// whatever depends on earlier results, such as its position in a log.
+/// The action that a [`Request`] asks a client to perform. The run generates requests in advance, so the client fills
+/// in whatever depends on earlier results, such as its position in a log.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "do", rename_all = "lowercase")]
 pub enum RequestAction {
@@ -75,7 +76,7 @@ pub enum RequestAction {
     },
 }
 
-/// An operation on a key that the run can order a client to perform. Each has its own command in the `[client]` table.
+/// An operation on a key that the run can ask a client to perform. Each has its own command in the `[client]` table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum KeyOperation {
@@ -90,7 +91,8 @@ pub enum KeyOperation {
 }
 
 impl KeyOperation {
-    /// Returns the name of the `[client]` key, or of the Python function, that implements this operation.
+    /// Returns the name of the setting in the `[client]` table, or of the Python function, that implements this
+    /// operation.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Write => "write",
@@ -105,19 +107,19 @@ impl KeyOperation {
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(tag = "reenact", rename_all = "lowercase")]
 pub enum Notice {
-    /// The client imported `reenact.py`, so it will probably accept orders.
+    /// The client imported `reenact.py`, so it will probably accept requests from the run.
     Imported,
-    /// The client is ready for orders, and supports these operations on keys.
+    /// The client is ready for requests, and supports these operations on keys.
     Can { kinds: Vec<KeyOperation> },
-    /// The client is ready for orders, and supports these functions of a `[workload.KIND]` table.
+    /// The client is ready for requests, and supports these functions of a `[workload.KIND]` table.
     Serves { functions: Vec<Function> },
     /// The client is about to call the workload function `f` with the argument `value`.
     Calls { f: Function, value: Value },
     /// The call completed. `value` is its result, or its error message.
     Returns { answer: Completion, value: Value },
-    /// The client finished an order.
+    /// The client finished an [`Order`] (a batch of requests).
     Done,
-    /// The client exits, because its order tells it to simulate a crash.
+    /// The client exits, because a request tells it to simulate a crash.
     Crashes,
 }
 

@@ -32,6 +32,7 @@ pub fn normalize(
     argument: &Value,
     result: &Value,
 ) -> Result<Value, MalformedResult> {
+    // `expected` describes a valid result for the error message. It is empty where the conversion cannot fail.
     let (normalized, expected) = match (function, workload) {
         (Function::Transact, _) => (fill_in_reads(argument, result), "one list of numbers for each read"),
         (Function::Append, _) => (Some(normalize_position(result)), ""),
@@ -100,8 +101,9 @@ fn parse_optional_integer(value: &Value) -> Option<Value> {
     }
 }
 
-/// Returns a transaction's `steps`, with the list that each read returned filled in from `result`. A command prints one
-/// line per read, and a Python function returns one list per read. Returns `None` if the results do not fit the reads.
+/// Returns a transaction's `steps`, such as `["r", KEY, null]` for a read, with the list that each read returned filled
+/// in from `result`. A command prints one line per read, and a Python function returns one list per read. Returns
+/// `None` if the results do not fit the reads.
 fn fill_in_reads(steps: &Value, result: &Value) -> Option<Value> {
     let read_results: Vec<Value> = match result {
         Value::String(text) => text.lines().map(Value::from).collect(),
@@ -124,8 +126,9 @@ fn fill_in_reads(steps: &Value, result: &Value) -> Option<Value> {
     read_results.all(|extra| extra == "").then_some(Value::Array(completed_steps))
 }
 
-/// Parses a result as pairs of a label, which is a log position or an account name, and an integer. A command prints
-/// one pair per line. A Python function returns a dictionary or a list of pairs.
+/// Parses a result as a list of pairs. Each pair holds a label (a log position or an account name) and an integer. A
+/// command prints one pair per line. A Python function returns a dictionary or a list of pairs. Returns `None` if the
+/// result has any other form.
 fn parse_pairs(result: &Value) -> Option<Vec<(Value, i64)>> {
     let pair =
         |label: &Value, number: &Value| Some((normalize_position(label), parse_optional_integer(number)?.as_i64()?));
@@ -153,7 +156,8 @@ fn log_entries(pairs: Vec<(Value, i64)>) -> Value {
     pairs.into_iter().map(|(position, entry)| json!([position, entry])).collect()
 }
 
-/// Converts the result of the bank workload's `read` to a JSON object that maps each account to its balance.
+/// Converts the result of the bank workload's `read` to a JSON object that maps each account to its balance. Returns
+/// `None` if the result is malformed.
 fn parse_balances(result: &Value) -> Option<Value> {
     let account_name = |account: Value| account.as_str().map_or_else(|| account.to_string(), str::to_owned);
     let balances = parse_pairs(result)?.into_iter().map(|(account, balance)| (account_name(account), balance.into()));

@@ -17,6 +17,9 @@ use crate::{
     spec::workloads::Function,
 };
 
+/// The `receipt` argument for every call except a queue's `acknowledge`, which needs the receipt that `take` printed.
+const NO_RECEIPT: &str = "";
+
 /// Executes the built-in client's requests for workloads other than key-value, and keeps the state that they need.
 pub struct Worker<'a> {
     config: &'a ClientConfig,
@@ -32,12 +35,12 @@ impl<'a> Worker<'a> {
     }
 
     /// Performs one action against the server `node`. A failed command is reported to the run, and does not stop the
-    /// order.
+    /// later requests. Returns `Flow::Crash` if the action tells the client to exit.
     pub fn execute(&mut self, action: &RequestAction, node: &str) -> io::Result<Flow> {
         match action {
             RequestAction::Key { .. } => unreachable!("the client makes these itself"),
             RequestAction::Call { f, value } => {
-                self.call(*f, value, node, "")?;
+                self.call(*f, value, node, NO_RECEIPT)?;
             }
             RequestAction::Follow { anew } => self.follow_log(*anew, node)?,
             RequestAction::Take { crashes } => return self.take_message(*crashes, node),
@@ -49,8 +52,9 @@ impl<'a> Worker<'a> {
 
     /// Reads the log entries that follow the last one received from `node`, and remembers the new position.
     fn follow_log(&mut self, from_beginning: bool, node: &str) -> io::Result<()> {
-        let position = self.log_positions.remove(node).filter(|_| !from_beginning).unwrap_or_default();
-        let output = self.call(Function::Follow, &position, node, "")?.unwrap_or_default();
+        let last_position = self.log_positions.remove(node).unwrap_or_default();
+        let position = if from_beginning { Value::Null } else { last_position };
+        let output = self.call(Function::Follow, &position, node, NO_RECEIPT)?.unwrap_or_default();
 
         let entries = results::normalize(Kind::Log, Function::Follow, &position, &output.into()).unwrap_or_default();
         let last_entry = entries.as_array().and_then(|entries| entries.last());
@@ -58,10 +62,10 @@ impl<'a> Worker<'a> {
         Ok(())
     }
 
-    /// Takes a message from the queue, and acknowledges it if the workload has a command for that. With `crashes`, asks
-    /// the client to exit instead of acknowledging.
+    /// Takes a message from the queue, and acknowledges it if the workload has a command for that. With `crashes`,
+    /// returns `Flow::Crash` instead of acknowledging, so that the client exits.
     fn take_message(&self, crashes: bool, node: &str) -> io::Result<Flow> {
-        let output = self.call(Function::Take, &Value::Null, node, "")?.unwrap_or_default();
+        let output = self.call(Function::Take, &Value::Null, node, NO_RECEIPT)?.unwrap_or_default();
         let (message, receipt) = split_message_and_receipt(&output);
         if !message.is_empty() && self.command(Function::Acknowledge).is_some() {
             if crashes {
@@ -76,12 +80,12 @@ impl<'a> Worker<'a> {
     fn acquire_or_renew_lease(&mut self, new_holder: u64, node: &str) -> io::Result<()> {
         if let Some(holder) = self.lease_holder {
             // Only an explicit refusal ends the lease. If the command fails, the client keeps trying to renew it.
-            let output = self.call(Function::Renew, &json!(holder), node, "")?;
+            let output = self.call(Function::Renew, &json!(holder), node, NO_RECEIPT)?;
             if output.is_some_and(|output| !is_affirmative(&output)) {
                 self.lease_holder = None;
             }
         } else {
-            let output = self.call(Function::Acquire, &json!(new_holder), node, "")?;
+            let output = self.call(Function::Acquire, &json!(new_holder), node, NO_RECEIPT)?;
             if output.is_some_and(|output| is_affirmative(&output)) {
                 self.lease_holder = Some(new_holder);
             }
@@ -89,14 +93,15 @@ impl<'a> Worker<'a> {
         Ok(())
     }
 
-    /// Releases the lease if this client holds it. With `crashes`, asks the client to exit instead of releasing it.
+    /// Releases the lease if this client holds it. With `crashes`, returns `Flow::Crash` instead of releasing it, so
+    /// that the client exits.
     fn release_lease(&mut self, crashes: bool, node: &str) -> io::Result<Flow> {
         let Some(holder) = self.lease_holder else { return Ok(Flow::Continue) };
         if crashes {
             return Ok(Flow::Crash);
         }
         self.lease_holder = None;
-        self.call(Function::Release, &json!(holder), node, "")?;
+        self.call(Function::Release, &json!(holder), node, NO_RECEIPT)?;
         Ok(Flow::Continue)
     }
 

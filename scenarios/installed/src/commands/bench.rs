@@ -44,6 +44,7 @@ pub struct Args {
 }
 
 /// Runs the `bench` command for the system file at `file`, with seeds 1 to `repeat`, and prints the measurements.
+/// Returns the exit status.
 pub fn measure(file: &Path, repeat: Option<u64>) -> Result<u8, Refused> {
     let system = file::read(file)?;
     let repeat = repeat.unwrap_or(DEFAULT_REPEAT);
@@ -82,6 +83,7 @@ fn print_throughput(planner: &Planner, repeat: u64) -> Result<(), Refused> {
 /// Runs the system without faults, `repeat` times on the real kernel and as often in the simulation. Prints the median
 /// CPU time of each, or the reason why they cannot be compared.
 fn print_real_kernel_comparison(system: SystemFile, repeat: u64) {
+    // A new plan has no steps, and so no faults. Each repetition sets its own seed.
     let mut plan = Plan::<Installed>::new(FAULTS.name, 1, system);
     let times: Result<_, RunError> = medians(repeat, |seed| {
         plan.seed = seed;
@@ -103,13 +105,15 @@ fn print_real_kernel_comparison(system: SystemFile, repeat: u64) {
     output::print(&text);
 }
 
-/// Starts an isolated process that runs the plan, and returns its CPU time and counts instead of a verdict.
+/// Runs the plan in a child process with its own namespaces, and returns its CPU time and counts instead of a verdict.
 fn measure_isolated(plan: &Plan<Installed>, purpose: Purpose) -> Result<Measurement, RunError> {
-    Job::new(plan, purpose, false, None).run_isolated(plan, &RunOptions::default())?
+    let as_ordinary_user = false;
+    let time_limit = None;
+    Job::new(plan, purpose, as_ordinary_user, time_limit).run_isolated(plan, &RunOptions::default())?
 }
 
-/// Handles a request from [`measure_isolated`] inside the isolated process. The job's purpose selects between simulated
-/// machines and the real kernel.
+/// Runs the plan and returns its measurements. This is the side of [`measure_isolated`] that executes in the child
+/// process. The job's purpose selects between simulated machines and the real kernel.
 pub fn measure_in_this_process(plan: &Plan<Installed>, job: &Job) -> Result<Measurement, RunError> {
     match job.purpose {
         Purpose::MeasureRealKernel => {
@@ -121,7 +125,7 @@ pub fn measure_in_this_process(plan: &Plan<Installed>, job: &Job) -> Result<Meas
 }
 
 /// Runs the plan's servers and clients on the real kernel, all on the loopback address, until the clients exit. Returns
-/// the CPU time that they used. Systems with container images are not supported.
+/// the CPU seconds that servers and clients used. Systems with container images are not supported.
 fn cpu_seconds_on_real_kernel(plan: &Plan<Installed>) -> Result<f64, RunError> {
     let system = &plan.setup;
     if !images::names(system).is_empty() {

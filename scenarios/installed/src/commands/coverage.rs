@@ -119,8 +119,8 @@ impl Args {
         Ok(if interrupt::happened() { exit::INTERRUPTED } else { exit::PASSED })
     }
 
-    /// Returns the scenarios named on the command line, or all of the system's scenarios if none is named. Fails if a
-    /// name is unknown.
+    /// Returns the scenarios (plan generators, such as `faults`) that the command line names, or all of the system's
+    /// scenarios if it names none. Fails if a name is unknown.
     fn selected_scenarios(&self, system: &SystemFile) -> Result<Vec<String>, Refused> {
         let available: Vec<String> = [FAULTS.name.to_owned()].into_iter().chain(system.scenarios()).collect();
         if let Some(name) = self.scenarios.iter().find(|name| !available.contains(name)) {
@@ -138,6 +138,7 @@ impl Args {
         let seed_count = match (self.seeds, self.budget) {
             (Some(seeds), _) => Some(seeds.count()),
             (None, None) => Some(DEFAULT_SEED_COUNT),
+            // Only the budget limits the number of seeds.
             (None, Some(_)) => None,
         };
         let seeds = self.seeds.map_or(1..=seed_count.unwrap_or(u64::MAX), Seeds::iter);

@@ -35,9 +35,9 @@ steps = [{ at = "1s", do = "power-loss", node = "machine", down = "100ms" }]
 /// Runs the `doctor` command: checks each requirement on the host, and prints the results. Returns exit status 0 if
 /// runs work here.
 pub fn check_host() -> Result<u8, Refused> {
-    let (met, probe_result) = needs::try_all();
-    for need in &met {
-        output::print(&format!("ok       {need}\n"));
+    let (met_requirements, probe_result) = needs::try_all();
+    for requirement in &met_requirements {
+        output::print(&format!("ok       {requirement}\n"));
     }
 
     let result = probe_result.map_err(HostProblem::MissingRequirement).and_then(|()| run_smoke_test());
@@ -62,8 +62,8 @@ pub fn check_host() -> Result<u8, Refused> {
     }
 }
 
-/// Checks whether a test can replace a directory through an overlay mount, and returns the line to print. Only
-/// `reenact test` needs that, so a problem is just a warning.
+/// Checks whether a test can replace a directory under the overlay mounts that protect the user's files, and returns
+/// the line to print. Only `reenact test` needs that, so a problem is just a warning.
 fn check_overlays() -> String {
     match baseline::can_replace_directories() {
         Ok(true) => "ok       overlays in which a test can replace directories\n".to_owned(),
@@ -86,7 +86,8 @@ enum HostProblem {
     NotReproducible,
 }
 
-/// Runs [`SMOKE_TEST_PLAN`] twice, and checks that it passes and that both runs produce the same trace.
+/// Runs [`SMOKE_TEST_PLAN`] twice, and checks that it passes and that both runs are identical, judging by their trace
+/// hashes.
 fn run_smoke_test() -> Result<(), HostProblem> {
     let mut plan =
         Plan::<Installed>::parse(SMOKE_TEST_PLAN, &Vocabulary::of::<Installed>()).expect("the plan is valid");

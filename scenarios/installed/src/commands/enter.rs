@@ -3,6 +3,8 @@
 //! The replay runs in an isolated process, whose standard input and output already carry the run's request and result.
 //! So this command listens on a Unix socket, and relays the user's lines and their output through it. The other end is
 //! in `run/world/enter`.
+//!
+//! The user's commands change the run, so Reenact bases no verdict on anything that happens after them.
 
 use std::{
     io::{self, IsTerminal as _, Read, Write as _},
@@ -92,8 +94,9 @@ impl Args {
     }
 }
 
-/// Accepts the run's connection, and copies its output to standard output until it disconnects. Starts sending the
-/// user's lines as soon as the run is ready for the first one.
+/// Connects the user's terminal to the process that replays the plan. Accepts that process's connection, and copies its
+/// output to standard output until it disconnects. Once it is ready, sends it the `commands`, or standard input if
+/// there are none.
 ///
 /// If the programs refuse to run as root, the first run disconnects before it gets ready, and a second run as an
 /// ordinary user connects in its place.

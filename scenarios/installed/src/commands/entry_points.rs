@@ -45,8 +45,9 @@ pub fn inside() -> Option<ExitCode> {
     }
 }
 
-/// The `main` function of a run's isolated process. `run::serve` handles ordinary test runs itself. This function
-/// dispatches the other purposes, because some of them are implemented in layers that `run` must not import.
+/// The `main` function of the child process that executes one plan in its own namespaces. `run::serve` handles ordinary
+/// test runs itself. This function dispatches the other purposes, such as coverage and benchmarks, because some of them
+/// are implemented in layers that `run` must not import.
 fn serve_run_request() -> ExitCode {
     run::serve(|plan, job| match job.purpose {
         Purpose::Cover => run::respond_and_exit(&run::counts::run_coverage_inside(plan, job)),
@@ -56,6 +57,7 @@ fn serve_run_request() -> ExitCode {
         Purpose::Learn => run::respond_and_exit(&run::generator::learn_inside(plan, job)),
         Purpose::RecordingPlaces => run::respond_and_exit(&run::test::sharing::record_inside(plan, job)),
         Purpose::ListFiles => run::respond_and_exit(&run::used::list_files_inside(plan, job)),
+        // The remaining purposes are the measurements of `bench`.
         _ => run::respond_and_exit(&bench::measure_in_this_process(plan, job)),
     })
 }

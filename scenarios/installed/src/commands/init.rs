@@ -155,7 +155,7 @@ pub struct Args {
 
 impl Args {
     /// Runs the `init` command: writes the files of the named template, or lists the templates if there is no name. If
-    /// one of the files already exists with different contents, it writes nothing.
+    /// one of the files already exists with different contents, it writes nothing. Returns the exit status.
     pub fn init(&self) -> Result<u8, Refused> {
         let command = Installed::command();
         let Some(name) = &self.name else {

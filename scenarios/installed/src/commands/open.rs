@@ -35,6 +35,9 @@ use crate::{
 const SHELL_SCRIPT: &str =
     r#"export HISTFILE=/dev/null PS1="$NODE# "; test -x /bin/bash && exec /bin/bash --norc; exec sh"#;
 
+/// The user ID of root, who runs the interactive shell and owns the extracted files by default.
+const ROOT_UID: u32 = 0;
+
 /// Arguments of `open`.
 #[derive(clap::Args)]
 pub struct Args {
@@ -68,14 +71,16 @@ impl Args {
 
         let nodes = &plan.setup.nodes;
         let name = self.node.or(state.failed).unwrap_or_else(|| nodes[0].name.clone());
-        let (Some(node), Some(disk)) = (nodes.iter().position(|node| node.name == name), state.disks.get(&name)) else {
+        let node_index = nodes.iter().position(|node| node.name == name);
+        let disk = state.disks.get(&name);
+        let (Some(node_index), Some(disk)) = (node_index, disk) else {
             let names: Vec<&str> = nodes.iter().map(|node| &node.name[..]).collect();
             return Err(refused(format!("there is no machine `{name}`; there are: {}", names.join(", "))));
         };
-        let has_image = nodes[node].login.container.is_some();
+        let has_image = nodes[node_index].login.container.is_some();
         let starts_program = !self.only_files && !has_image;
-        if starts_program && let Some(refusal) = machine::needs::refusal() {
-            return Err(Refused(format!("{refusal}; --only-files needs nothing of that")));
+        if starts_program && let Some(missing_host_feature) = machine::needs::refusal() {
+            return Err(Refused(format!("{missing_host_feature}; --only-files needs nothing of that")));
         }
 
         let directory = self.out.unwrap_or_else(|| self.state.with_extension(&name));
@@ -87,7 +92,7 @@ impl Args {
 
         if has_image {
             let system = secrets::revealed(&plan.setup).map_err(|error| refused(error.to_string()))?;
-            let line = docker::run_command(&system, node, &directory);
+            let line = docker::run_command(&system, node_index, &directory);
             output::print(&format!(
                 "It has an image. Docker starts it with these volumes, and without a network:\n{line}\n"
             ));
@@ -95,16 +100,18 @@ impl Args {
         }
 
         let has_shell = self.shell || (io::stdin().is_terminal() && !self.no_shell);
-        let job = OpenJob { plan: state.plan, node, directory, owners: disk.owners().collect(), has_shell };
+        let job = OpenJob { plan: state.plan, node: node_index, directory, owners: disk.owners().collect(), has_shell };
         let file = job
             .write_to_temp_file()
             .map_err(|error| Refused(format!("cannot write a temporary file: {error}; set TMPDIR")))?;
+        // Start this executable again in its own namespaces. There, `isolated_main` runs the job.
         let status = Alone::run(&file.path().to_string_lossy()).map_err(|error| Refused(error.to_string()))?;
         Ok(status.code().map_or(exit::INTERRUPTED, |code| code as u8))
     }
 }
 
-/// The request that `open` passes to its isolated process: which machine's program to start, and on which files.
+/// The request that `open` passes to its isolated process (a child with its own namespaces): which machine's program to
+/// start, and on which files.
 #[derive(Serialize, Deserialize)]
 struct OpenJob {
     /// The text of the failing plan, which includes the system file.
@@ -130,7 +137,8 @@ impl OpenJob {
     }
 }
 
-/// The `main` function of the isolated process that `open` starts. Returns `None` if this is some other process.
+/// The `main` function of the child process in which `open` runs a machine's program, in its own namespaces. Returns
+/// `None` if this is some other process.
 pub fn isolated_main() -> Option<ExitCode> {
     let job_path = Alone::job()?;
     let status = run_job(Path::new(&job_path)).unwrap_or_else(|error| {
@@ -142,8 +150,8 @@ pub fn isolated_main() -> Option<ExitCode> {
 
 /// Reads the [`OpenJob`] at `job_path`, sets up its machine on the real kernel, and starts the machine's program.
 ///
-/// Waits until the user leaves the shell, or without a shell, until the program exits. Returns the exit status for
-/// `open`, which reports a violation if the program failed by then.
+/// Waits until the user leaves the shell or, without a shell, until the program exits. Returns the exit status for
+/// `open`, which is `exit::VIOLATION` if the program failed by then.
 fn run_job(job_path: &Path) -> anyhow::Result<u8> {
     let job: OpenJob = serde_json::from_slice(&std::fs::read(job_path)?)?;
     // Remove the file here, because Ctrl-C would kill the parent process before it can clean up.
@@ -151,15 +159,17 @@ fn run_job(job_path: &Path) -> anyhow::Result<u8> {
     let plan = Plan::<Installed>::parse(&job.plan, &Vocabulary::of::<Installed>())?;
     let system = &plan.setup;
 
+    // Give the program the same environment as in the run. That has variables with the nodes' addresses only if the
+    // plan enables DNS.
     let mut machines = Machines::new(&plan);
     let addresses = machines.nodes().map(|node| ip_of(node as u32).into());
     machines.addresses = dns::is_enabled(&plan).then(|| addresses.collect());
     let machine = Alone::new(&system.endpoints(), job.node, &job.directory, &system.project_entries())?;
 
-    // Restore the file owners. A program that does not run as root also owns the top directory of its disk.
+    // `give` restores the file owners. A program that does not run as root also owns the top directory of its disk.
     let user = system.nodes[job.node].login.user;
     let mut owners = job.owners;
-    if user != 0 {
+    if user != ROOT_UID {
         owners.push((std::fs::metadata(DISK)?.ino(), user));
     }
     machine.give(&owners)?;
@@ -183,7 +193,7 @@ fn run_job(job_path: &Path) -> anyhow::Result<u8> {
     });
 
     let shell = node_program(&machines, job.node, SHELL_SCRIPT);
-    machine.command(&shell, 0).envs(std::env::var_os("TERM").map(|terminal| ("TERM", terminal))).status()?;
+    machine.command(&shell, ROOT_UID).envs(std::env::var_os("TERM").map(|terminal| ("TERM", terminal))).status()?;
     Ok(server_exit.try_recv().unwrap_or(exit::PASSED))
 }
 

@@ -116,8 +116,9 @@ struct SplitCommand {
 }
 
 impl Args {
-    /// Runs the `test` command: compiles the test, runs it with each seed, and prints the results. A test without a
-    /// system is first compared with a native run. Returns the exit status.
+    /// Runs the `test` command: compiles the test, runs it with each seed, and prints the results. Unless the test runs
+    /// against a cluster from a system file, it is first compared with a native (unsimulated) run. Returns the exit
+    /// status.
     pub fn test(self) -> anyhow::Result<u8> {
         let system = self.system_with_test()?;
         if self.print {
@@ -141,8 +142,9 @@ impl Args {
         cli::test::run_setup(setup(system), self.runs, Some(&comparison))
     }
 
-    /// Returns the system file to run: the one on the command line, or else a minimal one, with a `[test]` table built
-    /// from the arguments. A file that already has that table is used as it is, and no argument may change the test.
+    /// Returns the system file to run. It starts from the file on the command line, or else a minimal one, and adds a
+    /// `[test]` table built from the arguments. If the file already has that table, it is used as it is, and an
+    /// argument that would change the test is an error.
     fn system_with_test(&self) -> Result<SystemFile, Refused> {
         let changes_test = !self.env.is_empty() || self.isolated || self.results.is_some() || self.timeout.is_some();
         let (base_text, directory, has_known_entries) = match self.system.as_deref().map(file::read).transpose()? {
@@ -174,6 +176,7 @@ impl Args {
         let mut words = match &self.command[..] {
             // Trim the line, because a YAML block scalar ends with a newline.
             [line] if needs_no_shell(line.trim()) => compose::words::split(line.trim()).unwrap_or_default(),
+            // A line that needs a shell is not split.
             [_] => Vec::new(),
             words => words.to_vec(),
         };
@@ -292,7 +295,8 @@ fn is_name_char(c: char) -> bool {
     c.is_ascii_alphanumeric() || c == '_'
 }
 
-/// Whether a word has the form `NAME=VALUE`, with no `$` in the value.
+/// Whether a word has the form `NAME=VALUE`, with no `$` in the value. Such a word can move from the test command to
+/// the `[test.env]` table.
 fn is_literal_assignment(word: &str) -> bool {
     let Some((name, value)) = word.split_once('=') else { return false };
     !name.is_empty() && name.chars().all(is_name_char) && !value.contains('$')

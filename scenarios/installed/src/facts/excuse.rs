@@ -1,4 +1,5 @@
-//! Excuses, by which a fault or a procedure tells the checkers to tolerate something that would otherwise be a failure.
+//! Excuses, by which a fault or an admin task tells the checkers to tolerate something that would otherwise be a
+//! failure.
 //!
 //! For example, a server may exit while its disk is full. An excuse is an event that says what is tolerated, on which
 //! machines, and for how long. The checkers keep enforcing all other rules. Because an excuse could hide a bug, the
@@ -27,6 +28,7 @@ pub struct Excuse {
     pub what: Vec<Excused>,
     /// The machines that the excuse applies to. Lost writes are always excused for the whole system.
     pub machines: Vec<NodeId>,
+    /// How long the failures are tolerated.
     pub span: ExcuseSpan,
     /// If lost writes are excused, the data that must survive anyway.
     pub kept: RetainedData,
@@ -50,7 +52,7 @@ pub enum Excused {
     LateFailures,
 }
 
-/// The period that an [`Excuse`] covers.
+/// The period during which an [`Excuse`] makes the checkers tolerate a failure.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ExcuseSpan {
@@ -65,22 +67,23 @@ pub enum ExcuseSpan {
     AfterTheEnd,
 }
 
-/// The data that must survive a procedure that may lose writes, such as a restore or a forced failover. It was read
-/// from a surviving machine, or by the procedure's `remember` step.
+/// The data that must survive an admin task that may lose writes, such as a restore or a forced failover. It was read
+/// from a surviving machine, or by the task's `remember` step.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RetainedData {
     /// The keys and values that must survive, or `None` if they could not be read with `dump`.
     pub keys: Option<Entries>,
     /// Whether the keys that had to survive the previous loss must survive this one, too.
     pub adds_keys: bool,
-    /// For workloads other than keys, the groups of reads whose results must survive. The numbers match the `kept`
+    /// For workloads other than key-value, the groups of reads whose results must survive. The numbers match the `kept`
     /// field of `Operation::Calls`.
     pub reads: Vec<u64>,
 }
 
 /// The reason why the checkers must tolerate a failure. It determines what the [`Excuse`] covers, and for how long.
 pub enum ExcuseReason<'a> {
-    /// The admin table with this name removes so many replicas that writes may be lost. The given data must survive.
+    /// The `[admin.NAME]` task with this name removes so many replicas that writes may be lost. The given data must
+    /// survive.
     Loss(&'a str, RetainedData),
     /// A machine's disk is erased or replaced by an empty one.
     EmptyDisk,
@@ -88,13 +91,15 @@ pub enum ExcuseReason<'a> {
     Damage,
     /// A disk fault, such as a full disk, made a system call fail.
     DiskError,
-    /// A step made a system call fail. The field says whether the program reacted with an exit or an alarm.
+    /// A step made a system call fail. The field says whether the program reacted with an exit or an alarm (a log line
+    /// that counts as a failure).
     FailedCall(Excused),
-    /// The program exited only because a step suspended one of its threads for a long time.
+    /// The program exited only because a step suspended one of its threads for a long time, which tripped the program's
+    /// watchdog.
     Watchdog,
     /// The node's `restart` setting allows the program to exit.
     RestartPolicy,
-    /// A program that a procedure started may give up while faults keep it from reaching its peers.
+    /// A program that an admin task started may give up while faults keep it from reaching its peers.
     Joining,
     /// A step killed one of the program's processes, so the rest may exit.
     KilledProcess,
@@ -103,8 +108,8 @@ pub enum ExcuseReason<'a> {
 }
 
 impl ExcuseReason<'_> {
-    /// Returns the term under which the run's evidence counts this excuse. `kind` is the kind of machine, and `policy`
-    /// is its `restart` setting.
+    /// Returns the label under which the run counts how often the checkers tolerated a failure for this reason. `kind`
+    /// is the name of the machine's `[node.NAME]` table, and `policy` is its `restart` setting.
     pub fn term(&self, kind: &str, policy: Restart) -> Term {
         match self {
             Self::Loss(name, _) => ExcuseTerm::Loss.with(&[name]),
@@ -120,7 +125,8 @@ impl ExcuseReason<'_> {
         }
     }
 
-    /// Builds the `excused` fact that announces this excuse for `machines`, which are all of the given `kind`.
+    /// Builds the `excused` event, which tells the checkers what to tolerate for this reason on `machines`, and for how
+    /// long. `kind` is the name of the `[node.NAME]` table of those machines.
     pub fn into_fact(self, machines: &[usize], kind: &str) -> Fact {
         use Excused::{Alarms, Answers, Ends, LateFailures, Silence, Writes};
         let (what, span): (&[Excused], _) = match &self {
@@ -145,12 +151,13 @@ impl ExcuseReason<'_> {
     }
 }
 
-/// The number of machines that a `may-lose` fact from an earlier release excuses. That fact lists no machines, and
-/// applies to all of them.
+/// The number of machines that a `may-lose` event from an earlier release applies to. That event allows a loss of
+/// writes on all machines, but does not list them.
 const LEGACY_MACHINE_COUNT: NodeId = 64;
 
 impl Excuse {
-    /// Returns the excuse that an event announces, provided that it covers `what`.
+    /// If the event tells the checkers to tolerate `what`, such as lost writes, returns the details. Returns `None` for
+    /// any other event.
     pub fn from_event(body: &Body<Installed>, what: Excused) -> Option<Cow<'_, Self>> {
         let excuse = match body {
             Body::Node(Fact::Excused { excuse, .. }) => Cow::Borrowed(excuse),
@@ -167,7 +174,7 @@ impl Excuse {
     }
 }
 
-/// Tracks the excuses that are currently in force, to decide whether a later exit, alarm or refusal is tolerated.
+/// Tracks which failures the checkers currently tolerate on each machine, such as an exit while its disk is full.
 #[derive(Default)]
 pub struct ActiveExcuses(Vec<ActiveExcuse>);
 
@@ -184,8 +191,8 @@ impl ActiveExcuses {
         Self(Vec::new())
     }
 
-    /// Updates the active excuses with an event from `node`. Returns true if the event is an exit or an alarm that is
-    /// excused, which uses up any one-time excuse for it.
+    /// Updates the list of tolerated failures with an event from `node`. Returns true if the event is an exit or an
+    /// alarm that must be tolerated. If it was to be tolerated only once, the next one counts as a failure again.
     pub fn observe(&mut self, node: NodeId, body: &Body<Installed>) -> bool {
         let what = match body {
             Body::Node(Fact::Ended { .. }) => Excused::Ends,
@@ -211,7 +218,7 @@ impl ActiveExcuses {
         is_excused
     }
 
-    /// Whether `what` is currently excused on `node`.
+    /// Whether the checkers currently tolerate `what`, such as an exit, on `node`.
     pub fn covers(&self, node: NodeId, what: Excused) -> bool {
         self.0.iter().any(|active| active.node == node && active.what == what)
     }

@@ -23,30 +23,38 @@ pub trait FrozenText: Display {
     fn frozen_text(&self) -> String;
 }
 
-// Headlines: the first part of a violation's site.
+// Headlines. A fingerprint has the form `CHECKER/RULE/SITE`, and a headline is the first part of its site.
 
+/// Begins the fingerprint text for a server that exited or crashed on its own.
 pub const PROGRAM_ENDED: &str = "the program ended by itself";
+/// Begins the fingerprint text for a server that is stuck in a busy loop.
 pub const ENDLESS_LOOP: &str = "the program is stuck in a loop";
+/// Begins the fingerprint text for an `[admin.NAME]` task that still fails after the faults end.
 pub const OPERATOR_STUCK: &str = "the operator cannot finish";
 
-/// Returns the headline for a log `line` that matches the alarm `pattern`.
+/// Returns the start of the fingerprint text for a log `line` that matches `pattern`, one of the system file's
+/// `alarms`.
 pub fn alarm(pattern: &str, line: &str) -> String {
     verdict::cause(&format!("the log has a line with `{pattern}`: {line}"))
 }
 
-/// Joins a headline and the rest of a site, which may be empty.
+/// Builds a site, the last part of a fingerprint, from a general `headline` and the details in `rest`, which may be
+/// empty.
 pub fn site(headline: &str, rest: &str) -> String {
     if rest.is_empty() { headline.to_owned() } else { format!("{headline}: {rest}") }
 }
 
-/// Returns the site for a failed check of a client or of `verify`, given the frozen text of that failure.
+/// Returns the last part of the fingerprint for a failed check of a client or of `verify`. `text` is that failure's
+/// [`FrozenText::frozen_text`].
 pub fn objection_site(text: &str) -> String {
     let reason = text.split_once(": ").map_or("", |(_, reason)| reason);
     site(&verdict::cause(text), &cause_with_files(reason))
 }
 
-/// The frozen description of a system that did not recover after the last fault.
+/// Describes a system that did not recover after the last fault. The text goes into a fingerprint, so its wording never
+/// changes.
 pub struct NoRecovery {
+    /// The whole description, from which [`Self::headline`] is cut.
     sentence: String,
     /// The part of the sentence that tells this failure from others with the same headline.
     pub reason: String,
@@ -69,7 +77,7 @@ impl NoRecovery {
         Self { sentence: with_log_tail(&format!("{reason}, although all faults have ended"), log_tail), reason }
     }
 
-    /// The keys cannot be read with `command`, which is `read` or `dump`.
+    /// The system's data cannot be read with `command`, which is `read` or `dump`.
     pub fn read_fails(command: &str, reason: String) -> Self {
         Self { sentence: format!("`{command}` fails although all faults have ended: {reason}"), reason }
     }
@@ -84,17 +92,17 @@ impl NoRecovery {
         Self { sentence: format!("no `{function}` works although all faults have ended: {reason}"), reason }
     }
 
-    /// The last write or the final reads of a workload table, such as `[queue]`, fail.
+    /// The last write or the final reads of a workload such as `[workload.queue]` fail.
     pub fn workload_fails(reason: String) -> Self {
         Self { sentence: format!("although all faults have ended, {reason}"), reason }
     }
 
-    /// Returns the first part of the violation's site.
+    /// Returns the start of the description, normalized and shortened for the fingerprint.
     pub fn headline(&self) -> String {
         verdict::cause(&self.sentence)
     }
 
-    /// Whether the headline ends before the sentence does, so that appending `clause` would not change it.
+    /// Whether [`Self::headline`] would stay the same if `clause` were appended to the description.
     pub fn headline_ignores(&self, clause: &str) -> bool {
         verdict::cause(&format!("{}{clause}", self.sentence)) == self.headline()
     }
@@ -102,76 +110,96 @@ impl NoRecovery {
 
 // Exits and crashes of servers.
 
+/// The fingerprint text for a server that exited or crashed, and whose log names a reason.
 pub const EXIT: &str = "exit";
+/// The fingerprint text for a server that crashed after it was asked to stop.
 pub const PANIC_DURING_STOP: &str = "panic while it stops";
 
-/// Describes an exit whose log names no reason. `status` is spelled out, because fingerprints contain no digits.
+/// Returns the fingerprint text for an exit whose log names no reason. `status` is spelled out, because fingerprints
+/// contain no digits.
 pub fn silent_exit(status: &str) -> String {
     format!("silent exit, {status}")
 }
 
+/// Returns the fingerprint text for a process of `program` that died of `signal`, such as `SIGSEGV`.
 pub fn killed_by_signal(signal: &str, program: &str) -> String {
     format!("{signal} in {program}")
 }
 
 // Failures of a test outside of its cases.
 
+/// The fingerprint text for a test that exited in a way that no failed case explains.
 pub const TEST_EXIT: &str = "exit";
+/// The fingerprint text for a test that a signal killed, if no single case is to blame.
 pub const TEST_SIGNAL: &str = "signal";
+/// The fingerprint text for a test that timed out while no case was known to be running.
 pub const TEST_TIMEOUT: &str = "timeout";
 
-/// Describes the failure of a group of test cases itself, such as a failed fixture.
+/// Returns the fingerprint text for a group of test cases that failed outside of its cases, for example in a fixture.
 pub fn whole_group(name: &str) -> String {
     format!("{name} as a whole")
 }
 
 // Failed commands.
 
+/// Stands in for the output of a failed command that printed nothing, in fingerprints.
 pub const NO_OUTPUT: &str = "it printed nothing";
 
+/// Returns the fingerprint text for a command that printed `output`, and was killed after running for `limit`.
 pub fn timed_out(limit: impl Display, output: &str) -> String {
     format!("it did not end within {limit}; {output}")
 }
 
+/// Returns the fingerprint text for a background command that printed `output`, and was killed at its deadline.
 pub fn missed_deadline(output: &str) -> String {
     format!("it did not end in time; {output}")
 }
 
+/// Returns the fingerprint text for a command that could not start, because its `machine` was switched off.
 pub fn no_power(machine: &str) -> String {
     format!("{machine} has no power")
 }
 
-/// Describes the failure of a command that is known by its text or by its key, such as `verify`.
+/// Returns the fingerprint text for a failed command. `command` is its text, or its name in the system file, such as
+/// `verify`.
 pub fn command_fails(command: &str, reason: &str) -> String {
     format!("`{command}` fails: {reason}")
 }
 
+/// Returns the fingerprint text for a failure of the command that finds the machine with a `role`, such as `leader`.
 pub fn role_command_fails(role: &str, reason: &str) -> String {
     format!("the command of `{role}` fails: {reason}")
 }
 
+/// Returns the fingerprint text for a `role`, such as `leader`, whose command printed no machine name.
 pub fn role_vacant(role: &str) -> String {
     format!("no machine was `{role}`")
 }
 
+/// Returns the fingerprint text for a `role`, such as `leader`, whose command `printed` an unknown machine name.
 pub fn role_names_no_machine(role: &str, printed: &str) -> String {
     format!("the command of `{role}` prints `{printed}`, which is no machine")
 }
 
 // Servers that cannot be set up, or are not ready.
 
+/// The fingerprint text for a server that is not ready because its program exited.
 pub const SERVER_EXITED: &str = "the program has ended";
+/// The fingerprint text for a server that is not ready because it has no open port.
 pub const NO_PORT: &str = "it listens on no port";
 
+/// Returns the fingerprint text for a server that listened on `port` after its first start, but does not anymore.
 pub fn missing_port(port: u16) -> String {
     format!("it does not listen on port {port}")
 }
 
+/// Returns the fingerprint text for a server that does not listen on `port`, with a hint to add a `ready` command.
 pub fn missing_port_with_hint(port: u16) -> String {
     format!("{}; if only some machines do, the key `ready` can say when it works", missing_port(port))
 }
 
-/// Names a failed `ready` command, without its output. The text stops at the first `;` or `:` in the command.
+/// Returns the fingerprint text for a failed `ready` command, without its output. The text stops at the first `;` or
+/// `:` in the command.
 pub fn ready_command(command: &str) -> String {
     match command.split_once([';', ':']) {
         Some((beginning, _)) => format!("`{beginning}"),
@@ -179,6 +207,7 @@ pub fn ready_command(command: &str) -> String {
     }
 }
 
+/// Appends `log_tail`, a line from the end of a server's log, to the fingerprint text `text`, if there is such a line.
 pub fn with_log_tail(text: &str, log_tail: Option<&str>) -> String {
     match log_tail {
         Some(line) => format!("{text}; its log ends with `{line}`"),
@@ -186,14 +215,17 @@ pub fn with_log_tail(text: &str, log_tail: Option<&str>) -> String {
     }
 }
 
+/// Returns the fingerprint text for a failed `chown` of a machine's disk to the user that runs its program.
 pub fn chown_fails(reason: &str) -> String {
     format!("cannot give the disk to its user: {reason}")
 }
 
+/// Returns the fingerprint text for a file from a node's `files` table that could not be written.
 pub fn write_file_fails(path: &str, reason: &str) -> String {
     format!("cannot write `{path}`: {reason}")
 }
 
+/// Returns the fingerprint text for a failed `setup` command on `machine`.
 pub fn setup_fails(machine: &str, reason: &str) -> String {
     format!("`setup` of `{machine}` fails: {reason}")
 }
@@ -208,31 +240,42 @@ pub const MISMATCH: &str = "the key has another value";
 /// have failed, so the request may not have reached the system.
 pub const DOUBTFUL_MISMATCH: &str = "it says no, with an error";
 
+/// The fingerprint text for a failed operation that neither its result nor the client's log explains.
 pub const NO_ERROR_REPORTED: &str = "the client names no error";
+/// The fingerprint text for data that cannot be checked, because no client is able to read it.
 pub const NO_READER: &str = "no client can read";
+/// The fingerprint text for a log or a queue that returned far more entries than were written.
 pub const ENDLESS_RESULTS: &str = "its results never end";
+/// The fingerprint text for a system that refused to let the holder of a lease renew or release it.
 pub const HOLDER_REFUSED: &str = "it says no to the holder";
+/// The fingerprint text for a `bank` workload in which no final transfer is possible.
 pub const NO_MONEY: &str = "the accounts have no money";
+/// The fingerprint text for a counter that does not increase after the faults end, despite an acknowledged `add`.
 pub const COUNTER_STUCK: &str = "an `add` was confirmed, but the sum does not rise";
 
-/// The name for the client of a workload table, such as `[queue]`.
+/// The name that fingerprints use for the client of a workload such as `[workload.queue]`.
 pub const WORKER: &str = "the program";
 
-/// The name for the client of the `[client]` table.
+/// The name that fingerprints use for the key-value client, which the `[client]` table defines.
 pub const CLIENT: &str = "the client";
 
+/// Returns the fingerprint text for a client that is running but does not respond. `client` is [`CLIENT`] or
+/// [`WORKER`].
 pub fn client_hangs(client: &str) -> String {
     format!("{client} does not answer")
 }
 
+/// Returns the fingerprint text for a client that exited or crashed on its own. `client` is [`CLIENT`] or [`WORKER`].
 pub fn client_exited(client: &str, status: ExitStatus) -> String {
     format!("{client} ended with {status}")
 }
 
+/// Returns the fingerprint text for a client that the run killed. `client` is [`CLIENT`] or [`WORKER`].
 pub fn client_killed(client: &str) -> String {
     format!("{client} was killed")
 }
 
+/// Appends `log_tail`, a line from the end of a client's log, to the fingerprint text `text`, if there is such a line.
 pub fn with_client_log(text: &str, log_tail: Option<&str>) -> String {
     match log_tail {
         Some(line) => format!("{text}: {line}"),
@@ -240,26 +283,33 @@ pub fn with_client_log(text: &str, log_tail: Option<&str>) -> String {
     }
 }
 
+/// Returns the fingerprint text for a write that was acknowledged, but whose value no read returns.
 pub fn write_not_visible(quoted_value: &str) -> String {
     format!("{quoted_value} was confirmed, but no read returns it")
 }
 
+/// Returns the fingerprint text for a call that succeeded, but whose `result` shows no effect, such as an empty read
+/// after a write.
 pub fn useless_result(result: &str) -> String {
     format!("it gives {result}")
 }
 
+/// Returns the fingerprint text for a workload's client that did not start for the final write and reads.
 pub fn worker_down(reason: &str) -> String {
     format!("the workload does not begin: {reason}")
 }
 
+/// Returns the fingerprint text for a workload whose writing `function` still fails after the faults end.
 pub fn final_write_fails(function: &str, reason: &str) -> String {
     format!("no `{function}` works: {reason}")
 }
 
+/// Returns the fingerprint text for a workload whose data cannot be read from `machine` after the faults end.
 pub fn final_read_fails(machine: &str, reason: &str) -> String {
     format!("`{machine}` gives no data: {reason}")
 }
 
+/// Returns the fingerprint text for a queue that cannot be emptied through `machine` after the faults end.
 pub fn drain_fails(machine: &str, reason: &str) -> String {
     format!("`{machine}` gives no data (for an empty queue, `take` must return nothing): {reason}")
 }

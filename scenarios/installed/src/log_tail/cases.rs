@@ -1,7 +1,8 @@
 //! Guesses from a test runner's ordinary output which test cases failed, and how many ran.
 //!
-//! A `[test]` table without the `surroundings` key relies on these guesses, because its `known` entries use the names
-//! found here. For all other tests, the `runners` module asks the runner for structured results.
+//! A `[test]` table without the `surroundings` key, as earlier releases wrote it, relies on these guesses. Its `known`
+//! entries (fingerprints of accepted failures) use the names found here. For all other tests, the `runners` module asks
+//! the runner for structured results.
 
 /// One format of the lines in which test runners report a failed case. The case's name lies between the two markers.
 #[derive(Clone, Copy)]
@@ -89,7 +90,8 @@ pub fn cases_run(lines: &[&str]) -> Option<u64> {
         return Some(counts.iter().sum());
     }
 
-    // Go prints no counts, and only warns if a test program had no cases. The count is known if all of them warned.
+    // Go prints no counts, and only warns if a test program had no cases. If all of them warned, the count is zero.
+    // Otherwise it is unknown.
     let go_programs = lines.iter().filter(|line| ["PASS", "FAIL"].contains(line)).count();
     let empty_go_programs = lines.iter().filter(|line| line.ends_with("testing: warning: no tests to run")).count();
     (empty_go_programs > 0 && empty_go_programs >= go_programs).then_some(0)

@@ -54,8 +54,8 @@ const HEADLINES: &[(&str, Format, Extent)] = &[
     (": Assertion `", Format::Other, Extent::MainThread),
 ];
 
-/// A space-separated list of errors which mean that a peer is unreachable. Each is in lower case, with its own spaces
-/// removed. A crash report that contains one shows a program giving up, rather than a bug.
+/// A space-separated list of errors which mean that a peer is unreachable. Each is in lower case and written as one
+/// word. A crash report that contains one shows a program giving up, rather than a bug.
 const NETWORK_ERRORS: &str = "connectionrefused econnrefused connectionreset econnreset brokenpipe epipe timedout \
     i/otimeout timeouterror timeoutexception timeout_waiting deadlineexceeded isunreachable ehostunreach \
     noroutetohost nosuchhost nameresolution nameorservicenotknown unknownhost getaddrinfo couldnotconnect \
@@ -192,7 +192,7 @@ impl CrashReportParser {
         self.fatal.as_ref()
     }
 
-    /// Marks the current fatal report as handled, so that [`Self::fatal_report`] does not return it again.
+    /// Marks the current report of a dead process as handled, so that [`Self::fatal_report`] does not return it again.
     pub fn dismiss_fatal_report(&mut self) {
         self.dismissed_ns = self.fatal.take().map(|report| report.last_line_ns);
     }
@@ -210,14 +210,16 @@ impl CrashReportParser {
         Some(if latest_wins { latest } else { earlier })
     }
 
-    /// Makes `report` the one that receives the next lines, and keeps the most severe report so far as `earlier`.
+    /// Makes `report` the crash report that the next log lines are added to, and keeps the most severe report so far as
+    /// `earlier`.
     fn begin_report(&mut self, report: CrashReport) {
         self.earlier = self.most_severe().cloned();
         self.latest = Some(report);
     }
 
-    /// Recognises a Node.js crash report, which has no fixed headline, by its `at` frames or its last line. Node.js
-    /// marks the source location with carets before the exception, and prints its version after it.
+    /// Starts a new report if `line` shows that Node.js crashed. Such a report has no fixed headline, so it is
+    /// recognised by its `at` frames or its last line. Node.js marks the source location with carets before the
+    /// exception, and prints its version after it.
     fn detect_report_without_headline(&mut self, at_ns: u64, line: &str) {
         let current = self.latest.as_ref().filter(|report| report.format == Format::JavaStyle);
         let is_frame = is_indented(line) && line.trim_start().starts_with("at ");
@@ -331,8 +333,8 @@ impl CrashReport {
         if function.contains(char::is_whitespace) { None } else { Some(function) }
     }
 
-    /// Parses a line of a Python traceback, which lists the frames from the outermost one inwards, and ends with the
-    /// exception.
+    /// Parses a line of a Python traceback, to record the function that crashed and the exception. A traceback lists
+    /// the frames from the outermost one inwards, and ends with the exception.
     fn parse_python_line(&mut self, line: &str) {
         if self.error_line.is_some() {
             return;
@@ -345,6 +347,7 @@ impl CrashReport {
                 self.extent = Extent::Unknown;
             }
             self.has_python_frame = true;
+            // Prefer the innermost frame that is not in Python's libraries.
             if !file.contains("/lib/python") || self.function.is_none() {
                 self.function = Some(function.to_owned());
             }
@@ -392,6 +395,7 @@ fn is_stop_request(line: &str) -> bool {
     STOP_EXCEPTIONS.iter().any(|name| line.contains(name))
 }
 
+/// Whether a log line starts with a space or a tab, as most lines of a stack trace do.
 fn is_indented(line: &str) -> bool {
     line.starts_with([' ', '\t'])
 }

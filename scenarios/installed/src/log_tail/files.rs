@@ -1,13 +1,13 @@
 //! Extracts file names from log lines for fingerprints, and masks the parts that differ from run to run.
 //!
 //! `stable_cause` drops quoted text and every word that contains a digit, so errors about different files would share a
-//! fingerprint. The names are added as a separate clause at the end, because `known` entries and saved plans contain
-//! the text before it.
+//! fingerprint. The names are added as a separate clause at the end, so that existing `known` entries and saved plans
+//! still match the text before it.
 
 use super::log_message;
 
-/// The maximum number of file names in a fingerprint. A rename involves two files. More than that are a list, whose
-/// length varies between runs.
+/// The maximum number of file names in a fingerprint. A rename involves two files. A line with more names is a list,
+/// whose length varies between runs.
 const NAMES_MAX: usize = 2;
 
 /// The lengths that are accepted for a file extension, such as `log` or `manifest`.
@@ -16,8 +16,9 @@ const EXTENSION_CHARS: std::ops::RangeInclusive<usize> = 2..=8;
 /// The minimum length at which a word of only the letters `a` to `f` is taken for a hexadecimal number.
 const HEX_CHARS_MIN: usize = 4;
 
-/// Returns a fingerprint clause such as `: file base/#/#`, with the masked names of the files that `stable_cause` drops
-/// from these log lines. Returns an empty string if there are none.
+/// Returns a fingerprint clause such as `: file base/#/#`, which keeps errors about different files apart. It contains
+/// the masked file names in the log lines `text` that `stable_cause` drops, because they are quoted or contain a digit.
+/// Returns an empty string if there are none.
 pub fn file_clause(text: &str) -> String {
     let mut names: Vec<String> = Vec::new();
     for line in text.lines().map(log_message) {

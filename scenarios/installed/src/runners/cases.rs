@@ -1,7 +1,7 @@
 //! Accumulates the outcomes of one test program's cases, whichever format its runner reports them in.
 //!
 //! A case keeps the worst outcome of all its attempts. This module also tracks retries, because a failure that the
-//! runner retried successfully is excused if the command exits with status 0.
+//! runner retried successfully does not count if the command exits with status 0.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,13 +32,14 @@ pub struct Cases {
     failed_groups: BTreeSet<String>,
     /// The failed cases and groups that have not passed on a retry within the same invocation of the runner.
     unresolved: BTreeMap<String, BTreeMap<InvocationId, RetryState>>,
-    /// The cases with a failure that the runner did not count. If one then passes, the runner must have retried it.
+    /// The cases with a failure that the runner did not count, each with the invocation in which that happened. If such
+    /// a case then passes, the runner must have retried it.
     tolerated: BTreeSet<(String, InvocationId)>,
     /// The cases and groups that passed on a retry.
     pub retried: BTreeSet<String>,
     /// The invocation of the runner that the current events belong to.
     invocation: InvocationId,
-    /// Whether one of Reenact's hooks announced that a runner started, so that its cases will be reported.
+    /// Whether one of Reenact's runner plugins announced that a runner started, so that its cases will be reported.
     pub has_hook_reported: bool,
     /// Whether a failure makes, or may make, the runner skip the remaining cases.
     pub is_cut_short: bool,
@@ -107,7 +108,7 @@ impl Cases {
         self.running.remove(name);
     }
 
-    /// Records an outcome for a case, which keeps the worst one that it has had. Also detects a successful retry.
+    /// Records an outcome for a test case, unless the case already has a worse one. Also detects a successful retry.
     pub fn record_outcome(&mut self, name: &str, outcome: CaseOutcome) {
         let worst = self.outcomes.entry(name.to_owned()).or_insert(outcome);
         *worst = outcome.max(*worst);
@@ -191,12 +192,14 @@ impl Cases {
         self.unresolved.get(name).is_some_and(|states| !states.is_empty())
     }
 
-    /// Notes that the runner itself expected a case to fail, so that exit status 0 excuses the failure.
+    /// Notes that the runner itself expected a case to fail, so that the failure does not count if the command exits
+    /// with status 0.
     pub fn resolve(&mut self, name: &str) {
         self.unresolved.remove(name);
     }
 
-    /// Notes that the runner itself expected or retried all failures so far, so that exit status 0 excuses them.
+    /// Notes that the runner itself expected or retried all failures so far, so that they do not count if the command
+    /// exits with status 0.
     pub fn resolve_all(&mut self) {
         self.unresolved.clear();
     }

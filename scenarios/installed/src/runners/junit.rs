@@ -24,6 +24,7 @@ pub enum XmlError {
 struct Parser {
     /// The names of the open `testsuite` elements, outermost first.
     suites: Vec<String>,
+    /// The `testcase` element that is currently open, if any.
     case: Option<OpenCase>,
     /// The number of open elements of any kind.
     depth: i32,
@@ -79,7 +80,8 @@ impl Parser {
         }
     }
 
-    /// Opens a `testcase` element. The case's name is prefixed with its class or suite, unless it already begins so.
+    /// Opens a `testcase` element. The case's name is prefixed with its class or suite, unless it already starts with
+    /// that.
     fn start_case(&mut self, tag: &BytesStart<'_>) {
         let name = attribute(tag, "name").unwrap_or_default();
         let group = attribute(tag, "classname").or_else(|| self.suites.last().cloned()).unwrap_or_default();
@@ -115,7 +117,7 @@ impl Parser {
             b"testcase" => {
                 let Some(OpenCase { name, outcome, output }) = self.case.take() else { return };
                 let name = cases.add_from_report(&name, outcome, if outcome == Failed { &output } else { "" });
-                // In this format, only a successful retry is tolerated.
+                // In JUnit reports, `Tolerated` comes only from a flaky case that passed on a retry.
                 if outcome == Tolerated {
                     cases.retried.insert(name);
                 }

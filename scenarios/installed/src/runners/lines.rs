@@ -1,4 +1,5 @@
-//! Parses the test results that arrive line by line, either in a runner's output or from Reenact's hooks.
+//! Parses the test results that arrive line by line, either in a runner's output or from the plugins that Reenact loads
+//! into the runner.
 //!
 //! Unlike report files, these lines also show which case is currently running. That identifies the case to blame when
 //! a test hangs or crashes.
@@ -13,15 +14,15 @@ use crate::facts::TestFailureKind;
 /// line, or `None` to hide it.
 pub type LineParser = fn(&mut Cases, &str) -> Option<String>;
 
-/// The [`LineParser`] for output that contains no results. It shows each line unchanged.
+/// The [`LineParser`] for output that contains no results. Returns the line unchanged, to be shown to the user.
 pub fn pass_through(_: &mut Cases, line: &str) -> Option<String> {
     Some(line.to_owned())
 }
 
-/// Parses an event that `sitecustomize.py` or `node.cjs` wrote. Its tab-separated fields are the type of event, the
-/// name of the test case, and that case's output.
+/// Updates `cases` with an event from one of Reenact's runner plugins, `sitecustomize.py` or `node.cjs`. The line's
+/// tab-separated fields are the type of event, the name of the test case, and that case's output.
 pub fn parse_hook_event(cases: &mut Cases, line: &str) {
-    // The hooks replace tabs and newlines within a field by the ASCII unit and record separators.
+    // The plugins replace tabs and newlines within a field by the ASCII unit and record separators.
     let mut fields = line.split('\t').map(|field| field.replace('\x1f', "\t").replace('\x1e', "\n"));
     let event = fields.next().unwrap_or_default();
     let name = fields.next().unwrap_or_default();
@@ -51,12 +52,13 @@ pub fn parse_hook_event(cases: &mut Cases, line: &str) {
 /// own output cannot be mistaken for one.
 const GO_MARKER: char = '\x16';
 
-/// Parses a line from a Go test program, in the verbose format that `go test -json` requests from it. Hides the status
-/// lines that only switch between parallel tests.
+/// Updates `cases` with a line from a Go test program, in the verbose format that `go test -json` requests from it.
+/// Returns the line to show the user, or `None` for a status line that only switches between parallel tests.
 pub fn parse_go(cases: &mut Cases, line: &str) -> Option<String> {
     cases.has_go_markers |= line.contains(GO_MARKER);
     let (test_output, status) = match line.split_once(GO_MARKER) {
         Some(parts) => parts,
+        // If the program marks its status lines, an unmarked line is a test's own output.
         None if cases.has_go_markers => (line, ""),
         None => ("", line),
     };
@@ -125,8 +127,9 @@ struct LibtestEvent {
     message: String,
 }
 
-/// Parses a line from a Rust test program that runs with `--format json`. Shows each result in libtest's usual form,
-/// such as `test a::b ... ok`, and hides the other events.
+/// Updates `cases` with a line from a Rust test program that runs with `--format json`. Returns the text to show the
+/// user, in which a result has libtest's usual form, such as `test a::b ... ok`. Returns `None` for a line that
+/// contains only some other event.
 pub fn parse_libtest(cases: &mut Cases, line: &str) -> Option<String> {
     let Some((test_output, event)) = split_libtest_event(line) else { return Some(line.to_owned()) };
     let LibtestEvent { kind, event, name, stdout, message } = event;
@@ -166,8 +169,8 @@ pub fn parse_libtest(cases: &mut Cases, line: &str) -> Option<String> {
     Some(format!("{test_output}{separator}test {name} ... {event}\n{failure_output}").trim_end().to_owned())
 }
 
-/// Finds a libtest JSON event at the end of a line. Also returns the text before it, because with `--nocapture`, a
-/// test's own output can precede the event on the same line.
+/// Finds a libtest JSON event at the end of a line. Returns the text before it, and the event. That text matters
+/// because with `--nocapture`, a test's own output can precede the event on the same line.
 fn split_libtest_event(line: &str) -> Option<(&str, LibtestEvent)> {
     let start = line.find("{ \"type\": \"").or_else(|| line.find("{\"type\":\""))?;
     let (test_output, json) = line.split_at(start);
@@ -181,13 +184,15 @@ pub fn rust_program_name(package: &str, target: &str) -> String {
     if package.replace('-', "_") == target { package.to_owned() } else { format!("{package}::{target}") }
 }
 
-/// Parses a line of nextest's output, which is either a libtest JSON event or a status line for humans.
+/// Updates `cases` with a line of nextest's output, which is either a libtest JSON event or a status line for humans.
+/// Returns the line to show the user, or `None` for an event.
 ///
 /// nextest holds back a program's events until that program finishes, so only the status lines identify a case that
 /// hangs. They also distinguish a crash from an ordinary failure.
 pub fn parse_nextest(cases: &mut Cases, line: &str) -> Option<String> {
     if line.starts_with('{') {
-        // Hide the events, because the status lines already tell the user the same.
+        // Hide the events, because the status lines already tell the user the same. A line that comes back unchanged
+        // was not an event.
         return parse_libtest(cases, line).filter(|text| text == line);
     }
 
@@ -208,8 +213,8 @@ pub fn parse_nextest(cases: &mut Cases, line: &str) -> Option<String> {
     Some(line.to_owned())
 }
 
-/// Parses ctest's progress lines, `Start 2: NAME` and `2/9 Test #2: NAME ... Passed`. Its JUnit report is not enough,
-/// because ctest writes that only when it finishes.
+/// Updates `cases` with ctest's progress lines, `Start 2: NAME` and `2/9 Test #2: NAME ... Passed`. Its JUnit report is
+/// not enough, because ctest writes that only when it finishes. Returns the line unchanged, to be shown to the user.
 pub fn parse_ctest(cases: &mut Cases, line: &str) -> Option<String> {
     let (head, rest) = line.split_once(": ").unwrap_or_default();
     let words: Vec<&str> = head.split_whitespace().collect();
@@ -245,7 +250,7 @@ fn record_ctest_result(cases: &mut Cases, name: &str, result: &str) {
 }
 
 /// Parses Maven's output to track which test class Surefire is running. The outcomes come from its JUnit reports, but
-/// it writes those only after each class finishes.
+/// it writes those only after each class finishes. Returns the line unchanged, to be shown to the user.
 pub fn parse_maven(cases: &mut Cases, line: &str) -> Option<String> {
     let words: Vec<&str> = line.split_whitespace().skip_while(|word| word.starts_with('[')).collect();
     match words[..] {
@@ -260,7 +265,7 @@ pub fn parse_maven(cases: &mut Cases, line: &str) -> Option<String> {
 
 /// Parses prove's summary to find a test file that exited with an error although all of its cases passed, as in
 /// `t/a.t (Wstat: 256 (exited 1) Tests: 2 Failed: 0)`. The file is marked as still running, so that it counts as a
-/// crash.
+/// crash. Returns the line unchanged, to be shown to the user.
 pub fn parse_prove(cases: &mut Cases, line: &str) -> Option<String> {
     if let Some((file, rest)) = line.split_once(" (Wstat: ")
         && rest.ends_with(" Failed: 0)")

@@ -31,8 +31,9 @@ pub struct TestReport {
     pub is_cut_short: bool,
     /// The reason why these results cannot be trusted, such as a malformed report file.
     pub problem: Option<ResultsError>,
+    /// Whether one of the test's programs was still running when the time was up.
     pub(super) has_hung: bool,
-    /// The lines of output from each part of the test.
+    /// The lines of output from each part of the test, which is a compiled test program or the user's whole command.
     pub(super) outputs: Vec<Vec<String>>,
     /// For each failure's fingerprint, the index in `outputs` of the part in which it occurred.
     pub(super) part_by_fingerprint: BTreeMap<String, usize>,
@@ -87,7 +88,7 @@ impl TestReport {
     pub fn failure_excerpt(&self, failure: &TestFailure) -> Vec<String> {
         let output: Vec<&str> = self.output(failure).iter().map(String::as_str).collect();
 
-        // Locate the case in the program's output by searching for its longest line.
+        // Locate the case in the program's output by searching for the longest line of the case's own output.
         let longest_line = failure.text.lines().map(without_colours).max_by_key(String::len);
         let case_index =
             longest_line.as_ref().and_then(|longest| output.iter().position(|line| line.contains(longest.trim())));
@@ -104,7 +105,7 @@ impl TestReport {
 /// number of omitted lines replaces each gap.
 pub fn excerpt(lines: &[&str], case_index: Option<usize>) -> Vec<String> {
     let tail_start = lines.len().saturating_sub(EXCERPT_LINES);
-    // The first excerpt must not overlap the second. Without a case, it directly precedes it.
+    // The excerpt around the case must not overlap the last lines. Without a case, it ends where they begin.
     let latest_start = tail_start.saturating_sub(EXCERPT_LINES);
     let case_start = case_index.map_or(latest_start, |index| index.saturating_sub(LINES_BEFORE_CASE).min(latest_start));
     let case_end = (case_start + EXCERPT_LINES).min(tail_start);

@@ -2,8 +2,8 @@
 //!
 //! Every failed case, hang and crash is a separate failure, so a case that is known to fail cannot hide the others.
 //!
-//! Exit status 0 does not excuse a failed case, because a pipe or a script can lose the runner's status. It only
-//! excuses a case that passed on a retry, or whose failure the runner expected.
+//! A failed case counts even with exit status 0, because a pipe or a script can lose the runner's status. That status
+//! only clears a case that passed on a retry, or whose failure the runner expected.
 
 use std::{
     collections::BTreeMap,
@@ -25,6 +25,9 @@ use crate::{
 
 /// The lowest exit status with which a shell reports that it could not start a program, or that a signal killed it.
 const SHELL_ERROR_STATUS_MIN: i32 = 126;
+
+/// The file name to pass for TAP results that belong to no particular test file, so that their cases get no prefix.
+const NO_TEST_FILE: &str = "";
 
 /// The contents of the files that a test runner wrote to the results directory, by their relative paths.
 pub type ResultFiles = BTreeMap<PathBuf, String>;
@@ -64,7 +67,8 @@ struct PartState {
     exit_status: Option<ProcessStatus>,
     /// The lines of output, as the user sees them.
     output: Vec<String>,
-    /// Whether TAP that belongs to no particular test file bailed out, or has the wrong number of results.
+    /// Whether the TAP results bailed out, or differ in number from what they announced. This covers only TAP that
+    /// belongs to no particular test file.
     has_incomplete_tap: bool,
 }
 
@@ -77,13 +81,14 @@ impl ResultCollector {
         Self { runner, has_tap_output, parts }
     }
 
-    /// Notes that the part with this index has started. From here on, it counts as hanging unless it exits.
+    /// Notes that the test program or command with index `part` started. From here on, it counts as hanging unless it
+    /// exits.
     pub fn start(&mut self, part: usize) {
         self.parts[part].has_started = true;
     }
 
-    /// Parses a line that the part with this index printed. Returns the lines to show the user in its place, which may
-    /// be none if it was meant only for Reenact.
+    /// Parses a line that the test program or command with index `part` printed. Returns the lines to show the user in
+    /// its place, which may be none if it was meant only for Reenact.
     pub fn push_line(&mut self, part: usize, line: &str) -> &[String] {
         let PartState { cases, output, is_single_case, .. } = &mut self.parts[part];
         let parse_line = if *is_single_case { lines::pass_through } else { self.runner.parse_line };
@@ -94,7 +99,7 @@ impl ResultCollector {
         &output[old_len..]
     }
 
-    /// Notes that the part with this index exited with `status`.
+    /// Notes that the test program or command with index `part` exited with `status`.
     pub fn end(&mut self, part: usize, status: ProcessStatus) {
         self.parts[part].exit_status = Some(status);
     }
@@ -133,8 +138,8 @@ impl ResultCollector {
         report
     }
 
-    /// Adds the cases from the hooks' events, from TAP in the output, and from report files. Does nothing for a test
-    /// with several parts, because only a single command produces these.
+    /// Adds the cases from the events of Reenact's runner plugins, from TAP in the output, and from report files. Does
+    /// nothing for a test that runs as several compiled programs, because only a single command produces these.
     fn parse_files(&mut self, files: &ResultFiles) -> Result<(), ResultsError> {
         let [part] = &mut self.parts[..] else { return Ok(()) };
         let hook_events = files.get(Path::new(HOOK_EVENTS_FILE)).map_or("", String::as_str);
@@ -143,11 +148,12 @@ impl ResultCollector {
         }
 
         if self.has_tap_output {
-            part.has_incomplete_tap = !tap::parse(&mut part.cases, "", &part.output.join("\n"));
+            part.has_incomplete_tap = !tap::parse(&mut part.cases, NO_TEST_FILE, &part.output.join("\n"));
         }
 
         for (path, contents) in files {
             let Ok(path) = path.strip_prefix(REPORTS_DIRECTORY) else { continue };
+            // Remove byte order marks.
             let contents = contents.replace('\u{feff}', "");
             if contents.trim_start().starts_with('<') {
                 junit::parse(&mut part.cases, &contents)?;
@@ -173,7 +179,7 @@ impl PartState {
     fn parse_tap_report(&mut self, path: &str, contents: &str) {
         // Reports that Reenact concatenated are in a dot file, and belong to no particular test file.
         if path.is_empty() || path.starts_with('.') {
-            self.has_incomplete_tap |= !tap::parse(&mut self.cases, "", contents);
+            self.has_incomplete_tap |= !tap::parse(&mut self.cases, NO_TEST_FILE, contents);
             return;
         }
 
@@ -190,12 +196,14 @@ impl PartState {
         self.exit_status.is_some_and(|status| status.code == Some(0))
     }
 
-    /// Whether exit status 0 shows that the runner accepted the failures that it expected or retried successfully.
-    fn excuses_retries(&self, runner: &Runner) -> bool {
+    /// Whether failures that the runner expected, or retried successfully, do not count. That requires exit status 0,
+    /// from a runner whose status is trusted.
+    fn accepts_resolved_failures(&self, runner: &Runner) -> bool {
         self.has_succeeded() && !runner.ignores_status
     }
 
-    /// Whether the runner reported individual cases for this part, so that an empty list means that none ran.
+    /// Whether the runner reported individual cases for this test program or command, so that an empty list means that
+    /// none ran.
     fn reports_cases(&self, runner: &Runner) -> bool {
         runner.always_reports || self.cases.has_hook_reported
     }
@@ -205,31 +213,32 @@ impl PartState {
         if runner.reports_ends { self.cases.running().first().copied() } else { None }
     }
 
-    /// Adds this part's outcomes to those of the whole test, in which each case keeps its worst. A failure that the
-    /// runner accepted becomes `Tolerated`.
+    /// Adds the outcomes of this test program's cases to the `outcomes` of the whole test. Each case keeps its worst
+    /// outcome. A failure that the runner accepted becomes `Tolerated`.
     fn merge_outcomes_into(&self, outcomes: &mut BTreeMap<String, CaseOutcome>, runner: &Runner) {
-        let excuses_retries = self.excuses_retries(runner);
+        let accepts_resolved_failures = self.accepts_resolved_failures(runner);
         for (name, outcome) in &self.cases.outcomes {
-            let is_tolerated = *outcome == CaseOutcome::Failed && excuses_retries && !self.cases.is_unresolved(name);
+            let is_tolerated =
+                *outcome == CaseOutcome::Failed && accepts_resolved_failures && !self.cases.is_unresolved(name);
             let outcome = if is_tolerated { CaseOutcome::Tolerated } else { *outcome };
             let worst = outcomes.entry(name.clone()).or_insert(outcome);
             *worst = outcome.max(*worst);
         }
     }
 
-    /// Whether some of this part's cases may never have run, because one of its `failures` stopped the runner, or
-    /// because it exited with status 0 in the middle of a case.
+    /// Whether some of this test program's cases may never have run, because one of its `failures` stopped the runner,
+    /// or because the runner exited with status 0 in the middle of a case.
     fn may_have_skipped_cases(&self, runner: &Runner, failures: &[TestFailure]) -> bool {
         let runner_continued = |failure: &TestFailure| {
             failure.is_ordinary_case_failure()
                 || failure.case.as_ref().is_some_and(|name| self.cases.abnormal_exits.contains_key(name))
         };
         let stopped_at_failure = failures.iter().any(|failure| self.cases.is_cut_short || !runner_continued(failure));
-        stopped_at_failure || (self.excuses_retries(runner) && self.unfinished_case(runner).is_some())
+        stopped_at_failure || (self.accepts_resolved_failures(runner) && self.unfinished_case(runner).is_some())
     }
 
-    /// For a part without failures, returns the reason why it still cannot count as a pass: its output shows a failed
-    /// runner, or one of its cases never ended.
+    /// For a test program or command without failures, returns the reason why it still cannot count as a pass: its
+    /// output shows a failed runner, or one of its cases never ended.
     fn reason_to_distrust_pass(&self, runner: &Runner) -> Option<ResultsError> {
         // A script may call other runners, whose cases Reenact does not see.
         let may_miss_cases = runner.is_script() || !self.reports_cases(runner);
@@ -242,8 +251,8 @@ impl PartState {
         self.unfinished_case(runner).map(|name| ResultsError::UnfinishedCase { case: name.to_owned() })
     }
 
-    /// Returns all failures of a part that started: its failed cases, followed by any hang, crash or unexplained exit
-    /// status. Cases that hung or crashed are also recorded as failed.
+    /// Returns all failures of a test program or command that started: its failed cases, followed by any hang, crash or
+    /// unexplained exit status. Cases that hung or crashed are also recorded as failed.
     fn collect_failures(&mut self, runner: &Runner, time_limit: &str) -> Vec<TestFailure> {
         if self.is_single_case {
             let program = self.cases.program.clone();
@@ -254,9 +263,9 @@ impl PartState {
             }
         }
 
-        let excuses_retries = self.excuses_retries(runner);
+        let accepts_resolved_failures = self.accepts_resolved_failures(runner);
         let mut failed_cases = self.cases.failed();
-        if excuses_retries {
+        if accepts_resolved_failures {
             failed_cases.retain(|name| self.cases.is_unresolved(name));
         }
         let mut failures = Vec::new();
@@ -264,7 +273,7 @@ impl PartState {
             let kind = self.cases.abnormal_exits.get(*name).copied().unwrap_or(TestFailureKind::Fails);
             failures.push(self.case_failure(kind, name));
         }
-        if excuses_retries {
+        if accepts_resolved_failures {
             return failures;
         }
 
@@ -283,8 +292,8 @@ impl PartState {
         failures
     }
 
-    /// Returns the failures of a part that ran out of time: a hang for each running case or, if none is known, a
-    /// timeout of the whole program.
+    /// Returns the failures of a test program or command that ran out of time: a hang for each running case or, if none
+    /// is known, a timeout of the whole program.
     fn hang_failures(&self, time_limit: &str) -> Vec<TestFailure> {
         let running = self.cases.running();
         if running.is_empty() {
@@ -293,8 +302,8 @@ impl PartState {
         running.iter().map(|name| self.case_failure(TestFailureKind::Hangs, name)).collect()
     }
 
-    /// Returns an additional failure if a part exited in a way that its `failed_cases` do not account for: in the
-    /// middle of a case, with incomplete TAP, or with an unexpected status.
+    /// Returns an additional failure if a test program or command exited in a way that its `failed_cases` do not
+    /// account for: in the middle of a case, with incomplete TAP, or with an unexpected status.
     fn exit_failure(&self, runner: &Runner, status: ProcessStatus, failed_cases: &[&str]) -> Option<TestFailure> {
         let mut interrupted = self.cases.running();
         interrupted.retain(|name| !failed_cases.contains(name));
@@ -312,9 +321,9 @@ impl PartState {
         Some(failure)
     }
 
-    /// Whether the exit status needs no failure of its own: it is 0, or the runner's normal way to say that cases
-    /// failed or that there were none. For a program that counts as a single case, the status is already that case's
-    /// outcome.
+    /// Whether the exit status is expected, and so is not reported as a separate failure. That holds for 0, and for the
+    /// runner's normal way to say that cases failed or that there were none. For a program that counts as a single
+    /// case, the status is already that case's outcome.
     fn is_status_expected(&self, runner: &Runner, status: ProcessStatus, has_failed_cases: bool) -> bool {
         match status.code {
             _ if self.is_single_case => true,
@@ -331,7 +340,8 @@ impl PartState {
 
     /// Builds the failure for the test case `name`, which failed, hung or crashed as `kind` says.
     fn case_failure(&self, kind: TestFailureKind, name: &str) -> TestFailure {
-        // A group needs a distinct site, because a `known` entry for its name alone would also accept the cases in it.
+        // A group needs a distinct fingerprint. Otherwise, listing its failure as `known` would also accept the
+        // failures of the cases in it.
         let site = if kind == TestFailureKind::Fails && self.cases.is_group(name) {
             frozen::whole_group(name)
         } else {
@@ -346,8 +356,8 @@ impl PartState {
         }
     }
 
-    /// Builds a failure of the test program as a whole. `kind` is `exit`, `signal` or `timeout`, and begins the site.
-    /// `description` completes the message, as in `exits with status 3`.
+    /// Builds a failure of the test program as a whole. `kind` is `exit`, `signal` or `timeout`, and goes into the
+    /// fingerprint. `description` completes the message, as in `exits with status 3`.
     fn program_failure(&self, kind: &str, description: &str) -> TestFailure {
         let program = &self.cases.program;
         let (site, subject) = match program.as_str() {
@@ -361,15 +371,15 @@ impl PartState {
 }
 
 /// Returns the last part of the fingerprint for a test that failed outside any case. It consists of `kind`, such as
-/// `exit`, and the stable words of the error line in the test's `output`, if there is one.
+/// `exit`, and of the error line in the test's `output`, if there is one, without the words that vary between runs.
 pub fn site_outside_cases(kind: &str, output: &[impl AsRef<str>]) -> String {
     let tail = LogTail::from_lines(output.iter().map(AsRef::as_ref));
     let cause = tail.error_line().map(|error| log_tail::fingerprint_clauses(&error)).unwrap_or_default();
     format!("{kind}{cause}")
 }
 
-/// Reads the report files and the hooks' events that a test wrote to its results `directory`. Files that cannot be read
-/// are skipped.
+/// Reads the report files, and the events of Reenact's runner plugins, from a test's results `directory`. Files that
+/// cannot be read are skipped.
 pub fn read_result_files(directory: &Path) -> ResultFiles {
     let read = |path: PathBuf| {
         let contents = String::from_utf8_lossy(&fs::read(&path).ok()?).into_owned();

@@ -23,8 +23,8 @@ const FAILURE_SUMMARIES: [(&str, &str); 12] = [
     ("make: *** ", "make"),
 ];
 
-/// If a line of a test's output is the summary of a failed runner, returns the error to report in case the command
-/// still exits with status 0.
+/// If a line of a test's output is the summary of a failed runner, returns the error to report if the command
+/// nevertheless exits with status 0.
 pub fn detect_hidden_failure(line: &str) -> Option<ResultsError> {
     failed_runner(line).map(|runner| ResultsError::HiddenFailure { runner })
 }

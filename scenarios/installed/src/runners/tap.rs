@@ -28,8 +28,10 @@ pub fn parse(cases: &mut Cases, file: &str, tap: &str) -> bool {
     let mut planned_count = None;
     let mut top_level_count = 0;
     let mut has_bailed_out = false;
+    // The indentation of the YAML block that is currently open, if any.
     let mut yaml_indent = None;
 
+    // Skip a byte order mark.
     for line in tap.trim_start_matches('\u{feff}').lines() {
         let content = line.trim();
         let indent = line.len() - line.trim_start().len();
@@ -67,8 +69,9 @@ pub fn parse(cases: &mut Cases, file: &str, tap: &str) -> bool {
     !has_bailed_out && planned_count.is_none_or(|planned| planned == top_level_count)
 }
 
-/// Returns the indentation of the YAML diagnostics block that is open after a line, given the one that was `open`
-/// before it. An indented `---` begins a block. A matching `...`, or any line that is indented less, ends it.
+/// Tracks whether a TAP line is inside a YAML diagnostics block. `open` is the indentation of the block that was open
+/// before the line, if any. Returns the indentation of the block that is open after it. An indented `---` begins a
+/// block. A matching `...`, or any line that is indented less, ends it.
 fn track_yaml_block(open: Option<usize>, content: &str, indent: usize) -> Option<usize> {
     let Some(block_indent) = open else { return (content == "---" && indent > 0).then_some(indent) };
     let is_terminator = content == "..." && indent == block_indent;
@@ -81,8 +84,8 @@ fn parse_plan(line: &str) -> Option<usize> {
     line.strip_prefix("1..")?.split([' ', '#']).next()?.parse().ok()
 }
 
-/// Appends the result that was parsed from `line` to `points`. Subtests precede their parent, so the results directly
-/// before it that are indented further become its subtests.
+/// Appends the result that was parsed from `line` to `points`. Subtests precede their parent, so the preceding results
+/// with a deeper indentation become subtests of the new one.
 fn push_test_point(points: &mut Vec<TestPoint>, mut point: TestPoint, line: &str) {
     let first_subtest = points.iter().rposition(|earlier| earlier.indent <= point.indent).map_or(0, |index| index + 1);
     let subtests = &mut points[first_subtest..];

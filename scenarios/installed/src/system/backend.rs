@@ -32,7 +32,7 @@ use crate::{
     spec::{Installed, SystemFile, project_files, settings::SearchPart, terms},
 };
 
-/// Returns the parsed system file that a type-erased plan contains as its setup.
+/// Returns the parsed system file inside a type-erased plan. The harness calls that part of a plan its *setup*.
 fn system_file(setup: &AnyPlan) -> &SystemFile {
     setup.setup::<Installed>()
 }

@@ -1,8 +1,8 @@
 //! Adds explanations to the report of a failure, often by running variants of the failing plan.
 //!
 //! This file finds the smallest set of unsynced writes whose loss reproduces a failure, and combines that with the
-//! results of `culprit`, which finds the fault that triggers it. It also holds smaller hooks for reports, such as
-//! advice and caveats. `cause` labels a failure for `known` entries, and `script` turns a plan into a shell script.
+//! results of `culprit`, which finds the fault that triggers it. It also provides smaller parts of reports, such as
+//! advice and caveats. `cause` labels the possible causes of a failure, and `script` turns a plan into a shell script.
 
 pub mod cause;
 mod culprit;
@@ -34,13 +34,17 @@ use crate::{
     },
 };
 
-/// The total number of system calls that the extra runs may make to find out which lost writes cause a failure, unless
-/// the user asked for that search. The budget counts calls instead of time, so that reports are reproducible.
+/// The total number of system calls that the extra runs may make to find out which lost writes cause a failure. The
+/// limit does not apply if the user asked for that search. The budget counts calls instead of time, so that reports are
+/// reproducible.
 pub const LOST_WRITE_SEARCH_CALLS_MAX: u64 = 1_000_000;
 
-/// Roughly how many runs the search for lost writes needs, even if a power loss lost only a few. A report skips that
-/// search if its budget does not cover this many.
+/// Roughly how many runs it takes to find the lost writes that cause a failure, even if a power loss lost only a few. A
+/// report skips that search if its budget does not cover this many.
 const LOST_WRITE_SEARCH_RUNS_MIN: u64 = 20;
+
+/// An ordinary report uses the unscaled budget for the run that tests whether a missing item is only late.
+const REPORT_BUDGET_FACTOR: u64 = 1;
 
 /// `shrink` may spend this many times as much as a report on the run that tests whether a missing item is only late.
 const SHRINK_BUDGET_FACTOR: u64 = 10;
@@ -53,13 +57,14 @@ pub fn report_lines(plan: &Plan<Installed>, result: &RunResult, depth: Depth) ->
         Depth::IfCheap => {
             let culprit = culprit::find_triggering_fault(plan, result);
             lines.extend(culprit.lines);
-            lines.extend(culprit::check_if_only_late(plan, result, 1));
+            lines.extend(culprit::check_if_only_late(plan, result, REPORT_BUDGET_FACTOR));
 
             if !culprit.fails_without_power_loss {
                 let had_power_loss =
                     result.stats.faults_fired.iter().any(|(kind, _)| kind == StepKind::PowerLoss.as_str());
                 if used::RunNotes::from_result(result).has_lost_writes {
-                    lines.extend(lost_write_lines_if_cheap(plan, result.verdict.step));
+                    let system_calls = result.verdict.step;
+                    lines.extend(lost_write_lines_if_cheap(plan, system_calls));
                 } else if had_power_loss {
                     lines.push(losses::NOTHING_LOST.to_owned());
                 }
@@ -77,9 +82,9 @@ pub fn report_lines(plan: &Plan<Installed>, result: &RunResult, depth: Depth) ->
     lines
 }
 
-/// Explains a plan's failure for the released `External` trait, which provides no `RunResult`. The lines cover only
-/// lost writes and network knobs. `system_calls` is the length of the failing run, and matters only for
-/// `Depth::IfCheap`.
+/// Explains a plan's failure for the released `External` trait, which provides no `RunResult`. Returns report lines
+/// that cover only lost writes and the plan's network settings. `system_calls` is the length of the failing run, and
+/// matters only for `Depth::IfCheap`.
 pub fn report_lines_without_result(plan: &Plan<Installed>, system_calls: u64, depth: Depth) -> Vec<String> {
     let lost_writes = match depth {
         Depth::IfCheap => lost_write_lines_if_cheap(plan, system_calls),
@@ -131,9 +136,10 @@ pub fn caveats(plan: &Plan<Installed>, result: &RunResult) -> Vec<String> {
 }
 
 /// Reruns a failing plan to find the smallest set of unsynced writes whose loss reproduces the failure, and returns the
-/// report lines that list them. For a plan without a power loss, it runs and returns nothing.
+/// report lines that list them. For a plan without a power loss, it performs no runs, and returns no lines.
 pub fn lost_write_lines(plan: &Plan<Installed>, effort: Effort) -> Vec<String> {
-    // Every attempt would repeat the whole sweep. `shrink` first replaces the sweep with a single power loss.
+    // Every attempt would repeat the whole `sweep` step, which tries a power loss at many points. `shrink` first
+    // replaces the sweep with a single power loss.
     if plan.steps.iter().any(|step| matches!(step.action, Action::Sweep { .. })) {
         return vec![losses::LEFT_TO_SHRINK.to_owned()];
     }
@@ -153,8 +159,8 @@ fn lost_write_lines_if_cheap(plan: &Plan<Installed>, system_calls: u64) -> Vec<S
     lost_write_lines(plan, Effort::Calls(LOST_WRITE_SEARCH_CALLS_MAX))
 }
 
-/// For a plan without steps, returns report lines that point out the network faults that its knobs enable: split TCP
-/// writes and duplicated UDP datagrams. Returns nothing if the plan has steps.
+/// For a plan without steps, returns report lines that point out the network faults that its knobs (settings) enable:
+/// split TCP writes and duplicated UDP datagrams. Returns nothing if the plan has steps.
 fn network_knob_lines(plan: &Plan<Installed>) -> Vec<String> {
     let mut lines = Vec::new();
     if !plan.steps.is_empty() {
@@ -195,8 +201,8 @@ pub fn advice_without_faults(system: &SystemFile, verdict: &Verdict) -> Option<S
     Some(advice.to_owned())
 }
 
-/// Returns the objects that an event concerns, for the HTML report. The start of a client operation concerns its key,
-/// and the operation's response inherits that. Other events concern nothing.
+/// Returns the things that an event is about, so that the HTML report can relate events to each other. The start of a
+/// client operation concerns its key, and the operation's response inherits that. Other events concern nothing.
 pub fn event_subjects(event: &Event<Installed>) -> Vec<Subject> {
     match &event.body {
         Body::Client(Operation::Begins { key, .. }) => vec![Subject::new(key)],

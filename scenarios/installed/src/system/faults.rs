@@ -1,7 +1,8 @@
 //! Lists the faults that a failing run injected, and builds plans that keep only some of them.
 //!
 //! A plan's steps do not say what actually happened: a step may wait for an event that never occurs, or aim at a role
-//! instead of a machine. So this module works from the run's notes. `explain/culprit` and `shrink/suspects` use it.
+//! such as `leader` instead of a machine. So this module works from the [`RunNotes`] that the run recorded.
+//! `explain/culprit` and `shrink/suspects` use it.
 
 use harness::{
     Plan,
@@ -51,8 +52,8 @@ impl<'p> InjectedFaults<'p> {
             .map(<[usize]>::to_vec)
             .collect();
 
-        // Rank first the steps that the failure's story suspects, then the step that the failure itself names, and then
-        // all other faults, latest first.
+        // Rank first the steps that happened close to the item that is wrong (the story's suspects), then the step that
+        // the failure itself names, and then all other faults, latest first.
         let story_suspects = result.story.iter().flat_map(|story| story.suspects.iter().copied());
         let failing_step = result.failure_details().and_then(|about| about.step).map(|number| number - 1);
         let fault_of_step = |position: usize| {
@@ -87,8 +88,9 @@ impl<'p> InjectedFaults<'p> {
         }
     }
 
-    /// Returns the plan positions of the steps that come after the first `count` faults: those that took effect from
-    /// the next fault on, and those that the plan lists after all steps that took effect before it.
+    /// Returns the plan positions of the steps that come after the first `count` faults. A step counts if it took
+    /// effect with the next fault or later. It also counts if the plan lists it after every step that took effect
+    /// before that fault.
     fn positions_from(&self, count: usize) -> Vec<usize> {
         let timings = &self.notes.timings;
         let split = self.groups.get(count).map_or(timings.len(), |group| group[0]);
@@ -155,10 +157,12 @@ impl<'p> InjectedFaults<'p> {
         }
     }
 
-    /// Returns the schedule for the next of the reduced plan's `steps`, which waits for the event `on`.
+    /// Returns the schedule for a step that waits for the event `on`, and is about to be appended to the reduced plan's
+    /// `steps`.
     ///
-    /// The step must start to wait at the same time as in the failing run, although the step that it followed there may
-    /// be gone. So this appends a `mark` step at that time, unless `previous`, the last of `steps`, took effect then.
+    /// The step must start to wait at the same time as in the failing run, although its predecessor there may be gone.
+    /// So this appends a `mark` step, which does nothing, at that time. No mark is needed if `previous`, the last of
+    /// `steps`, took effect at that same time.
     fn schedule_on_event(&self, on: &On, previous: Option<&StepTiming>, steps: &mut Vec<Step<Action>>) -> When {
         let predecessor =
             on.after.and_then(|number| self.notes.timings.iter().find(|timing| timing.position == number as usize - 1));
@@ -194,8 +198,9 @@ impl<'p> InjectedFaults<'p> {
     }
 }
 
-/// Returns the schedule for a step that must take effect at `at_ns`. It is relative to the `previous` step, whose
-/// one-based number is `previous_number`, or absolute if there is no such step or it took effect later.
+/// Returns the schedule for a step that must take effect at `at_ns`. The time is relative to the `previous` step, whose
+/// one-based number is `previous_number`. It is absolute if there is no previous step, or if that step took effect
+/// later.
 fn schedule_at(at_ns: u64, previous: Option<&StepTiming>, previous_number: usize) -> When {
     match previous.and_then(|previous| at_ns.checked_sub(previous.at_ns)) {
         Some(wait_ns) => When::After { step: previous_number as u64, wait: Nanos(wait_ns) },

@@ -39,7 +39,8 @@ pub enum ListError {
 ///
 /// With a `pattern`, it lists only the matching names, but also searches all shared libraries and language runtimes.
 pub fn list_functions(system: &SystemFile, pattern: Option<&str>) -> Result<Vec<Entry>, ListError> {
-    let mut plan = Plan::<Installed>::new(HAND_WRITTEN, 0, system.clone());
+    let seed = 0;
+    let mut plan = Plan::<Installed>::new(HAND_WRITTEN, seed, system.clone());
     plan.knobs.set(knobs::TIME, Nanos::millis(1));
     let library_patterns = if pattern.is_some() { vec!["*".to_owned()] } else { Vec::new() };
     let covered = counts::run_coverage(

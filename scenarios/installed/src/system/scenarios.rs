@@ -1,6 +1,7 @@
 //! The `list scenarios SYSTEM.toml` command.
 //!
-//! Every system has the `faults` scenario. Its system file can add one for upgrades, and one for each admin table.
+//! A scenario is a named generator of plans. Every system has the `faults` scenario. Its system file can add one for
+//! upgrades, and one for each `[admin.NAME]` task.
 
 use harness::{System as _, event::path_matches, registry::Entry, system::Setup as _};
 
@@ -9,8 +10,8 @@ use crate::{
     spec::{Installed, SystemFile, operator::UPGRADE_SCENARIO},
 };
 
-/// Returns a row for each of the system's scenarios whose name matches `pattern`, with a description and the command
-/// that runs it.
+/// Returns a row for each of the system's scenarios (plan generators) whose name matches `pattern`, with a description
+/// and the command that runs it.
 pub fn list_scenarios(system: &SystemFile, pattern: Option<&str>) -> Vec<Entry> {
     let to_entry = |name: String| {
         let description = match name.as_str() {

@@ -21,7 +21,8 @@ pub type Candidate = (String, Plan<Installed>);
 
 /// Returns the smaller plans that `shrink` tries before its generic search, in the order in which to try them.
 ///
-/// If a sweep found the failure, the only candidate is the plan with a single power loss instead of the sweep.
+/// If a `sweep` step, which tries a power loss at many points, found the failure, the only candidate replaces that step
+/// with the one power loss that fails.
 pub fn candidates(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candidate> {
     if let Some(without_sweep) = sweeps::with_single_power_loss(plan, result) {
         return vec![("one power loss in the place of the sweep".to_owned(), without_sweep)];

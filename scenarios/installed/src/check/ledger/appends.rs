@@ -11,7 +11,7 @@ use super::{AcknowledgedWrite, INVENTED, KeyState, LOST_WRITE, quoted};
 
 impl KeyState {
     /// Checks that the value `found` contains every acknowledged append that no write can have overwritten. If the
-    /// key's `initial` value is known, also checks that it contains nothing more than was written or appended.
+    /// key's `initial` value is known, also checks that `found` contains nothing more than was written or appended.
     ///
     /// `name` is the key, and `location` begins the message of a violation.
     pub(super) fn check_appends(
@@ -57,7 +57,8 @@ fn count_chars<'a>(texts: impl IntoIterator<Item = &'a str>) -> BTreeMap<char, u
     counts
 }
 
-/// Subtracts the letters and digits in `text` from `counts`. Returns false as soon as one of them is used up.
+/// Subtracts the letters and digits in `text` from `counts`. Returns false if `counts` has too few of any of them, and
+/// is then left partly updated.
 fn subtract_chars(counts: &mut BTreeMap<char, u64>, text: &str) -> bool {
     for c in text.chars().filter(|c| c.is_alphanumeric()) {
         match counts.get_mut(&c) {

@@ -1,4 +1,4 @@
-//! Converts keys and values between the forms in which facts carry them, the ledger compares them, and messages show
+//! Converts keys and values between the forms in which events carry them, the ledger compares them, and messages show
 //! them.
 
 use serde_json::Value;
@@ -21,7 +21,7 @@ pub fn normalize_value(value: &str) -> String {
     value.to_owned()
 }
 
-/// Converts the JSON keys and values in a fact to plain text, and normalizes the values for comparison.
+/// Converts the JSON keys and values in an event to plain text, and normalizes the values for comparison.
 pub fn decode_entries(entries: &Entries) -> Contents {
     entries
         .iter()
@@ -29,7 +29,7 @@ pub fn decode_entries(entries: &Entries) -> Contents {
         .collect()
 }
 
-/// Converts plain keys and values to the form that a fact carries, in which each is a JSON string.
+/// Converts plain keys and values to the form that an event carries, in which each is a JSON string.
 pub fn encode_entries(contents: &Contents) -> Entries {
     contents.iter().map(|(key, value)| (quoted(key).into(), quoted(value).into())).collect()
 }

@@ -8,34 +8,38 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::StateLines;
 
-/// The maximum number of lines added by one operation that are searched for varying words. It bounds the cost, because
-/// each one is compared with every line from the second control run.
+/// The maximum number of lines added by one operation that are searched for words that vary between runs, such as
+/// random ids. It bounds the cost, because each line is compared with every line from a second run.
 const VARYING_LINES_MAX: usize = 100;
 
 /// The lines that one operation adds to the state, with a record of which words in them may differ between runs, such
 /// as random ids.
 #[derive(Clone, Default)]
 pub struct VaryingLines {
-    /// The added lines as the first control run printed them, each with one flag per word that says whether it varies.
+    /// The added lines as the first control run (the same plan without the crash) printed them, each with one flag per
+    /// word that says whether it varies.
     lines: Vec<(String, Vec<bool>)>,
-    /// The lines that existed before the operation. However similar they look, they are never taken for its result.
+    /// The lines that existed before the operation. They must not be mistaken for added lines, however similar they
+    /// look.
     preexisting: BTreeSet<String>,
 }
 
 impl VaryingLines {
-    /// Finds the varying words by comparing two control runs with different random numbers. `before` and `after` are
-    /// the states around the operation, and `second_after` is the state after it in the second control.
+    /// Finds the varying words by comparing two control runs, which complete the operation without a crash but use
+    /// different random numbers. `before` and `after` are the states around the operation in the first run.
+    /// `second_after` is the state after it in the second.
     pub fn new(before: &StateLines, after: &StateLines, second_after: &StateLines) -> Self {
-        // An id in a line that the operation replaces also differs between the controls. It was generated earlier,
-        // though, so the operation must preserve it.
-        let replaced_lines = before.0.keys().filter(|line| after.count_of(line) == 0);
+        // Suppose that the operation turns `order a 7 open` into `order a 7 paid`. The id 7 also differs between the
+        // control runs. But it was generated earlier, so the operation must preserve it.
+        let replaced_lines = before.distinct_lines().filter(|line| after.count_of(line) == 0);
         let preserved_words: BTreeSet<&str> = replaced_lines.flat_map(|line| line.split_whitespace()).collect();
 
-        let added_lines = after.0.keys().filter(|line| before.count_of(line) == 0 && second_after.count_of(line) == 0);
+        let added_lines =
+            after.distinct_lines().filter(|line| before.count_of(line) == 0 && second_after.count_of(line) == 0);
         let mut lines = Vec::new();
         for line in added_lines.take(VARYING_LINES_MAX) {
             // The line's counterpart in the second control is the one that differs in the fewest words.
-            let candidates = second_after.0.keys().filter(|candidate| after.count_of(candidate) == 0);
+            let candidates = second_after.distinct_lines().filter(|candidate| after.count_of(candidate) == 0);
             let closest = candidates
                 .filter_map(|candidate| differing_words(line, candidate))
                 .min_by_key(|flags| flags.iter().filter(|differs| **differs).count());
@@ -46,17 +50,18 @@ impl VaryingLines {
             lines.push((line.clone(), varies));
         }
 
-        let preexisting = if lines.is_empty() { BTreeSet::new() } else { before.0.keys().cloned().collect() };
+        // Without varying lines, `adapt` never looks at these, so save the copy.
+        let preexisting = if lines.is_empty() { BTreeSet::new() } else { before.distinct_lines().cloned().collect() };
         Self { lines, preexisting }
     }
 
-    /// Whether the operation adds no lines that differ between the control runs.
+    /// Whether the operation adds no lines that vary from run to run.
     pub fn is_empty(&self) -> bool {
         self.lines.is_empty()
     }
 
-    /// Returns the `expected` state with its varying words replaced by the values in `found`, so that the two can be
-    /// compared. A word that occurs in several lines must get the same replacement in all of them.
+    /// Returns the `expected` state with its varying words, such as random ids, replaced by the values in `found`, so
+    /// that the two can be compared. A word that occurs in several lines must get the same replacement in all of them.
     pub fn adapt(&self, expected: &StateLines, found: &StateLines) -> StateLines {
         let mut adapted = expected.clone();
         let mut replacements = BTreeMap::new();
@@ -65,7 +70,7 @@ impl VaryingLines {
                 let is_new = adapted.count_of(candidate) == 0 && !self.preexisting.contains(*candidate);
                 is_new && matches_except_varying(line, candidate, varies, &replacements)
             };
-            let Some(counterpart) = found.0.keys().find(is_counterpart) else { continue };
+            let Some(counterpart) = found.distinct_lines().find(is_counterpart) else { continue };
             let Some(info) = adapted.0.remove(line) else { continue };
 
             let word_pairs = line.split_whitespace().zip(counterpart.split_whitespace());
@@ -104,7 +109,9 @@ mod tests {
         let parse = |text: &str| StateLines::parse(&text.replace(", ", "\n"), &[]).0;
         let before = parse("order a 7");
         let after = parse("order a 7, order b 1, index 1");
-        let varying = VaryingLines::new(&before, &after, &parse("order a 8, order b 2, index 2"));
+        // The numbers are random ids, so a second run generates different ones.
+        let second_after = parse("order a 8, order b 2, index 2");
+        let varying = VaryingLines::new(&before, &after, &second_after);
         let accepts = |found: &str| varying.adapt(&after, &parse(found)).has_same_lines_as(&parse(found));
         assert!(accepts("order a 7, order b 3, index 3") && accepts("order a 7, order b 1, index 1"));
         for wrong in ["order a 7, order b 3, index 4", "order a 7, order c 3, index 3", "order a 9, order b 3, index 3"]
@@ -116,7 +123,8 @@ mod tests {
         // An id that was generated before the operation must not change.
         let before = parse("order a 7 open");
         let after = parse("order a 7 paid");
-        let varying = VaryingLines::new(&before, &after, &parse("order a 8 paid"));
+        let second_after = parse("order a 8 paid");
+        let varying = VaryingLines::new(&before, &after, &second_after);
         let found = parse("order a 9 paid");
         assert!(!varying.adapt(&after, &found).has_same_lines_as(&found));
     }

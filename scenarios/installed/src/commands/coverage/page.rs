@@ -52,7 +52,8 @@ fn collapsed_list<'a>(title: &str, names: impl Iterator<Item = &'a String>) -> M
     }
 }
 
-/// Renders one package as a meter that shows how many of its functions were reached. Expanding it lists the others.
+/// Renders one package as a meter that shows how many of its functions were reached. Expanding it lists the unreached
+/// ones.
 fn package_row(package: &Package) -> Markup {
     let reached = package.reached_count();
     let total = package.functions.len();

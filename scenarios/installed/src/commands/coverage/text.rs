@@ -39,7 +39,7 @@ pub fn summary(report: &Report, pattern: Option<&str>) -> String {
 }
 
 /// Appends a line for each package that has unreached functions, up to [`PACKAGES_SHOWN_MAX`]. The program's own
-/// packages come first, and within each group, those with the most unreached functions.
+/// packages come before its dependencies. Within each group, those with the most unreached functions come first.
 fn write_largest_gaps(text: &mut String, program: &Program) {
     // List dependencies as well, because the other crates of a workspace count as dependencies.
     let mut packages: Vec<&Package> =
@@ -96,8 +96,8 @@ fn has_matching_name(program: &Program, pattern: &str) -> bool {
         || program.inlined_names.iter().chain(&program.runtime_names).any(|function| is_match(function, pattern))
 }
 
-/// Returns up to two notes that name the shared libraries and the executables among `paths`, which the report does not
-/// cover, and explain how to add them with `--library`.
+/// Returns notes about `paths`, the files that the report does not cover: one note for shared libraries, and one for
+/// executables. Each names the files, and explains how to add them with `--library`.
 pub fn uncovered_file_notes(paths: &[String]) -> Vec<String> {
     let file_names: BTreeSet<&str> = paths.iter().filter_map(|path| path.rsplit('/').next()).collect();
     let libraries: BTreeSet<&str> = file_names.iter().filter_map(|name| Some(name.split_once(".so")?.0)).collect();

@@ -1,4 +1,10 @@
 //! Adds up which functions the runs of `coverage` reached, and builds the [`Report`], grouped by program and package.
+//!
+//! The report has these limits:
+//!
+//! * Without line tables, functions with the same name count as one.
+//! * In a C or C++ program, a static library counts as the program's own code.
+//! * A program in a `bin` directory is left out as a tool if it has the name of a common one, such as `node`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +34,7 @@ pub struct Totals {
     uncovered_paths: BTreeSet<String>,
     /// The number of finished runs, including failed and inconclusive ones.
     runs: u64,
-    /// The names of the runs that a checker ended, such as `faults seed 3`.
+    /// The names of the runs that ended early with a failure, such as `faults seed 3`.
     failed_runs: Vec<String>,
     /// The name of each run that produced no verdict, and the reason.
     inconclusive_runs: Vec<(String, String)>,
@@ -39,7 +45,7 @@ pub struct Totals {
 pub struct Report {
     /// The number of runs. Failed and inconclusive runs count too, with the functions that they reached before ending.
     pub runs: u64,
-    /// The names of the runs that a checker ended, such as `faults seed 3`.
+    /// The names of the runs that ended early with a failure, such as `faults seed 3`.
     pub failed: Vec<String>,
     /// The name of each run that produced no verdict, and the reason.
     pub void: Vec<(String, String)>,
@@ -101,8 +107,10 @@ pub struct FunctionCoverage {
 /// The reason why `coverage` cannot build a report from its runs.
 #[derive(Debug, thiserror::Error)]
 pub enum ReportError {
+    /// Every run was inconclusive. `run` names one of them, and `why` is its reason.
     #[error("no run has a verdict; {run}: {why}")]
     NoVerdict { run: String, why: String },
+    /// This value of `--library` matches no file that a node loaded.
     #[error(
         "--library: no node has loaded a file whose name matches `{pattern}`; {}",
         if .pattern.ends_with('*') { "`ldd` shows the libraries of a program" } else { "end it with `*`" }
@@ -111,6 +119,7 @@ pub enum ReportError {
     /// The nodes ran no compiled program that the report covers. `--library` could add the `uncovered_paths`.
     #[error("{}", no_code_message(.uncovered_paths))]
     NoCode { uncovered_paths: Vec<String> },
+    /// The programs are stripped: no function outside the language's runtime has a symbol.
     #[error(
         "no function of the programs has a name; build them without stripping, or put the symbols of a separate debug \
          file back with `eu-unstrip`"
@@ -136,6 +145,7 @@ impl Totals {
         self.inconclusive_runs.len() >= INCONCLUSIVE_RUNS_MAX && self.are_all_runs_inconclusive()
     }
 
+    /// Whether no run so far produced a verdict. Also true before the first run finishes.
     fn are_all_runs_inconclusive(&self) -> bool {
         self.inconclusive_runs.len() as u64 == self.runs
     }

@@ -61,7 +61,8 @@ pub fn run_command(system: &SystemFile, node_index: usize, disk: &Path) -> Strin
 }
 
 /// Returns the `docker run` option, and its value, that mounts something at `target` in the container. `extracted` is
-/// the corresponding path in the extracted disk, which is what gets mounted in most cases.
+/// the corresponding path in the extracted disk, which is what gets mounted in most cases. `source` is `None` for a
+/// volume that the image itself declares.
 fn mount_option(system: &SystemFile, target: &str, source: Option<&MountSource>, extracted: &Path) -> [String; 2] {
     let is_missing_or_empty_directory =
         extracted.read_dir().map_or(!extracted.is_file(), |mut entries| entries.next().is_none());

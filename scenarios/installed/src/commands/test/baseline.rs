@@ -39,34 +39,35 @@ use crate::{
     spec::{Installed, SystemFile, knobs, secrets::Mask, test::Test},
 };
 
-/// The seed of the first undelayed run. It is far above the usual seeds, so that a saved plan of such a run does not
-/// overwrite the plan for one of the user's seeds.
+/// The seed of the first simulated run without thread delays, which is compared with a native run. It is far above the
+/// usual seeds, so that a saved plan of such a run does not overwrite the plan for one of the user's seeds.
 const FIRST_UNDELAYED_SEED: u64 = 1_000_001;
 
-/// The number of undelayed runs in which a case that passes natively must fail before the simulation is blamed. It is
-/// this high because a real race can go wrong under most thread schedules.
+/// If a case passes natively, it must fail in this many simulated runs without delays before the simulation is blamed.
+/// The number is this high because a real race can go wrong under most thread schedules.
 const UNDELAYED_RUNS_MAX: usize = 10;
 
-/// The number of undelayed runs that confirm a failure when [`UNDELAYED_RUNS_MAX`] is unnecessary or too expensive: the
-/// case also fails natively, is only skipped, or belongs to a long test.
+/// The number of simulated runs without delays that confirm a failure when [`UNDELAYED_RUNS_MAX`] is unnecessary or too
+/// expensive: the case also fails natively, is only skipped, or belongs to a long test.
 const UNDELAYED_RUNS_MIN: usize = 3;
 
-/// The total number of system calls after which no further undelayed run starts, once [`UNDELAYED_RUNS_MIN`] are done.
+/// Limits the cost of comparing a test with its native run. Once the simulated runs have made this many system calls in
+/// total, and [`UNDELAYED_RUNS_MIN`] of them are done, no further one starts.
 const SYSTEM_CALL_BUDGET: u64 = 1_500_000;
 
-/// The values of the `test-threads` knob (the thread count for Go, tokio and Rust tests) that undelayed runs cycle
-/// through.
+/// The values of the `test-threads` knob (the thread count for Go, tokio and Rust tests) that the simulated runs
+/// without delays cycle through.
 const THREAD_COUNTS: [u64; 3] = [2, 4, 1];
 
-/// The longest thread stall in every undelayed run but the first, which has no stalls. It varies the thread schedule,
-/// but is too short to trigger a test's timeouts.
+/// The longest time for which a thread stalls in the simulated runs that are compared with a native run. This varies
+/// the thread schedule, but is too short to trigger a test's timeouts. The first such run has no stalls at all.
 const SHORT_STALL: Nanos = Nanos(100_000);
 
 /// The slack in the native run's timeout, which is added to twice the duration of the simulated run.
 const NATIVE_TIMEOUT_MARGIN: Duration = Duration::from_secs(30);
 
-/// A test that prints something and runs for more than this simulated time is assumed to have hung, when the native
-/// run's timeout is chosen. This is just under the ten minutes after which Go aborts a test.
+/// When choosing the native run's timeout, assume that the simulated test hung if it printed something and ran for
+/// longer than this. The value is just under the ten minutes after which Go aborts a test.
 const ASSUMED_HANG_AFTER: Nanos = Nanos::secs(590);
 
 /// If the simulated test hung, at most this much of its simulated time counts towards the native run's timeout.
@@ -75,8 +76,8 @@ const HUNG_TEST_TIME_MAX: Nanos = Nanos::secs(30);
 /// The number of lines that are kept at each end of a failing case's output. The middle is cut out.
 const OUTPUT_LINES_PER_END: usize = 6;
 
-/// The outcome of comparing a test's undelayed simulated runs with its native run. The harness consults it, through
-/// [`Experiments`], to explain the failures of the seeds.
+/// The outcome of comparing a test's simulated runs without delays with its native (unsimulated) run. The harness
+/// consults it, through [`Experiments`], to explain the failures of the seeds.
 #[derive(Default)]
 pub struct Comparison {
     /// The findings and notes that the harness prints.
@@ -116,8 +117,10 @@ struct NativeRun {
 /// The reason why the native run of a test produced no result.
 #[derive(Debug, thiserror::Error)]
 enum NativeRunError {
+    /// The test could not be set up or started.
     #[error(transparent)]
     Io(#[from] io::Error),
+    /// The test ran, but its results cannot be trusted, for example because its report is malformed.
     #[error(transparent)]
     Results(ResultsError),
 }
@@ -127,7 +130,8 @@ enum NativeRunError {
 pub fn compare(system: &SystemFile, run_timeout: Duration) -> Comparison {
     let test = system.test.as_ref().expect("the system file has a test");
     let started = Instant::now();
-    let mut runs = vec![UndelayedRun::run(system, 0, run_timeout)];
+    let first_run_index = 0;
+    let mut runs = vec![UndelayedRun::run(system, first_run_index, run_timeout)];
     let mut comparison = Comparison { run_timeout, ..Comparison::default() };
     if !runs[0].has_results() || interrupt::happened() {
         let why = runs[0].result.verdict.detail.lines().next().unwrap_or_default();
@@ -177,7 +181,8 @@ pub fn compare(system: &SystemFile, run_timeout: Duration) -> Comparison {
     comparison
 }
 
-/// Whether another undelayed run is needed to confirm the `suspects`, the cases that went wrong in all `runs` so far.
+/// Whether another simulated run without delays is needed to confirm the `suspects`, the cases that went wrong in all
+/// `runs` so far.
 fn needs_more_runs(runs: &[UndelayedRun], suspects: &BTreeMap<CaseKey, Finding>, native: &NativeRun) -> bool {
     let system_calls: u64 = runs.iter().map(|run| run.result.stats.steps).sum();
     let may_be_race = suspects.keys().any(|case| !native.has_failure(case) && runs[0].has_failure(case));
@@ -192,7 +197,8 @@ fn belongs_to_case(failure: &ReportedFailure, case: &CaseKey) -> bool {
 }
 
 impl UndelayedRun {
-    /// Performs the undelayed run with this zero-based `index`, which selects its seed and its thread count.
+    /// Runs the test once in the simulation, without faults or long delays. The zero-based `index` selects the seed and
+    /// the thread count.
     fn run(system: &SystemFile, index: u64, run_timeout: Duration) -> Self {
         let seed = FIRST_UNDELAYED_SEED + index;
         let generated = Planner::new(system).plan(Installed::swarm().name, seed, &GenerateOptions::default());
@@ -219,8 +225,9 @@ impl UndelayedRun {
         self.result.cases.as_deref().unwrap_or_default()
     }
 
-    /// Returns a tentative finding for each case that went wrong in this simulated run: it failed, and no `known` entry
-    /// covers that, or it passed natively but was skipped or missing here.
+    /// Returns a tentative finding for each case that went wrong in this simulated run. That includes failed cases,
+    /// unless the system file lists the failure as `known`. It also includes cases that passed natively, but were
+    /// skipped or missing here.
     fn suspects(&self, native: &NativeRun) -> BTreeMap<CaseKey, Finding> {
         let mut suspects = BTreeMap::new();
         for failure in &self.result.failures {
@@ -306,8 +313,9 @@ fn native_timeout(first: &UndelayedRun, test: &Test, first_wall_time: Duration) 
 }
 
 impl Comparison {
-    /// Adds a finding for each failure of the native run, except for the `suspects` that also fail in every undelayed
-    /// run. If the output suggests that the native run's overlay mounts caused a failure, it blames the isolation.
+    /// Adds a finding for each failure of the native run. It skips `suspects` (cases that went wrong in every simulated
+    /// run) that also failed in the `first` simulated run. If the output suggests that the native run's overlay mounts
+    /// caused a failure, the finding blames Reenact's isolation from the host.
     fn add_native_only_failures(
         &mut self,
         first: &UndelayedRun,
@@ -336,10 +344,12 @@ impl Comparison {
         }
     }
 
-    /// Decides what is to blame for each of the `suspects`, the cases that went wrong in every undelayed run.
+    /// Decides what is to blame for each of the `suspects`, the cases that went wrong in every simulated run without
+    /// delays.
     ///
-    /// If it is the test itself, the failure is recorded as one that always occurs, and the seeds report it. If it is
-    /// the simulation or the isolation from the host, it becomes a finding, and the seeds ignore it.
+    /// If the test itself is to blame, the failure is recorded as one that always occurs, and the seeds report it. If
+    /// the simulation or the isolation from the host is to blame, the failure becomes a finding, and the seeds ignore
+    /// it.
     fn classify_suspects(
         &mut self,
         runs: &[UndelayedRun],
@@ -349,8 +359,9 @@ impl Comparison {
     ) {
         let first = &runs[0];
         let notes = RunNotes::from_result(&first.result).test.unwrap_or_default();
-        // Native and simulated runs use the same hooks to collect results, and start compiled tests in the same way.
-        // If a case fails in both, run the command exactly as the user typed it, to see whether that is the cause.
+        // Native and simulated runs use the same hooks to collect results, and start compiled tests in the same way. If
+        // a case fails in both, run the command exactly as the user typed it, to see whether this instrumentation is
+        // the cause.
         let passes_as_typed = LazyCell::new(|| {
             !native.has_succeeded
                 && !native.report.has_hung()
@@ -391,7 +402,7 @@ impl Comparison {
     }
 
     /// Tells the harness not to run any seeds if they could check nothing: either the `first` simulated run executed no
-    /// case at all, or no case passed and all of its failures are ones that the seeds ignore.
+    /// case at all, or no case passed and Reenact itself caused all of the failures.
     fn skip_seeds_if_pointless(&mut self, first: &UndelayedRun) {
         if first.result.verdict.check == NO_CASE_RAN {
             self.baseline.reason_to_skip_seeds = Some(Always::Lacks(first.result.verdict.detail.clone()));
@@ -410,8 +421,8 @@ impl Comparison {
         }
     }
 
-    /// Reports a race for each case that failed in only some of the undelayed runs, because the seeds might never hit
-    /// that failure again. `consistent_cases` are the ones that went wrong in all runs.
+    /// Reports a race for each case that failed in only some of the simulated `runs` without delays, because the seeds
+    /// might never hit that failure again. `consistent_cases` are the ones that went wrong in all runs.
     fn add_races(&mut self, runs: &[UndelayedRun], consistent_cases: &[CaseKey], native: &NativeRun) {
         for run in runs {
             for (case, mut finding) in run.suspects(native) {
@@ -435,6 +446,7 @@ impl Comparison {
         let line_refs: Vec<&str> = lines.iter().map(String::as_str).collect();
 
         match (status, cases_run(&line_refs)) {
+            // The project has no doctests.
             (Some(0), Some(0)) => {}
             (Some(0), Some(count)) => {
                 let note = format!("{} passed, but ran only without the simulation", counted(count, "doctest"));
@@ -455,7 +467,8 @@ impl Comparison {
         }
     }
 
-    /// Records a finding, with long output shortened. If a `known` entry may accept it, records only its fingerprint.
+    /// Records a finding, with long output shortened. If it may match one of the `known` failures that the system file
+    /// accepts, records only its fingerprint.
     fn add_finding(&mut self, mut finding: Finding, known: &[KnownEntry]) {
         // Keep both ends, because some test runners print the error message first, and others last.
         let line_count = finding.output.len();

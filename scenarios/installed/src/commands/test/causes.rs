@@ -1,8 +1,8 @@
 //! Explains why a test case fails only under Reenact, by looking for well-known error messages in its output.
 //!
-//! To blame a simulated run's isolation from the host, the message is not enough: the simulated machine must also have
-//! seen a system call fail that way. The other explanations are guesses. A wrong guess cannot hide a failure, because
-//! none of these explanations leads to exit status 0.
+//! A message alone is not enough to blame a simulated run's isolation from the host: the simulated machine must also
+//! have seen a system call fail that way. The other explanations are guesses. A wrong guess cannot hide a failure,
+//! because none of these explanations leads to exit status 0.
 
 use std::fs;
 
@@ -80,6 +80,7 @@ const UNSUPPORTED_FEATURES: [Symptom; 3] = [
     },
 ];
 
+/// The port of a name server. A test that found it unreachable tried to look up a remote host.
 const DNS_PORT: u16 = 53;
 
 /// The exit status of a shell that cannot find a program.
@@ -122,8 +123,9 @@ pub fn blame_overlays(output: &[String]) -> Option<&'static str> {
     blame_broken_overlays(output)
 }
 
-/// Returns advice on fixing the host if a case's `output` mentions `EIO`, and this host's overlay mounts cannot replace
-/// a directory, in which case they return that error.
+/// Returns advice on fixing the host if its overlay mounts probably caused a case's failure. On some hosts, replacing a
+/// directory in an overlay fails with `EIO`. The advice applies if this host has that problem, and the case's `output`
+/// mentions that error.
 fn blame_broken_overlays(output: &[String]) -> Option<&'static str> {
     let is_likely = mentions(output, EIO_PHRASES) && matches!(baseline::can_replace_directories(), Ok(false));
     is_likely.then_some(baseline::OVERLAY_REMEDY)
@@ -131,6 +133,7 @@ fn blame_broken_overlays(output: &[String]) -> Option<&'static str> {
 
 /// Guesses why a case passes natively but not in the simulation. In order, it considers an unsupported feature that the
 /// `output` mentions, system calls that the simulated kernel lacks, and the reduced environment of an isolated test.
+/// Returns the explanation for the user, or `None` if none applies.
 pub fn blame_simulation(notes: &TestNotes, output: &[String], test: &Test) -> Option<String> {
     if let Some(symptom) = UNSUPPORTED_FEATURES.iter().find(|symptom| mentions(output, symptom.phrases)) {
         return Some(symptom.explanation.to_owned());

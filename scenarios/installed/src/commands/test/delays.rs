@@ -39,7 +39,7 @@ struct DelayBounds {
 
 impl DelayBounds {
     /// Returns the delay limit for the next run. The search first tests whether the failure is a race, which needs a
-    /// delay of at most [`RACE_MAX`]. It then bisects, using the geometric mean of the two bounds.
+    /// delay of at most [`RACE_DELAY_MAX`]. It then bisects, using the geometric mean of the two bounds.
     fn next_limit_ns(&self) -> u64 {
         match self.passes_ns {
             None => RACE_DELAY_MAX.0,
@@ -50,7 +50,8 @@ impl DelayBounds {
 }
 
 /// Searches for the shortest delay that still causes each of the failures in `fingerprints`, by rerunning the failing
-/// seeds in `runs` with shorter delays. The results are upper bounds, because the search has a limited budget.
+/// seeds in `runs` with shorter delays. Returns the delay for each fingerprint. These are upper bounds, because the
+/// search has a limited budget.
 ///
 /// The failures in `undelayed_failures` occur without any delay, so their result is zero. `run_timeout` is the
 /// wall-clock limit for one run.
@@ -119,8 +120,8 @@ fn with_shorter_delays(plan: &Plan<Installed>, limit_ns: Option<u64>) -> Plan<In
     plan
 }
 
-/// For each failure of a run, makes that run the upper bound on the delay that the failure needs, unless an earlier run
-/// produced it with shorter delays. `bounds_by_failure` is keyed by fingerprint.
+/// Records the longest delay in a run as an upper bound on the delay that each of its failures needs. If an earlier run
+/// produced the same failure with shorter delays, that bound stays. `bounds_by_failure` is keyed by fingerprint.
 fn update_upper_bounds(
     bounds_by_failure: &mut BTreeMap<String, DelayBounds>,
     plan: &Plan<Installed>,

@@ -1,7 +1,8 @@
 //! Labels the possible causes of a failure, so that different bugs with the same fingerprint can be told apart.
 //!
-//! Users write these labels in `known` entries, as in `lost-write when kill`, so their wording must not change. Commas
-//! separate the labels in such an entry, and are therefore removed from the names inside a label.
+//! Users write these labels in the `known` entries with which they accept a failure, as in `lost-write when kill`, so
+//! their wording must not change. Commas separate the labels in such an entry, and are therefore removed from the names
+//! inside a label.
 
 use std::collections::BTreeSet;
 
@@ -19,9 +20,9 @@ use crate::{
 
 /// Returns a label for each thing that may have caused a run's failure. In order, these are the kinds of faults and
 /// admin commands that took effect, the events that steps waited for, the function in which a program crashed, and the
-/// values that the plan picked for the system file's choices.
+/// values that the plan picked where the system file offers a choice of several.
 pub fn possible_causes(plan: &Plan<Installed>, result: &RunResult) -> Vec<String> {
-    // If a sweep found the failure, the result comes from rerunning the plan with a single power loss instead.
+    // If a `sweep` step found the failure, the result comes from rerunning the plan with a single power loss instead.
     let without_sweep = sweeps::with_single_power_loss(plan, result);
     let plan = without_sweep.as_ref().unwrap_or(plan);
     let notes = used::RunNotes::from_result(result);
@@ -33,7 +34,7 @@ pub fn possible_causes(plan: &Plan<Installed>, result: &RunResult) -> Vec<String
     for position in &notes.effective {
         let Some(step) = plan.steps.get(*position) else { continue };
         let target = notes.targets.get(position).and_then(|node| nodes.get(*node));
-        let target_kind = target.filter(|_| has_several_kinds).map(|node| node.kind.as_str());
+        let target_kind = if has_several_kinds { target.map(|node| node.kind.as_str()) } else { None };
         step_labels.extend(step_label(step, target_kind));
         event_labels.extend(event_label(step));
     }
@@ -46,9 +47,9 @@ pub fn possible_causes(plan: &Plan<Installed>, result: &RunResult) -> Vec<String
     labels
 }
 
-/// Returns the cause label for a fault or an admin step, such as `kill`, `kill of db` or `admin compact`. Returns
-/// `None` for other steps. `target_kind` is the kind of machine that the step hit, if the system has more than one
-/// kind.
+/// Returns the label that names a fault or an admin step as a possible cause of a failure, such as `kill`, `kill of db`
+/// or `admin compact`. Returns `None` for other steps. `target_kind` is the kind of machine that the step hit, if the
+/// system has more than one kind.
 fn step_label(step: &Step<Action>, target_kind: Option<&str>) -> Option<String> {
     if let Action::Admin { name, .. } = &step.action {
         return Some(format!("admin {}", name.replace(',', "")));
@@ -64,8 +65,9 @@ fn step_label(step: &Step<Action>, target_kind: Option<&str>) -> Option<String> 
     })
 }
 
-/// Returns the cause label for the event that a step waits for, such as `at file-renamed info.yaml`. Returns `None`
-/// unless the step's condition has a text field, such as a file name or a log line.
+/// Returns the label that names the event that a step waits for as a possible cause of a failure, such as
+/// `at file-renamed info.yaml`. Returns `None` unless the step's condition has a text field, such as a file name or a
+/// log line.
 fn event_label(step: &Step<Action>) -> Option<String> {
     let When::On(on) = &step.when else { return None };
     let text = on.fields.values().find_map(|value| match value {

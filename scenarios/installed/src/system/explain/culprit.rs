@@ -19,7 +19,8 @@ use crate::{
 /// calls instead of time, so that reports are reproducible.
 const BISECTION_CALLS_MAX: u64 = 2_000_000;
 
-/// The number of system calls that an extra run may spend waiting, to see whether a missing item arrives late.
+/// The number of system calls that an extra run may spend waiting, to see whether a missing item, such as a job or a
+/// message, arrives late.
 const LATE_ITEM_CALLS_MAX: u64 = 500_000;
 
 /// The longest simulated time that an extra run waits for a missing item. Task queues often redeliver a lost job after
@@ -41,13 +42,15 @@ pub struct Culprit {
 }
 
 /// Bisects the faults of a failing run, to find the earliest one after which the plan fails with the same fingerprint.
+/// Faults that happen at the same instant count as one.
 ///
-/// Returns an empty result if the run had fewer than two faults, contains a sweep, or is too long to repeat twice
-/// within the budget.
+/// Returns an empty result if the run had fewer than two faults, contains a `sweep` step (which tries many power
+/// losses), or is too long to repeat twice within the budget.
 pub fn find_triggering_fault(plan: &Plan<Installed>, result: &RunResult) -> Culprit {
     let faults = InjectedFaults::new(plan, result);
     let has_sweep = plan.steps.iter().any(|step| step.action.step_kind() == StepKind::Sweep);
-    // The verdict of an endless loop has a count of zero calls. That allows no runs, as each would take many seconds.
+    // `verdict.step` counts the run's system calls. It is zero after an endless loop, which rules out reruns, because
+    // each would take many seconds.
     let runs_max = BISECTION_CALLS_MAX.checked_div(result.verdict.step).unwrap_or(0);
     if faults.count() < 2 || has_sweep || runs_max < 2 {
         return Culprit::default();
@@ -105,10 +108,11 @@ fn describe_bisection(faults: &InjectedFaults<'_>, lower: usize, upper: usize) -
     [title.to_owned()].into_iter().chain(faults.steps(upper - 1).map(describe_step)).collect()
 }
 
-/// If a run failed because an item, such as a job or a message, never arrived while others arrived late, reruns the
-/// plan with a much longer `recovery` time. Returns a report line that says whether the item was only late.
+/// Tests whether a missing item, such as a job or a message, was only late, by rerunning the plan with a much longer
+/// `recovery` time. Returns a report line with the result.
 ///
-/// Returns `None` for other failures. `budget_factor` multiplies the usual budget for that run.
+/// Returns `None` unless the run failed because an item never arrived while others arrived late. `budget_factor`
+/// multiplies the usual budget for that run.
 pub fn check_if_only_late(plan: &Plan<Installed>, result: &RunResult, budget_factor: u64) -> Option<String> {
     if !result.story.as_ref().is_some_and(|story| story.may_be_late) {
         return None;
@@ -134,8 +138,9 @@ pub fn check_if_only_late(plan: &Plan<Installed>, result: &RunResult, budget_fac
     Some(format!("a run that waits {wait} fails in another way: {detail}"))
 }
 
-/// Estimates how much simulated time a rerun can spend waiting for a missing item within its budget, from the rate of
-/// system calls after the faults of the failing run. The result is rounded down to whole minutes.
+/// Estimates how much simulated time a rerun can spend waiting for a missing item within its budget of system calls.
+/// The estimate uses the rate of calls in the failing run after its faults ended. The result is rounded down to whole
+/// minutes.
 fn affordable_wait(result: &RunResult, budget_factor: u64) -> Nanos {
     let (calls, waited_ns) = RunNotes::from_result(result).recovery;
     let budget = LATE_ITEM_CALLS_MAX * budget_factor;

@@ -100,8 +100,8 @@ fn is_manual(action: &Action) -> bool {
     !action.step_kind().is_passive()
 }
 
-/// Returns a shell pipeline that runs a `survives` invariant's command, and removes what Reenact does not compare
-/// either: the `until=` expiry times, and the lines that match an `ignore` pattern.
+/// Returns a shell pipeline that prints the system's state by running a `survives` invariant's command, and removes
+/// what Reenact does not compare either: the `until=` expiry times, and the lines that match an `ignore` pattern.
 fn print_state_command(state: &StateInvariant) -> String {
     let mut sed_script = "s/ until=[-.0-9]*$//".to_owned();
     for pattern in &state.ignore {

@@ -42,13 +42,13 @@ use crate::{
 };
 
 /// Adds to `needs` the conditions that a later run of `plan` must meet for its pass to show that `failure` is fixed,
-/// and the excuses that such a run may use. `evidence` records what the failing run did.
+/// and the excuses (events that relax a checker) that such a run may use. `evidence` records what the failing run did.
 ///
 /// The caller has already filled in the steps, the checker, and the excuses that applied in the failing run.
 pub fn add_failure_needs(plan: &Plan<Installed>, failure: &RecordedFailure, evidence: &Evidence, needs: &mut Needs) {
     let system = &plan.setup;
 
-    // If one of the plan's admin tables failed, a later run must complete it.
+    // If one of the plan's `[admin.NAME]` tasks failed, a later run must complete it.
     if has_tag(&failure.verdict.check, CheckerTag::AdminTables) {
         for admin in &system.operator.admins {
             if is_failure_about(SubjectKind::Admin, &admin.name, failure)
@@ -83,8 +83,8 @@ pub fn add_failure_needs(plan: &Plan<Installed>, failure: &RecordedFailure, evid
 }
 
 /// If a case of the user's test suite failed the run, requires a later run to pass that case, and each nested case that
-/// ran. These needs replace the weaker one on the total number of cases, which is the fallback when the test runner
-/// reports no individual cases.
+/// ran. These conditions go into `needs`. They replace the weaker condition on the total number of cases, which is the
+/// fallback if the test runner reports no individual cases.
 pub fn add_test_case_needs(result: &RunResult, needs: &mut Needs) {
     let subject = result.failure_details().and_then(|about| about.subject.as_ref());
     let Some(FailureSubject { kind: SubjectKind::TestCase, name, .. }) = subject else { return };
@@ -113,7 +113,8 @@ pub fn is_met(plan: &Plan<Installed>, result: &RunResult, need: &Term) -> bool {
 }
 
 /// Whether a run met `need`, one of the conditions that were recorded with a failure, judging only by its plan and its
-/// `evidence`. Prefer [`is_met`] if the whole result is available: it also knows about test cases and state lines.
+/// `evidence` (the tally of what it did and checked). Prefer [`is_met`] if the whole result is available: it also knows
+/// about test cases, and about the lines that a `survives` invariant compared.
 pub fn is_met_by_evidence(plan: &Plan<Installed>, evidence: &Evidence, need: &Term) -> bool {
     let system = &plan.setup;
     let value = need.name(0);
@@ -129,13 +130,13 @@ pub fn is_met_by_evidence(plan: &Plan<Installed>, evidence: &Evidence, need: &Te
         // The evidence does not record which kinds of state lines were compared, so any comparison counts.
         Some(Need::Lines) => evidence.count(&Row::Checked(SURVIVES.to_owned())) > 0,
         Some(_) => configuration_terms(plan).contains(need),
-        // Any other term is an obligation, which the evidence records directly.
+        // Any other term is an obligation, such as an upgrade that must happen. The evidence records those directly.
         None => evidence.count(&Row::Met(need.clone())) > 0,
     }
 }
 
 /// Whether an excuse (an event that relaxes a checker, such as a full disk that allows a server to exit) could have
-/// kept this failure from being reported. An unknown excuse is assumed to be able to.
+/// kept this failure from being reported. Returns true for an unknown excuse, to be safe.
 pub fn can_hide(excuse: &Term, failure: &RecordedFailure) -> bool {
     let checker = failure.verdict.check.as_str();
     let is_server_failure = has_tag(checker, CheckerTag::Servers);
@@ -145,7 +146,7 @@ pub fn can_hide(excuse: &Term, failure: &RecordedFailure) -> bool {
         }
         Some(ExcuseTerm::Watchdog) => is_server_failure,
         Some(ExcuseTerm::FailedCall) => is_server_failure || checker == NO_ALARMS,
-        Some(ExcuseTerm::Loss) => !has_tag(checker, CheckerTag::IgnoresLoss),
+        Some(ExcuseTerm::Loss) => !has_tag(checker, CheckerTag::UnaffectedByAllowedLoss),
         Some(ExcuseTerm::EmptyDisk) => checker == INVARIANTS,
         Some(ExcuseTerm::IgnoredLines) => {
             checker == SURVIVES && is_failure_about_lines(excuse.name(0), excuse.name(1), failure)
@@ -153,13 +154,14 @@ pub fn can_hide(excuse: &Term, failure: &RecordedFailure) -> bool {
         Some(ExcuseTerm::NotAtomic | ExcuseTerm::ChangedState) => checker == SURVIVES,
         // The plan's own knobs end the run early, so that happens with every build.
         Some(ExcuseTerm::EarlyEnd) => false,
-        // A separate need requires the failing case to pass, and a pass on a retry does not meet it.
+        // `Need::TestCase` requires the failing case to pass, and a pass on a retry does not count.
         Some(ExcuseTerm::RetriedCase) => false,
         Some(ExcuseTerm::Damage) | None => true,
     }
 }
 
-/// Returns how long the plan runs clients and injects faults: the system file's `time`, or the knob if that is shorter.
+/// Returns how long the plan runs clients and injects faults: the system file's `time`, or the plan's own `time`
+/// setting if that is shorter.
 fn fault_phase_duration(plan: &Plan<Installed>) -> Nanos {
     plan.setup.limits.time.min(plan.knobs.get(knobs::TIME))
 }
@@ -169,7 +171,7 @@ fn test_case_count(evidence: &Evidence) -> u64 {
     evidence.count(&Row::Checked(TEST_CASES.to_owned()))
 }
 
-/// Returns how many of the system's initial members store all of the data, as opposed to a shard or nothing.
+/// Returns how many of the system's initial machines store all of the data, as opposed to a shard or nothing.
 fn full_replica_count(system: &SystemFile) -> usize {
     system.members().filter(|node| system.nodes[*node].stores == StoredData::All).count()
 }
@@ -201,8 +203,8 @@ pub(super) fn may_come_from_ready_command(kind: &str, failure: &RecordedFailure)
     }
 }
 
-/// Whether a failure is about the admin table, alarm, invariant or other subject with this `kind` and `name`. A failure
-/// about a line of an invariant's output counts as being about that invariant.
+/// Whether a failure is about the thing with this `kind` and `name`, such as an `[admin.NAME]` task, an alarm or an
+/// invariant. A failure about a line of an invariant's output counts as being about that invariant.
 pub(super) fn is_failure_about(kind: SubjectKind, name: &str, failure: &RecordedFailure) -> bool {
     let Some(about) = &failure.about else { return released::mentions_name(name, &failure.verdict.fingerprint) };
     about.subject.as_ref().is_some_and(|subject| match &subject.invariant {
@@ -211,7 +213,8 @@ pub(super) fn is_failure_about(kind: SubjectKind, name: &str, failure: &Recorded
     })
 }
 
-/// Whether a failure is about lines of the kind `line_kind` in the output of the `survives` invariant with this name.
+/// Whether a failure is about lines whose first word is `line_kind` in the output of the `survives` invariant with this
+/// name.
 fn is_failure_about_lines(invariant: &str, line_kind: &str, failure: &RecordedFailure) -> bool {
     match &failure.about {
         Some(about) => about.subject == Some(FailureSubject::line(invariant, line_kind)),
@@ -227,9 +230,11 @@ fn is_lost_replica(failure: &RecordedFailure) -> bool {
     }
 }
 
-/// Describes a plan's configuration as terms: its choices, machines, durations, variables, releases and checks. No run
-/// is needed for this. A failure's needs include the relevant ones, and a later plan meets such a need if it yields the
-/// same term, or for numbers and durations, an at least equally demanding one.
+/// Describes a plan's configuration as a list of terms (named values): its choices, machines, durations, variables,
+/// releases and checks. This does not run the plan.
+///
+/// A saved failure records the relevant terms as conditions for a later pass. A later plan meets such a condition if it
+/// yields the same term. For numbers and durations, a more demanding value also counts.
 fn configuration_terms(plan: &Plan<Installed>) -> Vec<Term> {
     let system = &plan.setup;
     let mut terms = Vec::new();
@@ -288,8 +293,9 @@ fn configuration_terms(plan: &Plan<Installed>) -> Vec<Term> {
     terms
 }
 
-/// Whether a failure may depend on one of the plan's [`configuration_terms`], so that the term has to become a need.
-/// For example, the disk model matters only if a power loss uses it. Terms without a rule here always count.
+/// Whether a failure may depend on one of the plan's [`configuration_terms`], so that a later pass must have the same
+/// configuration in that respect. For example, the disk model matters only if a power loss uses it. Terms without a
+/// rule here always count.
 fn may_depend_on(term: &Term, plan: &Plan<Installed>, failure: &RecordedFailure) -> bool {
     let checker = failure.verdict.check.as_str();
     let name = term.name(0);
@@ -315,7 +321,8 @@ fn may_depend_on(term: &Term, plan: &Plan<Installed>, failure: &RecordedFailure)
     }
 }
 
-/// Returns the need that makes a later run check the same kind of data as was wrong in the failure.
+/// Returns the condition that makes a later pass check the same kind of data as was wrong in the failure, or `None` if
+/// there is no such condition.
 ///
 /// For a line of a `survives` invariant, that run must compare such lines. For a key or a workload's element, the
 /// operation that writes or removes it must work, provided that it worked in the failing run.
@@ -336,6 +343,7 @@ fn subject_need(plan: &Plan<Installed>, evidence: &Evidence, failure: &RecordedF
             if workload.as_str() != failure.verdict.check {
                 return None;
             }
+            // The first function of each workload is the one that writes.
             let write_function = workloads::Function::for_workload(workload)[0];
             ObligationKind::Function.qualified(write_function.as_str(), workload.as_str())
         }
@@ -347,8 +355,9 @@ fn subject_need(plan: &Plan<Installed>, evidence: &Evidence, failure: &RecordedF
     has_worked.then_some(term)
 }
 
-/// Returns the needs that follow from what the failing run did, and not from its plan: the assertions that failed, the
-/// upgrades and disk faults that took effect, the kind of check that found the failure, and the number of test cases.
+/// Returns the conditions for a later pass that follow from what the failing run did, and not from its plan. They cover
+/// the assertions that failed, the upgrades and disk faults that took effect, the kind of check that found the failure,
+/// and the number of test cases.
 fn evidence_needs(evidence: &Evidence, failure: &RecordedFailure) -> Vec<Term> {
     let checker = failure.verdict.check.as_str();
     let is_relevant = |obligation: &Term| match ObligationKind::from_term(obligation) {
@@ -416,7 +425,7 @@ fn allowed_excuses(plan: &Plan<Installed>, needs: &Needs) -> Vec<Term> {
 
     for admin in admins {
         // Without a `may-lose` key, only a run shows whether the step may lose writes. If the failing run executed this
-        // table, its excuses already say so. Otherwise, assume that it may.
+        // task, the excuses that it recorded already cover any loss. Otherwise, assume that the step may lose writes.
         let has_run = needs.steps.iter().any(|number| runs_admin_table(&plan.steps[number - 1].action, &admin.name));
         let may_lose_writes = admin.steps.iter().any(|step| match step.action {
             ProcedureAction::Lose { may_lose } | ProcedureAction::Wipe { may_lose } => may_lose.unwrap_or(!has_run),

@@ -39,7 +39,8 @@ const PLAN_GENERATION_KEYS: [&str; 20] = [
 const PLAN_GENERATION_TABLES: [&str; 4] = ["node", "admin", "workload", "role"];
 
 /// Returns a copy of a saved plan that uses `file` as its system file, and a sentence for each difference between the
-/// two files. Where the new file allows it, the plan keeps the choices and the workload that it had picked.
+/// two files. Where the new file allows it, the plan keeps its workload, and the values that it picked from the file's
+/// lists of choices.
 pub fn rebase_plan(plan: &Plan<Installed>, file: &SystemFile) -> (Plan<Installed>, Vec<String>) {
     let (setup, mut differences) = choices::carry_over(file, &plan.setup);
     let old = user_settings(&plan.setup);
@@ -66,7 +67,8 @@ pub fn rebase_plan(plan: &Plan<Installed>, file: &SystemFile) -> (Plan<Installed
     (rebased, differences)
 }
 
-/// Returns a system file's values by dotted key, without the `[shell]` and `[baseline]` tables that Reenact adds.
+/// Returns a system file's values by dotted key, such as `run.time`, without the `[shell]` and `[baseline]` tables that
+/// Reenact adds.
 fn user_settings(file: &SystemFile) -> BTreeMap<String, String> {
     let mut settings = flat::flatten(&file.text);
     settings.retain(|key, _| !key.starts_with("shell.") && !key.starts_with("baseline."));
@@ -98,8 +100,11 @@ pub fn plan_generation_inputs(file: &SystemFile) -> String {
 mod tests {
     use super::*;
 
+    /// A minimal system file with one choice and one node.
     const FILE: &str = "[choices]\nMODE = ['safe', 'fast']\n[node.db]\ncommand = 'serve'\n[run]\ntime = '5s'\n";
+    /// A workload table that tests append to [`FILE`].
     const COUNTER: &str = "[workload.counter]\ncommand = 'c'\n";
+    /// A second workload table that tests append to [`FILE`].
     const SET: &str = "[workload.set]\ncommand = 's'\n";
 
     fn system(text: &str) -> SystemFile {

@@ -1,6 +1,6 @@
 //! Decides which changes to a system file could hide the failure of a saved plan.
 //!
-//! A changed key is assumed to be able to hide it, unless a rule here says otherwise. A new system file key is
+//! Any changed setting counts as risky, unless a rule here says otherwise. A setting that is added to Reenact later is
 //! therefore handled safely without a rule.
 
 use std::path::Path;
@@ -46,8 +46,9 @@ struct ChangeContext<'a> {
 }
 
 impl ChangeContext<'_> {
-    /// Whether the saved plan can still reveal its failure after a change to the dotted `key`, or another mechanism
-    /// would notice if it cannot. `is_added` means that the plan's own system file does not set the key.
+    /// Whether a change to the system file's dotted `key`, such as `run.time`, is harmless. It is if the saved plan can
+    /// still reveal its failure, or if another check would notice that it cannot. `is_added` means that the plan's own
+    /// system file does not set the key.
     fn is_harmless(&self, key: &str, is_added: bool) -> bool {
         let Self { plan, current, failure } = *self;
         let checker = failure.verdict.check.as_str();
@@ -57,14 +58,15 @@ impl ChangeContext<'_> {
         match key.split('.').collect::<Vec<_>>()[..] {
             // A fix may change a `ready` command, unless that command detected the failure.
             ["node", kind, "ready"] if !is_added => {
-                !(checker == COMES_BACK && may_come_from_ready_command(kind, failure))
+                let has_detected_failure = checker == COMES_BACK && may_come_from_ready_command(kind, failure);
+                !has_detected_failure
             }
             // These describe the system under test, so a fix may change them.
             ["node" | "images" | "path", ..] | ["client", "setup" | "image" | "user"] => true,
             // These only decide which plans new seeds generate, or how much a run may write.
             ["run", "faults" | "without" | "disk-space" | "log-space"] => true,
             ["workload", operations::NAME, "generate" | "learn" | "files" | "avoid"] => true,
-            // The `needs` module compares these by their meaning, or tracks them as excuses.
+            // The `needs` module compares these by their meaning, or notices when they relax a checker.
             ["choices", _] | ["run", "time" | "disk" | "alarms" | "known"] | ["client", "linearizable"] => true,
             ["test", "command" | "results"] | ["invariant", _, "holds" | "ignore"] | ["workload", _, "not-atomic"] => {
                 true
@@ -84,7 +86,7 @@ impl ChangeContext<'_> {
             // A longer wait would hide a failure in which something merely happened too late.
             ["run", "recovery"] => {
                 current.limits.recovery <= plan.setup.limits.recovery
-                    || has_tag(checker, CheckerTag::IgnoresRecoveryTime)
+                    || has_tag(checker, CheckerTag::UnaffectedByRecoveryTime)
             }
             // These matter only if the plan uses them.
             ["run", "rollback" | "rolling"] => !has_step(StepKind::Upgrade),
@@ -93,13 +95,16 @@ impl ChangeContext<'_> {
             ["role", name] => {
                 plan.steps.iter().all(|step| step.action.target().is_none_or(|target| target.as_str() != name))
             }
-            // A fix may change any invariant or admin table, except the one that failed.
+            // A fix may change any invariant or `[admin.NAME]` task, except the one that failed.
             ["invariant", name, ..] => {
-                !(has_tag(checker, CheckerTag::InvariantTables)
-                    && is_failure_about(SubjectKind::Invariant, name, failure))
+                let has_failed = has_tag(checker, CheckerTag::InvariantTables)
+                    && is_failure_about(SubjectKind::Invariant, name, failure);
+                !has_failed
             }
             ["admin", name, ..] => {
-                !(has_tag(checker, CheckerTag::AdminTables) && is_failure_about(SubjectKind::Admin, name, failure))
+                let has_failed =
+                    has_tag(checker, CheckerTag::AdminTables) && is_failure_about(SubjectKind::Admin, name, failure);
+                !has_failed
             }
             _ => false,
         }

@@ -17,11 +17,11 @@ use crate::{
     spec::{Installed, steps::Action},
 };
 
-/// A fault can be anchored to a file operation on its machine only if that happened at most this long before the fault.
+/// A fault with a fixed time can be changed to wait for a file operation on its machine only if that operation happened
+/// at most this long before the fault.
 const FILE_OPERATION_AGE_MAX: Nanos = Nanos::millis(100);
 
-/// How long an anchored fault keeps waiting for its event, beyond roughly the time at which the fault originally
-/// happened.
+/// If a fault is changed to wait for an event, it gives up roughly this long after its original time.
 const EVENT_WAIT_SLACK: Nanos = Nanos::secs(5);
 
 /// Returns variants of a shrunk plan in which the first fault with a fixed time waits for an event on its machine
@@ -35,6 +35,7 @@ pub fn anchored_plans(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candida
     if let Some((at_ns, fact)) = &fault.after_file
         && at_ns + FILE_OPERATION_AGE_MAX.0 >= fault.at_ns
     {
+        // Start to look just before the file operation, so that the operation itself matches.
         anchors.push((fact.as_str(), at_ns.saturating_sub(1)));
     }
     anchors.push((MESSAGE_RECEIVED, fault.at_ns));
@@ -79,7 +80,7 @@ fn first_fixed_time_fault<'n>(plan: &Plan<Installed>, notes: &'n RunNotes) -> Op
 }
 
 /// Returns a copy of the plan in which `fault` waits for the event `on` instead of a fixed time. Later steps with a
-/// fixed time keep their distance from it. If `since` is set, the fault ignores events before that time.
+/// fixed time keep their distance from the fault. If `since` is set, the fault ignores events before that time.
 fn anchor_fault(plan: &Plan<Installed>, fault: &StepTiming, mut on: On, since: Option<Nanos>) -> Plan<Installed> {
     let mut plan = plan.clone();
     let number = fault.position as u64 + 1;
@@ -99,7 +100,8 @@ fn anchor_fault(plan: &Plan<Installed>, fault: &StepTiming, mut on: On, since: O
     }
 
     if let Some(since) = since {
-        // Insert a `mark` before the fault, and renumber the references to the steps that this shifts.
+        // Insert a `mark` step, which only marks the time `since`, before the fault, and renumber the references to the
+        // steps that this shifts.
         for step in &mut plan.steps[fault.position + 1..] {
             if let When::After { step: earlier, .. } | When::On(On { after: Some(earlier), .. }) = &mut step.when
                 && *earlier >= number

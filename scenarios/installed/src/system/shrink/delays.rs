@@ -1,8 +1,9 @@
 //! Varies the thread delays of a saved plan: `shrink` removes as many as it can, and `confirm` tries different ones.
 //!
 //! A plan does not list its delays and stalls, because they follow from its seed. Instead, each one belongs to one of
-//! 62 *groups*, and a knob holds the bit mask of the groups to skip. There are several independent *groupings*, with
-//! one such knob each, so that two delays that share a group in one grouping can be separated by another.
+//! 62 *groups*, and a knob (a plan setting) holds the bit mask of the groups to skip. There are several independent
+//! *groupings*, with one such knob each, so that two delays that share a group in one grouping can be separated by
+//! another.
 
 use harness::{GenerateOptions, Plan, result::RunResult};
 
@@ -16,17 +17,19 @@ use crate::{
     },
 };
 
-/// The bit mask that selects all 62 groups of thread delays in one grouping. The `left-out` knobs hold no more bits.
+/// The bit mask that selects all 62 groups into which `shrink` divides a plan's thread delays. The `left-out` plan
+/// settings, which list the groups to skip, hold no more bits.
 const ALL_GROUPS: u64 = (1 << 62) - 1;
 
-/// The largest seed that fits in the `delay-seed` knob. The delays of a plan with a larger seed cannot be shrunk.
+/// The largest seed that fits in the plan's `delay-seed` setting, which records the seed whose delays `shrink` removed.
+/// The delays of a plan with a larger seed cannot be shrunk.
 const DELAY_SEED_MAX: u64 = 1 << 62;
 
 /// Returns variants of a failing plan that skip some of the thread delays and stalls that occurred in its run.
 ///
-/// A race often needs two stalls, which may fall into different halves, so plain bisection is not enough. The
-/// candidates first keep only a half or a quarter of the groups, and then drop ever smaller parts, down to single
-/// groups.
+/// A race often needs two stalls, which may fall into different halves, so plain bisection is not enough. The delays
+/// are divided into groups. The candidates first keep only a half or a quarter of those groups, and then drop ever
+/// smaller parts, down to single groups.
 pub fn fewer_delays(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candidate> {
     let notes = used::RunNotes::from_result(result);
     let delay_count = notes.delays;
@@ -81,8 +84,8 @@ fn subsets_to_try(groups: u64) -> Vec<u64> {
 }
 
 /// Whether the shrink candidate `smaller` still skips exactly the thread delays that `original` skips, or has no delays
-/// at all. The generic shrinker resets knobs to their defaults, which would bring all the skipped delays back.
-pub fn restores_no_delays(smaller: &Plan<Installed>, original: &Plan<Installed>) -> bool {
+/// at all. The generic shrinker resets plan settings to their defaults, which would bring all the skipped delays back.
+pub fn keeps_delays_skipped(smaller: &Plan<Installed>, original: &Plan<Installed>) -> bool {
     let has_call_delays = smaller.knobs.get(knobs::DELAY).0 > 0 && smaller.knobs.get(knobs::DELAY_PERCENT) > 0;
     let has_stalls = smaller.knobs.get(knobs::STALL).0 > 0;
     if !has_call_delays && !has_stalls {
@@ -94,8 +97,8 @@ pub fn restores_no_delays(smaller: &Plan<Installed>, original: &Plan<Installed>)
 
 /// Returns the plan with another seed, for `confirm` to check a fix with.
 ///
-/// For a test without a system, three out of four seeds also get longer or newly generated delays. Otherwise, merely
-/// lengthening a sleep in the test could outlast the plan's own delays, and pass as a fix.
+/// For a test that does not run against a cluster, three out of four seeds also get longer or newly generated delays.
+/// Otherwise, merely lengthening a sleep in the test could outlast the plan's own delays, and pass as a fix.
 pub fn with_other_seed(plan: Plan<Installed>, seed: u64) -> Plan<Installed> {
     let mut plan = Plan { seed, ..plan };
     let Some(delay_max) = plan.setup.standalone_test().map(|test| test.delay) else { return plan };
@@ -104,6 +107,7 @@ pub fn with_other_seed(plan: Plan<Installed>, seed: u64) -> Plan<Installed> {
         return plan;
     }
 
+    // Even seeds lengthen the plan's own delays, if it has any. All remaining cases generate new delays.
     if seed.is_multiple_of(2) && plan.knobs.get(knobs::DELAY_PERCENT) > 0 {
         plan.knobs.set(knobs::DELAY, delay_max.max(plan.knobs.get(knobs::DELAY)));
         if plan.knobs.get(knobs::SYNC_TIME).0 > 0 && seed.is_multiple_of(4) {

@@ -17,11 +17,12 @@ use crate::{
     },
 };
 
-/// The number of seeds, besides the plan's own, with which `shrink` tries each subset of a plan's `hold` steps.
+/// The number of seeds, besides the plan's own, with which `shrink` tries each subset of a plan's `hold` steps, which
+/// suspend one thread at a function.
 const OTHER_SEED_COUNT: usize = 4;
 
-/// Returns variants of a failing plan that keep only some of its `hold` steps at functions, the most promising first.
-/// Returns none if the plan has fewer than two such steps.
+/// Returns variants of a failing plan that keep only some of its `hold` steps, which suspend one thread at a function.
+/// The most promising variant comes first. Returns none if the plan has fewer than two such steps.
 pub fn fewer_holds(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candidate> {
     let is_function_hold = |position: &usize| {
         let step = &plan.steps[*position];
@@ -62,7 +63,8 @@ pub fn fewer_holds(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candidate>
     candidates
 }
 
-/// Returns the longest time for which one of the plan's `hold` steps suspends a thread.
+/// Returns the longest time for which one of the plan's `hold` steps suspends a thread, or `None` if it has no such
+/// step.
 ///
 /// `shrink` must not increase this by resetting a duration to its default. A longer hold could cause the same failure
 /// for a different reason, by triggering a timeout.

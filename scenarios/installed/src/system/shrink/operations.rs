@@ -27,7 +27,8 @@ const QUOTED_WORDS_MAX: usize = 40;
 /// The maximum number of shrink candidates that keep only the operations with one rare word from the failure.
 const RARE_WORD_CANDIDATES_MAX: usize = 3;
 
-/// Returns variants of a failing plan with fewer or simpler operations in its `apply` and `begin` steps.
+/// Returns variants of a failing plan with fewer or simpler operations, such as database commands, in the `apply` and
+/// `begin` steps that send them.
 ///
 /// Targeted guesses come first. The remaining candidates each remove one half of the operations, then one quarter, and
 /// so on.
@@ -103,8 +104,8 @@ fn truncate_after_failure(plan: &Plan<Installed>, result: &RunResult) -> Option<
     Some(("without the steps after the failure".to_owned(), Plan { steps, ..plan.clone() }))
 }
 
-/// Returns a copy of the plan with only the operations for whose index, counted across all steps, `should_keep` returns
-/// true. Removes the `apply` and `begin` steps that have no operation left.
+/// Returns a copy of the plan with only the operations that `should_keep` selects. It receives each operation's index,
+/// counted across all steps. Removes the `apply` and `begin` steps that have no operation left.
 fn retain_operations(plan: &Plan<Installed>, should_keep: impl Fn(usize) -> bool) -> Plan<Installed> {
     let mut next_index = 0;
     let mut keep_next = || {

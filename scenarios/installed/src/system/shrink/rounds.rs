@@ -14,12 +14,12 @@ use crate::{
     spec::{Installed, steps::StepKind},
 };
 
-/// The number of seeds, besides the plan's own, with which `shrink` tries the failing round alone. Without the earlier
-/// rounds, its timing is completely different.
+/// The number of seeds, besides the plan's own, with which `shrink` tries the failing round (a group of steps that ends
+/// with a `check`) alone. Without the earlier rounds, its timing is completely different.
 const OTHER_SEED_COUNT: usize = 2;
 
-/// The `run` command retries a plan's failing round alone only if the plan has at least this many `check` steps. Plans
-/// with a few long rounds stay below this.
+/// If a failing plan has at least this many rounds (groups of steps that end with a `check`), the `run` command retries
+/// the failing round alone. Plans that consist of a few lengthy rounds stay below this.
 const CHECK_STEPS_MIN: usize = 6;
 
 /// Returns variants of a failing plan with fewer rounds (groups of steps that end with a `check`). They keep the
@@ -58,8 +58,8 @@ pub fn fewer_rounds(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candidate
     candidates
 }
 
-/// For a failing plan with many rounds of faults, returns a plan with only the round in which it failed. Returns `None`
-/// if the plan has fewer than [`CHECK_STEPS_MIN`] rounds, or if no fault took effect.
+/// For a failing plan with many rounds (groups of steps that end with a `check`), returns a plan with only the round in
+/// which it failed. Returns `None` if the plan has fewer than [`CHECK_STEPS_MIN`] rounds, or if no fault took effect.
 pub fn failing_round(plan: &Plan<Installed>, result: &RunResult) -> Option<Plan<Installed>> {
     let kinds = step_kinds(plan);
     let check_count = kinds.iter().filter(|kind| **kind == StepKind::Check).count();
@@ -75,8 +75,9 @@ fn step_kinds(plan: &Plan<Installed>) -> Vec<StepKind> {
     plan.steps.iter().map(|step| step.action.step_kind()).collect()
 }
 
-/// Returns a copy of the plan with only the steps at the `kept` positions, and without any `count` steps. It also drops
-/// the plan's triggers (the events that a pass must reach), because the steps that lead to them may be gone.
+/// Returns a copy of the plan with only the steps at the `kept` positions, and without any `count` steps, which only
+/// serve statistics. It also drops the plan's triggers (the events that a pass must reach), because the steps that lead
+/// to them may be gone.
 fn keep_steps(plan: &Plan<Installed>, kept: Range<usize>) -> Plan<Installed> {
     let mut smaller = Plan { trigger: Vec::new(), ..plan.clone() };
     for (position, step) in plan.steps.iter().enumerate().rev() {
@@ -87,8 +88,8 @@ fn keep_steps(plan: &Plan<Installed>, kept: Range<usize>) -> Plan<Installed> {
     smaller
 }
 
-/// Returns the step positions of the last round in which a fault or an admin step took effect, including its closing
-/// `check`. Returns `None` if there is no such round, or if it is the whole plan.
+/// Returns the step positions of the last round in which a fault or an admin step took effect. A round is a group of
+/// steps up to and including a `check`. Returns `None` if there is no such round, or if it is the whole plan.
 ///
 /// `kinds` are the kinds of the plan's steps, and `effective` the positions of those that took effect.
 fn last_active_round(kinds: &[StepKind], effective: &[usize]) -> Option<Range<usize>> {

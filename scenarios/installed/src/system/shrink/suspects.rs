@@ -55,8 +55,9 @@ pub fn fault_ranges(plan: &Plan<Installed>, result: &RunResult) -> Vec<Candidate
     shorter_than(plan, candidates)
 }
 
-/// Whether it makes sense to rebuild a plan from some of its faults alone, without its other steps. It does not if the
-/// plan applies operations, reads or compares state, or has a sweep, because the failure depends on those steps.
+/// Whether it makes sense to rebuild a plan from some of its faults alone, without its other steps. Returns false if
+/// the plan applies operations, reads or compares state, or has a `sweep` step (which tries many power losses), because
+/// the failure depends on those steps.
 fn can_keep_only_faults(plan: &Plan<Installed>) -> bool {
     plan.steps.iter().map(|step| step.action.step_kind()).all(|kind| !kind.is_state_step() && kind != StepKind::Sweep)
 }

@@ -7,8 +7,8 @@ use harness::{Plan, result::RunResult};
 
 use crate::{run::used, spec::Installed};
 
-/// If a `sweep` step found the run's failure, returns the plan that confirmed it, which has an ordinary power loss at
-/// the failing crash point instead of the sweep.
+/// If a `sweep` step, which tries a power loss at many points, found the run's failure, returns the plan that confirmed
+/// it. That plan replaces the sweep with an ordinary power loss at the failing point.
 pub fn with_single_power_loss(plan: &Plan<Installed>, result: &RunResult) -> Option<Plan<Installed>> {
     used::RunNotes::from_result(result).swept.map(|crash_point| crash_point.to_ordinary_plan(plan))
 }

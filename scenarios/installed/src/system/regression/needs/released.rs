@@ -13,15 +13,16 @@ pub fn names_machine_kind(kind: &str, fingerprint: &str) -> bool {
     [' ', '/'].iter().any(|separator| fingerprint.contains(&format!("{separator}{}:", normal(kind))))
 }
 
-/// Whether the site of an old plan's `CHECKER/RULE/SITE` fingerprint contains `name`, in which `*` is a wildcard. Only
-/// letters are compared, because fingerprints mask numbers and drop some punctuation.
+/// Whether the last part of an old plan's `CHECKER/RULE/SITE` fingerprint contains `name`, in which `*` is a wildcard.
+/// Only letters are compared, because fingerprints mask numbers and drop some punctuation.
 pub fn mentions_name(name: &str, fingerprint: &str) -> bool {
     let letters = |text: &str| text.chars().filter(|c| c.is_alphabetic()).collect::<String>();
     let site = fingerprint.splitn(3, '/').nth(2).unwrap_or_default();
     name.split('*').all(|part| letters(site).contains(&letters(part)))
 }
 
-/// Whether an old plan's fingerprint is about lines of the kind `line_kind` in the output of this `survives` invariant.
+/// Whether an old plan's fingerprint is about lines whose first word is `line_kind` in the output of this `survives`
+/// invariant.
 pub fn names_lines(invariant: &str, line_kind: &str, fingerprint: &str) -> bool {
     fingerprint.ends_with(&state::site(invariant, line_kind))
 }
