@@ -10,32 +10,61 @@ use crate::guest::{Bytes, Plain, Ptr};
 
 include!(concat!(env!("OUT_DIR"), "/abi.rs"));
 
-// `linux-raw-sys` lacks these constants.
+// `linux-raw-sys` lacks the following constants. They have Linux's values.
+
+/// The `arch_prctl` option that sets the GS base. It is the lowest of the four options for FS and GS.
 pub const ARCH_SET_GS: u32 = 0x1001;
+/// The `arch_prctl` option that reads the GS base. It is the highest of the four options for FS and GS.
 pub const ARCH_GET_GS: u32 = 0x1004;
+/// The `arch_prctl` option that enables `cpuid`, or makes it fault.
 pub const ARCH_SET_CPUID: u32 = 0x1012;
+/// The hardware type of an Ethernet interface.
 pub const ARPHRD_ETHER: u16 = 1;
+/// The hardware type of the loopback interface.
 pub const ARPHRD_LOOPBACK: u16 = 772;
+/// The `close_range` flag that marks the descriptors as close-on-exec instead of closing them.
 pub const CLOSE_RANGE_CLOEXEC: u32 = 4;
+/// The access mode that asks for no permission on the file itself, unlike `R_OK`, `W_OK` and `X_OK`.
+pub const F_OK: u32 = 0;
+/// The flag that makes a System V semaphore operation fail instead of blocking.
 pub const IPC_NOWAIT: u16 = 0o4000;
+/// The `semctl` and `shmctl` command that reads an object's metadata.
 pub const IPC_STAT: u32 = 2;
+/// The `recvmmsg` flag that makes the call block only for its first message.
 pub const MSG_WAITFORONE: u32 = 0x10000;
+/// The Netlink protocol with which programs such as `ss` list sockets.
 pub const NETLINK_SOCK_DIAG: u32 = 4;
+/// The size of a memory page in bytes.
 pub const PAGE_SIZE: usize = 4096;
+/// The handler value that selects a signal's default action.
 pub const SIG_DFL: usize = 0;
+/// The handler value that ignores a signal. Any higher value is the address of a function.
 pub const SIG_IGN: usize = 1;
+/// An obsolete socket type, and the highest valid one.
 pub const SOCK_PACKET: u32 = 10;
+/// The bits of the `type` argument of `socket` that hold the type. The other bits are flags.
 pub const SOCK_TYPE_MASK: u32 = 0xf;
+/// The limit to which `listen` reduces its backlog.
 pub const SOMAXCONN: u32 = 4096;
+/// The TCP state of an open connection.
 pub const TCP_ESTABLISHED: u8 = 1;
+/// The TCP state of a socket that is connecting.
 pub const TCP_SYN_SENT: u8 = 2;
+/// The TCP state after only this end stopped sending.
 pub const TCP_FIN_WAIT2: u8 = 5;
+/// The TCP state of a socket that neither has a connection nor listens.
 pub const TCP_CLOSE: u8 = 7;
+/// The TCP state after only the peer stopped sending.
 pub const TCP_CLOSE_WAIT: u8 = 8;
+/// The TCP state after the peer and then this end stopped sending.
 pub const TCP_LAST_ACK: u8 = 9;
+/// The TCP state of a listening socket.
 pub const TCP_LISTEN: u8 = 10;
+/// The UDP option that collects several writes into one datagram. The shim only stores its value.
 pub const UDP_CORK: u32 = 1;
+/// The UDP option that splits a write into datagrams of a given size. The shim only stores its value.
 pub const UDP_SEGMENT: u32 = 103;
+/// The UDP option that merges received datagrams. The shim only stores its value.
 pub const UDP_GRO: u32 = 104;
 
 /// The number of nanoseconds in a second.
@@ -69,6 +98,7 @@ macro_rules! structures {
 structures! {
     struct Timespec { tv_sec, tv_nsec: i64; }
     struct Timeval { tv_sec, tv_usec: i64; }
+    /// `struct stat`: a file's metadata.
     struct Stat {
         st_dev, st_ino, st_nlink: u64; st_mode, st_uid, st_gid, __pad0: u32; st_rdev, st_size, st_blksize, st_blocks: u64;
         st_atime, st_mtime, st_ctime: Timespec; __unused: [u64; 3];
@@ -79,11 +109,15 @@ structures! {
         stx_ino, stx_size, stx_blocks, stx_attributes_mask: u64; stx_atime, stx_btime, stx_ctime, stx_mtime: Timespec;
         stx_rdev_major, stx_rdev_minor, stx_dev_major, stx_dev_minor: u32; stx_mnt_id: u64; rest: [u64; 13];
     }
+    /// `struct statfs`: the type, size and free space of a file system.
     struct Statfs {
         f_type, f_bsize, f_blocks, f_bfree, f_bavail, f_files, f_ffree, f_fsid, f_namelen, f_frsize, f_flags: u64;
         f_spare: [u64; 4];
     }
+    /// The header of an ELF file. Only the entry point and the location of the program headers have fields of their
+    /// own.
     struct Elf64Ehdr { e_ident: [u8; 24]; e_entry, e_phoff: usize; e_shoff: [u8; 16]; e_phnum: u16; rest: [u16; 3]; }
+    /// An ELF program header, which describes one segment of an executable.
     struct Elf64Phdr { p_type, p_flags: u32; p_offset, p_vaddr, p_paddr, p_filesz, p_memsz, p_align: usize; }
     /// The header of the ring buffer from which a program reads Linux AIO completions. [`IoEvent`]s follow it.
     struct AioRing { id, nr, head, tail, magic, compat_features, incompat_features, header_length: u32; }
@@ -92,20 +126,30 @@ structures! {
         aio_data: u64; aio_key, aio_rw_flags: u32; aio_lio_opcode, aio_reqprio: u16; aio_fildes: i32; aio_buf: Bytes;
         aio_offset, aio_reserved2: i64; aio_flags: u32; aio_resfd: i32;
     }
+    /// `struct io_event`: the completion of one Linux AIO request.
     struct IoEvent { data: u64; obj, res, res2: usize; }
     struct Pollfd { fd: i32; events, revents: u16; }
+    /// `struct rlimit`: the soft and the hard limit on a resource.
     struct Rlimit { rlim_cur, rlim_max: usize; }
+    /// `struct rusage`: the CPU time and peak memory that `getrusage` reports.
     struct Rusage { ru_utime, ru_stime: Timeval; ru_maxrss: u64; rest: [u64; 13]; }
+    /// `struct sysinfo`: the uptime, load and memory of a machine.
     struct Sysinfo { uptime: u64; loads: [u64; 3]; totalram, freeram: u64; rest: [u64; 7]; mem_unit, _f: u32; }
+    /// `struct utsname`: the host name and kernel version that `uname` reports.
     struct Utsname { sysname, nodename, release, version, machine, domainname: [u8; 65]; }
+    /// `struct shmid_ds`: the metadata of a System V shared memory segment, of which the shim needs only the size.
     struct ShmidDs { shm_perm: [u64; 6]; shm_segsz: usize; rest: [u64; 7]; }
+    /// `struct sembuf`: one operation on a System V semaphore.
     struct Sembuf { sem_num, sem_op, sem_flg: u16; }
+    /// `struct robust_list_head`: the start of the list of robust mutexes that a thread holds.
     struct RobustListHead { list: Ptr<RobustListHead>; futex_offset, list_op_pending: usize; }
+    /// `struct clone_args`: the parameters of `clone3`.
     struct CloneArgs {
         flags, pidfd: u64; child_tid, parent_tid: Ptr<u32>; exit_signal: u64; stack, stack_size, tls: usize;
         set_tid: Ptr<u32>; set_tid_size, cgroup: u64;
     }
 
+    /// The kernel's `struct sigaction`, whose field order differs from that of the C library's.
     struct Sigaction { sa_handler: usize; sa_flags: u64; sa_restorer: usize; sa_mask: u64; }
     /// `siginfo_t`. For most values of `si_code`, `details` holds the sender's PID and UID, and `value` holds either
     /// `si_value` or a child's status.
@@ -125,10 +169,12 @@ structures! {
     /// `struct rt_sigframe`: the data that the kernel pushes for a signal handler. `pretcode` is the return address.
     struct Frame { pretcode: usize; uc: Context; info: Siginfo; }
 
+    /// `struct msghdr`: the address, buffers and control messages of `sendmsg` and `recvmsg`.
     struct Msghdr {
         msg_name: Ptr<u8>; msg_namelen, __pad0: u32; msg_iov: Ptr<Bytes>; msg_iovlen: usize; msg_control: Bytes;
         msg_flags, __pad1: u32;
     }
+    /// `struct mmsghdr`: one message of `sendmmsg` or `recvmmsg`, and the number of bytes transferred.
     struct Mmsghdr { msg_hdr: Msghdr; msg_len, __pad0: u32; }
     /// An `SCM_RIGHTS` control message (`struct cmsghdr`) that passes exactly one file descriptor.
     struct ScmRights { cmsg_len: usize; cmsg_level, cmsg_type, fd, __pad0: i32; }
@@ -136,15 +182,20 @@ structures! {
     struct SockaddrIn6 { sin6_family: u16; sin6_port: [u8; 2]; sin6_flowinfo: u32; sin6_addr: [u8; 16]; sin6_scope_id: u32; }
     struct SockaddrNl { nl_family, nl_pad: u16; nl_pid, nl_groups: u32; }
     struct SockaddrUn { sun_family: u16; sun_path: [u8; 108]; }
+    /// `struct ucred`: the process at the other end of a Unix socket, as `SO_PEERCRED` reports it.
     struct Ucred { pid, uid, gid: u32; }
+    /// `struct ifreq`: the name of a network interface, and the value that an `ioctl` request reads.
     struct Ifreq { ifr_name: [u8; IFNAMSIZ]; ifr_ifru: [u8; 24]; }
+    /// `struct ifconf`: the buffer into which `SIOCGIFCONF` lists the network interfaces.
     struct Ifconf { ifc_len, __pad0: u32; ifc_req: Ptr<Ifreq>; }
     /// `struct tcp_info`, with the size that it has in Linux 6.1.
     struct TcpInfo {
         tcpi_state: u8; details: [u8; 7]; tcpi_rto, tcpi_ato, tcpi_snd_mss, tcpi_rcv_mss, tcpi_unacked, tcpi_sacked: u32;
         counts: [u32; 9]; tcpi_rtt, tcpi_rttvar, tcpi_snd_ssthresh, tcpi_snd_cwnd, tcpi_advmss: u32; rest: [u32; 36];
     }
+    /// `struct sock_filter`: one BPF instruction of a seccomp filter.
     struct SockFilter { code: u16; jt, jf: u8; k: u32; }
+    /// `struct sock_fprog`: the BPF program of a seccomp filter.
     struct SockFprog { len: usize; filter: Ptr<SockFilter>; }
 }
 
@@ -182,6 +233,7 @@ impl Timeval {
         Self { tv_sec, tv_usec: tv_nsec / 1000 }
     }
 
+    /// Converts to a [`Timespec`] without validation, so that [`Timespec::checked_ns`] still rejects a malformed value.
     pub fn timespec(self) -> Timespec {
         Timespec { tv_sec: self.tv_sec, tv_nsec: self.tv_usec.saturating_mul(1000) }
     }

@@ -121,7 +121,7 @@ impl<T: Word> Word for Result<T> {
 
 /// A function that handles a system call. `Parameters` is the tuple of its parameter types after the task.
 pub trait Handler<Parameters> {
-    /// Decodes the task's argument registers, and calls the function with them.
+    /// Decodes the task's argument registers, and calls the function with them. Returns the system call's result.
     fn answer(self, task: &mut Task) -> Result;
 }
 

@@ -2,8 +2,8 @@
 //! for that function.
 //!
 //! The harness lists the functions in `Breakpoints::points`, and a `point` in this module is an index into that table.
-//! A *watch* is a plan step that waits for a function. When one is due, the thread yields to the harness, which may
-//! *hold* it, that is, suspend it while the other threads keep running.
+//! A *watch* is a plan step that waits for a function. At the entry that a watch is waiting for, the thread yields to
+//! the harness. The harness may then *hold* the thread, that is, suspend it while the other threads keep running.
 //!
 //! An entry that no step is waiting for takes no simulated time and uses no random numbers. To continue, the shim
 //! restores the original instruction. If the breakpoint is still needed, it single-steps that instruction and puts the
@@ -129,8 +129,8 @@ impl CodeMapping {
         (self.point_range().contains(&point) && offset < self.length).then(|| self.address + offset)
     }
 
-    /// Writes `int3` at each function in this mapping that currently needs a breakpoint. If there is any, the mapping
-    /// is left writable.
+    /// Writes `int3` at each function in this mapping that currently needs a breakpoint. If any function does, the
+    /// mapping is left writable.
     fn set_breakpoints(&self, task: &Task) {
         let needed = self.point_range().filter(|point| is_needed(task, *point));
         let mut addresses = needed.filter_map(|point| self.entry_address(task, point)).peekable();
@@ -158,7 +158,7 @@ pub fn write_code_byte(address: usize, byte: u8) {
 }
 
 /// Whether function number `point` needs a breakpoint in this process: its entries are still being counted, a plan step
-/// is waiting for it on this machine, or a goroutine is held there.
+/// is waiting for it on this machine, or a goroutine is suspended at its entry.
 fn is_needed(task: &Task, point: usize) -> bool {
     let breakpoints = &task.breakpoints;
     if breakpoints.counts_next_entry(point) {
@@ -174,7 +174,7 @@ fn is_needed(task: &Task, point: usize) -> bool {
 /// Registers a new private, executable mapping of a file, and sets the function breakpoints that it needs. Does nothing
 /// unless breakpoints are enabled on this machine.
 ///
-/// `key` identifies the file. The first time that a run maps it, the harness reads its functions through `fd`.
+/// `key` identifies the file. The first time that a run maps the file, the harness reads its functions through `fd`.
 pub fn add_mapping(task: &mut Task, key: Key, fd: Fd, range: Bytes, file_offset: usize, protection: u32) {
     let is_enabled = task.breakpoints.hosts >> task.kernel.schedule.host() & 1 != 0;
     if !is_enabled {
@@ -241,8 +241,8 @@ fn function_at(task: &Task, address: usize) -> Option<usize> {
     Some(mapping.points[0] + index)
 }
 
-/// Handles an `int3` trap at one of the shim's breakpoints: a stall point, a function entry or an awaited return
-/// address. Returns false if the `int3` is the program's own.
+/// Handles an `int3` trap at one of the shim's breakpoints. These are at instructions where threads stall, at function
+/// entries, and at the return addresses that plan steps wait for. Returns false if the `int3` is the program's own.
 pub fn on_trap(task: &mut Task) -> bool {
     // The trap leaves `rip` just after the one-byte `int3`.
     let address = task.context().registers.rip - 1;
@@ -261,7 +261,7 @@ pub fn on_trap(task: &mut Task) -> bool {
     // A stall point can also be a function entry or an awaited return address.
     on_function_trap(task, address);
     if !task.local.breakpoints.is_stepping() && stall_points::find(task, address) == Some(stall_point) {
-        write_code_byte(address, task.places.points[stall_point].byte);
+        write_code_byte(address, task.stall_points.points[stall_point].byte);
         if stall_points::is_needed(task, stall_point) {
             step_over(task, address);
         }
@@ -269,8 +269,8 @@ pub fn on_trap(task: &mut Task) -> bool {
     true
 }
 
-/// Handles a breakpoint at a function's entry or at an awaited return address, and prepares the thread to execute the
-/// original instruction. Returns false if `address` is neither.
+/// Handles a breakpoint at a function's entry, or at a return address that a plan step is waiting for. Then prepares
+/// the thread to execute the original instruction. Returns false if `address` is neither.
 fn on_function_trap(task: &mut Task, address: usize) -> bool {
     let Some(point) = function_at(task, address) else { return returns::on_trap(task, address) };
     task.context().registers.rip = address;

@@ -11,7 +11,7 @@ use crate::{calls, prelude::*};
 
 /// The number of idle (failed or read-only) system calls after which a process that never blocks is slowed down.
 ///
-/// It is higher than the per-thread threshold in `spins`, whose waits reset this count.
+/// It is higher than the per-thread threshold in `spins`. The waits that `spins` forces reset the process's count.
 const IDLE_CALLS_THRESHOLD: u64 = 512;
 
 /// Tracks how long a process has been running without blocking or making progress, to decide when to slow it down.
@@ -19,8 +19,8 @@ pub struct BusyState {
     /// The number of system calls that failed or only queried state, since the process last blocked or made a call with
     /// an external effect.
     idle_calls: u64,
-    /// The number of its threads that this module has put to sleep. Such a sleep stands for computation, so it does not
-    /// count as blocking.
+    /// The number of the process's threads that this module has put to sleep. Such a sleep stands for computation, so
+    /// it does not count as blocking.
     throttled_threads: u32,
     /// The number of clock reads until the next simulated computation delay, or zero if none is scheduled.
     clock_reads_until_delay: usize,
@@ -87,11 +87,12 @@ pub fn on_wait(task: &mut Task, until_ns: u64) {
     }
 }
 
-/// Arranges one delay for each idle system call beyond [`IDLE_CALLS_THRESHOLD`].
+/// Slows down a process that never blocks, with one delay for each idle (failed or read-only) system call beyond
+/// [`IDLE_CALLS_THRESHOLD`].
 ///
-/// The seed decides whether the delay happens in this call or at one of the next clock reads. The position has to vary,
-/// because Go polls only while it has stopped the world, and its monitor thread preempts nothing if it always wakes up
-/// then.
+/// The seed decides whether the delay happens in this call or at one of the next clock reads. The position has to vary
+/// because of Go, which polls only while it has stopped the world. If Go's monitor thread always woke up during that
+/// pause, it would never preempt a goroutine.
 fn schedule_delay(task: &mut Task) {
     /// The number of possible positions for a delay: this call, or one of the next 15 clock reads.
     const POSITIONS: usize = 16;
@@ -121,7 +122,9 @@ pub fn on_clock_read(task: &mut Task) {
 ///
 /// The thread sleeps instead of just advancing the clock, so that other machines can use that time.
 fn simulate_computation(task: &mut Task) {
+    /// How much longer the delay gets with each idle system call beyond the threshold.
     const DELAY_NS_PER_CALL: u64 = 8_000;
+    /// The longest delay between two system calls of a busy process.
     const DELAY_NS_MAX: u64 = 1_000_000;
     let excess_calls = task.local.busy.idle_calls.saturating_sub(IDLE_CALLS_THRESHOLD);
     throttle(task, (excess_calls * DELAY_NS_PER_CALL).min(DELAY_NS_MAX));

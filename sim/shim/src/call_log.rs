@@ -13,10 +13,11 @@ use crate::{
     prelude::*,
 };
 
-/// The number of data bytes that a transcript line shows for one system call. The rest is summarised by a hash.
+/// The number of data bytes that the transcript (the text log of all system calls) shows for one call. The rest is
+/// summarised by a hash.
 const SHOWN_DATA_BYTES: usize = 4096;
 
-/// The number of bytes of a path argument that a transcript line shows.
+/// The number of bytes of a path argument that the transcript (the text log of all system calls) shows.
 const SHOWN_PATH_BYTES: usize = 512;
 
 /// The directories whose contents exist only inside a simulated machine. A path through them can reach a host file only
@@ -32,8 +33,8 @@ pub fn note_opened(task: &mut Task, fd: Fd, path: &[u8]) {
 /// Adds the open file `fd` to the list of files that the run used, if it is a regular file that belongs to the host or
 /// lies in a directory that the harness watches. Does nothing outside a cluster.
 ///
-/// Returns a host file's index in the list if the harness has labelled the running program, to track its files
-/// separately.
+/// Returns a host file's index in the list if the harness tracks the running program's files separately, by giving it a
+/// label; see `kernel::used`. Returns `None` otherwise.
 fn add_used_file(task: &mut Task, fd: Fd, path: &[u8]) -> Option<u32> {
     if !task.kernel.settings.cluster {
         return None;
@@ -71,7 +72,8 @@ fn resolve_path(fd: Fd, buffer: &mut [u8]) -> usize {
 /// Adds the executable that the program is about to pass to `execve` to the list of host files that the run depends on.
 /// The real kernel opens that file itself, so [`note_opened`] would not see it.
 ///
-/// If the harness has labelled the program, this also adds the file to the process's history of executed files.
+/// If the harness tracks this program's files separately, this also adds the file to the process's history of executed
+/// files.
 #[inline(never)]
 pub fn note_executed(task: &mut Task, path: Ptr<u8>) {
     let Ok(fd) = real::open(AT_FDCWD, path, O_PATH, 0) else { return };
@@ -82,8 +84,8 @@ pub fn note_executed(task: &mut Task, path: Ptr<u8>) {
     real::close(fd);
 }
 
-/// Starts a transcript line with the simulated time, the machine's name, and the thread's name and ID, followed by
-/// `text`. If the transcript buffer is nearly full, it first has the harness empty it.
+/// Starts a line of the transcript (the text log of all system calls) with the simulated time, the machine's name, and
+/// the thread's name and ID, followed by `text`. If the buffer is nearly full, the harness is first asked to empty it.
 fn begin_line(task: &mut Task, text: fmt::Arguments<'_>) {
     if task.transcript.is_full() {
         turn::ask_harness(task, TRANSCRIBES);
@@ -97,7 +99,8 @@ fn begin_line(task: &mut Task, text: fmt::Arguments<'_>) {
     let _ = write!(task.transcript, "{tv_sec}.{tv_nsec:09} {host} {name} {tid}: {text}");
 }
 
-/// If the harness asked for a transcript, adds a line that says where the running thread yields in a busy-wait loop.
+/// If the harness asked for a transcript (a text log of all system calls), adds a line that says where the running
+/// thread yields in a busy-wait loop.
 pub fn transcribe_spin(task: &mut Task) {
     if task.transcript.is_wanted {
         let address = task.context().registers.rip;
@@ -105,8 +108,8 @@ pub fn transcribe_spin(task: &mut Task) {
     }
 }
 
-/// Writes the transcript line for the system call that just ended: its name, its path argument if any, and its result.
-/// Any data that it read or wrote follows after a tab.
+/// Adds the system call that just ended to the transcript, the text log for comparing runs. The line has the call's
+/// name, its path argument if any, and its result. Any data that it read or wrote follows after a tab.
 #[inline(never)]
 pub fn transcribe(task: &mut Task, result: Result) {
     let name = call::name(task.number());

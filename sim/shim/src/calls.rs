@@ -186,6 +186,7 @@ impl CallSet {
         Self(bits)
     }
 
+    /// Returns whether the system call with this number is in the set.
     pub fn contains(&self, number: usize) -> bool {
         self.0.get(number / 64).is_some_and(|bits| bits >> (number % 64) & 1 != 0)
     }
@@ -206,7 +207,7 @@ pub fn handle_syscall(task: &mut Task) -> usize {
     let settings = &task.kernel.settings;
     let schedule = &task.kernel.schedule;
     if schedule.calls > settings.calls_max || schedule.now_ns > settings.until_ns {
-        turn::end_run(task, End::TooLong, [0; 3]);
+        turn::end_run(task, End::TooLong, turn::NO_DETAILS);
     }
     if task.lookups.began_ns != 0 {
         lookups::note_call(task);
@@ -261,7 +262,7 @@ fn add_to_trace(task: &mut Task, result: Result) {
     }
 }
 
-/// Notes an error, such as `EROFS`, that a test under `reenact test` may get only because it is isolated from the host.
+/// Notes an error, such as `EROFS`, that may have occurred only because `reenact test` isolates the test from the host.
 /// The harness reads these errors to explain a failure. Errors on other machines are ignored.
 fn note_isolation_error(task: &mut Task, error: Errno) {
     let host = task.schedule().host();
@@ -297,8 +298,8 @@ fn ignore(_: &mut Task) -> Result<()> {
 
 /// Handles a system call, or a form of one, that the shim does not implement; see [`Support::Missing`].
 ///
-/// In a lenient run, such as a cluster's, the call is reported to the harness and fails with `error`. Otherwise the run
-/// ends.
+/// If the run tolerates such calls (`Settings::lenient`), as a cluster does, the call is reported to the harness and
+/// fails with `error`. Otherwise the run ends.
 fn report_missing(task: &mut Task, error: Errno) -> Result {
     let [first, second, ..] = task.arguments();
     if !task.kernel.settings.lenient {

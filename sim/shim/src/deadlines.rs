@@ -16,12 +16,13 @@ use crate::{
     stalls,
 };
 
-/// The shortest timed wait for which other threads are stalled past its deadline. Language runtimes make many shorter
-/// waits, and ordinary stalls already outlast those.
+/// Other threads are stalled past the deadline of a timed wait only if that wait is at least this long. Language
+/// runtimes make many shorter waits, and ordinary stalls already outlast those.
 const WAIT_NS_MIN: u64 = 900_000;
 
-/// How long other threads stay stalled after a timed wait expires, so that the waiting thread runs first. It is capped
-/// at the length of the wait. This is long enough for Python to take the interpreter lock from a stalled thread.
+/// How long other threads stay stalled after a timed wait expires, so that the waiting thread runs first. The margin is
+/// capped at the length of the wait. Its full value is long enough for Python to take the interpreter lock from a
+/// stalled thread.
 const MARGIN_NS: u64 = 6_000_000;
 
 /// The chance, in percent, that a thread's first wait of a given kind is chosen for a stall or a spurious wake-up. The
@@ -40,9 +41,9 @@ pub fn maybe_start_late(task: &mut Task) {
         let now_ns = task.now_ns();
         let calls = task.kernel.schedule.calls;
         let chosen_ns = random.below(task.stalls.longest_ns);
-        let lasting_ns = task.stalls.shorten(chosen_ns, now_ns, calls);
-        stalls::stall(task, JournalEntry { duration_ns: lasting_ns, ..stalls::log_entry(task, EntryKind::Start, 0) });
-        maybe_stall_past_deadline(task, stalls::log_entry(task, EntryKind::Start, 0));
+        let duration_ns = task.stalls.shorten(chosen_ns, now_ns, calls);
+        stalls::stall(task, JournalEntry { duration_ns, ..stalls::journal_entry(task, EntryKind::Start, 0) });
+        maybe_stall_past_deadline(task, stalls::journal_entry(task, EntryKind::Start, 0));
     }
 }
 
@@ -89,8 +90,9 @@ pub fn maybe_stall_past_deadline(task: &mut Task, here: JournalEntry) {
     }
 }
 
-/// Decides whether the running thread's futex wait returns immediately without a wake-up, and logs it if so. Both Linux
-/// and condition variables allow such spurious wake-ups, so programs must tolerate them.
+/// Returns whether the running thread's futex wait must return immediately without a wake-up, and adds that to the
+/// stall journal if so. Both Linux and condition variables allow such spurious wake-ups, so programs must tolerate
+/// them.
 pub fn wakes_spuriously(task: &mut Task) -> bool {
     if !stalls::are_enabled(task) || !task.kernel.settings.seed.is_multiple_of(SPURIOUS_SEEDS_ONE_IN) {
         return false;
@@ -98,14 +100,15 @@ pub fn wakes_spuriously(task: &mut Task) -> bool {
     let is_chosen =
         choose_wait(task, wait_call_number(__NR_futex, 0)).is_some_and(|seed| task.delays.admit(seed, seed));
     if is_chosen {
-        // A stall of length zero puts the wake-up in the stall log.
-        stalls::stall(task, stalls::log_entry(task, EntryKind::SpuriousWakeUp, 0));
+        // A stall of length zero puts the wake-up in the stall journal.
+        stalls::stall(task, stalls::journal_entry(task, EntryKind::SpuriousWakeUp, 0));
     }
     is_chosen
 }
 
 /// Counts one wait of the given kind for the running thread, and decides whether to perturb it. The chance falls as the
-/// count grows. If the wait is chosen, returns a seed for further decisions about it.
+/// count grows. If the wait is chosen, returns a seed for further decisions about it. `wait_kind` comes from
+/// [`wait_call_number`].
 fn choose_wait(task: &mut Task, wait_kind: usize) -> Option<u64> {
     let seed = task.kernel.settings.seed;
     let slot = task.schedule().holder;

@@ -95,8 +95,9 @@ pub fn is_machine_exempt(task: &Task) -> bool {
     task.delays.spared_hosts >> task.kernel.schedule.host() & 1 != 0
 }
 
-/// Chooses how many nanoseconds to delay the running thread after `call`, and records the delay. Returns zero for none.
-/// `call` is a system call number, or a pseudo-number for a mutex unlock.
+/// Chooses how many nanoseconds to delay the running thread after `call`, and reports the delay to the harness. Returns
+/// zero for no delay. The caller does the sleeping. `call` is a system call number, or a pseudo-number for a mutex
+/// unlock.
 fn choose_delay(task: &mut Task, call: usize) -> u64 {
     if task.delays.longest_ns == 0 || is_machine_exempt(task) {
         return 0;
@@ -117,5 +118,5 @@ fn record_delay(task: &mut Task, call: usize, delay_ns: u64) {
     let name = real::until_nul(&padded_name);
     let mut buffer = [0_u8; 48];
     let numbers = real::format(&mut buffer, format_args!("{call} {delay_ns} ")).to_bytes();
-    record::push_without_mmap_check(task, Kind::Note, [0; 3], &[DELAYED.as_bytes(), numbers, name]);
+    record::push_without_mmap_check(task, Kind::Note, record::NO_FIELDS, &[DELAYED.as_bytes(), numbers, name]);
 }

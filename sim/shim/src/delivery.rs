@@ -58,12 +58,13 @@ pub fn deliver(task: &mut Task) -> Option<bool> {
 /// As on Linux, handlers see `rip` pointing at the `syscall` instruction. musl relies on that to cancel a thread: its
 /// handler looks for this address and replaces it. The call does not restart if a handler changes `rip`.
 pub fn deliver_before_restart(task: &mut Task) -> Option<bool> {
+    /// The length of the `syscall` instruction.
     const SYSCALL_BYTES: usize = 2;
     deliver_with_rewind(task, SYSCALL_BYTES)
 }
 
 /// Delivers all pending, unblocked signals, with the program's `rip` moved back by `rewind_bytes` while each handler
-/// runs. If the process is stopped, it first waits for it to continue.
+/// runs. If the process is stopped, the thread first waits until it is continued.
 ///
 /// Returns `None` if no handler ran, and otherwise whether an interrupted system call may restart.
 fn deliver_with_rewind(task: &mut Task, rewind_bytes: usize) -> Option<bool> {
@@ -181,8 +182,8 @@ pub fn set_action(task: &mut Task, signal: u32, action: Sigaction) {
     }
 }
 
-/// Moves the signals in the bit set `signals` that the model has queued for this thread into the real kernel. They stay
-/// pending there, where the shim, `signalfd` and `sigwait` can dequeue them.
+/// Hands signals that the model generated for this thread, such as a timer's, to the real kernel. Only those in the bit
+/// set `signals` are moved. They stay pending there, where the shim, `signalfd` and `sigwait` can dequeue them.
 pub fn queue_in_real_kernel(task: &mut Task, signals: u64) {
     // Exclude `SIGKILL`, because the real kernel would kill this thread before it could let another one run.
     while let Some(notice @ Notice { thread, signal, .. }) = task.schedule().take_notice(signals & !bit(SIGKILL)) {
@@ -267,7 +268,12 @@ fn record_death(task: &mut Task, signal: u32) {
     let digits = [b'0' + (signal / 10) as u8, b'0' + (signal % 10) as u8, b' '];
     let function = crashed_function(task, signal, &mut name_buffer);
     let executable = real::readlink(c"/proc/self/exe", &mut path_buffer);
-    record::push_without_mmap_check(task, Kind::Note, [0; 3], &[DIED.as_bytes(), &digits, executable, b"\0", function]);
+    record::push_without_mmap_check(
+        task,
+        Kind::Note,
+        record::NO_FIELDS,
+        &[DIED.as_bytes(), &digits, executable, b"\0", function],
+    );
 }
 
 /// Asks the harness for the name of the function in which this process crashed, and copies it into `buffer`. The result

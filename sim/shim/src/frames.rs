@@ -48,7 +48,7 @@ pub struct ThreadState {
     /// stalls.
     pub is_new: bool,
     /// A stall that starts once the thread has released Python's global interpreter lock. There is none if its
-    /// `lasting_ns` is zero.
+    /// `duration_ns` is zero.
     pub deferred_stall: JournalEntry,
 }
 
@@ -73,8 +73,8 @@ struct NestedHandler {
 /// The stack pointer to which the assembly in `patches` switches when the running thread makes a patched system call.
 pub static FAST_STACK_TOP: AtomicUsize = AtomicUsize::new(0);
 
-/// Points [`FAST_STACK_TOP`] to the running thread's stack for patched system calls. One global is enough, because only
-/// one thread runs at a time.
+/// Points [`FAST_STACK_TOP`] to the running thread's stack for patched system calls, which jump into the shim without a
+/// signal. One global is enough, because only one thread runs at a time.
 pub fn activate_fast_stack(task: &mut Task) {
     FAST_STACK_TOP.store(thread_state(task).fast_stack_top, Relaxed);
 }

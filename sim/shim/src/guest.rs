@@ -26,6 +26,7 @@ unsafe extern "C" fn copy(to: *mut u8, from: *const u8, _: usize, count: usize) 
 /// If a fault happened while the shim was copying the program's memory, skips the copy instruction so that [`copy`]
 /// returns and reports the failure. Returns false for any other fault.
 pub fn recover_from_copy_fault(registers: &mut Registers) -> bool {
+    /// The length of the `rep movsb` instruction, which does the copying.
     const REP_MOVSB_BYTES: usize = 2;
     let is_copy = registers.rip == copy as *const () as usize;
     if is_copy {
@@ -138,6 +139,7 @@ impl<T> Ptr<T> {
         Ptr(if is_forged { 0 } else { address }, PhantomData)
     }
 
+    /// Returns the same address as a pointer to a `U`.
     pub fn cast<U>(self) -> Ptr<U> {
         self.field(0)
     }

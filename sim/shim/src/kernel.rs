@@ -112,7 +112,7 @@ use schedule::{Schedule, SharedThread};
 use trace::Trace;
 
 /// The address of the shim's code in every process. No other mapping has the same upper 32 address bits, so the seccomp
-/// filter needs to compare only those.
+/// filter compares only those bits to recognise the shim's own system calls.
 pub const SHIM: usize = 0x6700_0000_0000;
 
 /// The address of the [`Layout`], which starts with [`Shared`], in every simulated process.
@@ -127,7 +127,8 @@ pub const INTERRUPT: u32 = 63;
 /// The simulated time that each system call takes.
 const CALL_NS: u64 = 1_000;
 
-/// XORed into the seed of [`Kernel::random`], so that this stream differs from the others with the same seed.
+/// XORed into the run's seed for [`Kernel::random`], so that the random bytes that programs get are independent of the
+/// scheduler's choices.
 const RANDOM_BYTES_SALT: u64 = 0x6279_7465;
 
 /// The number of files that a run can create. The real file system numbers its inodes from 1 and never reuses them, so
@@ -170,7 +171,7 @@ pub struct Layout {
 /// The first part of the [`Layout`]. Its list of fields is released API, so new fields go into `Layout` instead.
 #[repr(C)]
 pub struct Shared {
-    /// For each thread slot, the futex words on which the thread sleeps until it gets the turn.
+    /// For each thread slot, the futex words on which the thread sleeps until it gets the turn (the right to run).
     pub turns: [SharedThread; schedule::THREADS],
     /// The settings, threads and counters of the run. Only the thread that has the turn may access them.
     pub kernel: Kernel,
@@ -210,18 +211,20 @@ pub struct Settings {
     pub calls_max: u64,
     /// The run ends at this simulated time.
     pub until_ns: u64,
-    /// The real device number of the file system that holds the simulated disks.
+    /// The real device number of the file system that holds the simulated disks. The shim compares `st_dev` with it to
+    /// tell whether a file is subject to power loss.
     pub disk: u64,
     /// The real device number of the file system that holds the machine's own files, such as `/tmp`.
     pub system: u64,
-    /// The inode of the notes file. Writes to it become notes in the record.
+    /// The inode of the file through which programs send messages to the harness. Each write to it becomes a
+    /// [`record::Kind::Note`].
     pub notes: u64,
     /// The inode of the file that serves as standard output.
     pub output: u64,
     /// The inode of the file that serves as `/dev/random` and `/dev/urandom`.
     pub random: u64,
-    /// Whether the run is a cluster. If so, the harness is scheduled like a thread, and the run does not end when its
-    /// first program exits.
+    /// Whether the run is a cluster, with several programs and a network. If so, the harness is scheduled like a
+    /// thread, and the run does not end when its first program exits.
     pub cluster: bool,
     /// Whether the shim speeds up system calls by patching their call sites, such as those in the C library.
     pub fast: bool,
@@ -232,10 +235,10 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Returns the number of CPUs that programs see.
+    /// Returns the number of CPUs that programs see: one in a cluster, and four otherwise.
     ///
-    /// A cluster has one, because the threads of servers then yield to each other. With more, many of them busy-wait
-    /// without making calls, which is slow to simulate, and which `spins` may not detect.
+    /// With one CPU, the threads of servers yield to each other. With more, many threads busy-wait without making
+    /// system calls. That is slow to simulate, and the `spins` module may not detect it.
     pub fn processors(&self) -> u32 {
         if self.cluster { 1 } else { 4 }
     }
@@ -245,7 +248,7 @@ impl Settings {
 #[repr(u32)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
-    /// The run did not end early.
+    /// The run is still going, or it ended normally.
     Open = 0,
     /// A program made an unsupported call. The details are its number and two of its arguments.
     Unsupported,
@@ -253,14 +256,15 @@ pub enum End {
     Deadlock,
     /// The run exceeded its limit on calls or on simulated time.
     TooLong,
-    /// The record or another fixed-size table is full. The first detail is the number of the [`full::Table`].
+    /// A fixed-size table, such as the log of file operations, is full. The first detail is the number of the
+    /// [`full::Table`].
     Full,
 }
 
 /// The simulated metadata of a file on a simulated disk.
 ///
-/// The real file system stamps files with the real clock, so programs see these times instead. They are zero for a file
-/// that has not changed since the machine booted. Such a file still has the time that the harness gave it.
+/// The real file system stamps files with the real clock, so programs see these times instead. The times are zero for a
+/// file that has not changed since the machine booted. Programs then see the real mtime, which the harness set.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, Default)]
 pub struct File {
@@ -277,7 +281,8 @@ pub struct File {
 /// The metadata of all files on the simulated disks, indexed by inode. When zeroed, it shows every file as unchanged.
 #[repr(C)]
 pub struct Files {
-    /// Whether a program has ever created a named pipe. [`Files::clear`] keeps it, because a disk survives a reboot.
+    /// Whether a program has ever created a named pipe. [`Files::clear`] keeps this flag, because a disk survives a
+    /// reboot.
     pub has_fifos: bool,
     /// One more than the highest inode of a changed file. The tables are still zero from this index on.
     inodes_used: u64,
@@ -384,13 +389,13 @@ pub struct Kernel {
     pub random: Random,
     /// The hash and the count of all calls so far.
     pub trace: Trace,
-    /// The number of bytes in use in [`Shared::record`].
+    /// The number of bytes in use in [`Shared::record`], the log of file operations and output.
     pub recorded: u64,
     /// The reason why the run ended early, if it did.
     pub end: End,
     /// The values that accompany `end`. [`End`] says what they mean.
     pub end_details: [u64; 3],
-    /// How many times a thread had to give up the turn because it was busy-waiting without making calls.
+    /// How many times a thread was made to let others run, because it was busy-waiting without making system calls.
     pub spins: u64,
     /// For each entry of [`Settings::faults`], the machine whose disk it affects.
     pub fault_hosts: [u32; fault::FAULTS],
@@ -400,7 +405,7 @@ pub struct Kernel {
     pub has_write_errors: bool,
     /// Whether any program has opened a file with `O_DIRECT`. Until one does, the shim does not check for that flag.
     pub has_direct_files: bool,
-    /// The sync latency, and the calls that the harness watches.
+    /// The sync latency, and the calls at which the harness wants to run so that it can inject a fault.
     pub pace: pace::Pace,
     /// An unused cache of the real CPU's `cpuid` results. Each `question` stays `u32::MAX`, which marks an empty entry.
     #[deprecated(note = "use `describe` of `Shared::processor`, which gives the answers that programs see")]
@@ -456,7 +461,8 @@ impl Kernel {
         }
     }
 
-    /// Returns the call and I/O counters of the running thread's machine.
+    /// Returns the call and I/O counters of the running thread's machine, or `None` if its slot or machine is out of
+    /// range.
     pub fn own_costs(&mut self) -> Option<&mut Costs> {
         let thread = self.schedule.threads.get(self.schedule.holder as usize)?;
         let process = self.schedule.processes.get(thread.process as usize)?;

@@ -17,6 +17,9 @@
 //! * The **harness** is the process that controls the simulation from outside.
 //! * The **turn** is the right to run. One thread in the whole simulation holds it at a time, and the others sleep.
 //! * A thread's **slot** is its index in the kernel model's thread table.
+//! * A **cluster** is a run with several programs and a network, as opposed to one boot of a single program.
+//! * The **record** is the log of file operations and output that the harness reads. A **note** in it is a text entry.
+//! * To **hold** a thread is to suspend it on behalf of a plan step, while the other threads keep running.
 //! * In identifiers, **`host`** means a simulated machine. In comments, "the host" is the real computer.
 //!
 //! # Modules

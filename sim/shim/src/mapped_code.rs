@@ -46,7 +46,7 @@ pub fn patch_program(task: &mut Task, entry: usize, loader_base: usize) {
     if let Some(path) = loader
         && loader_base != 0
     {
-        task.local.started.loader = path;
+        task.local.startup_paths.loader = path;
         patch_elf_file(task, path, |_| loader_base);
     }
 }

@@ -101,7 +101,7 @@ const JUMP_BYTES: usize = 5;
 /// The space reserved for each stub, the generated code that a patched instruction jumps to.
 const STUB_BYTES: usize = 64;
 
-/// The number of stubs that fit in one [`StubArea`].
+/// The number of stubs (pieces of generated code that patched instructions jump to) that fit in one [`StubArea`].
 const STUBS_PER_AREA: usize = 1024;
 
 /// The offset in a system call stub of the `cmp` instruction that was moved there from the patched site.
@@ -136,8 +136,9 @@ impl Patches {
     pub const NONE: Self = Self { areas: [StubArea { begin: 0, stub_count: 0 }; 8], signal_count: 0 };
 }
 
-/// An executable mapping that holds stubs. A stub must be within reach of a 32-bit jump from its patched site, and a
-/// program is far away from its libraries, so a process needs several areas.
+/// An executable mapping that holds stubs, the generated code that patched instructions jump to. A stub must be within
+/// reach of a 32-bit jump from its patched site, and a program is far away from its libraries, so a process needs
+/// several areas.
 #[derive(Clone, Copy)]
 struct StubArea {
     /// The address of the mapping, or zero if this entry is unused.
@@ -157,7 +158,8 @@ impl StubArea {
     }
 }
 
-/// Returns an area with space for a stub within jump range of the address `near`, and maps a new one if necessary.
+/// Returns an area with space for a stub (the code that a patch jumps to) within jump range of the address `near`. Maps
+/// a new area if necessary, and returns `None` if that fails.
 fn area_near(areas: &mut [StubArea], near: usize) -> Option<&mut StubArea> {
     if let Some(position) = areas.iter().position(|area| area.has_room_near(near)) {
         return Some(&mut areas[position]);
@@ -181,7 +183,8 @@ fn area_near(areas: &mut [StubArea], near: usize) -> Option<&mut StubArea> {
     Some(area)
 }
 
-/// Reserves space for one stub within jump range of the address `near`, and returns its address.
+/// Reserves space for one stub (the code that a patch jumps to) within jump range of the address `near`. Returns its
+/// address, or `None` if there is no such space.
 fn allocate_stub(areas: &mut [StubArea], near: usize) -> Option<Ptr<u8>> {
     let area = area_near(areas, near)?;
     area.stub_count += 1;
@@ -201,8 +204,8 @@ fn encode_jump(from: Ptr<u8>, to: Ptr<u8>) -> [u8; JUMP_BYTES] {
     [JUMP_OPCODE, a, b, c, d]
 }
 
-/// Patches the site of the current system call to use the fast path, if that is possible and worthwhile. Returns `None`
-/// if it left the site unchanged.
+/// Replaces the current system call's `syscall` instruction with a jump into the shim, so that later calls from there
+/// avoid a signal. Does so only if that is possible and worthwhile. Returns `None` if it left the site unchanged.
 pub fn patch_call_site(task: &mut Task) -> Option<()> {
     if !calls::FAST.contains(task.number()) {
         return None;
@@ -231,8 +234,8 @@ pub fn patch_call_site(task: &mut Task) -> Option<()> {
     divert(task, site, code.len(), &parts)
 }
 
-/// If the `syscall` at `site` is one of the [`GO_CALLS`], replaces the `mov eax, NUMBER` before it with a jump to the
-/// fast path.
+/// If the `syscall` at `site` is one of the [`GO_CALLS`], replaces the `mov eax, NUMBER` before it with a jump into the
+/// shim, which avoids a signal. Returns `None` if the code is left unchanged.
 ///
 /// The `syscall` instruction stays, so threads that are blocked in it resume normally, and signal handlers see the same
 /// address as before.
@@ -293,6 +296,7 @@ fn protect_pages(bytes: [Option<Ptr<u8>>; 2], protection: u32) -> Result<()> {
     Ok(())
 }
 
+/// Returns the address of the memory page that contains `byte`.
 fn page_start(byte: Ptr<u8>) -> usize {
     byte.address() / PAGE_SIZE * PAGE_SIZE
 }

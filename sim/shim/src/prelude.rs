@@ -16,7 +16,7 @@ pub(crate) use crate::{
         version::Fix,
     },
     real::{self, lend, lend_bytes, sys},
-    record,
+    record::{self, Changed},
     task::Task,
     turn,
     waits::{self, NO_TIMEOUT, OnSignal},

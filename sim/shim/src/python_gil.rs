@@ -18,8 +18,9 @@ use crate::{
 /// The simulated time that another runnable Python thread needs to start waiting for the GIL, or to request it.
 const GIL_REQUEST_NS: u64 = 15_000;
 
-/// At the highest rate, a Python thread is forced to release the GIL at one in this many stall point hits. If every hit
-/// did that, a thread would lose the GIL before it had done anything.
+/// At the highest rate, a Python thread is forced to release the global interpreter lock (GIL) at one in this many hits
+/// of a breakpoint in the interpreter loop. If every hit did that, a thread would lose the GIL before it had done
+/// anything.
 const SWITCH_ONE_IN_MIN: u64 = 4;
 
 /// Each round of stalls doubles [`SWITCH_ONE_IN_MIN`] up to this many times, to vary how often the GIL changes hands.
@@ -68,8 +69,8 @@ pub fn after_call(task: &mut Task) {
     }
 }
 
-/// Returns the index of another thread in this process that is waiting for Python's GIL. It recognises that wait as the
-/// only futex wait inside CPython's runtime state that has a timeout.
+/// Returns the slot of another thread in this process that is waiting for Python's GIL. That wait is the only futex
+/// wait inside CPython's runtime state that has a timeout.
 fn find_gil_waiter(task: &Task) -> Option<u32> {
     task.kernel.schedule.siblings().find(|slot| {
         let thread = &task.kernel.schedule.threads[*slot as usize];

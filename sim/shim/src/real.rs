@@ -47,6 +47,7 @@ pub unsafe fn call<const N: usize>(number: usize, arguments: [usize; N]) -> Resu
 
 /// Converts a system call's raw return value into a `Result`. Values from -4095 to -1 are errors.
 pub fn decode_result(result: usize) -> Result {
+    /// The highest error number that Linux returns from a system call.
     const MAX_ERRNO: usize = 4095;
     match result.wrapping_neg() {
         number @ 1..=MAX_ERRNO => Err(Errno(number as u16)),
@@ -94,6 +95,7 @@ pub fn to_fd(result: usize) -> Fd {
     Fd(result as i32)
 }
 
+/// Opens a real file with `openat`, without any of the simulation's checks or logging.
 pub fn open(directory: Fd, path: impl Pathname, flags: u32, mode: u32) -> Result<Fd> {
     // SAFETY: the call only reads the path.
     unsafe { sys!(__NR_openat, directory, path, flags, mode) }.map(to_fd)
@@ -105,11 +107,14 @@ pub fn close(fd: Fd) {
     let _ = unsafe { sys!(__NR_close, fd) };
 }
 
+/// Returns the real kernel's metadata for an open file, not the simulated values that programs see.
 pub fn fstat(fd: Fd) -> Result<Stat> {
     // SAFETY: the call writes a `struct stat`.
     unsafe { call_with_output(|stat| sys!(__NR_fstat, fd, stat)) }
 }
 
+/// Returns the real kernel's metadata for a path, not the simulated values that programs see. `flags` are those of
+/// `newfstatat`.
 pub fn stat(directory: Fd, path: impl Pathname, flags: u32) -> Result<Stat> {
     // SAFETY: the call writes a `struct stat`.
     unsafe { call_with_output(|stat| sys!(__NR_newfstatat, directory, path, stat, flags)) }
@@ -137,11 +142,13 @@ pub fn file_offset(fd: Fd) -> Result {
     lseek(fd, 0, SEEK_CUR)
 }
 
+/// Reads from a real descriptor into the shim's own buffer. Returns the number of bytes read.
 pub fn read(fd: Fd, buffer: &mut [u8]) -> Result {
     // SAFETY: the call writes at most `buffer.len()` bytes.
     unsafe { sys!(__NR_read, fd, lend(buffer.as_mut_ptr()), buffer.len()) }
 }
 
+/// Reads from a real file at `offset` into the shim's own buffer. Returns the number of bytes read.
 pub fn pread(fd: Fd, buffer: &mut [u8], offset: usize) -> Result {
     // SAFETY: the call writes at most `buffer.len()` bytes.
     unsafe { sys!(__NR_pread64, fd, lend(buffer.as_mut_ptr()), buffer.len(), offset) }
@@ -153,6 +160,8 @@ pub fn write(fd: Fd, bytes: &[u8]) {
     let _ = write_from(fd, unsafe { lend(bytes.as_ptr()) }, bytes.len());
 }
 
+/// Reads the next entries of a real directory into the shim's own buffer, in the real order. Returns the number of
+/// bytes filled, which is zero at the end.
 pub fn getdents(fd: Fd, buffer: &mut [u8]) -> Result {
     // SAFETY: the call writes at most `buffer.len()` bytes.
     unsafe { sys!(__NR_getdents64, fd, lend(buffer.as_mut_ptr()), buffer.len()) }
@@ -185,11 +194,13 @@ pub fn getsockopt<T: Plain>(fd: Fd, option: u32) -> Result<T> {
     unsafe { call_with_output(|value| sys!(__NR_getsockopt, fd, SOL_SOCKET, option, value, lend(&raw mut length))) }
 }
 
+/// Sends a message on a real socket, with a header in the shim's own memory. Returns the number of bytes sent.
 pub fn sendmsg(fd: Fd, message: &Msghdr, flags: u32) -> Result {
     // SAFETY: the call only reads the structure, and the buffers that it points to.
     unsafe { sys!(__NR_sendmsg, fd, lend(message), flags) }
 }
 
+/// Receives a message on a real socket, with a header in the shim's own memory. Returns the number of bytes received.
 pub fn recvmsg(fd: Fd, message: &mut Msghdr, flags: u32) -> Result {
     // SAFETY: the call changes only lengths and flags in the structure.
     recvmsg_at(fd, unsafe { lend(&raw mut *message) }, flags)
@@ -289,6 +300,7 @@ pub fn take_signal(set: u64) -> Result<Siginfo> {
 /// early. In the second case, the kernel model holds the reason.
 pub const FAILURE_STATUS: u32 = 125;
 
+/// Exits the real process at once, without updating the kernel model.
 pub fn exit_group(status: u32) -> ! {
     loop {
         // SAFETY: the process runs no more code afterwards.

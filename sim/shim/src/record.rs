@@ -13,31 +13,34 @@ use crate::{
     prelude::*,
 };
 
-/// Appends an entry to the record that the harness reads. Its payload is the concatenation of `parts`, and [`Kind`]
-/// documents the meaning of `words`.
+/// The `fields` argument of [`push`] for a kind of entry that uses none of its three numeric fields.
+pub const NO_FIELDS: [u64; 3] = [0; 3];
+
+/// Appends an entry to the record, the log of file operations and output that the harness reads. The payload is the
+/// concatenation of `parts`, and [`Kind`] documents the meaning of `fields`.
 ///
 /// It first records the process's writes through shared memory mappings, so that they come before the new entry.
-pub fn push(task: &mut Task, kind: Kind, words: [u64; 3], parts: &[&[u8]]) {
+pub fn push(task: &mut Task, kind: Kind, fields: [u64; 3], parts: &[&[u8]]) {
     maps::record_changes(task);
-    push_without_mmap_check(task, kind, words, parts);
+    push_without_mmap_check(task, kind, fields, parts);
 }
 
-/// Appends an entry to the record that the harness reads, without first recording writes through shared memory mappings
-/// as [`push`] does. Its payload is the concatenation of `parts`.
-pub fn push_without_mmap_check(task: &mut Task, kind: Kind, words: [u64; 3], parts: &[&[u8]]) {
-    let mut payload = reserve(task, kind, words, parts.iter().map(|part| part.len()).sum());
+/// Appends an entry to the record, the log of file operations and output that the harness reads. Unlike [`push`], this
+/// does not first record writes through shared memory mappings. The payload is the concatenation of `parts`.
+pub fn push_without_mmap_check(task: &mut Task, kind: Kind, fields: [u64; 3], parts: &[&[u8]]) {
+    let mut payload = reserve(task, kind, fields, parts.iter().map(|part| part.len()).sum());
     for part in parts {
         payload.split_off_mut(..part.len()).expect("it is reserved").copy_from_slice(part);
     }
 }
 
-/// Appends an entry to the record, with a payload copied from ranges of the program's memory. If a range is unreadable,
-/// it removes the entry again and fails with `EFAULT`.
+/// Appends an entry to the record (the log of file operations and output), with a payload copied from ranges of the
+/// program's memory. If a range is unreadable, the entry is removed again, and the call fails with `EFAULT`.
 ///
 /// It does not look for writes through shared memory mappings, so that a call with many entries can do that just once.
-pub fn push_from_program(task: &mut Task, kind: Kind, words: [u64; 3], parts: &[Bytes]) -> Result<()> {
+pub fn push_from_program(task: &mut Task, kind: Kind, fields: [u64; 3], parts: &[Bytes]) -> Result<()> {
     let previous_length = task.kernel.recorded;
-    let mut payload = reserve(task, kind, words, parts.iter().map(|part| part.length).sum());
+    let mut payload = reserve(task, kind, fields, parts.iter().map(|part| part.length).sum());
     for part in parts {
         let destination = payload.split_off_mut(..part.length).expect("it is reserved");
         if let Err(error) = part.at.read(destination) {
@@ -48,8 +51,8 @@ pub fn push_from_program(task: &mut Task, kind: Kind, words: [u64; 3], parts: &[
     Ok(())
 }
 
-/// Appends the header of a new entry to the record, and returns the space for its payload, which the caller fills. Ends
-/// the run if the record is full.
+/// Appends the header of a new entry to the record (the log of file operations and output), and returns the space for
+/// its payload, which the caller fills. Ends the run if the record is full.
 fn reserve<'a>(task: &'a mut Task, kind: Kind, [a, b, c]: [u64; 3], payload_bytes: usize) -> &'a mut [u8] {
     // The header has the thread's index in the low 16 bits, and the process's index above them.
     let thread = task.schedule().holder | task.schedule().process() << 16;
@@ -74,14 +77,14 @@ pub fn on_disk(task: &Task, stat: Result<Stat>) -> Option<Stat> {
     stat.ok().filter(|stat| is_on_disk(task, stat))
 }
 
-/// Whether `stat` describes the file with this inode on the simulated machine's own system file system. This identifies
-/// the files that the shim emulates, such as `/dev/urandom`, whose inodes are in `Settings`.
+/// Whether `stat` describes the file with this inode on the file system that holds the machine's own files, such as
+/// `/tmp`. This identifies the files that the shim emulates, such as `/dev/urandom`, whose inodes are in `Settings`.
 pub fn is_system_file(task: &Task, stat: &Stat, inode: u64) -> bool {
     stat.st_dev == task.kernel.settings.system && stat.st_ino == inode
 }
 
 /// Whether `stat` describes a cluster's notes file. All programs in the cluster share this file, and whatever they
-/// write to it becomes a note for the harness. Always false outside a cluster.
+/// write to it becomes a message for the harness. Always false outside a cluster.
 pub fn is_cluster_notes_file(task: &Task, stat: &Stat) -> bool {
     task.kernel.settings.cluster && is_system_file(task, stat, task.kernel.settings.notes)
 }
@@ -95,13 +98,22 @@ pub fn file_metadata<'a>(task: &'a mut Task, inode: u64) -> &'a mut File {
     task.files.get_mut(inode).expect("the table has room")
 }
 
-/// Sets a file's simulated ctime to the current time, and its mtime too if `has_new_contents`. In runs where syncs take
-/// time, it also marks the file as dirty.
-pub fn touch(task: &mut Task, inode: u64, has_new_contents: bool) {
+/// The part of a file that an operation changed, which decides the timestamps that [`touch`] updates.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Changed {
+    /// The file's data, or a directory's entries. Both the mtime and the ctime change.
+    Contents,
+    /// Only the inode, for example its mode or its link count. Only the ctime changes.
+    Metadata,
+}
+
+/// Sets a file's simulated ctime to the current time, and its mtime too if its contents changed. In runs where syncs
+/// take time, it also marks the file as dirty, so that its next sync has work to do.
+pub fn touch(task: &mut Task, inode: u64, changed: Changed) {
     let now_ns = task.clock().wall_ns(task.now_ns());
     let metadata = file_metadata(task, inode);
     metadata.changed_ns = now_ns;
-    if has_new_contents {
+    if changed == Changed::Contents {
         metadata.modified_ns = now_ns;
     }
     task.files.set_dirty(inode, task.kernel.pace.sync_ns > 0);
@@ -115,14 +127,14 @@ pub fn resize(task: &mut Task, inode: u64, length: u64) {
     file_metadata(task, inode).size = length;
 }
 
-/// Sleeps for the simulated duration of a sync. If there is nothing to write (`has_work` is false), it sleeps only
-/// while a fault has stalled the machine's disk.
+/// Sleeps for the simulated duration of a sync. If there is nothing to write (`has_work` is false), the thread sleeps
+/// only while a fault has stalled the machine's disk.
 pub fn wait_for_sync(task: &mut Task, has_work: bool) {
     let until_ns = task.kernel.sync_end_ns(has_work);
     waits::until(task, until_ns);
 }
 
-/// Yields to the harness if the system call that just ended did something that it watches for, such as a file
+/// Yields to the harness if the system call that just ended did something that the harness watches for, such as a file
 /// operation. The harness can then inject a fault at this exact point, or keep the thread suspended in the call.
 pub fn report_if_watched(task: &mut Task) {
     if core::mem::take(&mut task.kernel.pace.has_news) {

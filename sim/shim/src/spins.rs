@@ -34,9 +34,10 @@ pub const TRAP_FLAG: usize = 1 << X86_EFLAGS_TF_BIT;
 /// That can take several iterations, for example if a thread takes messages from a ring buffer and puts them back.
 pub const LOOP_INSTRUCTIONS_MAX: usize = 2_000;
 
-/// The number of periods at full speed after which a loop must still repeat the same state to count as busy-waiting.
+/// The number of periods at full speed, of [`PERIOD_CPU_NS`] each, after which a loop must still repeat the same state
+/// to count as busy-waiting.
 ///
-/// A loop whose progress shows only in memory has finished by then. One period is not enough, because on a virtual
+/// A loop whose progress shows only in memory has finished by then. A single period is not enough, because on a virtual
 /// machine, a thread's CPU time also includes time that was stolen by other virtual machines.
 const CONFIRMATION_PERIODS: u32 = 3;
 
@@ -75,7 +76,7 @@ impl Snapshot {
 pub struct SpinDetector {
     /// The number of single steps left before the search for a repeating state gives up.
     steps_left: usize,
-    /// The thread's state when the harness last interrupted it. If this recurs, it becomes `repeated`.
+    /// The thread's state when the harness last interrupted it. If this state recurs, it moves to `repeated`.
     first: Option<Snapshot>,
     /// A state that the thread has returned to at least once.
     repeated: Option<Snapshot>,
@@ -299,7 +300,7 @@ fn yield_after_steps(task: &mut Task, steps: usize) {
 /// Single-steps one more cycle of a busy-wait loop after the thread resumes from yielding. If its state repeats, it is
 /// still waiting, and yields again.
 ///
-/// This avoids the real-time cost of a fresh detection, and consumes the same random number as that would.
+/// This avoids the real-time cost of a fresh detection, and consumes the same random number as a fresh detection would.
 fn retrace_loop(task: &mut Task) {
     let snapshot = Snapshot::capture(task);
     let instrumented_count = instrumented_count(&task.local);

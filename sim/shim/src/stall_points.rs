@@ -1,8 +1,8 @@
 //! Sets and removes the breakpoints at which threads stall.
 //!
-//! A *stall point* is an instruction before which a thread can stall. The kernel model calls it a `Place`, and selects
-//! a different subset of them, a [`Choice`], for each round of stalls. This module writes `int3` over the selected
-//! ones, and `stalls` decides what happens at a hit.
+//! A *stall point* is an instruction before which a thread can stall. A run is divided into *rounds*, and the kernel
+//! model makes a different [`Selection`] of stall points for each. This module writes `int3` over the selected points,
+//! and `stalls` decides what happens at a hit.
 //!
 //! A process gets no breakpoints while it is single-threaded and shares no memory. An obsolete breakpoint is removed
 //! the next time that a thread hits it.
@@ -20,12 +20,12 @@ use crate::{
     prelude::*,
 };
 
-/// Checking this many stall points costs about as much real time as one system call. The cost of updating breakpoints
-/// is measured in calls, and postpones the next round of stalls.
+/// Checking whether this many instructions need a breakpoint for stalls costs about as much real time as one system
+/// call. The next selection of breakpoints is postponed by one call for each such batch, to amortise the cost.
 const CHECKS_PER_CALL: usize = 500;
 
-/// Setting or removing this many breakpoints costs about as much real time as one system call. The cost of updating
-/// breakpoints is measured in calls, and postpones the next round of stalls.
+/// Setting or removing this many breakpoints costs about as much real time as one system call. The next selection of
+/// breakpoints for stalls is postponed by one call for each such batch, to amortise the cost.
 const WRITES_PER_CALL: usize = 20;
 
 /// One process's state for stall points, the instructions before which its threads can stall: where they are mapped,
@@ -36,7 +36,7 @@ pub struct ProcessStallPoints {
     /// Whether `mappings` is up to date, that is, the process has mapped no code since the harness listed them.
     are_mappings_current: bool,
     /// The selection of stall points for which this process last set its breakpoints.
-    applied_choice: Selection,
+    applied_selection: Selection,
     /// Whether every `pause` instruction has a breakpoint, to catch threads that spin while another thread is stalled.
     pub traps_pauses: bool,
     /// Whether the process may have more than one thread.
@@ -50,7 +50,7 @@ impl ProcessStallPoints {
     pub const NONE: Self = Self {
         mappings: Mappings::NONE,
         are_mappings_current: false,
-        applied_choice: Selection::NONE,
+        applied_selection: Selection::NONE,
         traps_pauses: false,
         has_threads: false,
         shares_memory: false,
@@ -71,8 +71,8 @@ impl ProcessStallPoints {
     pub fn on_thread_created(&mut self) {
         if !self.has_threads {
             self.has_threads = true;
-            // Rounds count from 1, so this differs from any current choice.
-            self.applied_choice.round = 0;
+            // Rounds count from 1, so this differs from any current selection.
+            self.applied_selection.round = 0;
         }
     }
 
@@ -106,26 +106,26 @@ fn address_in(mapping: &Mapping, stall_point: &StallPoint) -> Option<usize> {
     (address < end).then_some(address)
 }
 
-/// Updates this process's breakpoints to match the stall points that are currently selected, if the selection or the
-/// mapped code changed. The cost of the update postpones the next round of stalls.
+/// Updates this process's breakpoints to match the instructions that are currently selected for stalls, if the
+/// selection or the mapped code changed. The next selection is postponed to amortise the cost of the update.
 pub fn refresh(task: &mut Task) {
-    let choice = task.stalls.selection;
+    let selection = task.stalls.selection;
     if !task.local.stall_points.are_mappings_current {
         reload_mappings(task);
-    } else if task.local.stall_points.applied_choice == choice {
+    } else if task.local.stall_points.applied_selection == selection {
         return;
     }
 
-    let previous_choice = core::mem::replace(&mut task.local.stall_points.applied_choice, choice);
+    let previous_selection = core::mem::replace(&mut task.local.stall_points.applied_selection, selection);
     let mut checks = 0;
     let mut writes = 0;
     for mapping in task.local.stall_points.mappings() {
         let [first, end] = mapping.point_range;
-        for stall_point in &task.places.points[first..end] {
+        for stall_point in &task.stall_points.points[first..end] {
             let Some(address) = address_in(mapping, stall_point) else { continue };
-            let was_written = if choice.needs_breakpoint(stall_point) {
+            let was_written = if selection.needs_breakpoint(stall_point) {
                 replace_byte(task, address, stall_point.byte, INT3)
-            } else if previous_choice.includes(stall_point) {
+            } else if previous_selection.includes(stall_point) {
                 replace_byte(task, address, INT3, stall_point.byte)
             } else {
                 false
@@ -137,8 +137,9 @@ pub fn refresh(task: &mut Task) {
     task.stalls.extend_round((checks / CHECKS_PER_CALL + writes / WRITES_PER_CALL) as u64);
 }
 
-/// Changes the code byte at `address` from `old` to `new`, and returns true. Returns false without changing it if it is
-/// not `old`, or if a plan step needs a breakpoint there to wait for a function's return.
+/// Sets or removes a breakpoint, by changing the code byte at `address` from `old` to `new`. Returns whether it did.
+/// The byte stays as it is if it differs from `old`, or if a plan step needs a breakpoint there to wait for a
+/// function's return.
 fn replace_byte(task: &Task, address: usize, old: u8, new: u8) -> bool {
     // SAFETY: the address is in the program's code.
     let is_old = unsafe { Ptr::<u8>::from_address(address) }.load() == Ok(old);
@@ -158,7 +159,7 @@ pub fn trap_pauses(task: &mut Task) {
     task.local.stall_points.traps_pauses = true;
     for mapping in task.local.stall_points.mappings() {
         let [first, end] = mapping.pause_range;
-        for address in task.places.points[first..end].iter().filter_map(|pause| address_in(mapping, pause)) {
+        for address in task.stall_points.points[first..end].iter().filter_map(|pause| address_in(mapping, pause)) {
             write_code_byte(address, INT3);
         }
     }
@@ -168,7 +169,7 @@ pub fn trap_pauses(task: &mut Task) {
 /// so that setting a breakpoint needs no `mprotect` call.
 fn reload_mappings(task: &mut Task) {
     turn::ask_harness(task, LISTS_STALL_POINTS);
-    let listed = task.places.response;
+    let listed = task.stall_points.response;
     let new_mappings = &listed.entries[..listed.count];
 
     // A mapping drops off the list if its file was deleted. Remove its breakpoints, or the shim would mistake them for
@@ -193,7 +194,7 @@ fn reload_mappings(task: &mut Task) {
 /// Restores the original code at all of a mapping's stall points, including its `pause` instructions.
 fn remove_breakpoints(task: &Task, mapping: &Mapping) {
     for [first, end] in [mapping.point_range, mapping.pause_range] {
-        for stall_point in &task.places.points[first..end] {
+        for stall_point in &task.stall_points.points[first..end] {
             if let Some(address) = address_in(mapping, stall_point) {
                 replace_byte(task, address, INT3, stall_point.byte);
             }
@@ -201,20 +202,22 @@ fn remove_breakpoints(task: &Task, mapping: &Mapping) {
     }
 }
 
-/// Returns the index in `Places::all` of the stall point or `pause` instruction at `address` in this process, if any.
+/// Returns the index in `StallPointTable::points` of the stall point or `pause` instruction at `address` in this
+/// process, if any.
 pub fn find(task: &Task, address: usize) -> Option<usize> {
     let mappings = task.local.stall_points.mappings();
     let mapping = mappings.iter().find(|mapping| (mapping.addresses[0]..mapping.addresses[1]).contains(&address))?;
     let file_offset = (address - mapping.addresses[0] + mapping.offset) as u32;
     [mapping.point_range, mapping.pause_range].into_iter().find_map(|[first, end]| {
-        let index = task.places.points[first..end].binary_search_by_key(&file_offset, |point| point.offset).ok()?;
+        let index =
+            task.stall_points.points[first..end].binary_search_by_key(&file_offset, |point| point.offset).ok()?;
         Some(first + index)
     })
 }
 
-/// Whether the stall point at `index` in `Places::all` still needs its breakpoint in this process.
+/// Whether the stall point at `index` in `StallPointTable::points` still needs its breakpoint in this process.
 pub fn is_needed(task: &Task, index: usize) -> bool {
-    let stall_point = &task.places.points[index];
+    let stall_point = &task.stall_points.points[index];
     if stall_point.kind == Kind::Pause {
         return task.local.stall_points.traps_pauses;
     }

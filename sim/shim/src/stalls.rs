@@ -24,10 +24,11 @@ use crate::{
 const EXIT_STALL_FACTOR: u64 = 3;
 
 /// The cost of detecting one busy-wait loop by single-stepping, in breakpoint hits. If a thread spins while another is
-/// stalled, this is charged to the budget that limits stalls.
+/// stalled, the stall is charged this many hits, which leads to fewer stalls later.
 const HITS_PER_SPIN: u64 = 256;
 
-/// Only this many stalls per run are logged with their thread's name, because reading the name costs a system call.
+/// Only this many stalls per run have their thread's name in the stall journal, because reading the name costs a system
+/// call.
 const NAMED_STALLS_MAX: u64 = 64;
 
 /// Whether the running thread can be stalled. It cannot if stalls are off for the run or for its machine, or if it is a
@@ -41,8 +42,8 @@ pub fn are_enabled(task: &Task) -> bool {
 #[allow(non_upper_case_globals)]
 pub fn before_call(task: &mut Task) {
     let thread_seed = mix(task.kernel.settings.seed, task.thread().tid.into());
-    // This selects two threads in three.
-    let is_selected = !Random::new(thread_seed).one_in(3);
+    // Two threads in three are in the majority. The rules below treat the others in the opposite way.
+    let is_in_majority = !Random::new(thread_seed).one_in(3);
     if core::mem::take(&mut frames::thread_state(task).is_new) {
         deadlines::maybe_start_late(task);
     }
@@ -52,25 +53,25 @@ pub fn before_call(task: &mut Task) {
         // threads skip their stalls here. If the run already omits the stall points that touch only private memory,
         // the odds are reversed.
         __NR_clone | __NR_clone3 => {
-            frames::thread_state(task).skips_stalls = is_selected != task.stalls.skips_private_points
+            frames::thread_state(task).skips_stalls = is_in_majority != task.stalls.skips_private_points
         }
         // There is no stall point between the end of `main` and the exit of the process, so stall here instead.
-        __NR_exit_group if is_selected && has_sibling(task) && task.delays.admit(thread_seed, thread_seed) => {
-            let lasting_ns = EXIT_STALL_FACTOR * task.stalls.longest_ns;
-            stall(task, JournalEntry { duration_ns: lasting_ns, ..log_entry(task, EntryKind::Exit, 0) });
+        __NR_exit_group if is_in_majority && has_sibling(task) && task.delays.admit(thread_seed, thread_seed) => {
+            let duration_ns = EXIT_STALL_FACTOR * task.stalls.longest_ns;
+            stall(task, JournalEntry { duration_ns, ..journal_entry(task, EntryKind::Exit, 0) });
         }
         _ => {}
     }
 }
 
-/// Applies the stall rules after a system call. It starts any stall that is due here, begins a new round of stall
-/// points when the last one is paid for, and updates this process's breakpoints.
+/// Applies the stall rules after a system call. It starts any stall that is due here, selects new instructions for
+/// stalls once enough calls have passed, and updates this process's breakpoints.
 pub fn after_call(task: &mut Task) {
     if task.thread().idle_calls > 0 {
         charge_for_polling(task, 1);
     }
     python_gil::after_call(task);
-    pass_through(task, log_entry(task, EntryKind::Call, task.number()));
+    pass_through(task, journal_entry(task, EntryKind::Call, task.number()));
     end_recording_if_done(task);
 
     if task.local.stall_points.may_race() {
@@ -85,28 +86,30 @@ pub fn after_call(task: &mut Task) {
     }
 }
 
-/// Charges the stall budget for detecting a busy-wait loop, if another thread is currently stalled.
+/// Counts the real time spent on detecting a busy-wait loop as a cost of stalls, if another thread is currently
+/// stalled. This leads to fewer stalls later.
 pub fn on_spin(task: &mut Task) {
     charge_for_polling(task, HITS_PER_SPIN);
 }
 
-/// Charges the cost of `hits` breakpoint hits to the stall budget, if a thread is currently stalled.
+/// If a thread is currently stalled, counts the running thread's polling as `hits` breakpoint hits. That postpones the
+/// next selection of instructions for stalls, and thins out the current one.
 ///
-/// The budget grows with the number of system calls. But polling for a stalled thread is a cost of that stall, so it
-/// must not earn further stalls.
+/// A new selection is normally due after a number of system calls. But polling for a stalled thread is a cost of that
+/// stall, so it must not earn further stalls.
 fn charge_for_polling(task: &mut Task, hits: u64) {
     if task.stalls.is_stalling(task.now_ns()) {
         task.stalls.charge_hits(hits, task.sharing.is_recording);
     }
 }
 
-/// Handles a breakpoint hit at the stall point with this index in `Places::all`: counts the hit, and usually stalls the
-/// thread before it executes the instruction.
+/// Handles a breakpoint hit at the stall point with this index in `StallPointTable::points`: counts the hit, and
+/// usually stalls the thread before it executes the instruction.
 pub fn at_stall_point(task: &mut Task, index: usize) {
     // Hits are counted, so spin detection, which depends on real time, must not end a loop that contains a stall point.
     spins::stop_stepping(task);
     task.breakpoints.progress += 1;
-    if task.places.points[index].kind == Kind::Pause {
+    if task.stall_points.points[index].kind == Kind::Pause {
         return at_pause(task);
     }
     if !are_enabled(task) {
@@ -118,8 +121,8 @@ pub fn at_stall_point(task: &mut Task, index: usize) {
         return;
     }
 
-    let chosen_ns = task.stalls.record_hit(&mut task.places.points[index], task.sharing.is_recording);
-    let StallPoint { key, kind, total_hits: hits, operand, .. } = task.places.points[index];
+    let chosen_ns = task.stalls.record_hit(&mut task.stall_points.points[index], task.sharing.is_recording);
+    let StallPoint { key, kind, total_hits: hits, operand, .. } = task.stall_points.points[index];
     let is_python = kind == Kind::Interpreter;
     if task.sharing.is_recording && !is_python {
         let tid = task.thread().tid;
@@ -127,12 +130,12 @@ pub fn at_stall_point(task: &mut Task, index: usize) {
         task.sharing.record_access((index, kind), tid, address);
     }
 
-    let here = log_entry(task, EntryKind::StallPoint, index);
+    let here = journal_entry(task, EntryKind::StallPoint, index);
     let point_seed = mix(task.kernel.settings.seed, key.into());
     let hit_seed = mix(point_seed, hits.into());
     let should_stall =
         if is_python { python_gil::should_switch(task, hit_seed) } else { !frames::thread_state(task).skips_stalls };
-    // `keeps` is false for the stalls that `shrink` removed from the plan.
+    // `admit` is false for the stalls that `shrink` removed from the plan.
     if should_stall && task.delays.admit(point_seed, hit_seed) {
         let now_ns = task.now_ns();
         let calls = task.kernel.schedule.calls;
@@ -141,7 +144,7 @@ pub fn at_stall_point(task: &mut Task, index: usize) {
             python_gil::force_switch(task, entry);
         } else {
             stall(task, entry);
-            deadlines::maybe_stall_past_deadline(task, log_entry(task, EntryKind::StallPoint, index));
+            deadlines::maybe_stall_past_deadline(task, journal_entry(task, EntryKind::StallPoint, index));
         }
     } else {
         pass_through(task, here);
@@ -178,7 +181,7 @@ fn at_pause(task: &mut Task) {
 fn effective_address(Operand { displacement, base, index, scale, .. }: Operand, registers: &Registers) -> usize {
     let Registers { rax, rcx, rdx, rbx, rsp, rbp, rsi, rdi, r8, r9, r10, r11, r12, r13, r14, r15, rip, .. } =
         *registers;
-    // These are in x86 encoding order, followed by the values for `NO_REGISTER` and `INSTRUCTION`.
+    // These are in x86 encoding order, followed by the values for `NO_REGISTER` and `INSTRUCTION_POINTER`.
     let values = [rax, rcx, rdx, rbx, rsp, rbp, rsi, rdi, r8, r9, r10, r11, r12, r13, r14, r15, 0, rip];
     let scaled_index = values[usize::from(index)].wrapping_mul(scale.into());
     values[usize::from(base)].wrapping_add(scaled_index).wrapping_add_signed(displacement as isize)
@@ -187,14 +190,16 @@ fn effective_address(Operand { displacement, base, index, scale, .. }: Operand, 
 /// Ends the run if its only purpose is to record which stall points access shared memory, and it has recorded enough.
 fn end_recording_if_done(task: &mut Task) {
     if task.sharing.is_done(task.kernel.schedule.calls) {
-        turn::end_run(task, End::TooLong, [0; 3]);
+        turn::end_run(task, End::TooLong, turn::NO_DETAILS);
     }
 }
 
-/// Builds an entry for the stall log that says where the running thread is now, with a stall length of zero.
+/// Builds an entry for the stall journal, from which failure reports describe stalls. The entry says where the running
+/// thread is now, and has a stall length of zero. It is not yet added to the journal.
 ///
-/// `subject` is a stall point's index for `Moment::Place`, a system call number for `Moment::Call`, and otherwise zero.
-pub fn log_entry(task: &Task, moment: EntryKind, subject: usize) -> JournalEntry {
+/// `subject` is a stall point's index for [`EntryKind::StallPoint`], a system call number for [`EntryKind::Call`], and
+/// otherwise zero.
+pub fn journal_entry(task: &Task, kind: EntryKind, subject: usize) -> JournalEntry {
     let schedule = &task.kernel.schedule;
     JournalEntry {
         at_ns: schedule.now_ns,
@@ -203,12 +208,13 @@ pub fn log_entry(task: &Task, moment: EntryKind, subject: usize) -> JournalEntry
         subject: subject as u32,
         tid: schedule.threads[schedule.holder as usize].tid,
         host: schedule.host(),
-        kind: moment,
+        kind,
         thread_name: [0; 16],
     }
 }
 
-/// Logs the stall that `entry` describes, and puts the running thread to sleep until it ends.
+/// Adds the stall that `entry` describes to the journal for failure reports, and puts the running thread to sleep until
+/// it ends.
 pub fn stall(task: &mut Task, mut entry: JournalEntry) {
     if task.stalls.count < NAMED_STALLS_MAX {
         entry.thread_name = real::thread_name();
@@ -218,8 +224,9 @@ pub fn stall(task: &mut Task, mut entry: JournalEntry) {
     waits::until(task, entry.at_ns + entry.duration_ns);
 }
 
-/// Handles a system call or stall point for which no ordinary stall was chosen. If another thread is stalled, this logs
-/// what the running thread did meanwhile. The thread may still stall to outlast another thread's timeout.
+/// Handles a system call or stall point for which no ordinary stall was chosen. If another thread is stalled, this
+/// notes in the stall journal what the running thread did meanwhile. The thread may still stall to outlast another
+/// thread's timeout.
 fn pass_through(task: &mut Task, here: JournalEntry) {
     task.stalls.record_progress(here);
     deadlines::maybe_stall_past_deadline(task, here);

@@ -151,7 +151,7 @@ fn rewrite_auxv(task: &mut Task, stack: Ptr<usize>) -> Result<LoadAddresses> {
             AT_NULL => return Ok(LoadAddresses { entry, loader_base }),
             AT_ENTRY => entry = value.load()?,
             AT_BASE => loader_base = value.load()?,
-            AT_EXECFN => task.local.started.program = value.cast().load()?,
+            AT_EXECFN => task.local.startup_paths.program = value.cast().load()?,
             AT_RANDOM => Bytes { at: value.cast().load()?, length: 16 }.fill(|bytes| task.kernel.random.fill(bytes))?,
             other => {
                 if let Some(fixed) = fixed_auxv_value(other) {

@@ -100,10 +100,10 @@ pub struct Task<'a> {
     pub delays: ModelField<Delays, { offset_of!(Layout, delays) }>,
     /// The file ranges that are allocated but not written.
     pub extents: ModelField<Extents, { offset_of!(Layout, extents) }>,
-    /// The settings, budget and log for thread stalls.
+    /// The settings, current selection and journal of thread stalls.
     pub stalls: ModelField<Stalls, { offset_of!(Layout, stalls) }>,
     /// The table of all stall points, the instructions before which a thread can stall.
-    pub places: ModelField<StallPointTable, { offset_of!(Layout, stall_points) }>,
+    pub stall_points: ModelField<StallPointTable, { offset_of!(Layout, stall_points) }>,
     /// The memory accesses that a recording run collects, to learn which stall points touch shared memory.
     pub sharing: ModelField<Sharing, { offset_of!(Layout, sharing) }>,
     /// The shim's private state for this process.
@@ -160,14 +160,15 @@ pub struct ProcessState {
     /// The state of the breakpoints at which this process's threads can stall.
     pub stall_points: ProcessStallPoints,
     /// The paths of the program and its dynamic loader, kept until the first system call records them as lookups.
-    pub started: StartupPaths,
+    pub startup_paths: StartupPaths,
     /// The instruction addresses of a busy-wait loop in execution order, as `spins` traces them by single-stepping. The
     /// first entry is the instruction at which the thread's state repeats.
     pub loop_trace: [usize; LOOP_INSTRUCTIONS_MAX],
     /// Tracks whether the process keeps running without blocking or making progress.
     pub busy: BusyState,
-    /// The simulation's total system call count at this process's last clock read, and the number of further reads
-    /// since that count changed. Long series of reads take more simulated time.
+    /// Two counts with which long series of clock reads are made to take more simulated time. The first is the
+    /// simulation's total of system calls at this process's last clock read. The second is the number of further reads
+    /// since that total changed.
     pub clock_reads: (u64, u64),
 }
 
@@ -202,7 +203,7 @@ impl<'a> Task<'a> {
             delays: ModelField::NEW,
             extents: ModelField::NEW,
             stalls: ModelField::NEW,
-            places: ModelField::NEW,
+            stall_points: ModelField::NEW,
             sharing: ModelField::NEW,
             local: ProcessStateRef(PhantomData),
             is_at_stall_point: false,
@@ -368,7 +369,7 @@ static PROCESS_STATE: ProcessStateCell = ProcessStateCell(UnsafeCell::new(Proces
     go_entries: EntryCounter::NONE,
     breakpoints: ProcessBreakpoints::NONE,
     stall_points: ProcessStallPoints::NONE,
-    started: StartupPaths::NONE,
+    startup_paths: StartupPaths::NONE,
     loop_trace: Plain::ZERO,
     busy: BusyState::NONE,
     clock_reads: (0, 0),
@@ -376,7 +377,8 @@ static PROCESS_STATE: ProcessStateCell = ProcessStateCell(UnsafeCell::new(Proces
 
 /// Whether the running thread is single-stepping over an instruction whose breakpoint is temporarily removed.
 ///
-/// The trap handler calls this to decide whether it may create a [`Task`]: a thread has none during that step.
+/// The trap handler calls this to decide whether it may create a [`Task`], because the thread has no other task during
+/// such a step.
 pub fn is_stepping_over_breakpoint() -> bool {
     // SAFETY: only the thread that holds the turn uses the state, and the reference is dropped immediately.
     unsafe { (*PROCESS_STATE.0.get()).breakpoints.is_stepping() }

@@ -23,6 +23,9 @@ use crate::{
 /// The value of `Schedule::leaving_thread` when no thread is in the middle of exiting.
 const NO_THREAD: u32 = u32::MAX;
 
+/// The `details` argument of [`end_run`] for a reason that has none.
+pub const NO_DETAILS: [u64; 3] = [0; 3];
+
 /// Returns the atomic words of the thread at index `slot`, such as the futex on which it sleeps. Unlike the rest of the
 /// kernel model, any thread may access them at any time.
 pub fn shared_thread(slot: u32) -> &'static SharedThread {
@@ -51,7 +54,7 @@ pub fn pass(task: &mut Task) {
 /// Asks the scheduler for the thread that runs next, and returns its index. If no thread can ever run again, ends the
 /// run with a deadlock.
 pub fn choose_next(task: &mut Task) -> u32 {
-    task.schedule().next_thread().unwrap_or_else(|| end_run(task, End::Deadlock, [0; 3]))
+    task.schedule().next_thread().unwrap_or_else(|| end_run(task, End::Deadlock, NO_DETAILS))
 }
 
 /// Gives the turn (the exclusive right to run) to the thread at index `next`, and wakes it. Does not sleep.
@@ -65,8 +68,8 @@ pub unsafe fn hand_to(task: &mut Task, next: u32) {
     wake(next, TURN);
 }
 
-/// Wakes the thread at index `slot` from its sleep on a real futex. `reason` is [`TURN`], which lets it run, or a
-/// request code if the thread is the harness.
+/// Wakes the thread at index `slot` from its sleep on a real futex. `reason` is [`TURN`], which lets the thread run.
+/// For the harness, it can also be a request such as [`EXECUTES`].
 fn wake(slot: u32, reason: u32) {
     shared_thread(slot).go.store(reason, Release);
     futex(&shared_thread(slot).go, FUTEX_WAKE, 1);
@@ -97,7 +100,7 @@ pub fn ask_harness(task: &mut Task, request: u32) {
 
 /// Marks the running process as exited in the model, lets the next thread run, and then exits for real.
 ///
-/// `finish` runs last. It either kills the process itself or returns the exit status. Outside a cluster, the exit of
+/// `finish` runs last, and either kills the process itself or returns the exit status. Outside a cluster, the exit of
 /// the first process ends the run, so the harness runs next.
 pub fn exit_process(task: &mut Task, finish: impl FnOnce() -> u32) -> ! {
     let process = task.schedule().process();

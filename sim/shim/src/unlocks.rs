@@ -20,8 +20,9 @@ use crate::{
 /// and not in the registers or on the stack, finish sooner than that.
 const UNLOCKS_PER_CHECK: i64 = 1 << 15;
 
-/// The number of further unlocks at which a thread is compared with its snapshot after a mismatch. A loop that unlocks
-/// several times per iteration returns to the same state only after some unlocks.
+/// When checking for a busy-wait loop, a thread whose state differs from its snapshot is compared again at up to this
+/// many further mutex unlocks. A loop that unlocks several times per iteration returns to the same state only after
+/// some unlocks.
 const MISMATCHES_MAX: u32 = 128;
 
 /// `int 0xa4`, which the counting stub executes to enter the shim when its countdown of unlocks reaches zero.

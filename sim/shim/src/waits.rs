@@ -138,7 +138,7 @@ pub fn until_ready(task: &mut Task, fd: Fd, event: u16, until_ns: u64) -> Result
 /// Emulates a blocking system call by repeating the non-blocking `attempt` whenever something on this machine changes.
 ///
 /// It retries while the result is one of `would_block`. `limits` gives the deadline and the reaction to signals. At the
-/// deadline, it returns the result of one last attempt.
+/// deadline, the result is that of one last attempt.
 pub fn retry(
     task: &mut Task,
     limits: (u64, OnSignal),

@@ -19,18 +19,19 @@ const STACK_GUARD_OFFSET: usize = 16;
 /// Go's `stackPreempt`: a stack guard value that fails every stack check, and makes the goroutine yield.
 const STACK_PREEMPT: usize = -1314_isize as usize;
 
-/// The target number of rounds for holding a goroutine. In each round its thread sleeps, and then the goroutine yields
-/// so that others can run.
+/// The target number of rounds into which a goroutine's suspension is divided. In each round, the goroutine's thread
+/// sleeps, and then the goroutine yields so that others can run.
 const ROUNDS_PER_HOLD: u64 = 64;
 
-/// The shortest time that a held goroutine's thread sleeps before it lets other goroutines run.
+/// The shortest time that a suspended goroutine's thread sleeps before it lets other goroutines run.
 const ROUND_NS_MIN: u64 = 20_000;
 
-/// The longest time that a held goroutine's thread sleeps before it lets other goroutines run, except in long holds.
+/// The longest time that a suspended goroutine's thread sleeps before it lets other goroutines run, unless
+/// [`LONG_HOLD_ROUND_NS`] applies.
 const ROUND_NS_MAX: u64 = 1_000_000;
 
-/// The time that a held goroutine's thread sleeps per round if the hold lasts for seconds. It exceeds [`ROUND_NS_MAX`]
-/// because each round costs two real signals.
+/// The time that a suspended goroutine's thread sleeps before it lets other goroutines run, if the suspension lasts
+/// over about two seconds. It exceeds [`ROUND_NS_MAX`] because each such round costs two real signals.
 const LONG_HOLD_ROUND_NS: u64 = 4_000_000;
 
 /// The goroutines in this process that plan steps have suspended at a function entry. Each step holds at most one.
@@ -47,12 +48,13 @@ struct Hold {
     until_ns: u64,
     /// How long the thread sleeps each time that the goroutine hits the breakpoint again.
     round_ns: u64,
-    /// The value of `Kernel::releases` when the hold started. It changes if a plan step ends the machine's holds early.
+    /// The value of `Kernel::hold_release_count` when the hold started. It changes if a plan step ends the machine's
+    /// holds early.
     releases_at_start: u32,
 }
 
 impl Hold {
-    /// Whether the goroutine may continue, because the hold expired or a plan step released it.
+    /// Whether the goroutine may continue, because its suspension expired or a plan step released it.
     fn is_over(&self, task: &Task) -> bool {
         task.now_ns() >= self.until_ns || task.kernel.hold_release_count() != self.releases_at_start
     }
@@ -116,7 +118,8 @@ pub fn on_hit(task: &mut Task, point: usize) -> bool {
     false
 }
 
-/// Starts to hold the running goroutine at the entry of function number `point` until `until_ns`.
+/// Suspends the running goroutine at the entry of function number `point` until `until_ns`, while its thread goes on to
+/// run other goroutines.
 ///
 /// Returns false if the function has no Go stack check, the table is full or the time has passed. The caller then has
 /// to suspend the whole thread instead.

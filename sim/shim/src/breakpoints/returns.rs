@@ -42,7 +42,7 @@ impl AwaitedReturns {
     /// The state in which no return is awaited.
     pub const NONE: Self = Self([None; AWAITED_RETURNS_MAX]);
 
-    /// Whether any awaited call returns to `address`.
+    /// Whether a function call that a plan step is waiting for will return to `address`.
     pub fn contains(&self, address: usize) -> bool {
         self.find(address).is_some()
     }
@@ -78,7 +78,7 @@ pub fn await_return(task: &mut Task, point: usize, watches: u64) {
     let original_byte = if let Some(other) = task.local.breakpoints.awaited_returns.find(address) {
         other.original_byte
     } else if let Some(stall_point) = stall_points::find(task, address) {
-        task.places.points[stall_point].byte
+        task.stall_points.points[stall_point].byte
     } else {
         code[0]
     };
@@ -108,8 +108,9 @@ fn remove_expired(task: &mut Task) {
     }
 }
 
-/// Handles an `int3` trap at `address` if an awaited call returns there, and reports the return if this thread or
-/// goroutine made that call. Returns false if no awaited call returns to `address`.
+/// Handles an `int3` trap at the return address of a function call that a plan step is waiting for. If the running
+/// thread or goroutine made that call, reports the return to the harness. Returns false if no such call returns to
+/// `address`.
 pub fn on_trap(task: &mut Task, address: usize) -> bool {
     let Some(AwaitedReturn { original_byte, .. }) = task.local.breakpoints.awaited_returns.find(address) else {
         return false;

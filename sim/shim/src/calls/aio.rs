@@ -53,7 +53,10 @@ fn read_header_if_not_full(task: &Task, ring: Ptr<AioRing>) -> Result<AioRing> {
     }
 }
 
+/// Creates an AIO context for `events` requests: maps a completion ring in the program's memory, and stores its address
+/// in `out`.
 pub fn io_setup(task: &mut Task, events: u32, out: Ptr<Ptr<AioRing>>) -> Result<()> {
+    /// The number in a ring's header that tells libraries that they may read the ring without a system call.
     const AIO_RING_MAGIC: u32 = 0xa10a_10a1;
 
     if !out.load()?.is_null() || events == 0 {
@@ -79,6 +82,7 @@ pub fn io_setup(task: &mut Task, events: u32, out: Ptr<Ptr<AioRing>>) -> Result<
     out.store(ring)
 }
 
+/// Removes an AIO context, unmaps its completion ring, and wakes the threads that wait for its events.
 pub fn io_destroy(task: &mut Task, ring: Ptr<AioRing>) -> Result {
     let header = read_header(task, ring)?;
     for context in task.local.aio_contexts.iter_mut() {
@@ -91,6 +95,8 @@ pub fn io_destroy(task: &mut Task, ring: Ptr<AioRing>) -> Result {
     unsafe { sys!(__NR_munmap, ring, ring_bytes(header.nr)) }
 }
 
+/// Runs the AIO requests one after the other, and puts their results into the completion ring before it returns.
+/// Returns the number of requests accepted.
 pub fn io_submit(task: &mut Task, ring: Ptr<AioRing>, count: i64, requests: Ptr<Ptr<Iocb>>) -> Result {
     read_header(task, ring)?;
     let count = usize::try_from(count).map_err(|_| EINVAL)?;
@@ -105,12 +111,14 @@ pub fn io_submit(task: &mut Task, ring: Ptr<AioRing>, count: i64, requests: Ptr<
 /// Runs one AIO request through the handler of the equivalent system call, and appends the result to the completion
 /// ring. An I/O error goes into the ring. Only a request that cannot be submitted makes this function fail.
 fn run_request(task: &mut Task, ring: Ptr<AioRing>, iocb: Ptr<Iocb>) -> Result<()> {
+    // Linux's opcodes for AIO requests.
     const IOCB_CMD_PREAD: u16 = 0;
     const IOCB_CMD_PWRITE: u16 = 1;
     const IOCB_CMD_FSYNC: u16 = 2;
     const IOCB_CMD_FDSYNC: u16 = 3;
     const IOCB_CMD_PREADV: u16 = 7;
     const IOCB_CMD_PWRITEV: u16 = 8;
+    /// The flag that asks for the request's completion to be signalled on the eventfd in `aio_resfd`.
     const IOCB_FLAG_RESFD: u32 = 1;
 
     let request = iocb.load()?;
@@ -154,6 +162,8 @@ fn run_request(task: &mut Task, ring: Ptr<AioRing>, iocb: Ptr<Iocb>) -> Result<(
     Ok(())
 }
 
+/// Moves up to `max_events` completions from an AIO ring to `out`, and returns their number. Waits in simulated time
+/// until it has `min_events`, or until the timeout.
 pub fn io_getevents(
     task: &mut Task,
     ring: Ptr<AioRing>,

@@ -59,7 +59,7 @@ impl AttributeBlock {
         real::write(fd, &self.bytes[..self.used]);
         real::close(fd);
         if record::is_on_disk(task, file) {
-            record::touch(task, file.st_ino, false);
+            record::touch(task, file.st_ino, Changed::Metadata);
         }
         Ok(())
     }
@@ -229,7 +229,7 @@ handlers! {
 
 /// Stats `path` with the `newfstatat` flags `FLAGS`, after checking that the caller may search its directories.
 fn stat_path<const FLAGS: u32>(task: &mut Task, path: Ptr<u8>) -> Result<Stat> {
-    permissions::check_path_access(task, Path::cwd(path), 0)?;
+    permissions::check_path_access(task, Path::cwd(path), F_OK)?;
     Path::cwd(path).stat(FLAGS)
 }
 

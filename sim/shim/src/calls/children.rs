@@ -10,6 +10,7 @@ use crate::{kernel::signal::News, prelude::*};
 /// The options that both `wait4` and `waitid` accept.
 const WAIT_OPTIONS: u32 = WNOHANG | WSTOPPED | WCONTINUED | __WNOTHREAD | __WCLONE | __WALL;
 
+/// Waits until a child exits, stops or continues, and returns its PID. The resource usage is reported as zero.
 pub fn wait4(
     task: &mut Task,
     pid: i32,
@@ -34,6 +35,8 @@ pub fn wait4(
     })
 }
 
+/// Waits until a child exits, stops or continues, and describes that event in the `siginfo` at `out`. The resource
+/// usage is reported as zero.
 pub fn waitid(
     task: &mut Task,
     id_type: u32,

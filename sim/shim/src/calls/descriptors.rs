@@ -9,6 +9,8 @@ use crate::{
     prelude::*,
 };
 
+/// Closes the real descriptor, and removes it from the shim's tables. Wakes the threads that may be waiting for the
+/// close, such as a pipe's reader.
 pub fn close(task: &mut Task, fd: Fd) -> Result {
     forget_descriptor(task, fd);
     if real::fstat(fd).is_ok_and(|stat| stat.is(S_IFIFO) || stat.is(S_IFSOCK)) {
@@ -21,6 +23,7 @@ pub fn close(task: &mut Task, fd: Fd) -> Result {
     task.forward()
 }
 
+/// Forwards `close_range`, and removes the closed descriptors from the shim's tables.
 pub fn close_range(task: &mut Task, first: u32, last: u32, flags: u32) -> Result {
     net::deliver_bulk_close_locally(task);
     let result = forward_closing_call(task)?;
@@ -32,6 +35,7 @@ pub fn close_range(task: &mut Task, first: u32, last: u32, flags: u32) -> Result
     Ok(result)
 }
 
+/// Forwards `dup`. The duplicate of a `timerfd` refers to the same simulated timer.
 pub fn dup(task: &mut Task, from: Fd) -> Result {
     task.schedule().changed_without_readiness();
     let duplicate = task.forward()?;
@@ -39,6 +43,7 @@ pub fn dup(task: &mut Task, from: Fd) -> Result {
     Ok(duplicate)
 }
 
+/// Forwards `dup2` or `dup3`, and updates the shim's tables for the descriptor `to`, which is replaced.
 pub fn dup2(task: &mut Task, from: Fd, to: Fd) -> Result {
     // The call closes `to` if it is open.
     net::deliver_close_locally(task, to);
@@ -67,6 +72,8 @@ fn forward_closing_call(task: &mut Task) -> Result {
     task.forward()
 }
 
+/// Forwards the `fcntl` commands for duplicates, flags, locks and pipes. A blocking lock waits in simulated time.
+/// `lock` is the call's third argument.
 pub fn fcntl(task: &mut Task, fd: Fd, command: u32, lock: Ptr<u8>) -> Result {
     match command {
         // A real call must not block, so retry the non-blocking form until the lock is free.
@@ -93,12 +100,15 @@ pub fn fcntl(task: &mut Task, fd: Fd, command: u32, lock: Ptr<u8>) -> Result {
     }
 }
 
+/// Takes or releases a real file lock. If the call may block, it waits in simulated time until the lock is free.
 pub fn flock(task: &mut Task, fd: Fd, operation: u32) -> Result {
     task.schedule().changed();
     let results_to_retry: &[_] = if operation & LOCK_NB == 0 { &[Err(EAGAIN)] } else { &[] };
     waits::retry(task, NO_TIMEOUT, results_to_retry, |_| real::flock(fd, operation | LOCK_NB))
 }
 
+/// Handles the `ioctl` requests for queued bytes, descriptor flags and network interfaces. Terminal requests fail with
+/// `ENOTTY`, and unknown ones are reported as unsupported.
 pub fn ioctl(task: &mut Task, fd: Fd, request: u32, argument: Ptr<i32>) -> Result {
     match request {
         FIONREAD if net::find(task, fd).is_some_and(|socket| socket.model(task).protocol != Protocol::Stream) => {

@@ -19,8 +19,8 @@ pub fn last_component(path: &[u8]) -> Range<usize> {
     start..end
 }
 
-/// A directory entry on the simulated disk, which need not exist. It is identified as in the record of file operations:
-/// by the inode of its directory and by its name.
+/// A directory entry on the simulated disk, which need not exist. It is identified as in the log of file operations
+/// that the harness reads: by the inode of its directory and by its name.
 pub struct DiskEntry {
     directory_inode: u64,
     name_buffer: [u8; NAME_MAX],
@@ -49,10 +49,11 @@ impl DiskEntry {
     /// Records for the disk model that this entry, which refers to `inode`, was added or removed. It also updates the
     /// timestamps of the file and the directory.
     ///
-    /// `detail` becomes the third word of the record entry, and `suffix` follows the name; see [`Kind`] for both.
+    /// `detail` becomes the third field of the logged operation, and `suffix` follows the name; see [`Kind`] for both.
     fn record_operation(&self, task: &mut Task, kind: Kind, inode: u64, detail: u64, suffix: &[u8]) {
-        record::touch(task, inode, matches!(kind, Kind::Create | Kind::Symlink));
-        record::touch(task, self.directory_inode, true);
+        let is_new_file = matches!(kind, Kind::Create | Kind::Symlink);
+        record::touch(task, inode, if is_new_file { Changed::Contents } else { Changed::Metadata });
+        record::touch(task, self.directory_inode, Changed::Contents);
         record::push(task, kind, [self.directory_inode, inode, detail], &[self.name(), suffix]);
     }
 
@@ -80,6 +81,8 @@ pub fn renameat(task: &mut Task, from: Path, to: Path) -> Result {
     renameat2(task, from, to, Flags(0))
 }
 
+/// Renames or swaps two real directory entries, after checking permissions. On the simulated disk, it records the
+/// operation, so that a power loss may undo it.
 pub fn renameat2(task: &mut Task, from: Path, to: Path, Flags(flags): Flags<RENAME_FLAGS>) -> Result {
     permissions::check_entry_change(task, from)?;
     permissions::check_entry_change(task, to)?;
@@ -103,11 +106,11 @@ pub fn renameat2(task: &mut Task, from: Path, to: Path, Flags(flags): Flags<RENA
         && let Some(target_entry) = target_entry
         && !replaced.is_ok_and(|replaced| replaced.st_ino == moved.st_ino)
     {
-        record::touch(task, source_entry.directory_inode, true);
-        record::touch(task, target_entry.directory_inode, true);
+        record::touch(task, source_entry.directory_inode, Changed::Contents);
+        record::touch(task, target_entry.directory_inode, Changed::Contents);
         let kind = if is_exchange { Kind::Exchange } else { Kind::Rename };
-        let words = [source_entry.directory_inode, target_entry.directory_inode, source_entry.name_length as u64];
-        record::push(task, kind, words, &[source_entry.name(), target_entry.name()]);
+        let fields = [source_entry.directory_inode, target_entry.directory_inode, source_entry.name_length as u64];
+        record::push(task, kind, fields, &[source_entry.name(), target_entry.name()]);
     }
     Ok(0)
 }
@@ -119,6 +122,8 @@ pub fn unlink(task: &mut Task, path: Ptr<u8>) -> Result {
 // The handler forwards the original call, so the real kernel still tells `rmdir` from `unlink`.
 pub use self::unlink as rmdir;
 
+/// Removes a real file or directory, after checking permissions. On the simulated disk, it records the operation, so
+/// that a power loss may undo it.
 pub fn unlinkat(task: &mut Task, path: Path) -> Result {
     permissions::check_entry_change(task, path)?;
     let removed = find_on_disk(task, path);
@@ -149,7 +154,7 @@ fn forward_creation(task: &mut Task, path: Path, record_new_file: impl FnOnce(&D
 }
 
 /// Fails with `ENOSPC` if the simulated disk is full, for a call that creates something that needs a block at once,
-/// such as a directory. A name that already exists, or a lack of permission, takes precedence over that error.
+/// such as a directory. `EEXIST` and permission errors take precedence over `ENOSPC`.
 fn check_free_block(task: &mut Task, path: Path) -> Result<()> {
     if space::is_full(task)
         && matches!(path.stat(AT_SYMLINK_NOFOLLOW), Err(ENOENT))
@@ -165,6 +170,7 @@ pub fn mkdir(task: &mut Task, path: Ptr<u8>) -> Result {
     mkdirat(task, Path::cwd(path))
 }
 
+/// Creates a real directory, and records that for the disk model. Fails with `ENOSPC` if the simulated disk is full.
 pub fn mkdirat(task: &mut Task, path: Path) -> Result {
     check_free_block(task, path)?;
     forward_creation(task, path, DiskEntry::record_creation)
@@ -174,6 +180,8 @@ pub fn mknod(task: &mut Task, path: Ptr<u8>, mode: u32) -> Result {
     mknodat(task, Path::cwd(path), mode)
 }
 
+/// Creates a real FIFO, socket file or regular file, and records that for the disk model. Device files fail with
+/// `EPERM`.
 pub fn mknodat(task: &mut Task, path: Path, mode: u32) -> Result {
     match mode & S_IFMT {
         S_IFCHR | S_IFBLK => return Err(EPERM),
@@ -187,6 +195,7 @@ pub fn symlink(task: &mut Task, target: Ptr<u8>, path: Ptr<u8>) -> Result {
     symlinkat(task, target, Path::cwd(path))
 }
 
+/// Creates a real symlink, and records it with its target for the disk model.
 pub fn symlinkat(task: &mut Task, target: Ptr<u8>, path: Path) -> Result {
     /// ext4 stores a symlink target that is shorter than this in the inode, so it needs no block.
     const INLINE_TARGET_BYTES: usize = 60;
@@ -205,6 +214,7 @@ pub fn link(task: &mut Task, from: Ptr<u8>, to: Ptr<u8>) -> Result {
     linkat(task, Path::cwd(from), Path::cwd(to))
 }
 
+/// Creates a real hard link, and records it for the disk model.
 pub fn linkat(task: &mut Task, _from: Path, to: Path) -> Result {
     permissions::check_entry_change(task, to)?;
     task.forward()?;

@@ -49,8 +49,9 @@ struct Candidate<'a> {
     failure: Result,
 }
 
-/// Reports the current system call if the harness watches its kind. If a plan step is waiting for such a call, the
-/// harness runs at once, and may make the call fail or suspend the thread.
+/// Reports the current system call to the harness before it runs, if it is of a kind that can fail and that the harness
+/// asked about. If a plan step is waiting for such a call, the harness runs at once, and may make the call fail or
+/// suspend the thread.
 ///
 /// Returns the result to inject, or `None` if the call should run normally.
 #[inline(never)]
@@ -64,8 +65,8 @@ pub fn intercept(task: &mut Task) -> Option<Result> {
         return None;
     }
     let mut watched_kinds = pace.failable_calls.reported_kinds;
-    // Neither the dynamic loader nor a wrapper shell survives a failed allocation. They have no socket yet, so this
-    // test tells them apart from the server.
+    // Neither the dynamic loader nor a wrapper shell survives a failed allocation. Unlike the server, they have no
+    // socket yet, so only processes with a socket are eligible.
     if !task.process().uses_network {
         watched_kinds &= !Failable::Allocate.bit();
     }
@@ -75,7 +76,7 @@ pub fn intercept(task: &mut Task) -> Option<Result> {
     record::push_without_mmap_check(
         task,
         Kind::Note,
-        [0; 3],
+        record::NO_FIELDS,
         &[CALL_NOTE_PREFIX.as_bytes(), &[b'0' + kind as u8], subject],
     );
     if task.kernel.pace.failable_calls.awaited_kinds & kind.bit() == 0 {
@@ -83,20 +84,18 @@ pub fn intercept(task: &mut Task) -> Option<Result> {
     }
 
     // Let the harness decide what happens to the call.
-    let thread = task.thread().tid;
-    task.kernel.pace.failable_calls.waiting_tid = thread;
+    let tid = task.thread().tid;
+    task.kernel.pace.failable_calls.waiting_tid = tid;
     let held_until_ns = record::yield_to_harness(task);
 
     let end_ns = task.now_ns() + FALLBACK_WINDOW_NS;
-    let failing = &mut task.kernel.pace.failable_calls;
-    let must_fail = failing.failing_tid == thread;
+    let failable_calls = &mut task.kernel.pace.failable_calls;
+    let must_fail = failable_calls.failing_tid == tid;
     if must_fail {
-        failing.failing_tid = 0;
-        failing.fallback_window = match kind {
-            Failable::Allocate => {
-                Some(FallbackWindow { tid: thread, kind, calls_left: ALLOCATION_FALLBACK_CALLS, end_ns })
-            }
-            Failable::Lookup => Some(FallbackWindow { tid: thread, kind, calls_left: LOOKUP_FALLBACK_CALLS, end_ns }),
+        failable_calls.failing_tid = 0;
+        failable_calls.fallback_window = match kind {
+            Failable::Allocate => Some(FallbackWindow { tid, kind, calls_left: ALLOCATION_FALLBACK_CALLS, end_ns }),
+            Failable::Lookup => Some(FallbackWindow { tid, kind, calls_left: LOOKUP_FALLBACK_CALLS, end_ns }),
             _ => None,
         };
     }
@@ -107,30 +106,31 @@ pub fn intercept(task: &mut Task) -> Option<Result> {
 /// Returns a failure to inject if the current call is a library's attempt to work around an allocation or a name lookup
 /// that was just made to fail. Every call of the affected thread counts towards the limit on such attempts.
 fn fail_fallback(task: &mut Task) -> Option<Result> {
-    let thread = task.thread().tid;
+    let tid = task.thread().tid;
     let now_ns = task.now_ns();
-    let failing = &mut task.kernel.pace.failable_calls;
-    if failing.fallback_window.is_some_and(|streak| now_ns > streak.end_ns) {
-        failing.fallback_window = None;
+    let failable_calls = &mut task.kernel.pace.failable_calls;
+    if failable_calls.fallback_window.is_some_and(|window| now_ns > window.end_ns) {
+        failable_calls.fallback_window = None;
     }
-    let streak = failing.fallback_window.filter(|streak| streak.tid == thread)?;
-    let calls_left = streak.calls_left - 1;
-    failing.fallback_window = if calls_left > 0 { Some(FallbackWindow { calls_left, ..streak }) } else { None };
+    let window = failable_calls.fallback_window.filter(|window| window.tid == tid)?;
+    let calls_left = window.calls_left - 1;
+    failable_calls.fallback_window = if calls_left > 0 { Some(FallbackWindow { calls_left, ..window }) } else { None };
 
     let [family, ..] = task.arguments();
-    match streak.kind {
+    match window.kind {
         // The resolver is about to query the name server.
         Failable::Lookup if task.number() == __NR_socket && is_ip_family(family as u16) => Some(Err(ENFILE)),
         kind => classify_call(task, kind.bit(), &mut [0; 2 * PATH_MAX]).map(|candidate| candidate.failure),
     }
 }
 
+/// Returns whether a socket address family is IPv4 or IPv6.
 fn is_ip_family(family: u16) -> bool {
     [AF_INET, AF_INET6].contains(&family)
 }
 
-/// Describes the current system call if it can be made to fail, and if its kind is in the bit set `kinds`. The subject
-/// is written to `buffer`.
+/// Describes the current system call if it can be made to fail, and if its kind is in the bit set `kinds`. `buffer`
+/// holds the text that names the call's object, such as its path.
 fn classify_call<'a>(task: &Task, kinds: u16, buffer: &'a mut [u8]) -> Option<Candidate<'a>> {
     use Failable::*;
 
@@ -177,7 +177,7 @@ fn classify_call<'a>(task: &Task, kinds: u16, buffer: &'a mut [u8]) -> Option<Ca
         // A fixed mapping is no allocation, because it only replaces memory that the program has already reserved.
         __NR_mmap if wants(Allocate) && mmap_flags & MAP_ANONYMOUS != 0 && mmap_flags & MAP_FIXED == 0 => {
             let is_writable = arguments[2] as u32 & PROT_WRITE != 0;
-            Candidate::for_allocation(arguments[1], Err(ENOMEM), buffer).filter(|_| is_writable)
+            if is_writable { Candidate::for_allocation(arguments[1], Err(ENOMEM), buffer) } else { None }
         }
         __NR_mremap if wants(Allocate) => {
             let growth = arguments[2].saturating_sub(arguments[1]);

@@ -6,6 +6,8 @@
 use super::{nested_call, writes::partial_result};
 use crate::prelude::*;
 
+/// Copies from a regular file to any descriptor through the read and write handlers, so that the simulation sees the
+/// data. Returns the number of bytes copied.
 pub fn sendfile(task: &mut Task, to: Fd, from: Fd, offset: Ptr<usize>, count: usize) -> Result {
     if !real::fstat(from)?.is(S_IFREG) || real::status_flags(to)? & O_APPEND != 0 {
         return Err(EINVAL);
@@ -13,6 +15,8 @@ pub fn sendfile(task: &mut Task, to: Fd, from: Fd, offset: Ptr<usize>, count: us
     copy(task, Endpoint { fd: from, offset }, Endpoint { fd: to, offset: Ptr::NULL }, count)
 }
 
+/// Copies between two regular files through the read and write handlers, so that the disk model sees the data. Returns
+/// the number of bytes copied.
 pub fn copy_file_range(
     task: &mut Task,
     from: Fd,
@@ -73,6 +77,7 @@ impl Endpoint {
 /// copied. It stops early at the end of the source, or after a short or failed write.
 #[inline(never)]
 fn copy(task: &mut Task, source: Endpoint, target: Endpoint, count: usize) -> Result {
+    /// The size of the stack buffer, and so the most bytes that one read and write copy.
     const CHUNK_BYTES: usize = 16384;
 
     let mut buffer = [0u8; CHUNK_BYTES];

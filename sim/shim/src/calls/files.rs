@@ -16,12 +16,14 @@ pub fn truncate(task: &mut Task, path: Ptr<u8>, length: u64) -> Result<()> {
     result
 }
 
+/// Sets the length of a real file. On the simulated disk, it also records the new length, so that a power loss may undo
+/// it.
 pub fn ftruncate(task: &mut Task, fd: Fd, length: u64) -> Result<()> {
     let disk_file = record::on_disk(task, real::fstat(fd));
     real::ftruncate(fd, length)?;
     overlays::touch(task, || real::fstat(fd));
     if let Some(before) = disk_file {
-        record::touch(task, before.st_ino, true);
+        record::touch(task, before.st_ino, Changed::Contents);
         space::truncate_blocks(task, before.st_ino, length);
         if before.st_size != length {
             record::resize(task, before.st_ino, length);
@@ -34,6 +36,7 @@ pub fn chmod(task: &mut Task, path: Ptr<u8>) -> Result {
     fchmodat(task, Path::cwd(path))
 }
 
+/// Changes the real mode of the file at `path`, if the simulated user may, and records the new mode for the disk model.
 pub fn fchmodat(task: &mut Task, path: Path) -> Result {
     if ignores_chmod(task, path.stat(0)) {
         return Ok(0);
@@ -44,6 +47,7 @@ pub fn fchmodat(task: &mut Task, path: Path) -> Result {
     Ok(result)
 }
 
+/// Changes the real mode of an open file, if the simulated user may, and records the new mode for the disk model.
 pub fn fchmod(task: &mut Task, fd: Fd) -> Result {
     let stat = real::fstat(fd)?;
     if ignores_chmod(task, Ok(stat)) {
@@ -56,8 +60,8 @@ pub fn fchmod(task: &mut Task, fd: Fd) -> Result {
 }
 
 /// Returns whether `chmod` must succeed without effect, because the file is the one through which all programs of a
-/// cluster send notes to the harness. Each program takes that file for its own, so a change of its mode must neither
-/// fail nor lock out the others.
+/// cluster send messages to the harness. Each program assumes that it owns that file, so a change of its mode must
+/// neither fail nor lock out the others.
 fn ignores_chmod(task: &Task, stat: Result<Stat>) -> bool {
     stat.is_ok_and(|stat| record::is_cluster_notes_file(task, &stat))
 }
@@ -65,11 +69,12 @@ fn ignores_chmod(task: &Task, stat: Result<Stat>) -> bool {
 /// Updates the ctime of a file after a `chmod`, and records its new mode, if the file is on the simulated disk.
 fn record_chmod(task: &mut Task, stat: Result<Stat>) {
     if let Some(stat) = record::on_disk(task, stat) {
-        record::touch(task, stat.st_ino, false);
+        record::touch(task, stat.st_ino, Changed::Metadata);
         permissions::record_mode_and_owner(task, &stat);
     }
 }
 
+/// Forwards `utimensat`, and then sets the simulated timestamps, which `stat` reports instead of the real ones.
 pub fn utimensat(task: &mut Task, path: Path, times: Ptr<[Timespec; 2]>, flags: u32) -> Result {
     task.forward()?;
     // `futimens` passes a descriptor and a null path.
@@ -78,6 +83,7 @@ pub fn utimensat(task: &mut Task, path: Path, times: Ptr<[Timespec; 2]>, flags: 
     Ok(0)
 }
 
+/// Forwards `utimes`, and then sets the simulated timestamps, which `stat` reports instead of the real ones.
 pub fn utimes(task: &mut Task, path: Ptr<u8>, times: Ptr<[Timeval; 2]>) -> Result {
     task.forward()?;
     let stat = Path::cwd(path).stat(0);
@@ -104,7 +110,7 @@ fn set_timestamps(task: &mut Task, stat: Result<Stat>, times: Option<[Timespec; 
     }
 
     if let Some(stat) = record::on_disk(task, stat) {
-        record::touch(task, stat.st_ino, modified.is_none());
+        record::touch(task, stat.st_ino, if modified.is_none() { Changed::Contents } else { Changed::Metadata });
         if accessed.is_none_or(|time| time.tv_nsec != UTIME_OMIT) {
             // An atime of zero follows the mtime.
             let accessed_ns = accessed.map_or(0, |time| encode_timestamp(task, time));

@@ -17,8 +17,8 @@ fn futex_key(task: &Task, word: Ptr<u32>) -> Key {
     shared::shared_futex_key(task, word.address()).unwrap_or(private_key)
 }
 
-/// Handles `futex`. For the requeue operations, `timeout` is not a pointer, but the most waiters to move to `word2`.
-/// `value3` is the bit set or the expected value, depending on the operation.
+/// Handles `futex`. For the requeue operations, `timeout` is not a pointer, but the maximum number of waiters to move
+/// to `word2`. `value3` is the bit set or the expected value, depending on the operation.
 pub fn futex(
     task: &mut Task,
     word: Ptr<u32>,
@@ -83,6 +83,7 @@ pub fn semop(task: &mut Task, set: i32, operations: Ptr<Sembuf>, count: u32) -> 
 /// Applies the semaphore operations with `IPC_NOWAIT` added, so that the real call never blocks. If the program set
 /// that flag on none of them, the call waits in the model and retries.
 pub fn semtimedop(task: &mut Task, set: i32, operations: Ptr<Sembuf>, count: u32, timeout: Ptr<Timespec>) -> Result {
+    /// The most semaphore operations in one call. A call with more fails with `EINVAL`.
     const OPERATIONS_MAX: usize = 64;
 
     let mut buffer = [Sembuf::ZERO; OPERATIONS_MAX];

@@ -45,17 +45,26 @@ pub fn set_initial_limits(task: &mut Task) {
     task.outside.rlimits[process] = RESOURCES.map(|resource| resource.initial);
 }
 
+/// The `pid` argument of `prlimit64` that selects the calling process.
+const CALLING_PROCESS: u32 = 0;
+
 pub fn getrlimit(task: &mut Task, resource: u32, out: Ptr<Rlimit>) -> Result<()> {
-    prlimit64(task, 0, resource, Ptr::NULL, out)
+    prlimit64(task, CALLING_PROCESS, resource, Ptr::NULL, out)
 }
 
 pub fn setrlimit(task: &mut Task, resource: u32, new: Ptr<Rlimit>) -> Result<()> {
-    prlimit64(task, 0, resource, new, Ptr::NULL)
+    prlimit64(task, CALLING_PROCESS, resource, new, Ptr::NULL)
 }
 
+/// Reads and optionally sets the resource limit that a process sees. For memory, file size and open files, the real
+/// soft limit follows the new one as far as the host allows.
 pub fn prlimit64(task: &mut Task, pid: u32, resource: u32, new: Ptr<Rlimit>, old: Ptr<Rlimit>) -> Result<()> {
     proc::check_same_machine(task, pid as i32)?;
-    let process = if pid == 0 { task.schedule().process() } else { task.schedule().process_of(pid).ok_or(ESRCH)? };
+    let process = if pid == CALLING_PROCESS {
+        task.schedule().process()
+    } else {
+        task.schedule().process_of(pid).ok_or(ESRCH)?
+    };
     let [old_soft, old_hard] = simulated_limits(task, process, resource).ok_or(EINVAL)?;
 
     if let Some(new) = new.load_optional()? {

@@ -23,10 +23,14 @@ const SCRIPT_DEPTH_MAX: usize = 5;
 /// The number of bytes that Linux reads from the start of an executable to find its `#!` line.
 const BINPRM_BUF_SIZE: usize = 256;
 
-/// The paths that the kernel resolved to start this process's program. They are null once they have been listed.
+/// The `parts` argument for a path lookup in which the program learns nothing but the file's mode and length.
+const METADATA_ONLY: u8 = 0;
+
+/// The paths that the kernel resolved to start this process's program. They are null once they have been added to the
+/// list of host paths on which a cached run depends.
 ///
-/// Listing them waits for the first system call. At startup, the shim runs on the program's own stack, where it must
-/// not leave the host's inodes and timestamps behind.
+/// The shim lists them only at the first system call. At startup, the shim runs on the program's own stack, where it
+/// must not leave the host's inodes and timestamps behind.
 pub struct StartupPaths {
     /// The path that was passed to `execve`.
     pub program: Ptr<u8>,
@@ -35,10 +39,12 @@ pub struct StartupPaths {
 }
 
 impl StartupPaths {
+    /// The state in which no path is left to list.
     pub const NONE: Self = Self { program: Ptr::NULL, loader: Ptr::NULL };
 }
 
-/// Adds the paths that the current system call is about to look up to the list of the run's inputs.
+/// Adds the paths that the current system call is about to look up to the list of the run's inputs. The harness reuses
+/// a cached run only while those paths stay the same.
 #[inline(never)]
 pub fn note_call(task: &mut Task) {
     note_startup_files(task);
@@ -59,25 +65,28 @@ pub fn note_call(task: &mut Task) {
         __NR_access | __NR_readlink | __NR_chdir | __NR_chroot | __NR_statfs | __NR_truncate | __NR_mkdir
         | __NR_rmdir | __NR_unlink | __NR_mknod | __NR_chmod | __NR_chown | __NR_lchown | __NR_utimes
         | __NR_getxattr | __NR_lgetxattr | __NR_listxattr | __NR_llistxattr | __NR_setxattr | __NR_lsetxattr
-        | __NR_removexattr | __NR_lremovexattr => note_path_argument(task, cwd_path(0), 0),
+        | __NR_removexattr | __NR_lremovexattr => note_path_argument(task, cwd_path(0), METADATA_ONLY),
         __NR_statx | __NR_faccessat | __NR_faccessat2 | __NR_readlinkat | __NR_mkdirat | __NR_mknodat
-        | __NR_unlinkat | __NR_fchmodat | __NR_fchownat | __NR_utimensat => note_path_argument(task, at_path(0), 0),
-        __NR_symlink | __NR_inotify_add_watch => note_path_argument(task, cwd_path(1), 0),
-        __NR_symlinkat => note_path_argument(task, at_path(1), 0),
+        | __NR_unlinkat | __NR_fchmodat | __NR_fchownat | __NR_utimensat => {
+            note_path_argument(task, at_path(0), METADATA_ONLY)
+        }
+        __NR_symlink | __NR_inotify_add_watch => note_path_argument(task, cwd_path(1), METADATA_ONLY),
+        __NR_symlinkat => note_path_argument(task, at_path(1), METADATA_ONLY),
         __NR_rename | __NR_link => {
-            note_path_argument(task, cwd_path(0), 0);
-            note_path_argument(task, cwd_path(1), 0);
+            note_path_argument(task, cwd_path(0), METADATA_ONLY);
+            note_path_argument(task, cwd_path(1), METADATA_ONLY);
         }
         __NR_renameat | __NR_renameat2 | __NR_linkat => {
-            note_path_argument(task, at_path(0), 0);
-            note_path_argument(task, at_path(2), 0);
+            note_path_argument(task, at_path(0), METADATA_ONLY);
+            note_path_argument(task, at_path(2), METADATA_ONLY);
         }
         _ => {}
     }
 }
 
-/// Marks the list of looked-up paths as incomplete if `execve` failed with `ENOENT` or `EACCES` on an executable file.
-/// The kernel may then have failed to find an interpreter, whose path is not in the list.
+/// Keeps the run from being cached, by marking its list of looked-up paths as incomplete, if `execve` failed with
+/// `ENOENT` or `EACCES` on an executable file. The kernel may then have failed to find an interpreter, whose path is
+/// not in the list.
 pub fn note_failed_execve(task: &mut Task, path: Ptr<u8>, error: Result) {
     let is_executable = |stat: Stat| stat.is(S_IFREG) && stat.st_mode & 0o111 != 0;
     if task.lookups.began_ns != 0 && matches!(error, Err(ENOENT | EACCES)) {
@@ -85,10 +94,10 @@ pub fn note_failed_execve(task: &mut Task, path: Ptr<u8>, error: Result) {
     }
 }
 
-/// Lists the files that the kernel opened to start this program: the loader, the executable, and the interpreters of
-/// `#!` scripts. Only the first call after `execve` finds anything to list.
+/// Lists the files that the kernel opened to start this program as inputs of a cached run: the loader, the executable,
+/// and the interpreters of `#!` scripts. Only the first call after `execve` finds anything to list.
 fn note_startup_files(task: &mut Task) {
-    let StartupPaths { program, loader } = core::mem::replace(&mut task.local.started, StartupPaths::NONE);
+    let StartupPaths { program, loader } = core::mem::replace(&mut task.local.startup_paths, StartupPaths::NONE);
     note_path_argument(task, Path::cwd(loader), Lookup::CONTENTS);
     if program.is_null() {
         return;
@@ -114,15 +123,15 @@ fn note_startup_files(task: &mut Task) {
     task.lookups.is_incomplete = true;
 }
 
-/// Lists the path of a `stat` call as an input of the run. For an installed Python module, `stat` reveals the real
-/// mtime, so that is an input too.
+/// Lists the path of a `stat` call as an input on which a cached run depends. For an installed Python module, `stat`
+/// reveals the real mtime, so that is an input too.
 fn note_stat(task: &mut Task, path: Path) {
     let reveals_mtime = !path.text.is_null() && is_installed_python_module(path);
-    note_path_argument(task, path, if reveals_mtime { Lookup::MODIFIED } else { 0 });
+    note_path_argument(task, path, if reveals_mtime { Lookup::MODIFIED } else { METADATA_ONLY });
 }
 
-/// Copies a path from the program's memory, and lists it with [`note_path`]. Null, empty and unreadable paths are
-/// skipped.
+/// Copies a path from the program's memory, and lists it with [`note_path`] as an input on which a cached run depends.
+/// Null, empty and unreadable paths are skipped.
 fn note_path_argument(task: &mut Task, path: Path, parts: u8) {
     if !path.text.is_null()
         && let Ok(text @ [_, ..]) = path.text.read_c_str(&mut [0; PATH_MAX])
@@ -131,8 +140,8 @@ fn note_path_argument(task: &mut Task, path: Path, parts: u8) {
     }
 }
 
-/// Lists each component of `path`, relative to `directory`, as an input of the run. `parts` holds bits such as
-/// [`Lookup::CONTENTS`] for whatever else the program learns about the file itself.
+/// Lists each component of `path`, relative to `directory`, as an input on which a cached run depends. `parts` holds
+/// bits such as [`Lookup::CONTENTS`] for whatever else the program learns about the file itself.
 ///
 /// If the path is too long to resolve, the list is marked as incomplete.
 fn note_path(task: &mut Task, directory: Fd, path: &[u8], parts: u8) {
@@ -141,8 +150,8 @@ fn note_path(task: &mut Task, directory: Fd, path: &[u8], parts: u8) {
     }
 }
 
-/// Resolves `path` one component at a time, following symlinks, and lists each lookup as an input of the run. It stops
-/// at the first missing component. Returns `None` if the path grows too long for the buffers.
+/// Resolves `path` one component at a time, following symlinks, and lists each lookup as an input on which a cached run
+/// depends. It stops at the first missing component. Returns `None` if the path grows too long for the buffers.
 fn resolve_and_note(task: &mut Task, directory: Fd, path: &[u8], parts: u8) -> Option<()> {
     let mut remaining = RemainingPath { bytes: [0; _], start: PATH_MAX };
     let mut target_buffer = [0; PATH_MAX];
@@ -175,10 +184,13 @@ fn resolve_and_note(task: &mut Task, directory: Fd, path: &[u8], parts: u8) -> O
         resolved[length] = b'/';
         resolved[length + 1..end].copy_from_slice(name);
         let stat = real::stat(AT_FDCWD, terminate_at(&mut resolved, end), AT_SYMLINK_NOFOLLOW).ok();
-        add_lookup(task, &resolved[..end], stat.map_or(device, |stat| stat.st_dev), stat, 0);
+        add_lookup(task, &resolved[..end], stat.map_or(device, |stat| stat.st_dev), stat, METADATA_ONLY);
 
         // The kernel also gives up at a missing file, or after too many symlinks.
-        let Some(stat) = stat.filter(|_| symlinks_followed <= SYMLINKS_MAX) else { return Some(()) };
+        let Some(stat) = stat else { return Some(()) };
+        if symlinks_followed > SYMLINKS_MAX {
+            return Some(());
+        }
         if stat.is(S_IFLNK) {
             let target = real::readlink(terminate_at(&mut resolved, end), &mut target_buffer);
             remaining.prepend(target)?;
@@ -193,15 +205,16 @@ fn resolve_and_note(task: &mut Task, directory: Fd, path: &[u8], parts: u8) -> O
         }
     }
 
-    if parts != 0 {
+    if parts != METADATA_ONLY {
         let path = if length == 0 { c"/" } else { terminate_at(&mut resolved, length) };
         add_lookup(task, path.to_bytes(), device, real::stat(AT_FDCWD, path, 0).ok(), parts);
     }
     Some(())
 }
 
-/// Adds one lookup and its result to the list of the run's inputs, unless the result depends only on the run itself, as
-/// on the simulated disk. If the file is missing, `stat` is `None`, and `device` is that of its directory.
+/// Adds one path lookup and its result to the inputs on which a cached run depends. A lookup is skipped if its result
+/// depends only on the run itself, as on the simulated disk. If the file is missing, `stat` is `None`, and `device` is
+/// that of its directory.
 fn add_lookup(task: &mut Task, path: &[u8], device: u64, stat: Option<Stat>, parts: u8) {
     let is_on_machine_root = device == task.kernel.settings.system;
     // Top-level names are on the same file system as `/tmp`, but they come from the host.

@@ -1,15 +1,15 @@
 //! `mmap` and related calls, and the detection of writes through shared file mappings.
 //!
 //! A write through a mapping involves no system call, but the disk model must see it. So the shim keeps a *shadow copy*
-//! of each writable shared mapping of a file on the simulated disk, and compares the two before it adds anything to the
-//! record. The differences thus appear in the right order relative to the other file operations.
+//! of each writable shared mapping of a file on the simulated disk, and compares the two before it logs any other file
+//! operation or output. The differences thus appear in the right order relative to the other file operations.
 //!
 //! For a large mapping, the shim compares only the pages that the harness lists as touched; see `kernel::pages`. After
 //! each comparison, the shim drops the mapping's page table entries, so that the table shows which pages the program or
 //! the kernel touches next. It also tells the harness about changes that no page table shows, such as those by `write`.
 //!
-//! The comparison of a large mapping skips the holes in a sparse file. It includes them if the harness does not have
-//! the file open: for example, if the file was deleted, or if the mapping grew from 128 KiB or less.
+//! The comparison of a large mapping skips the holes in a sparse file. The holes are compared only if the harness does
+//! not have the file open: for example, if the file was deleted, or if the mapping grew from 128 KiB or less.
 //!
 //! Write protection would flag fewer pages, but the real kernel could then not write into the mapping, as `read` does.
 
@@ -31,8 +31,8 @@ use crate::{
     prelude::*,
 };
 
-/// A file mapping up to this length is compared with its shadow copy in full, because that costs about as much as
-/// asking the harness which pages were touched.
+/// To detect writes through a file mapping of up to this length, the shim compares all of it with a copy. That costs
+/// about as much as asking the harness which pages were touched.
 const SMALL_MAPPING_BYTES: usize = 32 * PAGE_SIZE;
 
 /// One process's shared mappings of files on the simulated disk.
@@ -55,7 +55,7 @@ pub struct Mapping {
     /// The id under which the harness watches this mapping's page table entries, or [`UNWATCHED`].
     watch_id: u64,
     /// Non-zero if part of the range is not mapped, as after `MADV_DONTFORK`. Other memory may move into the gap, so
-    /// the page table entries of the range must not be dropped again. This is no `bool`, because the type must be
+    /// the page table entries of the range must not be dropped again. This is not a `bool`, because the type must be
     /// [`Plain`].
     has_gap: usize,
 }
@@ -89,6 +89,8 @@ impl Mapping {
     }
 }
 
+/// Forwards `mmap`, and returns the new address. It patches executable files, registers shared memory for futexes, and
+/// starts tracking writes through shared mappings of the simulated disk.
 pub fn mmap(task: &mut Task, requested: Bytes, protection: u32, flags: u32, fd: Fd, offset: usize) -> Result {
     /// A `MAP_NORESERVE` mapping of at least this size does not count towards the default memory limit.
     const LARGE_RESERVATION_BYTES: usize = 1 << 28;
@@ -144,8 +146,8 @@ fn raise_real_data_limit(bytes: usize) -> Result<()> {
 }
 
 /// Starts tracking writes to a file mapping: allocates a shadow copy with the file's current contents, and registers
-/// the mapping with the harness. Returns the updated mapping. `fd` is the file's descriptor during `mmap`, and else
-/// `None`.
+/// the mapping with the harness. Returns the updated mapping. `fd` is the file's descriptor during `mmap`, and `None`
+/// otherwise.
 fn attach_shadow(task: &mut Task, mut mapping: Mapping, fd: Option<Fd>) -> Result<Mapping> {
     // Child processes that inherit the mapping share its shadow too. Shared memory also does not count as data for
     // `RLIMIT_DATA`.
@@ -162,8 +164,8 @@ fn attach_shadow(task: &mut Task, mut mapping: Mapping, fd: Option<Fd>) -> Resul
     Ok(mapping)
 }
 
-/// Tells the harness about a new writable file mapping. Returns the id under which the harness watches it, which is
-/// [`UNWATCHED`] for a small mapping.
+/// Tells the harness about a new writable file mapping, so that it can track which pages are touched. Returns the id
+/// that the harness gave the mapping, or [`UNWATCHED`] for a small mapping, which needs no tracking.
 fn register_with_harness(task: &mut Task, mapping: Mapping, fd: Option<Fd>) -> u64 {
     if mapping.length <= SMALL_MAPPING_BYTES {
         send_page_request(task, Request::MapSmall, mapping.inode, mapping.file_range());
@@ -177,8 +179,11 @@ fn register_with_harness(task: &mut Task, mapping: Mapping, fd: Option<Fd>) -> u
     task.pages.watch
 }
 
-/// Sends the harness a request about the pages that cover the byte range `bytes` of a mapped file, and waits until it
-/// has been handled. Any response is in `task.pages`.
+/// Sends the harness one of the requests that track which pages of a mapped file may have changed, so that the shim
+/// compares only those pages to detect writes.
+///
+/// The request covers the pages that contain the byte range `bytes` of the file. The thread waits until the harness has
+/// handled it, and any response is in `task.pages`.
 fn send_page_request(task: &mut Task, request: Request, inode: u64, bytes: Range<usize>) {
     let pages = &mut *task.pages;
     pages.request = request;
@@ -187,16 +192,16 @@ fn send_page_request(task: &mut Task, request: Request, inode: u64, bytes: Range
     turn::ask_harness(task, LISTS_PAGES);
 }
 
-/// Tells the harness that a byte range of a file may have changed in a way that no page table shows, as by `write`. The
-/// next comparison of a large mapping of that file with its shadow copy then includes those pages.
+/// Tells the harness that a byte range of a file may have changed in a way that no page table shows, as by `write`.
+/// When the shim next checks a large mapping of that file for writes, it then compares those pages too.
 pub fn note_change(task: &mut Task, inode: u64, bytes: Range<usize>) {
     if !bytes.is_empty() && task.pages.may_be_mapped(inode) {
         send_page_request(task, Request::Change, inode, bytes);
     }
 }
 
-/// Registers the watched file mappings with the harness again in the child of a `fork`, which inherits the mappings but
-/// has a page table of its own.
+/// Asks the harness to track the touched pages of the large file mappings that the child of a `fork` inherited. The
+/// child has a page table of its own, so the parent's registrations do not cover it.
 pub fn register_inherited_mappings(task: &mut Task) {
     for index in 0..task.local.mappings.len() {
         let mut mapping = task.local.mappings[index];
@@ -219,8 +224,8 @@ fn drop_page_table_entries(mapping: &mut Mapping) {
     }
 }
 
-/// Frees the shadow copy of a file mapping that is going away, and tells the harness to stop watching it. The caller
-/// must then replace the mapping's entry in the table.
+/// Stops tracking writes to a file mapping that is going away: frees the shadow copy that it was compared with, and
+/// tells the harness. The caller must then replace the mapping's entry in the table.
 fn release_shadow(task: &mut Task, mapping: Mapping) {
     if mapping.shadow != 0 {
         // SAFETY: `attach_shadow` mapped this range. No slice of it exists, and the callers replace the entry.
@@ -232,8 +237,9 @@ fn release_shadow(task: &mut Task, mapping: Mapping) {
     }
 }
 
-/// Calls `visit` for each page of a file mapping that may differ from its shadow copy, up to the end of the file. For a
-/// small mapping, that is every page. `visit` gets the page's offset in the mapping, and its part of the shadow copy.
+/// Calls `visit` for each page of a file mapping that may have changed since it was last copied to the mapping's shadow
+/// copy, up to the end of the file. For a small mapping, that is every page. `visit` gets the page's offset in the
+/// mapping, and its part of the shadow copy.
 fn for_each_suspect_page(task: &mut Task, mapping: Mapping, mut visit: impl FnMut(&mut Task, usize, &mut [u8])) {
     let file_size = task.files.get(mapping.inode).map_or(0, |file| file.size as usize);
     let length = mapping.length.min(file_size.saturating_sub(mapping.offset));
@@ -278,8 +284,8 @@ pub fn record_changes(task: &mut Task) {
     }
 }
 
-/// Compares one file mapping with its shadow copy, and brings the copy up to date. For each page that differs, it
-/// records one write, from the first to the last changed byte.
+/// Detects writes through one file mapping by comparing it with its shadow copy, and brings the copy up to date. For
+/// each page that differs, it records one write, from the first to the last changed byte.
 #[inline(never)]
 fn record_changed_pages(task: &mut Task, mapping: Mapping) {
     let mut page_buffer = [0; PAGE_SIZE];
@@ -295,8 +301,8 @@ fn record_changed_pages(task: &mut Task, mapping: Mapping) {
             let first = (0..current.len()).find(differs).unwrap_or(0);
             let last = (0..current.len()).rfind(differs).unwrap_or(0);
             shadow_page.copy_from_slice(current);
-            let words = [mapping.inode, (file_offset + first) as u64, 0];
-            record::push_without_mmap_check(task, Kind::WriteThroughMemory, words, &[&current[first..=last]]);
+            let fields = [mapping.inode, (file_offset + first) as u64, 0];
+            record::push_without_mmap_check(task, Kind::WriteThroughMemory, fields, &[&current[first..=last]]);
         }
     });
     // Unreadable pages must be compared later, for example after `mprotect` has made them readable again.
@@ -332,7 +338,8 @@ pub fn msync(task: &mut Task, range: Bytes, Flags(flags): Flags<{ MS_SYNC | MS_A
         && let Some(&mapping) = task.local.mappings.iter().find(|mapping| mapping.overlaps(range))
     {
         let start = mapping.offset + range.at.address().saturating_sub(mapping.start.address());
-        record::wait_for_sync(task, true);
+        let has_work = true;
+        record::wait_for_sync(task, has_work);
         record::apply_disk_faults(task, mapping.inode, Affected::Sync)?;
         let end = start + range.length.next_multiple_of(PAGE_SIZE);
         record::push(task, Kind::Sync, [mapping.inode, start as u64, end as u64], &[]);
@@ -340,6 +347,7 @@ pub fn msync(task: &mut Task, range: Bytes, Flags(flags): Flags<{ MS_SYNC | MS_A
     Ok(())
 }
 
+/// Forwards `munmap`, after recording any writes through the range and removing it from the shim's tables.
 pub fn munmap(task: &mut Task, range: Bytes) -> Result {
     untrack_range(task, range);
     task.forward()

@@ -46,8 +46,8 @@ use crate::{
 /// The flags for sending on a real socket, so that the call neither blocks nor raises `SIGPIPE`.
 const REAL_SEND_FLAGS: u32 = MSG_DONTWAIT | MSG_NOSIGNAL;
 
-/// The `MSG_*` flags that programs may pass when they send or receive on a network socket. As on Linux, each direction
-/// ignores the flags of the other one.
+/// The `MSG_*` flags that programs may pass when they send or receive on a network socket. As on Linux, a send ignores
+/// the flags for receiving, and vice versa.
 const SUPPORTED_MSG_FLAGS: u32 = MSG_DONTWAIT
     | MSG_NOSIGNAL
     | MSG_MORE
@@ -100,7 +100,8 @@ impl NetSocket {
     /// Waits until the socket is ready for `event`, which is `POLLIN` or `POLLOUT`. Fails with `EAGAIN` when the
     /// socket's `SO_RCVTIMEO` or `SO_SNDTIMEO` expires. A non-blocking socket does not wait.
     fn wait_until_ready(self, task: &mut Task, event: u16) -> Result<()> {
-        let timeout_ns = self.model(task).timeouts_ns[usize::from(event == POLLOUT)];
+        let [receive_timeout_ns, send_timeout_ns] = self.model(task).timeouts_ns;
+        let timeout_ns = if event == POLLOUT { send_timeout_ns } else { receive_timeout_ns };
         let until_ns = if timeout_ns == 0 { NEVER } else { waits::deadline_after(task, timeout_ns) };
         waits::until_ready(task, self.fd, event, until_ns)
     }
@@ -165,12 +166,13 @@ pub fn find(task: &mut Task, fd: Fd) -> Option<NetSocket> {
 }
 
 /// Returns the scheduler key for a wait on `fd` alone. For a network socket, only changes to that socket then wake the
-/// thread. Any other descriptor gives [`Key::NONE`], with which every change on the machine does.
+/// thread. Any other descriptor gives [`Key::NONE`], with which every change on the machine wakes it.
 pub fn wait_key(task: &mut Task, fd: Fd) -> Key {
     find(task, fd).map_or(Key::NONE, |socket| Key::of_socket(socket.model(task).inode))
 }
 
-/// Implements `socket` for every family except `AF_UNIX`. Network sockets are available only in a cluster.
+/// Implements `socket` for every family except `AF_UNIX`, and returns the new descriptor. Network sockets are available
+/// only in a cluster.
 pub fn create_socket(task: &mut Task, family: u32, type_and_flags: u32, protocol_number: u32) -> Result {
     let family = u16::try_from(family).map_err(|_| EAFNOSUPPORT)?;
     let protocol = match (family, type_and_flags & SOCK_TYPE_MASK, protocol_number) {
@@ -287,8 +289,8 @@ pub fn send(task: &mut Task, socket: NetSocket, buffers: Buffers, flags: u32, de
     }
 }
 
-/// Lets the harness run now if it has socket events to process. It then frees the ports of closed sockets, and takes
-/// the datagrams that were sent. Call this before anything that depends on that state.
+/// Lets the harness run now if it has socket events to process. The harness then frees the ports of closed sockets, and
+/// takes the datagrams that were sent. Call this before anything that depends on either, such as `bind`.
 fn let_harness_catch_up(task: &mut Task) {
     if task.net.has_closed || task.net.noted > 0 {
         task.schedule().harness_ns = task.now_ns();

@@ -15,6 +15,8 @@ pub fn creat(task: &mut Task, path: Ptr<u8>, mode: u32) -> Result<Fd> {
     openat(task, Path::cwd(path), O_WRONLY | O_CREAT | O_TRUNC, mode)
 }
 
+/// Opens a real file, after checking the simulated user's permissions. It generates the changing files in `/proc`, and
+/// records a creation or truncation for the disk model.
 pub fn openat(task: &mut Task, path: Path, flags: u32, mode: u32) -> Result<Fd> {
     if permissions::is_unprivileged(task) && flags & O_CREAT != 0 && path.stat(0).is_err() {
         permissions::check_entry_change(task, path)?;
@@ -27,7 +29,7 @@ pub fn openat(task: &mut Task, path: Path, flags: u32, mode: u32) -> Result<Fd> 
 /// Returns the permissions, as `R_OK` and `W_OK` bits, that are needed to open an existing file with these flags.
 fn required_access(flags: u32) -> u32 {
     if flags & O_PATH != 0 {
-        return 0;
+        return F_OK;
     }
     let read = if flags & O_ACCMODE != O_WRONLY { R_OK } else { 0 };
     let write = if flags & (O_ACCMODE | O_TRUNC) != O_RDONLY { W_OK } else { 0 };
@@ -120,7 +122,7 @@ fn record_creation_or_truncation(task: &mut Task, path: Path, flags: u32, before
             }
         }
         Some(before) if flags & O_TRUNC != 0 && after.is(S_IFREG) => {
-            record::touch(task, after.st_ino, true);
+            record::touch(task, after.st_ino, Changed::Contents);
             space::truncate_blocks(task, after.st_ino, 0);
             if before.st_size > 0 {
                 record::resize(task, after.st_ino, 0);

@@ -7,8 +7,8 @@
 use super::{directories::last_component, stat::visible_device_and_inode};
 use crate::{kernel::user::Owner, prelude::*};
 
-/// Returns whether this machine runs a user's test with overlays, and the file is one of the host's that it sees. Such
-/// a file is on none of the simulation's own file systems, and still has a name.
+/// Returns whether this is a host file that a test under `reenact test` sees through an overlay. That is any file on
+/// the test's machine that is outside the simulation's own file systems, and still has a name.
 pub fn is_overlay_file(task: &Task, stat: &Stat) -> bool {
     let simulated_devices =
         [task.kernel.settings.disk, task.kernel.settings.system, task.outside.proc, task.outside.made];
@@ -26,7 +26,7 @@ fn has_overlays(task: &Task) -> bool {
 /// the test's user instead. All other host files belong to root.
 pub fn host_file_owner(task: &Task, stat: &Stat) -> Owner {
     let test_user = task.outside.test.user(task.kernel.schedule.host());
-    let [user, group] = test_user.filter(|_| is_overlay_file(task, stat)).unwrap_or_default();
+    let [user, group] = if is_overlay_file(task, stat) { test_user.unwrap_or_default() } else { Owner::default() };
     [if stat.st_uid == 0 { user } else { 0 }, if stat.st_gid == 0 { group } else { 0 }]
 }
 
@@ -36,7 +36,8 @@ pub fn modified_ns(task: &mut Task, stat: &Stat) -> Option<u64> {
     (ns != 0).then_some(ns)
 }
 
-/// Sets the simulated mtime of a file in an overlay. Does nothing for any other file.
+/// Sets the simulated mtime of a host file that a user's test changes through an overlay. Does nothing for any other
+/// file.
 pub fn set_modified_ns(task: &mut Task, stat: &Stat, ns: u64) {
     if let Some(mtime) = mtime_slot(task, stat) {
         *mtime = ns;
@@ -53,8 +54,8 @@ fn mtime_slot<'a>(task: &'a mut Task, stat: &Stat) -> Option<&'a mut u64> {
     task.outside.test.overlay_modified_ns(inode)
 }
 
-/// Sets the mtime of a modified file to the current simulated time, if it is in an overlay. `stat_file` is called only
-/// on a machine with overlays, so other machines avoid the real call.
+/// Sets a file's mtime to the current simulated time, if it is a host file that a user's test modified through an
+/// overlay. `stat_file` is called only on a machine with overlays, so other machines avoid the real call.
 pub fn touch(task: &mut Task, stat_file: impl FnOnce() -> Result<Stat>) {
     if has_overlays(task)
         && let Ok(stat) = stat_file()

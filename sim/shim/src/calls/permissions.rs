@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// Returns the key under which a file's owner and extended attributes are stored. Only files on the simulated disk and
-/// on the machine's own root file system have one. The host's files do not.
+/// on the machine's own root file system have a key, so the result is `None` for the host's files.
 pub fn file_key(task: &Task, stat: &Stat) -> Option<u64> {
     let is_on_disk = record::is_on_disk(task, stat);
     (is_on_disk || stat.st_dev == task.kernel.settings.system).then(|| user::file(stat.st_ino, is_on_disk))
@@ -79,6 +79,7 @@ pub fn own_if_created<T>(task: &mut Task, path: Path, operation: impl FnOnce(&mu
     Ok(result)
 }
 
+/// Forwards `pipe` or `pipe2`, and makes the caller's simulated user the owner of the new pipe.
 pub fn pipe(task: &mut Task, fds: Ptr<[u32; 2]>) -> Result<()> {
     forward_pair_creation(task, fds)
 }
@@ -86,6 +87,7 @@ pub fn pipe(task: &mut Task, fds: Ptr<[u32; 2]>) -> Result<()> {
 // The handler forwards the original call, so the real kernel still sees the flags of `pipe2`.
 pub use self::pipe as pipe2;
 
+/// Forwards `socketpair`, and makes the caller's simulated user the owner of both sockets.
 pub fn socketpair(task: &mut Task, _family: u32, _kind: u32, _protocol: u32, fds: Ptr<[u32; 2]>) -> Result<()> {
     forward_pair_creation(task, fds)
 }
@@ -170,6 +172,7 @@ pub fn access(task: &mut Task, path: Ptr<u8>, mode: u32) -> Result {
     faccessat(task, Path::cwd(path), mode)
 }
 
+/// Checks `mode` against the simulated user's permissions, and then forwards the call for the real kernel's own checks.
 pub fn faccessat(task: &mut Task, path: Path, mode: u32) -> Result {
     check_path_access(task, path, mode & (R_OK | W_OK | X_OK))?;
     task.forward()
@@ -178,6 +181,7 @@ pub fn faccessat(task: &mut Task, path: Path, mode: u32) -> Result {
 // The permission check is the same, and the real kernel handles the flags of `faccessat2`.
 pub use self::faccessat as faccessat2;
 
+/// Forwards `chdir`, if the simulated user may search the directory.
 pub fn chdir(task: &mut Task, path: Ptr<u8>) -> Result {
     check_path_access(task, Path::cwd(path), X_OK)?;
     task.forward()
@@ -201,8 +205,10 @@ pub fn readlink(task: &mut Task, path: Ptr<u8>, out: Bytes) -> Result {
     readlinkat(task, Path::cwd(path), out)
 }
 
+/// Reads a symlink, if the simulated user may search its directories. Targets that would reveal the simulation are
+/// rewritten; see [`proc::read_link`].
 pub fn readlinkat(task: &mut Task, path: Path, out: Bytes) -> Result {
-    check_path_access(task, path, 0)?;
+    check_path_access(task, path, F_OK)?;
     proc::read_link(task, path, out)
 }
 
@@ -212,7 +218,8 @@ pub fn is_unprivileged(task: &mut Task) -> bool {
 }
 
 /// Fails with `EACCES` unless the caller may search the directories in `path`, and has `access` to the file. `access`
-/// is a combination of `R_OK`, `W_OK` and `X_OK`, or zero. A missing file passes, so that the real call reports it.
+/// is a combination of `R_OK`, `W_OK` and `X_OK`, or `F_OK` to check only the directories. A missing file passes, so
+/// that the real call reports it.
 ///
 /// This also refreshes the link `/proc/PID` if the path leads through it, so even root's lookups must call it.
 pub fn check_path_access(task: &mut Task, path: Path, access: u32) -> Result<()> {
@@ -258,7 +265,8 @@ pub fn check_access(task: &mut Task, stat: &Stat, access: u32) -> Result<()> {
     if task.identity().may(owner, stat.st_mode, access) { Ok(()) } else { Err(EACCES) }
 }
 
-/// The end of a path whose directories the caller may search: what is left for a permission check to look at.
+/// The last directory and the file of a path, for a permission check. The caller may search all directories that lead
+/// to them.
 struct ResolvedPath {
     /// The directory that contains the last component.
     parent: Stat,

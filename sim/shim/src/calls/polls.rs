@@ -66,6 +66,8 @@ pub fn poll(task: &mut Task, pollfds: Ptr<Pollfd>, count: u32, timeout_ms: i32) 
     wait_for_pollfds(task, pollfds, count, deadline_after_ms(task, timeout_ms), Ptr::NULL)
 }
 
+/// Waits in simulated time until one of the descriptors is ready, with `mask` as the signal mask meanwhile. Writes the
+/// remaining time back to `timeout`.
 pub fn ppoll(task: &mut Task, pollfds: Ptr<Pollfd>, count: u32, timeout: Ptr<Timespec>, mask: Ptr<u64>) -> Result {
     let until_ns = waits::deadline_from_timeout(task, timeout)?;
     let result = wait_for_pollfds(task, pollfds, count, until_ns, mask);
@@ -92,9 +94,12 @@ pub fn forget_epoll(task: &mut Task, fd: Fd) {
     task.local.private_epolls &= !private_epoll_bit(task, fd);
 }
 
+/// Forwards `epoll_ctl`, and tells the scheduler that this process polls `fd`. Wakes the waiting threads if the epoll
+/// instance is ready afterwards.
 pub fn epoll_ctl(task: &mut Task, epoll: Fd, _operation: u32, fd: Fd) -> Result {
     if task.local.private_epolls & private_epoll_bit(task, epoll) == 0 {
-        // Another process may be waiting on this instance, so the scheduler can no longer tell what that one polls.
+        // Another process may be waiting on this instance, so the scheduler can no longer tell which descriptors that
+        // process polls.
         let schedule = task.schedule();
         schedule.pollers.note_shared_descriptors(1 << schedule.host());
     }
@@ -112,6 +117,8 @@ pub fn epoll_wait(task: &mut Task, epoll: Fd, events: Ptr<u8>, max_events: i32, 
     epoll_pwait(task, epoll, events, max_events, timeout_ms, Ptr::NULL)
 }
 
+/// Waits in simulated time until the real epoll instance has events, with `mask` as the signal mask meanwhile. Returns
+/// the number of events, or zero at the timeout.
 pub fn epoll_pwait(
     task: &mut Task,
     epoll: Fd,
@@ -124,6 +131,8 @@ pub fn epoll_pwait(
     poll_until_ready(task, Key::NONE, until_ns, mask, || real::epoll_wait(epoll, events, max_events, 0))
 }
 
+/// Waits in simulated time until the real epoll instance has events, like [`epoll_pwait`], but with a timeout in
+/// nanoseconds.
 pub fn epoll_pwait2(
     task: &mut Task,
     epoll: Fd,
@@ -139,6 +148,7 @@ pub fn epoll_pwait2(
 /// A pointer to an `fd_set` in the program's memory, which may be null.
 type FdSetPtr = Ptr<u64>;
 
+/// Waits in simulated time until a descriptor in one of the sets is ready. Writes the remaining time back to `timeout`.
 pub fn select(
     task: &mut Task,
     fd_limit: u32,
@@ -154,6 +164,7 @@ pub fn select(
     result
 }
 
+/// Waits in simulated time like [`select`], with a temporary signal mask. `mask` points to the pointer to that mask.
 pub fn pselect6(
     task: &mut Task,
     fd_limit: u32,

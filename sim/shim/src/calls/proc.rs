@@ -92,9 +92,9 @@ pub fn open(task: &mut Task, path: Path, text: &[u8], flags: u32) -> Option<Resu
     Some(generated.unwrap_or_else(|| open_real(format_args!("/proc/1/{name}{slash}{rest}"))))
 }
 
-/// Runs `call` on an `O_PATH` descriptor for a path in `/proc` that the real kernel did not find, because it contains
-/// an inner thread id. The `stat` calls use this as a fallback. Fails with `ENOENT` for any path that [`open`]
-/// declines.
+/// Runs `call` on an `O_PATH` descriptor for a path in `/proc` that the real kernel did not find, because the real
+/// procfs lists the thread under a different id than programs see. The `stat` calls use this as a fallback. Fails with
+/// `ENOENT` for any path that [`open`] does not handle.
 #[inline(never)]
 pub fn with_proc_file<T>(task: &mut Task, path: Path, at_flags: u32, call: impl FnOnce(Fd) -> Result<T>) -> Result<T> {
     let mut path_buffer = [0; PATH_MAX];
@@ -114,7 +114,8 @@ fn split_first(path: &str) -> (&str, &str) {
 /// Resolves `text` against `directory`, and returns the part below `/proc`, such as `12/task/13/stat`. Returns `None`
 /// if the path is neither in the machine's `/proc` nor in the real procfs, or if it does not fit into `buffer`.
 ///
-/// The result has no empty or `.` components, and outer PIDs from the real procfs are translated into inner ones.
+/// The result has no empty or `.` components, and PIDs from the real procfs are translated into the ones that programs
+/// see.
 fn path_below_proc<'a>(task: &Task, directory: Fd, text: &[u8], buffer: &'a mut PathBuffer) -> Option<&'a str> {
     let mut base_buffer: PathBuffer = [0; _];
     let base = if text.starts_with(b"/") {
@@ -252,7 +253,7 @@ fn outer_pid(pid: u32) -> Option<u32> {
     outer
 }
 
-/// Returns the ids under which the real procfs lists a thread and its process.
+/// Returns the ids under which the real procfs lists a thread and its process, or `None` if the thread is gone.
 fn outer_ids(target: Target) -> Option<OuterIds> {
     let pid = outer_pid(target.pid)?;
     let is_target = |tid: u32| {
@@ -338,8 +339,8 @@ pub enum Listing {
     Real,
 }
 
-/// Decides how to list the directory `fd`, if it is `/proc` or belongs to a process there. For `/proc` itself, this
-/// first recreates the symlinks for the machine's processes.
+/// Decides how to list the directory `fd`, if it is `/proc` or belongs to a process there. Returns `None` for any other
+/// directory. For `/proc` itself, this first recreates the symlinks for the machine's processes.
 #[inline(never)]
 pub fn prepare_listing(task: &mut Task, fd: Fd) -> Option<Listing> {
     let mut buffer = [0; _];
@@ -398,7 +399,7 @@ pub fn read_link(task: &mut Task, path: Path, out: Bytes) -> Result {
         }
         Some(b"/self") => real::format(&mut rewritten, format_args!("{pid}")),
         Some(b"/thread-self") => real::format(&mut rewritten, format_args!("{pid}/task/{tid}")),
-        // On Linux, `/proc/PID` is no symlink.
+        // On Linux, `/proc/PID` is not a symlink.
         _ if path.stat(AT_SYMLINK_NOFOLLOW).is_ok_and(|stat| is_process_link(task, path, &stat)) => return Err(EINVAL),
         _ => {
             let mut buffer = [0; _];

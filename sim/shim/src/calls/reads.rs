@@ -79,6 +79,7 @@ fn read_at(task: &mut Task, fd: Fd, buffers: Buffers, offset: Option<usize>) -> 
 /// Fails with `EINVAL` if `fd` uses `O_DIRECT`, and the offset or the length of a read or write is not a multiple of
 /// the sector size. An `offset` of `None` means the descriptor's own offset.
 pub fn check_direct_io_alignment(task: &Task, fd: Fd, offset: Option<usize>, length: usize) -> Result<()> {
+    /// The sector size of the simulated disk, to which `O_DIRECT` reads and writes must be aligned.
     const SECTOR_BYTES: usize = 512;
 
     if !task.kernel.has_direct_files || real::status_flags(fd)? & O_DIRECT == 0 {

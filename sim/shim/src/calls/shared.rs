@@ -140,6 +140,8 @@ pub fn shared_futex_key(task: &Task, address: usize) -> Option<Key> {
     Some(Key { memory: region.memory, place: (address - region.start + region.offset) as u64 })
 }
 
+/// Forwards `shmat`, and registers the System V segment as shared memory, so that futexes in it work across processes.
+/// Returns its address.
 pub fn shmat(task: &mut Task, segment: u32) -> Result {
     /// A device number that no file has. A System V segment is registered as a file on it, with its id as the inode.
     const SEGMENT_DEVICE: u64 = 0xffff;
@@ -152,6 +154,7 @@ pub fn shmat(task: &mut Task, segment: u32) -> Result {
     Ok(address)
 }
 
+/// Forwards `shmdt`, and removes the System V segment from the process's table of shared memory.
 pub fn shmdt(task: &mut Task, address: usize) -> Result {
     if let Some(region) = task.local.regions.iter_mut().find(|region| region.start == address && !region.is_free()) {
         region.end = region.start;

@@ -13,6 +13,8 @@ use crate::{
     prelude::*,
 };
 
+/// Reads and optionally sets the program's action for a signal. The shim stores the action and runs the handler itself.
+/// Its own real handlers stay in place.
 pub fn rt_sigaction(
     task: &mut Task,
     signal: u32,
@@ -86,6 +88,7 @@ pub fn sigaltstack(task: &mut Task, new: Ptr<Stack>, old: Ptr<Stack>) -> Result<
     old.store_optional(if previous.ss_size == 0 { Stack::NONE } else { Stack { ss_flags, ..previous } })
 }
 
+/// Sends a signal to a process or a process group on the caller's machine. The model decides when it is delivered.
 pub fn kill(task: &mut Task, pid: i32, signal: u32) -> Result {
     if pid <= 0 {
         return kill_group(task, pid, signal);
@@ -97,6 +100,7 @@ pub fn kill(task: &mut Task, pid: i32, signal: u32) -> Result {
 /// Implements `kill` for a `selector` that is not a positive PID: 0 is the caller's process group, -1 is every other
 /// process on this machine, and any other value is a negated group id. It succeeds if any process got the signal.
 fn kill_group(task: &mut Task, selector: i32, signal: u32) -> Result {
+    /// The `pid` argument of `kill` that selects every process except the caller.
     const ALL_PROCESSES: i32 = -1;
 
     let group = if selector == 0 { real::getpgid(0) } else { Ok(selector.unsigned_abs() as usize) };
@@ -120,6 +124,7 @@ fn kill_group(task: &mut Task, selector: i32, signal: u32) -> Result {
     result
 }
 
+/// Sends a signal to the thread `tid`, like [`tgkill`], after looking up the thread's process.
 pub fn tkill(task: &mut Task, tid: i32, signal: u32) -> Result {
     let schedule = task.schedule();
     let thread = schedule.threads[..schedule.threads_used as usize].iter().find(|thread| thread.tid as i32 == tid);
@@ -127,6 +132,7 @@ pub fn tkill(task: &mut Task, tid: i32, signal: u32) -> Result {
     tgkill(task, pid, tid, signal)
 }
 
+/// Sends a signal to one thread on the caller's machine. The model decides when it is delivered.
 pub fn tgkill(task: &mut Task, pid: i32, tid: i32, signal: u32) -> Result {
     let info = info_from_caller(task, signal, SI_TKILL);
     send_signal(task, pid, Some(tid), info, || real::tgkill(pid, tid, signal))
@@ -140,6 +146,7 @@ pub fn rt_tgsigqueueinfo(task: &mut Task, pid: i32, tid: i32, signal: u32, info:
     send_signal(task, pid, Some(tid), read_siginfo(signal, info)?, || real::rt_tgsigqueueinfo(pid, tid, signal, info))
 }
 
+/// Sends a signal to the process that `fd` refers to, which is a pidfd or an open `/proc/PID`.
 pub fn pidfd_send_signal(task: &mut Task, fd: Fd, signal: u32, info: Ptr<Siginfo>, _: Flags<0>) -> Result {
     let pid = proc::pid_for_fd(task, fd).ok_or(EBADF)? as i32;
     if info.is_null() { kill(task, pid, signal) } else { rt_sigqueueinfo(task, pid, signal, info) }
@@ -246,6 +253,7 @@ fn is_in_orphaned_group(schedule: &Schedule, process: u32) -> bool {
     !members.any(has_controlling_parent)
 }
 
+/// Reports the signals that are pending in the model for this thread or its process, and that the thread blocks.
 pub fn rt_sigpending(task: &mut Task, out: Ptr<u64>) -> Result<()> {
     // First bring the model and the real kernel into agreement about the pending signals.
     delivery::queue_in_real_kernel(task, !FAULT_SIGNALS);
@@ -253,6 +261,7 @@ pub fn rt_sigpending(task: &mut Task, out: Ptr<u64>) -> Result<()> {
     out.store((task.process().pending | task.thread().pending) & task.thread().blocked)
 }
 
+/// Waits in simulated time for a signal in `set`, and dequeues it without running a handler. Returns the signal number.
 pub fn rt_sigtimedwait(task: &mut Task, set: Ptr<u64>, out: Ptr<Siginfo>, timeout: Ptr<Timespec>) -> Result<u32> {
     let set = set.load()? & BLOCKABLE;
     delivery::discard_stale_signals(task, set);
@@ -271,6 +280,7 @@ pub fn rt_sigtimedwait(task: &mut Task, set: Ptr<u64>, out: Ptr<Siginfo>, timeou
     }
 }
 
+/// Waits with `mask` as the signal mask until a signal handler has run, and then fails with `EINTR`.
 pub fn rt_sigsuspend(task: &mut Task, mask: Ptr<u64>) -> Result {
     delivery::with_mask(task, mask, pause)
 }

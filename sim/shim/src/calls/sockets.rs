@@ -10,6 +10,7 @@ use super::{
 };
 use crate::prelude::*;
 
+/// Creates a real Unix socket or, for any other family, a simulated network socket. Returns its descriptor.
 pub fn socket(task: &mut Task, family: u32, type_and_flags: u32, protocol: u32) -> Result {
     task.process().uses_network = true;
     let fd = if family == AF_UNIX.into() {
@@ -50,6 +51,8 @@ pub fn accept(task: &mut Task, fd: Fd, peer: OutBuffer) -> Result {
     accept4(task, fd, peer, Flags(0))
 }
 
+/// Accepts a connection on a simulated TCP socket or a real Unix socket, and returns its descriptor. A blocking call
+/// waits in simulated time.
 pub fn accept4(task: &mut Task, fd: Fd, peer: OutBuffer, Flags(flags): Flags<{ O_CLOEXEC | O_NONBLOCK }>) -> Result {
     let accepted = match net::find(task, fd) {
         Some(socket) => connect::accept(task, socket, peer, flags)?,
@@ -115,6 +118,8 @@ pub fn recvfrom(task: &mut Task, fd: Fd, bytes: Bytes, flags: u32, sender: OutBu
     Ok(received.count)
 }
 
+/// Receives one message on a simulated network socket or a real Unix socket, with its sender and control messages.
+/// Returns the number of bytes received.
 pub fn recvmsg(task: &mut Task, fd: Fd, message: Ptr<Msghdr>, flags: u32) -> Result {
     // The message may carry a network socket from another process.
     task.process().uses_network = true;

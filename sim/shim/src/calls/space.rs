@@ -32,7 +32,8 @@ const PUNCH_HOLE_MODE: u32 = FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE;
 /// Allocates, zeroes or frees a range of a file. On the simulated disk, the allocation is tracked only in the model, so
 /// that it uses no memory.
 pub fn fallocate(task: &mut Task, fd: Fd, mode: u32, offset: u64, length: u64) -> Result {
-    /// A smaller allocation is assumed to fit on the disk, because computing the free space means visiting every file.
+    /// Only an allocation of at least this size is checked against the free space. A smaller one is assumed to fit,
+    /// because computing the free space means visiting every file.
     const CHECKED_ALLOCATION_BYTES: u64 = 1 << 28;
 
     let Some(stat) = record::on_disk(task, real::fstat(fd)).filter(|stat| stat.is(S_IFREG)) else {
@@ -77,7 +78,7 @@ pub fn fallocate(task: &mut Task, fd: Fd, mode: u32, offset: u64, length: u64) -
         real::fallocate(fd, PUNCH_HOLE_MODE, offset, length)?;
         maps::note_change(task, inode, offset as usize..end as usize);
     }
-    record::touch(task, inode, true);
+    record::touch(task, inode, Changed::Contents);
     if mode & FALLOC_FL_KEEP_SIZE == 0 && end > stat.st_size {
         real::ftruncate(fd, end)?;
         record::resize(task, inode, end);
@@ -108,7 +109,8 @@ pub fn truncate_blocks(task: &mut Task, inode: u64, length: u64) {
 /// An `offset` of `None` means the descriptor's own offset. `flags` are those of `pwritev2`.
 pub fn admit_write(task: &mut Task, fd: Fd, stat: &Stat, offset: Option<usize>, length: usize, flags: u32) -> Result {
     if !is_full(task) {
-        apply_write_faults(task, stat.st_ino, false)?;
+        let fits_on_full_disk = false;
+        apply_write_faults(task, stat.st_ino, fits_on_full_disk)?;
         return Ok(length);
     }
 
@@ -119,7 +121,8 @@ pub fn admit_write(task: &mut Task, fd: Fd, stat: &Stat, offset: Option<usize>, 
         None => real::file_offset(fd)? as u64,
     };
     let fitting = first_unallocated(task, fd, stat.st_ino, start..start.saturating_add(length as u64))? - start;
-    apply_write_faults(task, stat.st_ino, fitting > 0 || length == 0)?;
+    let fits_on_full_disk = fitting > 0 || length == 0;
+    apply_write_faults(task, stat.st_ino, fits_on_full_disk)?;
     Ok(fitting as usize)
 }
 
@@ -158,6 +161,7 @@ fn first_unallocated(task: &Task, fd: Fd, inode: u64, range: Range<u64>) -> Resu
     Ok(first_hole.map_or(range.end, |offset| offset.max(range.start)))
 }
 
+/// Rounds a file offset or length down to a whole number of disk blocks.
 fn round_down_to_block(bytes: u64) -> u64 {
     bytes / BLOCK_BYTES * BLOCK_BYTES
 }

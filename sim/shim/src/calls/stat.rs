@@ -37,7 +37,7 @@ pub fn is_nameless(real: &Stat) -> bool {
 }
 
 /// Replaces the fields of a real `stat` that depend on the host's file system: the inode, the link count, the block
-/// size, the block count and the size of a directory. Which of them need that depends on where the file is.
+/// size, the block count and the size of a directory. Which fields are replaced depends on where the file is.
 fn normalize_layout(task: &mut Task, real: Stat) -> Stat {
     if record::is_on_disk(task, &real) {
         return Stat { st_blocks: space::allocated_sectors(task, &real), ..real };
@@ -57,8 +57,8 @@ fn normalize_layout(task: &mut Task, real: Stat) -> Stat {
         return Stat { st_ino, st_blksize, ..real };
     }
     if real.st_dev == task.outside.proc {
-        // The link count of a `task` directory counts its threads, and stays. That of the procfs root, inode 1, counts
-        // all processes, so it is hidden.
+        // The link count of a `task` directory counts its threads, and is kept. The link count of the procfs root,
+        // inode 1, counts all processes, so it is hidden.
         let st_nlink = if real.st_ino == 1 { 1 } else { real.st_nlink };
         return Stat { st_ino, st_blksize, st_size: 0, st_nlink, ..real };
     }
@@ -75,14 +75,14 @@ fn simulate_stat(task: &mut Task, real: Stat) -> Stat {
     let is_on_disk = record::is_on_disk(task, &real);
     let host = task.kernel.schedule.host();
 
-    // A file outside the disk has a fixed time, unless a test changed it in an overlay, or this machine may see the
-    // mtimes of the host's regular files.
+    // A file outside the disk has a fixed time, with two exceptions. A test may have changed the file in an overlay, or
+    // this machine may be allowed to see the mtimes of the host's regular files.
     let overlay_ns = if is_nameless(&real) { None } else { overlays::modified_ns(task, &real) };
     let has_real_mtime = real.is(S_IFREG) && real.st_dev != task.outside.proc;
-    let host_ns = task.outside.modified_ns(host, real.st_mtime.ns()).filter(|_| has_real_mtime);
+    let host_ns = if has_real_mtime { task.outside.modified_ns(host, real.st_mtime.ns()) } else { None };
     let off_disk_ns = overlay_ns.or(host_ns).map_or(EPOCH_NS, |ns| ns.max(1));
     let off_disk = File { size: 0, modified_ns: off_disk_ns, changed_ns: off_disk_ns, errors: 0 };
-    let times = task.files.get(real.st_ino).filter(|_| is_on_disk).unwrap_or(off_disk);
+    let times = if is_on_disk { task.files.get(real.st_ino).unwrap_or(off_disk) } else { off_disk };
 
     // A file on the disk has zero times in the model until it changes. Its real mtime applies until then, because the
     // harness set that when the machine started. A FIFO is the exception: each write gives it the real time.
@@ -94,7 +94,8 @@ fn simulate_stat(task: &mut Task, real: Stat) -> Stat {
     let timestamp = |ns: u64| files::decode_timestamp(task, if ns == 0 { initial_ns } else { ns });
     let st_mtime = timestamp(times.modified_ns);
     let st_ctime = timestamp(times.changed_ns);
-    let st_atime = task.files.accessed_ns(real.st_ino).filter(|_| is_on_disk).map_or(st_mtime, timestamp);
+    let accessed_ns = if is_on_disk { task.files.accessed_ns(real.st_ino) } else { None };
+    let st_atime = accessed_ns.map_or(st_mtime, timestamp);
 
     let [st_uid, st_gid] = permissions::file_owner(task, &real);
     // `/dev/random` and `/dev/urandom` must look like devices, although the real file is not one.
@@ -106,10 +107,11 @@ fn simulate_stat(task: &mut Task, real: Stat) -> Stat {
 
 /// Converts the real `stat` of an open descriptor into the one that programs see.
 ///
-/// It differs from [`simulate_stat`] for the file through which a cluster's programs send notes to the harness. That
+/// It differs from [`simulate_stat`] for the file through which a cluster's programs send messages to the harness. That
 /// file looks like a terminal, so that the C library flushes each line. For a regular file, the library would hold back
 /// the lines of a program that never flushes or exits.
 fn simulate_fstat(task: &mut Task, real: Stat) -> Stat {
+    /// The major device number of a pseudo-terminal such as `/dev/pts/0`.
     const UNIX98_PTY_SLAVE_MAJOR: u32 = 136;
 
     let stat = simulate_stat(task, real);
@@ -127,12 +129,14 @@ pub fn lstat(task: &mut Task, path: Ptr<u8>, out: Ptr<Stat>) -> Result<()> {
     newfstatat(task, Path::cwd(path), out, AT_SYMLINK_NOFOLLOW)
 }
 
+/// Reports an open file's metadata, with simulated timestamps, owner, device and inode.
 pub fn fstat(task: &mut Task, fd: Fd, out: Ptr<Stat>) -> Result<()> {
     out.store(simulate_fstat(task, real::fstat(fd)?))
 }
 
+/// Reports the metadata of the file at `path`, with simulated timestamps, owner, device and inode.
 pub fn newfstatat(task: &mut Task, path: Path, out: Ptr<Stat>, flags: u32) -> Result<()> {
-    permissions::check_path_access(task, path, 0)?;
+    permissions::check_path_access(task, path, F_OK)?;
     let mut real = match path.stat(flags) {
         Err(ENOENT) => proc::with_proc_file(task, path, flags, real::fstat)?,
         result => result?,
@@ -157,6 +161,7 @@ pub fn newfstatat(task: &mut Task, path: Path, out: Ptr<Stat>, flags: u32) -> Re
 /// whole library at each start, which takes four times as long.
 #[inline(never)]
 pub fn is_installed_python_module(path: Path) -> bool {
+    /// The text that marks a path as being in a Python library directory, such as `/usr/lib/python3`.
     const LIBRARY_DIRECTORY: &[u8] = b"/lib/python";
 
     let mut buffer = [0; PATH_MAX];
@@ -164,8 +169,10 @@ pub fn is_installed_python_module(path: Path) -> bool {
     text.ends_with(b".py") && text.windows(LIBRARY_DIRECTORY.len()).any(|window| window == LIBRARY_DIRECTORY)
 }
 
+/// Reports the metadata of the file at `path` as a `struct statx`, with simulated timestamps, owner, device and inode.
+/// The set of reported fields is fixed, whatever `mask` asks for.
 pub fn statx(task: &mut Task, path: Path, flags: u32, mask: u32, out: Ptr<Statx>) -> Result<()> {
-    permissions::check_path_access(task, path, 0)?;
+    permissions::check_path_access(task, path, F_OK)?;
     match task.forward() {
         Err(ENOENT) => proc::with_proc_file(task, path, flags, |fd| real::statx(fd, c"", AT_EMPTY_PATH, mask, out))?,
         result => result?,

@@ -19,8 +19,9 @@ const ST_RDONLY: u64 = 1;
 /// The bit in `f_flags` that says that the kernel has filled in this field.
 const ST_VALID: u64 = 0x20;
 
+/// Describes the simulated file system that contains `path`; see [`fstatfs`].
 pub fn statfs(task: &mut Task, path: Ptr<u8>, out: Ptr<Statfs>) -> Result<()> {
-    permissions::check_path_access(task, Path::cwd(path), 0)?;
+    permissions::check_path_access(task, Path::cwd(path), F_OK)?;
     let fd = real::open(AT_FDCWD, path, O_PATH | O_CLOEXEC, 0)?;
     let result = fstatfs(task, fd, out);
     real::close(fd);

@@ -39,7 +39,7 @@ pub fn syncfs(task: &mut Task, fd: Fd) -> Result<()> {
 
 /// Records a sync of the whole simulated disk. Unlike `syncfs`, it does not wait for the disk, and cannot fail.
 pub fn sync(task: &mut Task) -> Result<()> {
-    record::push(task, Kind::SyncAll, [0; 3], &[]);
+    record::push(task, Kind::SyncAll, record::NO_FIELDS, &[]);
     Ok(())
 }
 
@@ -49,7 +49,8 @@ pub fn sync_file_range(_: &mut Task, _: Fd, _: i64, _: i64, _: Flags<SYNC_FILE_R
 }
 
 /// Implements `fsync`, `fdatasync` and `syncfs`. On the simulated disk, it waits as long as the sync takes, and then
-/// either fails or records the sync. It fails if a fault is injected, or if `fd` has not yet reported an earlier one.
+/// either fails or records the sync. It fails if a fault is injected, or if `fd` has not yet reported an earlier failed
+/// sync of the file.
 fn sync_descriptor(task: &mut Task, fd: Fd, scope: SyncScope) -> Result<()> {
     let stat = real::fstat(fd)?;
     if !record::is_on_disk(task, &stat) {
@@ -74,12 +75,13 @@ fn sync_descriptor(task: &mut Task, fd: Fd, scope: SyncScope) -> Result<()> {
     }
 
     task.files.set_dirty(inode, false);
-    let (kind, words) = match scope {
+    let (kind, fields) = match scope {
         SyncScope::File => (Kind::Sync, [inode, 0, 0]),
+        // The second field marks an `fdatasync`.
         SyncScope::FileData => (Kind::Sync, [inode, 1, 0]),
-        SyncScope::Disk => (Kind::SyncAll, [0; 3]),
+        SyncScope::Disk => (Kind::SyncAll, record::NO_FIELDS),
     };
-    record::push(task, kind, words, &[]);
+    record::push(task, kind, fields, &[]);
     Ok(())
 }
 

@@ -62,10 +62,13 @@ pub fn getpriority(_: &mut Task) -> Result {
 
 /// Reports the simulated CPU time as user time, and a fixed peak memory use. For children, everything is zero.
 pub fn getrusage(task: &mut Task, who: i32, out: Ptr<Rusage>) -> Result<()> {
+    /// The peak memory use that every process is told, because the real figure varies between runs.
     const MAX_RESIDENT_KIB: u64 = 2000;
 
     let ru_utime = match who {
-        RUSAGE_SELF | RUSAGE_THREAD => Timeval::from_ns(time::cpu_time_ns(task, 0, who == RUSAGE_SELF)),
+        RUSAGE_SELF | RUSAGE_THREAD => {
+            Timeval::from_ns(time::cpu_time_ns(task, time::CALLING_THREAD, who == RUSAGE_SELF))
+        }
         RUSAGE_CHILDREN => return out.store(Plain::ZERO),
         _ => return Err(EINVAL),
     };
@@ -101,10 +104,12 @@ pub fn shmctl(task: &mut Task, _segment: i32, command: u32, out: Ptr<u64>) -> Re
 
 /// Returns the machine's uptime in clock ticks. The program's `struct tms` is left unchanged.
 pub fn times(task: &mut Task) -> Result<u64> {
+    /// The number of clock ticks per second.
     const USER_HZ: u64 = 100;
     Ok(task.clock().monotonic_ns(task.now_ns()) / (SECOND_NS / USER_HZ))
 }
 
+/// Simulates, forwards or ignores a `prctl` option, depending on the option. Unknown ones fail with `EINVAL`.
 pub fn prctl(task: &mut Task, option: u32, value: u64) -> Result {
     match option {
         // These options are simulated.

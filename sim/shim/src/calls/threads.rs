@@ -2,7 +2,7 @@
 //! relatives.
 //!
 //! Threads and processes are real. The model picks their ids, and `clone3` passes each id to the real kernel as
-//! `set_tid`, so the ids are the same in every run. A new thread sleeps until the scheduler gives it the turn.
+//! `set_tid`, so the ids are the same in every run. A new thread sleeps until the scheduler lets it run.
 
 use core::{arch::naked_asm, sync::atomic::Ordering::Relaxed};
 
@@ -15,6 +15,8 @@ use crate::{
     traps,
 };
 
+/// Creates a thread or a process from a `struct clone_args`, and returns its id. The child does not run until the
+/// scheduler chooses it.
 pub fn clone3(task: &mut Task, arguments: Bytes) -> Result {
     let request: CloneArgs = arguments.at.cast().load_prefix(arguments.length)?;
     // The shim needs `set_tid` itself, and a child without signal handlers would lose the shim. C libraries then fall
@@ -26,6 +28,7 @@ pub fn clone3(task: &mut Task, arguments: Bytes) -> Result {
     spawn(task, CloneArgs { stack: stack_top, ..request })
 }
 
+/// Creates a thread or a process, and returns its id. The child does not run until the scheduler chooses it.
 pub fn clone(
     task: &mut Task,
     flags: u64,
@@ -227,7 +230,8 @@ pub fn execve(task: &mut Task, path: Ptr<u8>) -> Result {
     error
 }
 
-/// Ends the calling thread, after passing the turn to another one. If it is the last thread, the process exits.
+/// Ends the calling thread, after letting another one run. If the caller is its process's last thread, the process
+/// exits.
 pub fn exit(task: &mut Task, status: u32) -> Result {
     if task.schedule().siblings().next().is_none() {
         return exit_group(task, status);
@@ -300,6 +304,7 @@ pub fn get_robust_list(task: &mut Task, tid: u32, head: Ptr<u64>, length: Ptr<u6
     head.store(task.thread().robust_list)
 }
 
+/// Lets the other runnable threads go first. The calling thread stays runnable.
 pub fn sched_yield(task: &mut Task) -> Result<()> {
     let schedule = task.schedule();
     schedule.set_state(schedule.holder, State::Yielded);

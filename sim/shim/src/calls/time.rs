@@ -8,16 +8,21 @@ use crate::{busy, prelude::*, spins};
 /// The simulated time that one clock read takes. Without it, a loop that waits for a certain time would never end.
 const CLOCK_READ_NS: u64 = 50;
 
-/// After each this many clock reads without a system call, a read takes another [`CLOCK_READ_NS`] longer. The work
-/// between reads takes no simulated time, so a loop that waits for a time would otherwise need millions of them.
+/// In a series of clock reads without a system call, the cost of a read grows by [`CLOCK_READ_NS`] after every this
+/// many reads. The work between reads takes no simulated time, so a loop that waits for a time would otherwise need
+/// millions of reads.
 const READS_PER_SLOWDOWN: u64 = 256;
 
 /// A thread that reads a clock, the cycle counter or the CPU number more often than this without a system call is taken
 /// to be in a busy loop. In normal work, the Go runtime makes a few hundred such reads in a row.
 const BUSY_LOOP_READS: u64 = 4096;
 
-/// Counts one read of the cycle counter or of the CPU number by this thread. Returns by how much such reads since its
-/// last system call exceed [`BUSY_LOOP_READS`], which is zero unless the thread is in a busy loop.
+/// The `tid` argument of [`cpu_time_ns`] that selects the calling thread.
+pub const CALLING_THREAD: u32 = 0;
+
+/// Counts one read of the cycle counter or of the CPU number by this thread. Returns the number of such reads since the
+/// thread's last system call, minus [`BUSY_LOOP_READS`]. The result is therefore zero unless the thread is in a busy
+/// loop.
 pub fn count_cpu_read(task: &mut Task) -> u64 {
     spins::abandon_detection(task);
     let thread_state = frames::thread_state(task);
@@ -43,8 +48,9 @@ pub fn has_undelivered_signal(task: &mut Task) -> bool {
 /// Returns the simulated time on the clock with the id `clock`, in nanoseconds. The read itself takes simulated time,
 /// and may let other threads run. Unknown ids read the monotonic clock.
 fn read_clock(task: &mut Task, clock: u32) -> u64 {
-    /// The extra time that a clock read takes after a busy loop of `getcpu` or `rdtsc`. .NET doubles the length of such
-    /// a loop, and then that of a loop of plain work, until each takes more than a microsecond.
+    /// The extra time that a clock read takes after a busy loop of `getcpu` or `rdtsc`. .NET needs this, because it
+    /// doubles the length of such a loop until the loop takes more than a microsecond. It then does the same with a
+    /// loop of plain work.
     const CALIBRATION_LOOP_NS: u64 = 1_000;
     /// In the id of another task's CPU clock, the bit that selects a thread instead of a process.
     const CPUCLOCK_PERTHREAD_MASK: u32 = 4;
@@ -64,8 +70,9 @@ fn read_clock(task: &mut Task, clock: u32) -> u64 {
 
     match clock {
         CLOCK_REALTIME | CLOCK_REALTIME_COARSE | CLOCK_TAI => task.clock().wall_ns(task.now_ns()),
-        CLOCK_PROCESS_CPUTIME_ID => cpu_time_ns(task, 0, true),
-        CLOCK_THREAD_CPUTIME_ID => cpu_time_ns(task, 0, false),
+        CLOCK_PROCESS_CPUTIME_ID | CLOCK_THREAD_CPUTIME_ID => {
+            cpu_time_ns(task, CALLING_THREAD, clock == CLOCK_PROCESS_CPUTIME_ID)
+        }
         // A negative id names a CPU clock. Its upper bits hold the complement of the PID or thread id.
         _ if (clock as i32) < 0 => cpu_time_ns(task, !clock >> 3, clock & CPUCLOCK_PERTHREAD_MASK == 0),
         _ => task.clock().monotonic_ns(task.now_ns()),
@@ -73,14 +80,15 @@ fn read_clock(task: &mut Task, clock: u32) -> u64 {
 }
 
 /// Returns the simulated CPU time of the thread `tid`, or of its whole process. That is the time spent in system calls
-/// and clock reads. A `tid` of 0 means the calling thread, and an unknown thread gives 0.
+/// and clock reads. `tid` may be [`CALLING_THREAD`], and an unknown thread gives 0.
 pub fn cpu_time_ns(task: &Task, tid: u32, whole_process: bool) -> u64 {
     let schedule = &task.kernel.schedule;
     let has_tid = |slot: &u32| schedule.threads[*slot as usize].tid == tid;
-    let slot = if tid == 0 { Some(schedule.holder) } else { (0..schedule.threads_used).find(has_tid) };
+    let slot = if tid == CALLING_THREAD { Some(schedule.holder) } else { (0..schedule.threads_used).find(has_tid) };
     slot.map_or(0, |slot| schedule.worked_ns(slot, whole_process))
 }
 
+/// Reads one of the machine's simulated clocks. The read takes a little simulated time, and may let other threads run.
 pub fn clock_gettime(task: &mut Task, clock: u32, out: Ptr<Timespec>) -> Result<()> {
     out.store(Timespec::from_ns(read_clock(task, clock)))
 }
@@ -105,6 +113,8 @@ pub fn nanosleep(task: &mut Task, duration: Ptr<Timespec>, remaining: Ptr<Timesp
     clock_nanosleep(task, CLOCK_MONOTONIC, Flags(0), duration, remaining)
 }
 
+/// Sleeps in simulated time while other threads run. If a signal handler interrupts a relative sleep, the time left is
+/// written to `remaining`.
 pub fn clock_nanosleep(
     task: &mut Task,
     clock: u32,

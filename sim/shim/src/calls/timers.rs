@@ -53,11 +53,14 @@ fn set_interval_timer(task: &mut Task, which: u32, delay_ns: u64, interval_ns: u
     Ok(task.schedule().set_alarm(slot, expires_ns, interval_ns))
 }
 
+/// Schedules `SIGALRM` after `seconds` of simulated time, or cancels it if that is zero. Returns the seconds that the
+/// previous alarm had left.
 pub fn alarm(task: &mut Task, seconds: u32) -> Result<u64> {
     let [remaining_ns, _] = set_interval_timer(task, ITIMER_REAL, u64::from(seconds) * SECOND_NS, 0)?;
     Ok(remaining_ns.div_ceil(SECOND_NS))
 }
 
+/// Arms or disarms one of the process's interval timers. Even the CPU-time timers count all simulated time.
 pub fn setitimer(task: &mut Task, which: u32, new: ItimervalPtr, old: ItimervalPtr) -> Result<()> {
     let [interval, delay] = new.load_optional()?.unwrap_or(Plain::ZERO);
     let delay_ns = delay.timespec().checked_ns()?;
@@ -143,6 +146,7 @@ pub fn timer_gettime(task: &mut Task, id: u32, out: ItimerspecPtr) -> Result<()>
     get_timer(task, slot, out)
 }
 
+/// Returns how often a POSIX timer has expired since it was last set, not counting the first time.
 pub fn timer_getoverrun(task: &mut Task, id: u32) -> Result<u32> {
     let slot = posix_timer_slot(task, id)?;
     Ok(task.schedule().alarms[slot].count.saturating_sub(1))
@@ -161,7 +165,10 @@ pub fn timerfd_create(task: &mut Task, clock: u32, Flags(flags): Flags<{ TFD_CLO
     }
     let fd = real::eventfd2(0, flags)?;
     let slot = add_timer(task, Alarm { purpose: Use::Descriptor, clock, ..Alarm::NONE });
-    let Some(slot) = slot.filter(|_| fd < DESCRIPTORS) else { turn::table_full(task, Table::Timers) };
+    let Some(slot) = slot else { turn::table_full(task, Table::Timers) };
+    if fd >= DESCRIPTORS {
+        turn::table_full(task, Table::Timers);
+    }
     task.local.has_timers = true;
     // This table stores the slot plus one, because zero means "no timer".
     task.local.timer_slots[fd] = slot as u16 + 1;
@@ -178,6 +185,7 @@ fn timerfd_slot(task: &Task, fd: Fd) -> Result {
     Err(EINVAL)
 }
 
+/// Arms or disarms the simulated timer behind a `timerfd`, and discards its unread expirations.
 pub fn timerfd_settime(
     task: &mut Task,
     fd: Fd,

@@ -1,8 +1,8 @@
 //! Unix domain sockets, which connect the processes of one machine.
 //!
-//! These sockets are real. But a real call must never block, because no other thread can run while the caller has the
-//! turn. So the handlers make non-blocking calls, and wait in the model between attempts. They also keep programs from
-//! reaching the host's own sockets.
+//! These sockets are real. But a real call must never block, because only one thread runs at a time. So the handlers
+//! make non-blocking calls, and wait in the model between attempts. They also keep programs from reaching the host's
+//! own sockets.
 
 use core::ffi::CStr;
 
@@ -92,7 +92,7 @@ fn refuse_host_socket(task: &mut Task, sockaddr: Bytes) -> Result<()> {
     Err(ECONNREFUSED)
 }
 
-/// Forwards `bind` on a Unix socket. If that creates a socket file, it gets its simulated owner and mtime.
+/// Forwards `bind` on a Unix socket. If that creates a socket file, the file gets a simulated owner and mtime.
 pub fn bind(task: &mut Task, sockaddr: Bytes) -> Result<()> {
     task.forward()?;
     if let Some(stat) = stat_socket_path(sockaddr) {
@@ -152,7 +152,8 @@ pub fn read(task: &mut Task, fd: Fd, buffers: Buffers) -> Result {
     retry_while_blocked(task, fd, 0, SO_RCVTIMEO, |_| real::receive_into(fd, buffers, MSG_DONTWAIT))
 }
 
-/// Sends `buffers` on a Unix socket, with the destination address and the control messages from `header`.
+/// Sends `buffers` on a Unix socket, with the destination address and the control messages from `header`. Returns the
+/// number of bytes sent.
 ///
 /// A stream socket may accept only part of the data at first. A blocking call then sends the rest without the header.
 pub fn send(task: &mut Task, fd: Fd, buffers: Buffers, flags: u32, header: Msghdr) -> Result {

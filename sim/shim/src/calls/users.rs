@@ -18,6 +18,11 @@ const SAVED: usize = 2;
 /// The argument -1, which tells calls such as `setresuid` and `chown` to leave a user or group id as it is.
 pub const UNCHANGED: u32 = u32::MAX;
 
+/// The `is_group` argument that makes [`Identity::set`] and [`Identity::set_each`] change the user ids.
+const USER_IDS: bool = false;
+/// The `is_group` argument that makes [`Identity::set`] and [`Identity::set_each`] change the group ids.
+const GROUP_IDS: bool = true;
+
 pub fn getuid(task: &mut Task) -> Result<u32> {
     Ok(task.identity().users[REAL])
 }
@@ -65,7 +70,7 @@ pub fn getgroups(task: &mut Task, capacity: u32, out: Ptr<u32>) -> Result<u32> {
 }
 
 /// Changes the calling process's user or group ids with `update`, which returns whether the change is permitted. Fails
-/// with `EPERM` if it is not. Once any process is no longer plain root, this turns on file permission checks.
+/// with `EPERM` if it is not. The first change away from root's ids turns on file permission checks for the run.
 fn update_identity(task: &mut Task, update: impl FnOnce(&mut Identity) -> bool) -> Result<()> {
     let is_permitted = update(task.identity());
     task.users.has_others |= *task.identity() != Identity::default();
@@ -86,27 +91,27 @@ pub fn setgroups(task: &mut Task, count: u32, groups: Ptr<u32>) -> Result<()> {
 }
 
 pub fn setuid(task: &mut Task, id: u32) -> Result<()> {
-    update_identity(task, |identity| identity.set(false, id))
+    update_identity(task, |identity| identity.set(USER_IDS, id))
 }
 
 pub fn setgid(task: &mut Task, id: u32) -> Result<()> {
-    update_identity(task, |identity| identity.set(true, id))
+    update_identity(task, |identity| identity.set(GROUP_IDS, id))
 }
 
 pub fn setresuid(task: &mut Task, real: u32, effective: u32, saved: u32) -> Result<()> {
-    update_identity(task, |identity| identity.set_each(false, [real, effective, saved]))
+    update_identity(task, |identity| identity.set_each(USER_IDS, [real, effective, saved]))
 }
 
 pub fn setresgid(task: &mut Task, real: u32, effective: u32, saved: u32) -> Result<()> {
-    update_identity(task, |identity| identity.set_each(true, [real, effective, saved]))
+    update_identity(task, |identity| identity.set_each(GROUP_IDS, [real, effective, saved]))
 }
 
 pub fn setreuid(task: &mut Task, real: u32, effective: u32) -> Result<()> {
-    update_identity(task, |identity| identity.set_each(false, with_saved_id(identity.users, real, effective)))
+    update_identity(task, |identity| identity.set_each(USER_IDS, with_saved_id(identity.users, real, effective)))
 }
 
 pub fn setregid(task: &mut Task, real: u32, effective: u32) -> Result<()> {
-    update_identity(task, |identity| identity.set_each(true, with_saved_id(identity.groups, real, effective)))
+    update_identity(task, |identity| identity.set_each(GROUP_IDS, with_saved_id(identity.groups, real, effective)))
 }
 
 /// Turns the two arguments of `setreuid` or `setregid` into the three of `setresuid`, given the `current` ids.

@@ -57,10 +57,14 @@ fn write_at(task: &mut Task, fd: Fd, buffers: Buffers, offset: Option<usize>, fl
     write_regular_file(task, fd, &stat, buffers, offset, flags)
 }
 
-/// Checks whether a file is one whose writes go to the harness instead: standard output, standard error, or the file
-/// for notes to the harness. If so, returns the kind of record entry and the stream number to record.
+/// Checks whether writes to a file are logged for the harness instead of being performed. That applies to standard
+/// output, standard error, and the file for messages to the harness.
 ///
-/// The file identifies the stream, and the descriptor does not, because shells move descriptors for `>&2` and `2>&1`.
+/// If so, returns the kind of log entry and its stream number: 1 for standard output, 2 for standard error, and `fd`
+/// for a message.
+///
+/// The stream is identified by its file and not by its descriptor, because shells move descriptors for `>&2` and
+/// `2>&1`.
 fn captured_stream(task: &Task, fd: Fd, stat: &Stat) -> Option<(Kind, u64)> {
     let settings = &task.kernel.settings;
     if stat.st_dev != settings.system {
@@ -110,9 +114,10 @@ fn write_regular_file(
     let is_durable = status & O_DSYNC != 0 || flags & (RWF_DSYNC | RWF_SYNC) != 0;
     record::file_metadata(task, stat.st_ino).size = stat.st_size.max(end as u64);
     record_write(task, stat.st_ino, end - count..end, is_durable, buffers)?;
-    record::touch(task, stat.st_ino, true);
+    record::touch(task, stat.st_ino, Changed::Contents);
     if is_durable {
-        record::wait_for_sync(task, true);
+        let has_work = true;
+        record::wait_for_sync(task, has_work);
     }
     Ok(count)
 }
@@ -156,8 +161,8 @@ fn record_write(task: &mut Task, inode: u64, range: Range<usize>, is_durable: bo
             if offset == range.end || offset.is_multiple_of(PAGE_SIZE) || piece_count == pieces.len() {
                 let durable = if is_durable { DURABLE } else { 0 };
                 let continues = if offset < range.end { CONTINUES } else { 0 };
-                let words = [inode, entry_start as u64, durable | continues];
-                record::push_from_program(task, Kind::Write, words, &pieces[..piece_count])?;
+                let fields = [inode, entry_start as u64, durable | continues];
+                record::push_from_program(task, Kind::Write, fields, &pieces[..piece_count])?;
                 entry_start = offset;
                 piece_count = 0;
             }

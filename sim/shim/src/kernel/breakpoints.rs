@@ -1,8 +1,8 @@
 //! Breakpoints at function entries. Plan steps wait for them, and recording runs count them.
 //!
 //! A step that waits for a function has a *watch*, which counts down the entries of the functions that match the step's
-//! pattern. Sets of watches are bit masks. The shim does the counting itself, and gives the harness the turn only at
-//! the entry that a watch is waiting for. A step whose function is never called therefore does not change the run.
+//! pattern. Sets of watches are bit masks. The shim does the counting itself, and lets the harness run only at the
+//! entry that a watch is waiting for. A step whose function is never called therefore does not change the run.
 
 use super::{bits::set_bits, processor::Key};
 
@@ -18,7 +18,8 @@ pub(crate) const MAPPED_FILES_MAX: usize = 512;
 /// The maximum number of steps in a plan that wait for a function. Each takes one bit in a mask of watches.
 pub const WATCHES: usize = 64;
 
-/// The capacity of the log of counted function entries. Later entries are not logged.
+/// The capacity of the log in which the shim reports the first entries into each function to the harness. Later entries
+/// are not logged.
 const COUNTED_ENTRIES_MAX: usize = 1 << 23;
 
 /// Where the stack check at the start of a Go function finds the pointer to the current goroutine.
@@ -40,7 +41,7 @@ pub enum Goroutine {
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct Point {
-    /// A bit mask of the watches whose pattern matches this function.
+    /// A bit mask of the watches (plan steps that wait for a function) whose pattern matches this function.
     pub watches: u64,
     /// The file offset of the first instruction.
     pub offset: u32,
@@ -50,7 +51,7 @@ pub struct Point {
     pub byte: u8,
     /// For a Go function, where to find the current goroutine.
     pub goroutine: Goroutine,
-    /// Whether [`Breakpoints::count`] applies to this function.
+    /// Whether the first entries into this function are logged for the harness; see [`Breakpoints::count`].
     pub is_counted: bool,
     /// The number of entries counted since the last [`Breakpoints::count`].
     entry_count: u8,
@@ -105,11 +106,13 @@ pub struct Breakpoints {
     /// Increases with each function entry that is counted or watched. Like the number of system calls, it shows the
     /// harness that the running thread is making progress.
     pub progress: u64,
-    /// Increases whenever more functions may need a breakpoint. Each process compares it with the last value that it
-    /// saw, and sets its breakpoints again if they differ.
+    /// Increases whenever more functions may need a breakpoint. A process sets its breakpoints again when it sees a new
+    /// value.
     pub(crate) generation: u64,
-    /// The number of entries to count per function. After that, counting no longer needs the function's breakpoint.
+    /// The number of entries to log per function. After that many, the function keeps its breakpoint only if a plan
+    /// step needs it.
     count_max: u8,
+    /// The plan steps that wait for a function. A step's index here is its bit in each mask of watches.
     watches: [Watch; WATCHES],
     /// A bit mask of the watches that trigger when their awaited function call returns, instead of at its entry.
     #[doc(hidden)]
@@ -118,8 +121,11 @@ pub struct Breakpoints {
     triggering_entry: Entered,
     /// A bit mask of the triggered watches that the harness has not yet taken.
     triggered_watches: u64,
+    /// The number of entries in use in `files`.
     files_used: usize,
+    /// The number of entries in use in `points`.
     points_used: usize,
+    /// The number of entries in use in `counted`.
     counted_used: usize,
     files: [ListedFile; FILES_MAX],
     /// The functions that can have a breakpoint. Those of one file are contiguous, and sorted by offset.
@@ -136,7 +142,8 @@ impl Breakpoints {
         Some(file.point_range)
     }
 
-    /// Adds the functions of a file, which must be sorted by offset. Does nothing if they do not fit.
+    /// Registers the functions of the executable or library `key` that can have a breakpoint. `points` must be sorted
+    /// by offset. Does nothing if the tables have no room.
     pub fn add_file(&mut self, key: Key, points: &[Point]) {
         let begin = self.points_used;
         let end = begin + points.len();
@@ -148,14 +155,15 @@ impl Breakpoints {
         }
     }
 
-    /// Starts a watch. It triggers at the `nth` entry of its functions on the machines in the `hosts` mask, unless
-    /// `until_ns` passes first.
+    /// Makes the plan step with the index `watch` start waiting. The watch triggers at the `nth` entry into its
+    /// functions on the machines in the `hosts` mask, unless `until_ns` passes first.
     pub fn watch(&mut self, watch: usize, hosts: u64, nth: u64, until_ns: u64) {
         self.watches[watch] = Watch { hosts, entries_left: nth, until_ns };
         self.generation += 1;
     }
 
-    /// Takes the function entry for which the harness was given the turn, and the mask of the watches it triggered.
+    /// Takes the function entry or return at which a thread stopped for the harness, along with the bit mask of the
+    /// watches (waiting plan steps) that it triggered. Returns `None` if no watch has triggered.
     pub fn take_awaited(&mut self) -> Option<(Entered, u64)> {
         if !self.has_news() {
             return None;
@@ -164,7 +172,8 @@ impl Breakpoints {
         Some((self.triggering_entry, watches))
     }
 
-    /// Returns whether a watch has triggered since the last [`Self::take_awaited`].
+    /// Returns whether a thread reached the function that a plan step is waiting for, since the last
+    /// [`Self::take_awaited`].
     pub fn has_news(&self) -> bool {
         self.triggered_watches != 0
     }
@@ -183,7 +192,8 @@ impl Breakpoints {
         &self.counted[..self.counted_used]
     }
 
-    /// Returns a bit mask of the watches that are waiting for the function `point` on the simulated machine `host`.
+    /// Returns a bit mask of the watches (plan steps) that are waiting for the function `point` on the simulated
+    /// machine `host`.
     pub(crate) fn waiting_watches(&self, point: usize, host: u32, now_ns: u64) -> u64 {
         self.filter_watches(self.points[point].watches, |watch| watch.is_waiting(host, now_ns))
     }
@@ -193,8 +203,8 @@ impl Breakpoints {
         self.points[point].is_counted && self.points[point].entry_count < self.count_max
     }
 
-    /// Handles a function entry: logs it if the function is being counted, and counts down the watches that wait for
-    /// the function. Returns a bit mask of the watches for which this is the awaited entry.
+    /// Handles a function entry: logs it if the function is being counted, and counts down the watches (plan steps)
+    /// that wait for the function. Returns a bit mask of the watches for which this is the awaited entry.
     pub(crate) fn record_entry(&mut self, entered: Entered) -> u64 {
         let point = entered.point as usize;
         if self.counts_next_entry(point) {
@@ -218,8 +228,9 @@ impl Breakpoints {
         due_watches
     }
 
-    /// Stores a function entry or return for the harness to take, along with the mask of the watches that it triggers.
-    /// Does nothing and returns false if that mask is empty.
+    /// Stores a function entry or return for the harness to take, along with the mask of the watches (waiting plan
+    /// steps) that it triggers. Returns true if the harness must now run. Does nothing and returns false if the mask is
+    /// empty.
     pub(crate) fn trigger_watches(&mut self, entered: Entered, due_watches: u64) -> bool {
         if due_watches == 0 {
             return false;
@@ -229,12 +240,13 @@ impl Breakpoints {
         true
     }
 
-    /// Returns those watches in the bit mask `watches` whose deadline has not passed.
+    /// Narrows `watches`, a bit mask of plan steps that wait for a function, to the steps whose deadline has not
+    /// passed.
     pub(crate) fn unexpired_watches(&self, watches: u64, now_ns: u64) -> u64 {
         self.filter_watches(watches, |watch| now_ns <= watch.until_ns)
     }
 
-    /// Returns those watches in the bit mask `watches` that satisfy `predicate`.
+    /// Narrows `watches`, a bit mask of plan steps that wait for a function, to the steps that satisfy `predicate`.
     fn filter_watches(&self, watches: u64, predicate: impl Fn(&Watch) -> bool) -> u64 {
         set_bits(watches).filter(|index| predicate(&self.watches[*index])).map(|index| 1 << index).sum()
     }

@@ -6,6 +6,7 @@
 use super::EPOCH_NS;
 use crate::abi::SECOND_NS;
 
+/// The denominator of clock rates and drifts, which are in parts per million.
 const MILLION: i128 = 1_000_000;
 
 /// The largest drift in either direction, in parts per million. It is below a million, so a clock always advances.
@@ -23,7 +24,8 @@ pub struct Clock {
     monotonic_then_ns: u64,
     /// The amount by which the harness has set the wall clock forward or, if negative, back.
     offset_ns: i64,
-    /// The total amount by which reboots have set the monotonic clock back. The wall clock adds it back in.
+    /// The total amount by which reboots have set the monotonic clock back. The wall clock adds this amount, so that a
+    /// reboot does not affect it.
     booted_ns: u64,
 }
 

@@ -1,6 +1,7 @@
 //! Counts the system calls and the disk I/O of each simulated machine.
 //!
-//! The shim counts calls and reads. The harness counts writes and syncs, because it reads them from the record anyway.
+//! The shim counts calls and reads. The harness counts writes and syncs, because it reads them from the log of file
+//! operations anyway.
 
 /// The system calls and the disk I/O of one machine since the cluster started.
 #[repr(C)]
@@ -24,7 +25,7 @@ impl Costs {
     /// All counters at zero.
     pub const NONE: Self = Self { calls: 0, reads: 0, read_bytes: 0, writes: 0, written_bytes: 0, syncs: 0 };
 
-    /// Adds other costs, such as those of a file operation from the record.
+    /// Adds other costs, such as those of a file operation that the shim logged.
     pub fn add(&mut self, more: impl Into<Self>) {
         let Self { calls, reads, read_bytes, writes, written_bytes, syncs } = more.into();
         self.calls += calls;

@@ -15,7 +15,7 @@ pub(crate) const FUNCTION_NAME_BYTES: usize = 200;
 pub struct Crash {
     /// The values of `rip`, `rsp` and `rbp` in the crashing thread.
     pub registers: [u64; 3],
-    /// For each thread slot, where the thread last gave up the turn: its `rip`, `rsp` and `rbp`, and the number of the
+    /// For each thread slot, where the thread last stopped running: its `rip`, `rsp` and `rbp`, and the number of the
     /// system call that it was in.
     pub wait_sites: [([u64; 3], usize); THREADS],
     function_name_length: usize,

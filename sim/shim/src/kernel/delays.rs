@@ -4,23 +4,23 @@
 //! that a thread rarely makes, such as its first ones, or one `rename` among thousands of reads. The chance of a delay
 //! therefore falls with the number of times that the thread has made the same call.
 //!
-//! Each decision depends only on the seed, the thread, the call and that count. If a run omits some delays, the others
-//! thus stay where they were, and `shrink` can search for the ones that a failure needs. To do so, it removes whole
-//! *groups*, to which delays and stalls are assigned by their hashes.
+//! Each decision depends only on the seed, the thread, the call and that count. So if a run omits some delays, the
+//! others stay where they were, and the `shrink` command can search for the delays that a failure needs. Delays and
+//! stalls are assigned to *groups* by their hashes, and `shrink` removes whole groups.
 
 use super::{call, random::Random, schedule::THREADS, trace::mix};
 use crate::calls::SYSCALL_NUMBER_LIMIT;
 
-/// The prefix of the note that reports a delay in the record. It is followed by the call number, the delay in
-/// nanoseconds and the thread's name, separated by spaces.
+/// The prefix of the text with which the shim tells the harness that it delayed a thread. The call number, the delay in
+/// nanoseconds and the thread's name follow, separated by spaces.
 pub const DELAYED: &str = "\0delayed ";
 
 /// The number of pseudo call numbers, which follow the real system call numbers. Mutex unlocks and timed waits are
 /// hashed into this range, so that they can be counted per thread like system calls.
 const PSEUDO_CALLS: usize = 512;
 
-/// The number of groups in each grouping of delays and stalls. A set of groups is a bit mask, and the plan knobs that
-/// store these masks have room for this many bits.
+/// The number of groups into which delays and stalls are hashed, so that `shrink` can remove one group at a time. A
+/// plan stores a set of groups as a bit mask in a knob, which has room for this many bits.
 const GROUPS: u64 = 62;
 
 /// The number of independent ways in which delays and stalls are divided into groups for `shrink`. The first grouping
@@ -28,25 +28,28 @@ const GROUPS: u64 = 62;
 #[doc(hidden)]
 pub const GROUPINGS: usize = 3;
 
-/// One in this many threads is slow. Only slow threads are delayed after system calls and mutex unlocks.
+/// One in this many threads is chosen to be *slow*. Only slow threads are delayed after system calls and mutex unlocks.
 const SLOW_THREAD_ONE_IN: u64 = 3;
 
 /// The chance of a delay stops falling once a thread has made the same call this many times, so that the later tests of
 /// a long suite are still delayed.
 const CALL_COUNT_MAX: u32 = 256;
 
-/// Returns the pseudo call number under which the mutex unlocks from one call site are counted and delayed.
+/// Hashes the call site of a mutex unlock into a number beyond those of real system calls. The unlocks from that site
+/// can then be counted and delayed like a system call.
 pub(crate) fn unlock_call_number(return_address: usize) -> usize {
     SYSCALL_NUMBER_LIMIT + mix(0, return_address as u64) as usize % PSEUDO_CALLS
 }
 
-/// Returns the pseudo call number under which waits in the system call `call` are counted, if their timeouts are of a
-/// similar length. `timeout_log2` is the base-2 logarithm of the timeout in nanoseconds.
+/// Hashes a kind of wait into a number beyond those of real system calls, so that each thread's waits of that kind can
+/// be counted. Waits are of one kind if they use the same system call `call`, and have similar timeouts. `timeout_log2`
+/// is the base-2 logarithm of the timeout in nanoseconds.
 pub(crate) fn wait_call_number(call: usize, timeout_log2: u32) -> usize {
     SYSCALL_NUMBER_LIMIT + mix(call as u64, u64::from(timeout_log2) << 32) as usize % PSEUDO_CALLS
 }
 
-/// Returns the name for the call number in a [`DELAYED`] note. A pseudo call number in such a note is a mutex unlock.
+/// Returns the name of the call after which a thread was delayed, given the number that follows [`DELAYED`]. A number
+/// beyond those of real system calls stands for a mutex unlock.
 pub fn name(number: usize) -> &'static str {
     if number < SYSCALL_NUMBER_LIMIT { call::name(number) } else { "pthread_mutex_unlock" }
 }
@@ -55,7 +58,7 @@ pub fn name(number: usize) -> &'static str {
 #[repr(C)]
 #[non_exhaustive]
 pub struct Delays {
-    /// The longest delay. The shortest is a quarter of it.
+    /// The upper bound on the length of a delay, or zero for no delays. The lower bound is a quarter of this value.
     pub longest_ns: u64,
     /// The chance of a delay, in percent, when a slow thread makes a particular call for the first time.
     pub percent: u64,
@@ -72,6 +75,7 @@ pub struct Delays {
     /// For each grouping, a bit mask of the groups in which a delay or stall occurred. `shrink` tries to remove these.
     #[doc(hidden)]
     pub occurred_groups: [u64; GROUPINGS],
+    /// The timed wait that the other threads of its machine may currently stall past.
     pub(crate) deadline: Deadline,
     /// The call counts of the thread in each slot.
     call_counts: [CallCounts; THREADS],
@@ -94,7 +98,7 @@ pub(crate) struct Deadline {
     pub tid: u32,
     /// The simulated machine of the waiting thread.
     pub host: u32,
-    /// Whether any thread has stalled for this wait. If so, no other wait replaces this one before `until_ns`.
+    /// Whether any thread has stalled for this wait. If so, no other wait is chosen before `until_ns`.
     pub has_stalled: bool,
 }
 
@@ -127,7 +131,8 @@ impl Delays {
     }
 
     /// Counts a thread's call, and randomly decides whether to disturb it. The chance is `percent` divided by the
-    /// number of times that the thread has made this call. If it is chosen, returns a random stream for the details.
+    /// number of times that the thread has made this call. Returns a random stream for the details of the disturbance,
+    /// such as its length, or `None` to leave the call alone.
     pub(crate) fn sample_call(
         &mut self,
         seed: u64,
@@ -150,8 +155,10 @@ impl Delays {
         is_chosen.then_some(random)
     }
 
-    /// Returns whether a delay or stall may occur, which it may unless `shrink` removed one of its groups. If it may,
-    /// marks its groups as having occurred.
+    /// Returns whether a delay or stall that was chosen may really occur.
+    ///
+    /// Each delay or stall is hashed into one group per grouping. It is suppressed if `shrink` removed any of those
+    /// groups. Otherwise, the groups are marked in [`Self::occurred_groups`], as candidates for `shrink` to remove.
     ///
     /// `location_hash` is the same for all delays at one call or stall point, and `delay_hash` identifies this one.
     pub(crate) fn admit(&mut self, location_hash: u64, delay_hash: u64) -> bool {

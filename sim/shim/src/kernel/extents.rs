@@ -39,7 +39,8 @@ pub struct Extents {
 }
 
 impl Extents {
-    /// Marks a byte range of a file as allocated, or as punched out. Returns false if the table is full.
+    /// Marks a byte range of a file as allocated by `fallocate`, so that writes to it succeed on a full disk, or as
+    /// punched out. Returns false if the table is full.
     pub fn set(&mut self, inode: u64, range: Range<u64>, is_allocated: bool) -> bool {
         let Some(newest) = self.newest.get_mut(inode as usize) else { return false };
         if *newest != NO_EXTENT {

@@ -3,8 +3,8 @@
 //! The shim reports a watched call before doing any work for it. The harness can then make the call fail, suspend its
 //! thread, or kill its program. `calls::failures` is the shim's side of this.
 
-/// The prefix of the note that reports a watched call in the record. It is followed by the call's [`Failable`] kind as
-/// one digit, and by its subject: a path, a size or a port.
+/// The prefix of the text with which the shim tells the harness about a call that a plan step could make fail. The
+/// call's [`Failable`] kind follows as one digit, and then its subject: a path, a size or a port.
 pub const CALL_NOTE_PREFIX: &str = "\0call ";
 
 /// A kind of system call that can fail even on a healthy machine.
@@ -63,9 +63,10 @@ impl Failable {
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct FailableCalls {
-    /// A bit mask of the [`Failable`] kinds of calls that the shim reports in the record.
+    /// A bit mask of the [`Failable`] kinds of calls that the shim reports to the harness, with [`CALL_NOTE_PREFIX`].
     pub reported_kinds: u16,
-    /// A bit mask of the reported kinds for which the shim also gives the harness the turn before it makes the call.
+    /// A bit mask of the reported kinds that a plan step is waiting for. The shim lets the harness run before it makes
+    /// such a call.
     pub awaited_kinds: u16,
     /// The ID of the thread that stopped before an awaited call so that the harness can make it fail, or zero.
     pub waiting_tid: u32,
@@ -105,7 +106,8 @@ impl FailableCalls {
         true
     }
 
-    /// Returns whether the shim must inspect each system call first, because it may have to report it or make it fail.
+    /// Returns whether any system call may have to be reported or made to fail, so that the shim must inspect each one
+    /// before handling it.
     pub(crate) fn is_active(&self) -> bool {
         self.reported_kinds != 0 || self.fallback_window.is_some()
     }

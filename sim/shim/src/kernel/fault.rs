@@ -65,7 +65,7 @@ impl Fault {
 
 impl Kernel {
     /// Returns whether a fault with this effect would affect the next matching call on the running thread's machine.
-    /// Unlike [`Kernel::disk_fault`], it does not count as a call.
+    /// Unlike [`Kernel::disk_fault`], this leaves the fault's counters unchanged.
     pub fn has_disk_fault(&self, effect: Effect) -> bool {
         let now_ns = self.schedule.now_ns;
         let host = self.schedule.host();
@@ -75,13 +75,14 @@ impl Kernel {
     }
 
     /// Counts the running thread's write or sync against the first active fault for that kind of call on its machine.
-    /// Returns the fault's effect, unless there is no such fault or it skips this call.
+    /// Returns the effect that the caller must apply, or `None` if there is no such fault or the fault skips this call.
     pub fn disk_fault(&mut self, call: Affected) -> Option<Effect> {
         self.matching_disk_fault(|effect| effect.affects() == call)
     }
 
     /// Counts the running thread's call against the first active disk fault on its machine whose effect satisfies
-    /// `can_apply`. Returns that effect, unless there is no such fault or it skips this call.
+    /// `can_apply`. Returns the effect that the caller must apply, or `None` if there is no such fault or the fault
+    /// skips this call.
     pub(crate) fn matching_disk_fault(&mut self, can_apply: impl Fn(Effect) -> bool) -> Option<Effect> {
         let now_ns = self.schedule.now_ns;
         let host = self.schedule.host();

@@ -15,7 +15,8 @@ use super::{
     timer::ALARMS,
 };
 
-/// The maximum number of open files in one process, whatever limit it sees. The harness has the same limit.
+/// The maximum number of open files in one process, regardless of the `RLIMIT_NOFILE` that the process sees. The
+/// harness has the same limit.
 pub const DESCRIPTORS: usize = 16_384;
 
 /// The maximum number of shared mappings of files on the simulated disk in one process.

@@ -12,7 +12,8 @@ use super::{
 pub const SHARED: u64 = 1 << 62;
 
 impl Schedule {
-    /// Blocks the running thread on a futex until it is woken, or until `until_ns`. It must give up the turn next.
+    /// Blocks the running thread on a futex until it is woken, or until `until_ns`. `bits` is the bitset that a wake-up
+    /// must overlap. This only updates the model, so the thread must then let another one run.
     pub fn wait_futex(&mut self, key: Key, bits: u32, until_ns: u64) {
         self.wait(Wait { kind: WaitKind::Futex, bits, key }, until_ns);
     }
@@ -48,8 +49,8 @@ impl Schedule {
 
     /// Wakes every thread that waits on a futex in shared memory, so that it checks the futex word again.
     ///
-    /// This is needed when a process or thread exits. The real kernel marks the robust locks that it held, but cannot
-    /// wake the threads that wait in the model.
+    /// This is needed when a process or thread exits. The real kernel marks the robust locks that the dead thread held,
+    /// but cannot wake the threads that wait in the model.
     pub fn wake_shared_futexes(&mut self) {
         self.wake_waiting(|thread| thread.wait.kind == WaitKind::Futex && thread.wait.key.memory >= SHARED);
     }
@@ -72,7 +73,9 @@ mod tests {
     use super::*;
     use crate::kernel::schedule::NEVER;
 
+    /// The futex on which the threads of [`with_waiters`] wait.
     const A: Key = Key { memory: 0, place: 4096 };
+    /// Another futex in the same process, on which no thread waits at first.
     const B: Key = Key { memory: 0, place: 8192 };
 
     /// Returns a schedule in which `count` threads wait on futex `A`, each with its own bit. One more is running.

@@ -1,7 +1,8 @@
 //! The paths that programs looked up outside their simulated disks, and what they found there.
 //!
-//! The run cache uses this list. A cached result is valid only while all of these lookups give the same results,
-//! including those that found nothing. `calls::lookups` fills the list, and `cluster::inputs` in `machine` reads it.
+//! The harness caches the results of some runs, and uses this list to validate them. A cached result is valid only
+//! while all of these lookups give the same results, including those that found nothing. `calls::lookups` fills the
+//! list, and `cluster::inputs` in `machine` reads it.
 
 use super::trace::mix;
 
@@ -11,7 +12,8 @@ const LOOKUPS_MAX: usize = 1 << 18;
 /// The size of the buffer that holds the paths of all lookups.
 const PATH_BUFFER_BYTES: usize = 1 << 25;
 
-/// The result of looking up one path. The directories in the path are not symlinks, and have their own lookups.
+/// The result of looking up one path. The path's symlinks are already resolved, and each directory in it has a lookup
+/// of its own.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -30,13 +32,14 @@ pub struct Lookup {
 }
 
 impl Lookup {
-    /// The program may have read the contents of a regular file.
+    /// A flag in [`Lookup::parts`]: the program may have read the contents of a regular file.
     pub const CONTENTS: u8 = 1;
-    /// The program listed a directory.
+    /// A flag in [`Lookup::parts`]: the program listed a directory.
     pub const NAMES: u8 = 2;
-    /// The program saw the file's real modification time.
+    /// A flag in [`Lookup::parts`]: the program saw the file's real modification time.
     pub const MODIFIED: u8 = 4;
-    /// A command names this file in `/etc`, so the machines see the host's copy of it.
+    /// A flag in [`Lookup::parts`] that the harness sets: a command names this file in `/etc`, so the machines see the
+    /// host's copy of it.
     pub const SHOWN: u8 = 8;
 }
 
@@ -48,7 +51,8 @@ struct StoredLookup {
     path_end: usize,
 }
 
-/// The list of distinct lookups in a run. When zeroed, it is empty, and the shim does not record lookups.
+/// The distinct host paths that a run's programs looked up. The run's cached result is valid only while these paths
+/// stay the same. When zeroed, the list is empty, and the shim does not record lookups.
 #[repr(C)]
 #[non_exhaustive]
 pub struct Lookups {

@@ -82,7 +82,8 @@ impl Nameless {
         Err(bucket)
     }
 
-    /// Returns the bucket of a file. If the file is new, inserts it as root's, without a synthetic inode number.
+    /// Returns the bucket of a file. A new file is inserted with root as its owner, and without a synthetic inode
+    /// number.
     fn find_or_insert(&mut self, real_inode: u64, file_type: u32) -> usize {
         let key = file_key(real_inode, file_type);
         let bucket = match self.find(key) {

@@ -40,18 +40,20 @@ pub const HOSTS: usize = 64;
 /// The capacity of [`Net::notes`], the queue of socket events that the harness has not yet read.
 pub const NOTES: usize = 1 << 14;
 
-/// The harness gets the turn at once when fewer than this many entries are free in the queue of socket notes.
+/// The harness runs at once when fewer than this many entries are free in [`Net::notes`], its queue of socket events,
+/// so that the queue cannot overflow.
 const NOTES_HEADROOM: usize = 16;
 
-/// If a program creates a socket while more than this many notes are queued, the harness gets the turn at once. Each
-/// new socket is a connection to the harness, which must accept it before the real listen queue overflows.
+/// If a program creates a socket while more than this many socket events are queued for the harness, the harness runs
+/// at once. Each new socket is a real connection to the harness, and must be accepted before the real listen queue
+/// overflows.
 const NEW_SOCKET_NOTES_MAX: u32 = 1000;
 
 /// The number of filler bytes that the shim writes to a real socket so that the real kernel does not report it as
 /// writable, for example while it is still connecting.
 pub const FILL_BYTES: usize = 1 << 16;
 
-/// The buffer size of each real socket. Linux allows this size without privileges.
+/// The buffer size of the real Unix socket behind each simulated socket. Linux allows this size without privileges.
 pub const REAL_BUFFER_BYTES: usize = 212_992;
 
 /// The key of `SO_SNDBUF` for [`Socket::option`].
@@ -60,21 +62,22 @@ pub const SEND_BUFFER: u32 = SOL_SOCKET << 16 | SO_SNDBUF;
 pub const RECEIVE_BUFFER: u32 = SOL_SOCKET << 16 | SO_RCVBUF;
 
 /// The size of [`Net::letters`], the shared buffer through which small TCP writes reach the harness without a real
-/// system call. The harness empties it whenever it reads the notes.
+/// system call. The harness empties the buffer whenever it reads the queued socket events.
 const MAIL_BUFFER_BYTES: usize = 1 << 18;
 
 /// The largest TCP write that goes through the shared buffer [`Net::letters`] instead of through the real socket.
 const MAILED_WRITE_BYTES_MAX: usize = 4096;
 
-/// A socket stops sending through the shared buffer [`Net::letters`] while more than this many of the bytes that it
-/// sent that way are in flight. Further writes go through its real buffer, which can fill up and block the sender.
+/// Limits the bytes in flight that one socket sent through the shared buffer [`Net::letters`]. Beyond this limit, its
+/// writes go through the real socket, whose buffer can fill up and block the sender.
 const MAILED_IN_FLIGHT_BYTES_MAX: u32 = 1 << 15;
 
-/// The minimum latency between two machines. The harness gets the turn at most this long after a program sends.
+/// The minimum latency between two machines. The harness runs at most this long after a program sends, so that it can
+/// deliver the data on time.
 pub const DELAY_MIN_NS: u64 = 100_000;
 
-/// The latency within one machine. The wire delivers data that is due this soon immediately, so programs see this delay
-/// only if the harness gets its turn late; see `Schedule::deliver_locally`.
+/// The latency within one machine. The harness delivers data that is due this soon immediately, so programs see this
+/// delay only if the harness runs late; see `Schedule::deliver_locally`.
 pub const LOCAL_DELAY_NS: u64 = 10_000;
 
 /// The kind of socket event that a [`Note`] reports.
@@ -91,7 +94,8 @@ pub enum Kind {
     Mailed,
     /// A program read from a socket whose receive buffer was full, so the harness can deliver more.
     HasSpace,
-    /// A program set the receive buffer size, or set a timeout option while [`Net::has_silence`] was true.
+    /// A program set the receive buffer size, or set a timeout option while some connection got no responses; see
+    /// [`Net::has_silence`].
     HasOptions,
 }
 
@@ -114,7 +118,7 @@ pub struct Note {
 /// The sockets and clocks of all machines. When zeroed, it has no sockets.
 #[repr(C)]
 pub struct Net {
-    /// The number of socket slots that have ever been used. All slots from this one on are free.
+    /// The number of slots in `sockets` that have ever been used. All slots from this index on are free.
     pub used: u32,
     /// The number of entries in `notes`.
     pub noted: u32,
@@ -150,6 +154,7 @@ pub struct Net {
     time_wait_ports: [TimeWaitPort; TIME_WAIT_PORTS_MAX],
     /// The index of the entry that was last added to `time_wait_ports`.
     last_time_wait: u32,
+    /// The multicast groups that sockets have joined.
     pub(crate) groups: Groups,
 }
 
@@ -161,8 +166,8 @@ impl Net {
 
     /// Adds an unconnected socket, and returns its slot. Returns `None` if the table is full.
     pub fn add(&mut self, host: u32, inode: u64, protocol: Protocol) -> Option<u32> {
-        // The harness does not notice when a program closes a socket whose connection was reset. Its entry can
-        // therefore still be here when the real kernel reuses the inode.
+        // The harness does not notice when a program closes a socket whose connection was reset. That socket can
+        // therefore still be in the table when the real kernel reuses its inode.
         if let Some(stale_slot) = self.find(inode) {
             self.remove(stale_slot);
         }
@@ -232,8 +237,9 @@ impl Net {
         self.free_slot_count += 1;
     }
 
-    /// Returns space in [`Net::letters`] for a write of `length` bytes, or `None` if it must go through the real
-    /// socket. The caller fills the space, and then commits it with a [`Kind::Mailed`] note.
+    /// Returns space for a small TCP write of `length` bytes in [`Net::letters`], the shared buffer that saves a real
+    /// system call. Returns `None` if the write must go through the real socket. The caller fills the space, and then
+    /// commits it with a [`Kind::Mailed`] note.
     pub fn letter(&mut self, slot: u32, length: usize) -> Option<&mut [u8]> {
         if length > MAILED_WRITE_BYTES_MAX || self.sockets[slot as usize].mailed > MAILED_IN_FLIGHT_BYTES_MAX {
             return None;
@@ -242,7 +248,8 @@ impl Net {
         self.letters.get_mut(start..start + length)
     }
 
-    /// Reports an event on the socket in `slot` to the harness, and makes sure that it gets the turn in time to act.
+    /// Reports an event on the socket in `slot` to the harness, and schedules the harness to run in time to act on it.
+    /// For a send, `bytes` is the number of bytes or datagrams.
     pub fn note(&mut self, schedule: &mut Schedule, kind: Kind, slot: u32, bytes: u64) {
         let socket = &mut self.sockets[slot as usize];
         if kind == Kind::Mailed {
@@ -273,7 +280,8 @@ impl Net {
         self.noted += 1;
     }
 
-    /// Moves the harness's next turn forward, so that it handles a new note about the socket in `slot` in time.
+    /// Schedules the harness to run early enough to handle a new event on the socket in `slot`: within the network
+    /// latency, or at once if the queue of events is too long.
     fn schedule_harness(&self, schedule: &mut Schedule, kind: Kind, slot: u32) {
         let now_ns = schedule.now_ns;
         if kind != Kind::Made {
@@ -295,14 +303,15 @@ impl Net {
     }
 }
 
-/// Returns whether a note of this kind reports data that a program sent.
+/// Returns whether a socket event of this kind reports data that a program sent.
 fn is_send(kind: Kind) -> bool {
     matches!(kind, Kind::Sent | Kind::Mailed)
 }
 
 impl Schedule {
-    /// Gives the harness the turn at the end of the current call, which sent something to its own machine. Linux
-    /// delivers loopback traffic before the call returns. Does nothing in kernel versions without that fix.
+    /// Lets the harness run at the end of the current call, to deliver the data that the call sent to its own machine.
+    /// Linux also delivers loopback traffic before the call returns. Does nothing in kernel versions without
+    /// [`Fix::InstantLoopback`].
     pub(crate) fn deliver_locally(&mut self) {
         if self.has_fix(Fix::InstantLoopback) {
             self.harness_ns = self.harness_ns.min(self.now_ns);

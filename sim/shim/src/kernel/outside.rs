@@ -22,10 +22,12 @@ const REMOVED_DEVICE: u64 = u64::MAX;
 /// Where the real `/proc` is mounted. A machine's own `/proc` is an ordinary directory that the harness generates.
 pub const REAL_PROC: &str = "/machine/proc";
 
-/// The directory in which programs find the libraries that the harness adds.
+/// The directory in which programs find the shared libraries that the harness adds to a machine. The files really are
+/// in [`ADDED_LIBRARIES`].
 pub const LIBRARIES: &str = "/usr/lib";
 
-/// The directory that really holds the added libraries. The shim looks here if a file is missing from [`LIBRARIES`].
+/// The directory that really holds the shared libraries that the harness adds to a machine. The shim looks here if a
+/// file is missing from [`LIBRARIES`].
 pub const ADDED_LIBRARIES: &str = "/machine/made/lib";
 
 /// The synthetic inode number that programs see for one file outside the simulated disks.
@@ -63,6 +65,7 @@ pub struct Outside {
     /// The soft and hard resource limits that programs see, indexed by process slot and `RLIMIT_*` number. The limit on
     /// open files is in `Schedule::open_file_limits` instead.
     pub(crate) rlimits: [[[usize; 2]; RLIM_NLIMITS]; PROCESSES],
+    /// The machine, if any, whose programs see the modification times of host files.
     real_times: RealTimes,
     /// The state of the machine that runs a user's own test, if there is one.
     pub test: TestHost,
@@ -103,6 +106,7 @@ impl Outside {
                 return real_inode | REAL_INODE_FLAG;
             }
             self.inode_count += 1;
+            // The synthetic numbers start at 2.
             self.inodes[bucket] = InodeMapping { device, real_inode, synthetic_inode: self.inode_count + 1 };
         }
         self.inodes[bucket].synthetic_inode

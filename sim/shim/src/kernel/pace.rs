@@ -2,8 +2,8 @@
 //!
 //! While a slow sync is in progress, other threads keep running although nothing is durable yet.
 //!
-//! To inject a fault right after a call, the harness must get the turn before any other thread runs. It therefore says
-//! here which calls it *watches*. At such a call, it can also start a *hold*, which keeps the calling thread suspended
+//! To inject a fault right after a call, the harness must run before any other thread does. So the harness lists the
+//! calls that it *watches* here. At such a call, it can also start a *hold*, which keeps the calling thread suspended
 //! in the call while the other threads run.
 
 use super::{
@@ -14,18 +14,18 @@ use super::{
     schedule::{Key, State, Wait, WaitKind},
 };
 
-/// The prefix of the note that reports a network message in the record. It is followed by `>` for a sent message or `<`
-/// for a received one, and by the index of the other machine.
+/// The prefix of the text with which the shim tells the harness about a network message, for plan steps that wait for
+/// one. `>` follows for a sent message or `<` for a received one, and then the index of the other machine.
 pub const MESSAGE: &str = "\0message ";
 
-/// The maximum number of holds (thread suspensions) that the harness has ordered and their threads have not yet begun.
+/// The maximum number of threads that the harness has asked to suspend, and that have not yet picked up the request.
 const PENDING_HOLDS_MAX: usize = 8;
 
 /// The wait of a thread that a `hold` step has suspended. Its `bits` distinguish it from an ordinary sleep, so that
 /// [`Kernel::end_holds`] can wake it early.
 pub(crate) const HOLD_WAIT: Wait = Wait { kind: WaitKind::Time, bits: 1, key: Key::NONE };
 
-/// The harness's order to suspend a thread in its current call. The thread picks it up when it next gets the turn.
+/// The harness's request to suspend a thread in its current call. The thread picks up the request when it next runs.
 #[repr(C)]
 #[derive(Clone, Copy, Debug)]
 struct PendingHold {
@@ -39,8 +39,8 @@ impl PendingHold {
     const NONE: Self = Self { tid: 0, until_ns: 0 };
 }
 
-/// The sync latency of the disks, and the calls that the harness watches. Initially, syncs take no time, and no call is
-/// watched.
+/// The sync latency of the disks, and the calls that the harness *watches*: those at which it runs at once, so that it
+/// can inject a fault. Initially, syncs take no time, and no call is watched.
 #[repr(C)]
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
@@ -49,16 +49,17 @@ pub struct Pace {
     pub sync_ns: u64,
     /// For each machine, the simulated time before which none of its syncs completes.
     pub stalled_until_ns: [u64; HOSTS],
-    /// A bit mask of the [`Kind`]s of record entries that the harness watches. A call that writes such an entry gives
-    /// the harness the turn before it returns.
+    /// A bit mask of the [`Kind`]s of file operations and output that the harness watches. A call that logs one of them
+    /// lets the harness run before it returns.
     pub watched_kinds: u32,
     /// A bit mask of the simulated machines whose calls are watched.
     pub watched_hosts: u64,
     /// Whether calls that send or receive network messages are watched too.
     pub watches_messages: bool,
-    /// Whether the current call did something that the harness watches, and so must give it the turn.
+    /// Whether the current call did something that the harness watches, so that the harness must run before the call
+    /// returns.
     pub has_news: bool,
-    /// The ID of the thread that last gave the harness the turn at a watched call or function.
+    /// The ID of the thread that last stopped for the harness at a watched call or function.
     pub reporter: u32,
     pending_holds: [PendingHold; PENDING_HOLDS_MAX],
     /// For each machine, how many times [`Kernel::end_holds`] has released its suspended threads.
@@ -83,18 +84,18 @@ impl Pace {
         failable_calls: FailableCalls::NONE,
     };
 
-    /// Suspends the thread [`Pace::reporter`] in its call until the simulated time `until_ns`. If the table of pending
-    /// holds is full, this replaces the one that ends first.
+    /// Suspends the thread [`Pace::reporter`] in its call until the simulated time `until_ns`. If the table of such
+    /// requests is full, this replaces the request that ends first.
     pub fn hold(&mut self, until_ns: u64) {
         if let Some(hold) = self.pending_holds.iter_mut().min_by_key(|hold| hold.until_ns) {
             *hold = PendingHold { tid: self.reporter, until_ns };
         }
     }
 
-    /// Removes the harness's order to suspend the thread `tid`. Returns the time until which it was to be suspended, or
-    /// zero if there is no such order.
+    /// Takes the harness's request to suspend the thread `tid`. Returns the simulated time until which the caller must
+    /// suspend the thread, or zero if there is no such request.
     ///
-    /// The order is removed because the shim may suspend only a goroutine, while the thread goes on to run others.
+    /// The request is removed because the shim may suspend only a goroutine, while the thread goes on to run others.
     pub(crate) fn take_hold(&mut self, tid: u32) -> u64 {
         let until_ns = self.held_until_ns(tid);
         for hold in &mut self.pending_holds {
@@ -105,15 +106,16 @@ impl Pace {
         until_ns
     }
 
-    /// Returns the end of the thread's pending hold, or zero if it has none.
+    /// Returns the simulated time until which the harness has asked to suspend the thread `tid`, or zero if no such
+    /// request is pending.
     pub fn held_until_ns(&self, tid: u32) -> u64 {
         self.pending_holds.iter().filter(|hold| hold.tid == tid).map(|hold| hold.until_ns).max().unwrap_or(0)
     }
 }
 
 impl Kernel {
-    /// Notes that the current call writes a record entry of this kind. Sets [`Pace::has_news`] if the harness watches
-    /// such entries on this machine.
+    /// Sets [`Pace::has_news`] if the harness watches this kind of file operation or output on the running thread's
+    /// machine. The harness then runs before the current call returns.
     pub fn notice_entry(&mut self, kind: Kind) {
         let is_watched_kind = self.pace.watched_kinds >> kind as u32 & 1 != 0;
         if is_watched_kind && self.pace.watched_hosts >> self.schedule.host() & 1 != 0 {
@@ -145,8 +147,8 @@ impl Kernel {
 
     /// Returns the simulated time at which a sync that starts now completes.
     ///
-    /// A sync with something to write takes between 0.5 and 1.5 times [`Pace::sync_ns`], and any other takes no time.
-    /// Neither completes while the machine's disk is stalled.
+    /// A sync with something to write (`has_work`) takes between 0.5 and 1.5 times [`Pace::sync_ns`], and any other
+    /// sync takes no time. Neither completes while the machine's disk is stalled.
     pub fn sync_end_ns(&mut self, has_work: bool) -> u64 {
         let now_ns = self.schedule.now_ns;
         let mean_ns = if has_work { self.pace.sync_ns } else { 0 };

@@ -1,21 +1,25 @@
 //! Lets the shim ask the harness which pages of a memory-mapped file may have changed.
 //!
-//! The shim detects writes through a mapping by comparing it with a copy. For a large mapping, it wants to skip the
-//! holes, which `lseek` finds, and the pages that no process touched, which `/proc/PID/pagemap` shows. Both need a
-//! descriptor. The shim cannot keep one open, because the program would see it, and because closing a descriptor for a
-//! file releases the program's locks on that file. So the harness keeps them; see `mapped` in `machine`.
+//! The shim detects writes through a mapping by comparing it with a copy. For a large mapping, it skips the file's
+//! holes, which `lseek` finds, and the pages that no process touched, which `/proc/PID/pagemap` shows.
+//!
+//! Both checks need a descriptor, which the shim cannot keep open. The program would see the descriptor, and closing it
+//! would release the program's locks on the file. So the harness keeps the descriptors; see `mapped` in `machine`.
 
-/// The maximum number of pages in one response from the harness. Only the used part takes up memory.
+/// The maximum number of possibly changed pages of a mapped file that the harness lists in one response. Only the used
+/// part of the list takes up memory.
 const RESPONSE_PAGES_MAX: usize = 1 << 14;
 
 /// The size of the filter that tells whether a file may have a large writable mapping. Inodes are reduced modulo this
 /// number, and a collision only causes needless requests to the harness.
 const MAPPED_FILTER_SIZE: usize = 4096;
 
-/// The value of [`Pages::watch`] for a mapping whose page table the harness does not read.
+/// The value of [`Pages::watch`] for a file mapping whose touched pages the harness does not track, such as a small
+/// one.
 pub const UNWATCHED: u64 = 0;
 
-/// The shim's latest request about a mapped file on a simulated disk, and the harness's response.
+/// The shim's latest request to the harness for tracking which pages of a memory-mapped file may have changed, and the
+/// harness's response. The file is on a simulated disk.
 #[repr(C)]
 #[non_exhaustive]
 pub struct Pages {
@@ -38,7 +42,7 @@ pub struct Pages {
     response: [u64; RESPONSE_PAGES_MAX],
 }
 
-/// A kind of request about a mapped file.
+/// A kind of request with which the shim and the harness track which pages of a memory-mapped file may have changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u32)]
 #[non_exhaustive]
@@ -49,7 +53,7 @@ pub enum Request {
     Map,
     /// Reports that a large mapping was removed.
     Unmap,
-    /// Reports that the pages may have changed in a way that no page table shows.
+    /// Reports that the pages may have changed in a way that no page table shows, as by a `write` call.
     Change,
     /// Asks for the pages that may have changed since the last such request for this mapping.
     List,
@@ -58,7 +62,8 @@ pub enum Request {
 }
 
 impl Pages {
-    /// Stores the harness's response: as many of `pages` as fit. They must be in ascending order.
+    /// Stores the harness's response: the numbers of the pages that may have changed, as many as fit. They must be in
+    /// ascending order.
     pub fn answer(&mut self, pages: impl Iterator<Item = u64>) {
         self.response_length = 0;
         for (entry, page) in self.response.iter_mut().zip(pages) {
@@ -67,7 +72,8 @@ impl Pages {
         }
     }
 
-    /// Notes that a file has a large writable mapping, so that other changes to it are reported to the harness.
+    /// Notes that a file has a large writable mapping, so that the shim reports other changes to the file, such as
+    /// those by `write`, to the harness.
     pub(crate) fn note_mapped(&mut self, inode: u64) {
         self.mapped_filter[inode as usize % MAPPED_FILTER_SIZE] = true;
     }
@@ -82,7 +88,8 @@ impl Pages {
         self.response[..self.response_length].get(index).copied()
     }
 
-    /// If the response is full, returns the page at which the next [`Request::ListMore`] must start.
+    /// Returns the page at which the next [`Request::ListMore`] must start, if the harness's list of possibly changed
+    /// pages filled the whole response. Returns `None` if the list is complete.
     pub fn rest(&self) -> Option<u64> {
         self.listed_page(RESPONSE_PAGES_MAX - 1).map(|last_page| last_page + 1)
     }

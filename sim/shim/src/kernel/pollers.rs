@@ -39,8 +39,8 @@ pub(crate) struct Pollers {
     hosts_sharing_descriptors: u64,
     /// The polling state of the process in each slot.
     processes: [PollState; PROCESSES],
-    /// Whether `epoll_ctl` wakes the threads that wait on an epoll set, if the set is ready afterwards. It is separate
-    /// from the kernel version, because an old plan can enable this fix on its own.
+    /// Whether `epoll_ctl` wakes the threads that wait on an epoll set, if the set is ready afterwards. This flag is
+    /// separate from the kernel version, because an old plan can enable this fix without the others.
     pub(crate) epoll_ctl_wakes: bool,
 }
 
@@ -113,13 +113,14 @@ impl Schedule {
         self.pollers.epoll_ctl_wakes = true;
     }
 
-    /// Records that the running process polls the socket in `slot`, so that activity on it is not skipped.
+    /// Records that the running process polls the socket in `slot`, so that activity on that socket makes the polling
+    /// thread run again.
     pub(crate) fn note_polled_socket(&mut self, slot: u32) {
         self.pollers.processes[self.process() as usize].polled_sockets |= 1 << (slot % SOCKET_BITS);
     }
 
-    /// Records that the harness used its ends of some sockets, which may have made them ready. Each of them sets the
-    /// bit of its slot modulo 64 in the mask `sockets`.
+    /// Records that the harness used its ends of some sockets, which may have made the sockets ready, so that the
+    /// threads that poll them run again. In the mask `sockets`, a socket's bit is its slot modulo 64.
     pub fn wire_used(&mut self, sockets: u64) {
         let pollers = &mut self.pollers;
         pollers.event_count += 1;
@@ -137,7 +138,7 @@ impl Schedule {
     }
 
     /// Puts the thread that was chosen to run back to sleep if it is polling and is certain to find nothing ready.
-    /// Returns false if the thread has to run.
+    /// Returns true if it did so, and false if the thread has to run.
     pub(super) fn skip_idle_poller(&mut self, slot: u32) -> bool {
         let thread = &self.threads[slot as usize];
         let process = thread.process;
@@ -145,7 +146,7 @@ impl Schedule {
             && !thread.timed_out
             && !thread.interrupted
             // The slot of a thread that exited is freed by the next thread that really runs.
-            && self.leaving_thread == u32::MAX;
+            && self.leaving_thread == FREE;
         if can_skip {
             self.set_state(slot, State::Waiting);
         } else {

@@ -50,7 +50,7 @@ pub struct Process {
     pub orphan_signal: u32,
     /// `SA_NOCLDSTOP`: whether the process does not want `SIGCHLD` when a child stops or continues.
     pub wants_no_news: bool,
-    /// Whether the process may have a network socket, either one that it created or one that it got from another.
+    /// Whether the process may have a network socket, which it may have created or received from another process.
     pub uses_network: bool,
 }
 
@@ -78,8 +78,8 @@ impl Process {
 impl Schedule {
     /// Returns the slot that the next new process will get, or `None` if the table is full.
     ///
-    /// Slots are assigned round-robin. This reuses the slot of an exited process as late as possible, because entries
-    /// in the record refer to it until the harness has read them.
+    /// Slots are assigned round-robin. This reuses the slot of an exited process as late as possible, because logged
+    /// file operations and output refer to that slot until the harness has read them.
     pub fn next_process(&self) -> Option<u32> {
         let slot_count = PROCESSES as u32;
         (1..=slot_count)
@@ -170,7 +170,8 @@ impl Schedule {
         self.changed_on(self.processes[process as usize].host);
     }
 
-    /// Deletes the timers of an exiting process, and the signals for it that were not yet handed to the real kernel.
+    /// Deletes the timers of an exiting process, and its *notices*: the signals that the model generated for it, and
+    /// has not yet handed to the real kernel.
     fn remove_timers_and_notices(&mut self, process: u32) {
         for alarm in self.known_alarms() {
             if alarm.process == process {

@@ -16,14 +16,15 @@ const SCANNED_FILES_MAX: usize = 4096;
 /// The maximum number of patched bytes that are cached at a time, for all files together.
 const PATCHES_MAX: usize = 1 << 16;
 
-/// The feature bits in edx of `cpuid` leaf 1, which are also the value of `AT_HWCAP`.
+/// The simulated CPU's baseline features, such as MMX and SSE2: the bits in edx of `cpuid` leaf 1, which are also the
+/// value of `AT_HWCAP`.
 pub const OLD_FEATURES: u32 = 0x078b_fbff;
 
 /// The `cpuid` results that hold the [`FEATURES`] bits. Each is a leaf and a register, from 0 for eax to 3 for edx.
 pub const FEATURE_WORDS: [(u32, usize); 3] = [(1, 2), (7, 1), (0x8000_0001, 2)];
 
-/// The features beyond [`OLD_FEATURES`]. Each has its name in `/proc/cpuinfo`, its index in [`FEATURE_WORDS`] and its
-/// bit number.
+/// The simulated CPU's features beyond the baseline in [`OLD_FEATURES`]. Each has its name in `/proc/cpuinfo`, its
+/// index in [`FEATURE_WORDS`] and its bit number.
 pub const FEATURES: [(&str, usize, u32); 19] = [
     ("pni", 0, 0),
     ("pclmulqdq", 0, 1),
@@ -126,15 +127,16 @@ impl Processor {
         }
     }
 
-    /// Returns the patches for a file, or `None` if they are not cached, so that the harness has to scan it.
+    /// Returns the byte patches for an executable or library, such as those that make `cpuid` fault. Returns `None` if
+    /// they are not cached, in which case the harness has to scan the file.
     pub fn changes_of(&self, key: Key) -> Option<&[Change]> {
         let file = self.files.iter().take(self.files_used).find(|file| file.key == key)?;
         let [begin, end] = file.patch_range;
         self.patches.get(begin..end)
     }
 
-    /// Stores the patches for the file in [`Processor::question`]. If they do not fit, this evicts all other files
-    /// first, and then drops any patches beyond the capacity of the whole cache.
+    /// Stores the harness's response: the byte patches for the file in [`Processor::question`]. If they do not fit,
+    /// this evicts all other files first, and then drops any patches beyond the capacity of the whole cache.
     pub fn answer(&mut self, patches: &[Change]) {
         let patches = &patches[..patches.len().min(PATCHES_MAX)];
         if self.files_used == SCANNED_FILES_MAX || self.patches_used + patches.len() > PATCHES_MAX {

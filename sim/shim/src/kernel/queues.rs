@@ -15,13 +15,15 @@ const SLOTS_PER_WORD: usize = u64::BITS as usize;
 /// The number of words in a bit set of thread slots.
 const WORDS_PER_SET: usize = THREADS / SLOTS_PER_WORD;
 
-/// The number of thread queues that are not tied to a futex or socket: `Ready`, `Yielded` and `Change`.
+/// The number of the scheduler's thread sets ([`Queue`]s) that are not tied to a futex or socket: `Ready`, `Yielded`
+/// and `Change`.
 const UNKEYED_QUEUES: usize = 3;
 
 /// The number of queues for threads that wait on a particular futex or socket. Keys with the same hash share a queue.
 const KEYED_QUEUES: usize = 64;
 
-/// Names one of the sets into which the scheduler sorts threads, by their state and by what they wait for.
+/// One of the sets into which the scheduler sorts threads, by their state and by what they wait for, so that it can
+/// find them without a scan.
 #[derive(Clone, Copy)]
 pub(super) enum Queue {
     /// The threads that can run.

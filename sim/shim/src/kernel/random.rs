@@ -41,6 +41,7 @@ impl Random {
 
 /// Generates a random (version 4) UUID as text with a trailing newline, as in `/proc/sys/kernel/random/uuid`.
 pub fn uuid(random: &mut Random) -> [u8; 37] {
+    /// The indexes of the hyphens in the text form of a UUID.
     const HYPHEN_POSITIONS: [usize; 4] = [8, 13, 18, 23];
 
     let mut bytes = [0; 16];

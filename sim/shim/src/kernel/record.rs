@@ -6,22 +6,26 @@
 
 use super::{End, Kernel, RECORD_BYTES, full::Table};
 
-/// The prefix of the note that a signal killed a process in a cluster. It is followed by the signal number, a space,
-/// the path of the executable, a zero byte and the name of the crashing function.
+/// The prefix of the text with which the shim tells the harness that a signal killed a process in a cluster. The signal
+/// number follows as two digits, and then a space, the path of the executable, a zero byte and the name of the crashing
+/// function.
 pub const DIED: &str = "died of signal ";
 
-/// In a cluster, the harness gets the turn as soon as the record grows beyond this size, so that it can read the record
-/// and enforce its limits.
+/// In a cluster, the harness runs as soon as the record (the log of file operations and output) grows beyond this size,
+/// so that it can read the entries and enforce its limits.
 const READ_THRESHOLD_BYTES: usize = 16 << 20;
 
-/// The payload of each record entry is padded to a multiple of this size, which keeps the next [`Head`] aligned.
+/// The payload of each entry in the log of file operations and output is padded to a multiple of this size, which keeps
+/// the next [`Head`] aligned.
 const ENTRY_ALIGNMENT: usize = 8;
 
-/// The kind of a record entry. It determines what the payload and the fields `a`, `b` and `c` of the [`Head`] contain.
+/// The kind of an entry in the record, the log of file operations and output. It determines what the payload and the
+/// fields `a`, `b` and `c` of the [`Head`] contain.
 #[repr(u32)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// A file or directory was created. Fields: parent directory, inode, mode. Payload: the name.
+    /// A file or directory was created. Fields: parent directory, inode, mode with the owner's user ID in bits 16 to
+    /// 31. Payload: the name.
     Create = 1,
     /// A hard link was created. Fields: directory, inode. Payload: the name.
     Link,
@@ -33,22 +37,24 @@ pub enum Kind {
     Exchange,
     /// A symlink was created. Fields: directory, inode, length of the name. Payload: the name and the target.
     Symlink,
-    /// A call wrote to a file. Fields: inode, offset, whether the data was durable on return. Payload: the data.
+    /// A call wrote to a file. Fields: inode, offset, flags. Payload: the data. Flag 1 says that the data was durable
+    /// on return, and flag 2 that further entries of the same call follow.
     Write,
     /// A file was changed through a shared memory mapping. Fields: inode, offset. Payload: the data. Consecutive
     /// entries of this kind count as simultaneous, because the order of their writes is unknown.
     WriteThroughMemory,
     /// A file's length was set. Fields: inode, length.
     Length,
-    /// A file or directory was synced. Fields: inode, and 1 if the call was `fdatasync`.
+    /// A file or directory was synced. Fields: inode, and 1 if the call was `fdatasync`. For `msync`, the fields are
+    /// the inode and the start and end of the synced byte range.
     Sync,
     /// The whole disk was synced.
     SyncAll,
-    /// A file's mode was set. Fields: inode, mode.
+    /// A file's mode or owner was set. Fields: inode, mode with the owner's user ID in bits 16 to 31.
     Mode,
     /// A disk fault affected a call. Fields: inode, [`Effect`](super::fault::Effect).
     Fault,
-    /// A program or the shim wrote a note for the harness. Payload: the text.
+    /// A program or the shim wrote a message for the harness. Payload: the text.
     Note,
     /// A program printed something. Field: 1 for standard output, or 2 for standard error. Payload: the text.
     Output,
@@ -56,7 +62,7 @@ pub enum Kind {
     Missing,
 }
 
-/// The fixed-size header of a record entry.
+/// The fixed-size header of an entry in the record, the log of file operations and output.
 #[repr(C)]
 #[derive(Clone, Copy, Debug)]
 pub struct Head {
@@ -77,8 +83,8 @@ pub struct Head {
 }
 
 impl Kernel {
-    /// Appends space for an entry to the record, and returns its offset. If the record is full, marks the run as ended
-    /// and returns `None`.
+    /// Appends space for an entry to the record (the log of file operations and output), and returns the entry's
+    /// offset. If the record is full, marks the run as ended and returns `None`.
     pub fn reserve(&mut self, payload_bytes: usize) -> Option<usize> {
         let start = self.recorded as usize;
         let end = start + size_of::<Head>() + payload_bytes.next_multiple_of(ENTRY_ALIGNMENT);

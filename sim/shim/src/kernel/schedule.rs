@@ -29,13 +29,14 @@ pub use super::process::{PROCESSES, Process};
 pub const THREADS: usize = if cfg!(test) { 512 } else { 8192 };
 
 /// The thread slot that is reserved for the harness. In a cluster, the harness moves network data and executes the
-/// plan's steps, so it has to get the turn like any thread.
+/// plan's steps, so it is scheduled like any thread.
 pub const HARNESS: u32 = THREADS as u32 - 1;
 
 /// A simulated time that is never reached, for waits and timers without a deadline.
 pub const NEVER: u64 = u64::MAX;
 
-/// The value of [`SharedThread::go`] that gives a thread, or the harness, the turn.
+/// The value of [`SharedThread::go`] that gives a thread, or the harness, the turn: the right to run, which one thread
+/// holds at a time.
 ///
 /// The harness's word can also receive one of the requests below, such as [`SCANS`]. The requesting thread then keeps
 /// the turn, and sleeps until the harness has responded.
@@ -50,20 +51,21 @@ pub const SCANS: u32 = 3;
 /// A request to the harness: list the functions in a newly mapped file that can have a breakpoint.
 pub const LISTS_FUNCTIONS: u32 = 4;
 
-/// A request to the harness: handle the request about a mapped file that is in [`Pages`](super::pages::Pages).
+/// A request to the harness: track or list the changed pages of a memory-mapped file. The details are in
+/// [`Pages`](super::pages::Pages).
 pub const LISTS_PAGES: u32 = 5;
 
 /// A request to the harness: find the name of the function in which the running thread is crashing.
 pub const NAMES_CRASH: u32 = 6;
 
-/// A request to the harness: empty the transcript buffer, which is full.
+/// A request to the harness: empty the full buffer of the transcript, the optional text log of all system calls.
 pub const TRANSCRIBES: u32 = 8;
 
-/// A request to the harness: list the stall points in the code of the running process.
+/// A request to the harness: list the instructions in the running process's code before which a thread can be stalled.
 #[doc(hidden)]
 pub const LISTS_STALL_POINTS: u32 = 9;
 
-/// XORed into the scheduler's seed, so that its random stream differs from the others with the same seed.
+/// XORed into the run's seed for the scheduler, so that its choices are independent of the run's other random streams.
 const SCHEDULE_SEED_SALT: u64 = 0x7475_726E;
 
 /// The scheduler's state: the simulated time, and the threads, processes, timers and signals of all machines.
@@ -71,11 +73,11 @@ const SCHEDULE_SEED_SALT: u64 = 0x7475_726E;
 pub struct Schedule {
     /// The simulated time. It starts at one second.
     pub now_ns: u64,
-    /// The simulated time at which the harness wants the turn. It is [`NEVER`] outside a cluster.
+    /// The simulated time at which the harness must run next. It is [`NEVER`] outside a cluster.
     pub harness_ns: u64,
     /// The simulated time at which the running thread's time slice ends. Only clusters use time slices.
     slice_end_ns: u64,
-    /// The slot of the thread that has the turn.
+    /// The slot of the running thread, which holds the turn (the right to run).
     pub holder: u32,
     /// The number of thread slots that have ever been used. All slots from this one on are free.
     pub threads_used: u32,
@@ -91,19 +93,21 @@ pub struct Schedule {
     pub leaving_process: u32,
     /// The most recently assigned thread or process ID.
     pub last_tid: u32,
-    /// The number of system calls so far. Each [spin](Schedule::spin) counts as a call too.
+    /// The number of system calls so far. Each [spin](Schedule::spin), in which a busy-waiting thread lets others run,
+    /// counts as a call too.
     pub calls: u64,
     /// The value of `calls` right after the last [spin](Schedule::spin), or zero if there was none.
     pub last_spin: u64,
-    /// The slot of a thread that the harness suspects of looping endlessly. Until it makes a system call, it gives up
-    /// the turn at every interrupt, as if it were spinning. This shows whether another thread would end its loop.
+    /// The slot of a thread that the harness suspects of looping endlessly. Until the thread makes a system call, it
+    /// lets others run at every interrupt, as if it were busy-waiting. This shows whether another thread would end its
+    /// loop.
     #[doc(hidden)]
     pub looping_thread: Option<u32>,
     /// Whether any program uses inotify. If so, every call wakes the threads that wait for a change.
     pub watches_files: bool,
     /// The number of anonymous shared mappings created so far. It gives each one a unique [`Key::memory`].
     pub shared_memories: u64,
-    /// The number of times that the turn has been handed over.
+    /// The number of context switches, that is, of times that the turn passed to another thread.
     pub switches: u64,
     /// The number of consecutive scheduling attempts in which only yielded threads were left, and none was chosen.
     idle_yields: u32,
@@ -135,14 +139,16 @@ pub struct Schedule {
     pub processes: [Process; PROCESSES],
     /// For each process slot, the soft and hard limit on open files (`RLIMIT_NOFILE`) that the process sees.
     pub(crate) open_file_limits: [[u32; 2]; PROCESSES],
+    /// The index of the threads by state and by timeout.
     pub(super) queues: Queues,
+    /// Tracks which polling threads would find nothing ready, and need not run.
     pub(crate) pollers: Pollers,
     /// The simulated CPU time that the thread in each slot has used.
     pub(super) thread_cpu_ns: [u64; THREADS],
     /// The simulated CPU time that the process in each slot has used.
     pub(super) process_cpu_ns: [u64; PROCESSES],
-    /// For each thread slot, the number of *idle* spins since the thread's last system call. A spin (giving up the turn
-    /// in a busy-wait loop) is idle if no thread made a call since the previous spin of any thread.
+    /// For each thread slot, the number of *idle* spins since the thread's last system call. In a spin, a busy-waiting
+    /// thread lets others run. A spin is idle if no thread made a call since the previous spin of any thread.
     pub(crate) idle_spins: [u32; THREADS],
     /// The version of the simulated kernel, which determines the [`Fix`](super::version::Fix)es that apply.
     pub(super) version: u32,
@@ -213,7 +219,7 @@ impl Schedule {
         if whole_process { self.process_cpu_ns[process as usize] } else { self.thread_cpu_ns[slot as usize] }
     }
 
-    /// Returns the running thread, which is the one that has the turn.
+    /// Returns the one thread that is currently allowed to run.
     pub fn running(&mut self) -> &mut Thread {
         &mut self.threads[self.holder as usize]
     }
@@ -243,7 +249,7 @@ impl Schedule {
     }
 
     /// Adds a runnable thread to the process in slot `process`. The thread gets the next thread ID, the lowest free
-    /// slot and the lowest free signal stack. Returns its slot, or `None` if the table is full.
+    /// slot and the lowest free one of the shim's stacks. Returns its slot, or `None` if the table is full.
     pub fn add_thread(&mut self, process: u32) -> Option<u32> {
         let slot = (0..HARNESS).find(|slot| self.threads[*slot as usize].state == State::Free)?;
         let stack = self.lowest_free_stack()?;
@@ -268,7 +274,7 @@ impl Schedule {
         is_used.iter().position(|is_used| !is_used).map(|stack| stack as u32)
     }
 
-    /// Pauses or resumes the machine `host`. The threads of a paused machine never get the turn.
+    /// Pauses or resumes the machine `host`. The threads of a paused machine do not run.
     pub fn pause(&mut self, host: u32, is_paused: bool) {
         if is_paused {
             self.paused_hosts |= 1 << host;
@@ -319,8 +325,8 @@ impl Schedule {
         self.wake_in_queue(Queue::Key(key), |_, thread| thread.wait.key == key);
     }
 
-    /// Blocks the running thread until the event `wait` or the simulated time `until_ns`. The thread must give up the
-    /// turn next.
+    /// Blocks the running thread until the event `wait` or the simulated time `until_ns`. This only updates the model,
+    /// so the thread must then let another one run.
     pub fn wait(&mut self, wait: Wait, until_ns: u64) {
         self.update_thread(self.holder, |thread| {
             thread.state = State::Waiting;

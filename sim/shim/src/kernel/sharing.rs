@@ -1,4 +1,4 @@
-//! Records which stall points access memory that threads share.
+//! Records which stall points (instructions before which a thread can stall) access memory that threads share.
 //!
 //! Even a tiny program passes hundreds of stall points, and only a few of them can be part of a race. So a short
 //! recording run first logs the memory that each one accesses. Other runs then skip the stall points that accessed only
@@ -6,10 +6,12 @@
 
 use super::{random::Random, stall_points::Kind, trace::mix};
 
-/// The run that records memory sharing ends after this many system calls, so that it adds little to a long test.
+/// The preliminary run that finds out which instructions access shared memory ends after this many system calls, so
+/// that it adds little to a long test.
 const CALLS_MAX: u64 = 4_000;
 
-/// The run that records memory sharing ends after it has logged this many memory accesses at stall points.
+/// The preliminary run that finds out which instructions access shared memory ends after it has logged this many memory
+/// accesses.
 const ACCESSES_MAX: usize = 1 << 13;
 
 /// The size of the hash table of accessed memory words. Each access adds at most one, so it is never over half full.
@@ -47,7 +49,7 @@ impl Word {
     }
 }
 
-/// One memory access by a thread at a stall point.
+/// One memory access at a stall point, an instruction before which a thread can stall.
 #[repr(C)]
 struct Access {
     /// The index of the stall point in the run's table of stall points.
@@ -56,7 +58,8 @@ struct Access {
     word_bucket: u32,
 }
 
-/// The log of memory accesses at stall points. When zeroed, it is empty, and the run records nothing.
+/// The log of memory accesses at stall points, the instructions before which a thread can stall. Later runs use it to
+/// skip the points that accessed only private memory. When zeroed, the log is empty, and the run records nothing.
 #[repr(C)]
 #[non_exhaustive]
 pub struct Sharing {

@@ -1,9 +1,9 @@
 //! Signals: which thread receives one, and which wait it interrupts.
 //!
-//! The model decides when a signal is delivered, which is between two calls of the thread that has the turn. Signals
-//! are blocked in the real kernel, which only queues them and their details until the shim runs the handler. A signal
-//! that the model itself generates, such as a timer's, starts out as a [`Notice`]. When its process next gets the turn,
-//! the shim hands the notice to the real kernel.
+//! The model decides when a signal is delivered, which is between two calls of the running thread. Signals are blocked
+//! in the real kernel, which only queues them and their details until the shim runs the handler. A signal that the
+//! model itself generates, such as a timer's, starts out as a [`Notice`]. When its process next runs, the shim hands
+//! the notice to the real kernel.
 //!
 //! A set of signals is a bit mask; see [`bit`].
 
@@ -37,7 +37,8 @@ const STOP_SIGNALS: u64 = bit(STOP) | FROM_TERMINALS;
 /// Stands for "none" in a field that holds a process slot or a thread slot.
 pub const FREE: u32 = u32::MAX;
 
-/// The maximum number of [`Notice`]s at a time, for all processes together.
+/// The maximum number of [`Notice`]s (signals that the model generated, and has not yet handed to the real kernel), for
+/// all processes together.
 pub const NOTICES: usize = 1024;
 
 /// Returns the bit that represents a signal in a set.
@@ -171,8 +172,8 @@ impl Schedule {
         });
     }
 
-    /// Sends a signal that the model generated: posts it, and keeps its details until the shim hands them to the real
-    /// kernel. Returns false if the table of notices is full.
+    /// Sends a signal that the model generated, such as a timer's. This makes the signal pending, and keeps its details
+    /// until the shim hands them to the real kernel. Returns false if the table for those details is full.
     pub fn notify(&mut self, notice: Notice) -> bool {
         let Notice { process, signal, .. } = notice;
         let thread = (notice.thread != FREE).then_some(notice.thread);
@@ -193,7 +194,8 @@ impl Schedule {
         true
     }
 
-    /// Removes and returns a notice for the running thread or its process whose signal is in the set `signals`.
+    /// Takes the details of one signal that the model generated for the running thread or its process, so that the shim
+    /// can deliver it or queue it in the real kernel. Only the signals in the set `signals` are considered.
     pub fn take_notice(&mut self, signals: u64) -> Option<Notice> {
         if self.notified == 0 {
             return None;
@@ -208,8 +210,9 @@ impl Schedule {
         Some(core::mem::replace(notice, Notice::NONE))
     }
 
-    /// Returns the slot of the thread that takes a signal that was sent to a whole process. That is the main thread if
-    /// it is alive and does not block the signal, and otherwise the first such thread. Returns `None` if all block it.
+    /// Returns the slot of the thread that takes a signal that was sent to a whole process. Among the live threads that
+    /// do not block the signal, that is the main thread, or else the first one. Returns `None` if all threads block the
+    /// signal.
     fn recipient_thread(&self, process: u32, signal: u32) -> Option<u32> {
         let pid = self.processes[process as usize].pid;
         let can_take = |slot: &u32| {
@@ -269,13 +272,13 @@ impl Schedule {
         self.running().pending &= !signals;
     }
 
-    /// Returns whether a signal has stopped the running process, so that its thread must give up the turn.
+    /// Returns whether a signal has stopped the running process, so that its thread must let others run.
     pub fn is_stopped(&self) -> bool {
         self.processes[self.process() as usize].stopped_by != 0
     }
 
-    /// Handles a stop signal such as `SIGSTOP`: the process's threads get no turn until it is continued. Also discards
-    /// a pending `SIGCONT`, and tells the parent.
+    /// Handles a stop signal such as `SIGSTOP`: the process's threads do not run until it is continued. Also discards a
+    /// pending `SIGCONT`, and tells the parent.
     fn stop_process(&mut self, slot: u32, signal: u32) {
         let process = &mut self.processes[slot as usize];
         process.pending &= !bit(CONTINUE);
@@ -334,6 +337,7 @@ mod tests {
     use super::*;
     use crate::kernel::schedule::{NEVER, Thread};
 
+    /// `SIGTERM`, an ordinary signal that is fatal by default.
     const TERM: u32 = 15;
 
     /// Returns a schedule with one process, whose only thread sleeps forever.

@@ -5,10 +5,11 @@
 
 use super::{random::Random, trace::mix};
 
-/// The maximum number of stall points in a run. A file whose stall points do not fit gets none.
+/// The maximum number of stall points (instructions before which a thread can stall) in a run. A file whose stall
+/// points do not fit gets none.
 pub const STALL_POINTS_MAX: usize = 1 << 21;
 
-/// The maximum number of code mappings with stall points in one process.
+/// The maximum number of code mappings in one process in which threads can be stalled.
 pub const MAPPINGS_MAX: usize = 32;
 
 /// Marks an [`Operand`] as having no base or no index register. Real registers have their x86-64 numbers, 0 to 15.
@@ -81,7 +82,7 @@ pub struct Operand {
     pub scale: u8,
 }
 
-/// A process's memory mapping of a file that contains stall points.
+/// A process's memory mapping of a file that contains stall points, the instructions before which a thread can stall.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
@@ -151,7 +152,8 @@ impl Selection {
     /// Selects no stall point.
     pub const NONE: Self = Self { seed: 0, round: 0, halvings: 0, kinds: 0, hits_max: 0 };
 
-    /// Returns the random stream of a stall point in this round. Its first number decides whether it is selected.
+    /// Returns the random stream of a stall point in this round. The stream's first number decides whether the point
+    /// gets a breakpoint, and later ones how long threads stall there.
     pub fn random_for(&self, point: &StallPoint) -> Random {
         Random::new(mix(self.seed, point.key.into()))
     }

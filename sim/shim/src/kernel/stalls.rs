@@ -24,7 +24,8 @@ const ATOMICS_AND_CALLS: u8 = 1 << Kind::Atomic as u8 | 1 << Kind::Call as u8;
 /// A bit mask of all stall point kinds in compiled code: plain reads and writes, atomic instructions and calls.
 const ALL_KINDS: u8 = 1 << Kind::Read as u8 | 1 << Kind::Write as u8 | ATOMICS_AND_CALLS;
 
-/// The parameters of one round of stalls: which stall points it selects, and how much the stall lengths vary.
+/// The parameters of one round of stalls, that is, one period of the run: before which instructions threads stall, and
+/// how much the stall lengths vary.
 #[repr(C)]
 #[derive(Clone, Copy)]
 struct Strategy {
@@ -32,9 +33,9 @@ struct Strategy {
     kinds: u8,
     /// The round starts with at most one in `2^thinning` of these stall points.
     thinning: u8,
-    /// Each stall point's length is the longest stall, halved a random number of times up to this one.
+    /// The stall length of each point is the longest stall, halved a random number of times. This is the most halvings.
     point_halvings: u8,
-    /// At each hit, the stall point's length is halved again, a random number of times up to this one.
+    /// At each hit, the point's stall length is halved again, a random number of times. This is the most halvings.
     hit_halvings: u8,
     /// A stall point loses its breakpoint after this many hits in the round.
     hits_max: u8,
@@ -64,30 +65,34 @@ const RECORDING_STRATEGY: Strategy =
 const INTERPRETER_STRATEGY: Strategy =
     Strategy { kinds: ALL_KINDS, thinning: 0, point_halvings: 0, hit_halvings: 4, hits_max: 0 };
 
-/// A round drops half of its remaining stall points each time that threads have hit their breakpoints this many times.
+/// Each time that threads have hit the breakpoints for stalls this many times in one round, half of the remaining
+/// breakpoints are dropped. This bounds the real time that hot code spends on them.
 const HITS_PER_HALVING: u64 = 512;
 
 /// The limit for [`Stalls::extra_thinning`]. However many hits earlier rounds had, a round starts with at least one in
 /// `2^10` of the stall points that its strategy would select.
 const EXTRA_THINNING_MAX: u32 = 10;
 
-/// The minimum length of a round of stalls, in system calls.
+/// The minimum number of system calls in a round of stalls, the period after which a new set of instructions is
+/// selected for stalls.
 const ROUND_CALLS_MIN: u64 = 100;
 
-/// Each breakpoint hit extends the current round of stalls by this many system calls, which amortises its cost.
+/// Each hit of a breakpoint for stalls postpones the next selection of breakpoints by this many system calls, which
+/// amortises the hit's cost.
 const CALLS_PER_HIT: u64 = 4;
 
-/// The allowance of simulated time that stalls can use up, as a multiple of the longest stall.
+/// The allowance of simulated time that stalls can use up, as a multiple of the longest stall. Stalls get shorter as it
+/// runs out, so that they do not add up to a timeout.
 const ALLOWANCE_IN_LONGEST_STALLS: u64 = 16;
 
-/// The allowance for stalls refills by the elapsed simulated time divided by this number.
+/// The allowance of simulated time that stalls can use up refills by the elapsed simulated time divided by this number.
 const REFILL_TIME_DIVISOR: u64 = 4;
 
-/// The allowance for stalls also refills by this much for each system call, because the computation between calls takes
-/// no simulated time.
+/// The allowance of simulated time that stalls can use up refills by this much for each system call, because the
+/// computation between calls takes no simulated time.
 const REFILL_PER_CALL_NS: u64 = 8_000;
 
-/// The capacity of the stall journal. Later entries are dropped.
+/// The capacity of the journal from which failure reports describe the stalls. Later entries are dropped.
 const JOURNAL_ENTRIES_MAX: usize = 1 << 12;
 
 /// The maximum number of journal entries about the progress of other threads after each stall begins.
@@ -110,7 +115,8 @@ pub enum EntryKind {
     SpuriousWakeUp,
 }
 
-/// An entry of the stall journal: a stall, a spurious wake-up, or a point that another thread passed during a stall.
+/// An entry of the stall journal, which failure reports use: a stall, a spurious wake-up, or a point that another
+/// thread passed during a stall.
 #[repr(C)]
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
@@ -137,7 +143,7 @@ pub struct JournalEntry {
 #[repr(C)]
 #[non_exhaustive]
 pub struct Stalls {
-    /// The longest stall at a stall point. While this is zero, no new stall begins.
+    /// The upper bound on the length of a stall at a stall point. While this is zero, no new stall begins.
     pub longest_ns: u64,
     /// Whether the harness removed the stall points that accessed only private memory in a recording run.
     pub skips_private_points: bool,
@@ -153,8 +159,8 @@ pub struct Stalls {
     strategy: Strategy,
     /// The number of breakpoint hits in the current round, plus other costs that were charged as hits.
     round_hits: u64,
-    /// How many more times than its strategy says a round halves its share of stall points from the start. This grows
-    /// after rounds with many hits, and otherwise decays by one per round.
+    /// The number of halvings that a new round applies to its share of stall points, on top of [`Strategy::thinning`].
+    /// This grows after rounds with many hits, and otherwise decays by one per round.
     extra_thinning: u32,
     /// The next round starts when the run's total number of system calls reaches this value.
     next_round_at_calls: u64,
@@ -207,8 +213,8 @@ impl Stalls {
         self.next_round_at_calls += calls;
     }
 
-    /// Counts a thread reaching a selected stall point, and returns a random length for its stall. The caller must
-    /// still pass that length through [`Self::shorten`].
+    /// Counts a thread reaching a selected stall point, and returns a random length for its stall, in nanoseconds. The
+    /// caller must still pass that length through [`Self::shorten`].
     pub(crate) fn record_hit(&mut self, point: &mut StallPoint, is_recording: bool) -> u64 {
         if point.last_hit_round != self.selection.round {
             point.last_hit_round = self.selection.round;
@@ -229,8 +235,9 @@ impl Stalls {
         upper_bound_ns - point_random.below(upper_bound_ns / 2)
     }
 
-    /// Charges the current round for work that cost as much as `hits` breakpoint hits. This extends the round. It also
-    /// halves the selection of stall points at every [`HITS_PER_HALVING`] hits, unless the run records memory sharing.
+    /// Accounts for work that took as much real time as `hits` breakpoint hits, to keep the cost of stalls bounded.
+    /// This postpones the next round of stalls. It also halves the selection of stall points at every
+    /// [`HITS_PER_HALVING`] hits, unless the run records memory sharing.
     pub(crate) fn charge_hits(&mut self, hits: u64, is_recording: bool) {
         let halvings_before = self.round_hits / HITS_PER_HALVING;
         self.round_hits += hits;

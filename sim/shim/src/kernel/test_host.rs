@@ -1,5 +1,5 @@
-//! The machine on which `reenact test` runs a user's own test: its user, its file times, and the ways in which its
-//! isolation got in the test's way.
+//! The machine on which `reenact test` runs a user's own test: its user, its file times, and the errors that its
+//! isolation from the host may have caused.
 //!
 //! Unlike other machines, it shows the host's files as the user sees them, and lets the test change some of them
 //! through overlays. The disk model knows nothing about these files, so their times are tracked here.
@@ -11,6 +11,7 @@ use crate::abi::SECOND_NS;
 /// [`Outside`](super::outside::Outside), which start at 2.
 const OVERLAY_INODES: usize = SYNTHETIC_INODES_MAX + 2;
 
+/// The number of nanoseconds in a day.
 const DAY_NS: u64 = 24 * 3600 * SECOND_NS;
 
 /// The window just before the simulated start date into which file times are squeezed if they would otherwise be too
@@ -83,7 +84,7 @@ impl TestHost {
     /// Makes `host` the machine that runs the test.
     ///
     /// `user` is given if the machine recreates the user's shell environment. The real user's files then appear to
-    /// belong to it, and the shim tracks the modification times of files in overlays.
+    /// belong to `user`, and the shim tracks the modification times of files in overlays.
     pub fn configure(&mut self, host: u32, time_mapping: FileTimeMapping, user: Option<Owner>) {
         self.host_plus_one = host + 1;
         self.time_mapping = time_mapping;
@@ -108,8 +109,8 @@ impl TestHost {
         (self.runs_test(host) && self.has_user).then_some(self.user)
     }
 
-    /// Returns how the times of host files are moved before the simulated start date, if the machine `host` runs the
-    /// test and moves them at all.
+    /// Returns the mapping that moves the times of host files before the simulated start date. Returns `None` if the
+    /// machine `host` does not run the test, or if file times stay as they are.
     pub(crate) fn time_mapping(&self, host: u32) -> Option<FileTimeMapping> {
         (self.runs_test(host) && self.time_mapping.date_ns != 0).then_some(self.time_mapping)
     }
@@ -128,8 +129,8 @@ impl TestHost {
         }
     }
 
-    /// Records that a program listens on a port or, if `listens` is false, connects to one. Does nothing unless the
-    /// machine `host` runs the test.
+    /// Records for [`Self::foreign_ports`] that a program listens on a port or, if `listens` is false, connects to one.
+    /// Does nothing unless the machine `host` runs the test.
     pub(crate) fn note_port(&mut self, host: u32, port: u16, listens: bool) {
         if self.runs_test(host) {
             let ports = if listens { &mut self.listening_ports } else { &mut self.connected_ports };

@@ -81,14 +81,16 @@ impl Schedule {
         &mut self.alarms[..self.alarms_used as usize]
     }
 
-    /// Returns the time until a timer's next expiration, and its interval. That time is zero only if it is disarmed.
+    /// Returns the nanoseconds until a timer's next expiration, followed by its interval. The first value is zero only
+    /// if the timer is disarmed.
     pub fn alarm_left(&self, slot: usize) -> [u64; 2] {
         let alarm = &self.alarms[slot];
         let left_ns = if alarm.at_ns == NEVER { 0 } else { alarm.at_ns.saturating_sub(self.now_ns).max(1) };
         [left_ns, alarm.every_ns]
     }
 
-    /// Arms a timer, or disarms it if `at_ns` is [`NEVER`]. Returns its previous [`Schedule::alarm_left`].
+    /// Arms a timer, or disarms it if `at_ns` is [`NEVER`]. Returns the remaining time and the interval of its previous
+    /// setting, in nanoseconds.
     pub fn set_alarm(&mut self, slot: usize, at_ns: u64, every_ns: u64) -> [u64; 2] {
         let previous = self.alarm_left(slot);
         let alarm = &mut self.alarms[slot];

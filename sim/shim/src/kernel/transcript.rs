@@ -1,20 +1,23 @@
 //! The buffer for the *transcript*, a text log with one line for each system call and its data. Comparing two
 //! transcripts shows where the runs diverge.
 //!
-//! The shim's `call_log` module writes it only on request. When the buffer is full, the harness empties it without
-//! taking the turn. The transcript can therefore have any length, and does not affect the run.
+//! The shim's `call_log` module writes it only on request. When the buffer is full, the harness empties it without any
+//! simulated time passing. The transcript can therefore have any length, and does not affect the run.
 
 use core::fmt;
 
 use super::net::HOSTS;
 
-/// The size of the buffer that holds transcript lines until the harness takes them.
+/// The size of the buffer that holds the lines of the transcript (the text log of all system calls) until the harness
+/// takes them.
 const BUFFER_BYTES: usize = 1 << 20;
 
-/// The maximum length of a line. The buffer counts as full when less space than this is left.
+/// The maximum length of a line in the text log of all system calls. The buffer counts as full when less space than
+/// this is left.
 pub const LINE_BYTES: usize = 1 << 15;
 
-/// The transcript lines that the harness has not yet taken. When zeroed, no transcript is written.
+/// The lines of the transcript (the text log of all system calls) that the harness has not yet taken. When zeroed, no
+/// transcript is written.
 #[repr(C)]
 pub struct Transcript {
     /// Whether the harness asked for a transcript.

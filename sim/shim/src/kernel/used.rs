@@ -15,13 +15,15 @@ const FILES_MAX: usize = 1 << 16;
 /// The size of the buffer that holds the paths of all used files.
 const PATH_BUFFER_BYTES: usize = 1 << 24;
 
-/// The maximum number of `execve` calls that are recorded for process lineages. Later ones are dropped.
+/// The maximum number of `execve` calls that are recorded, to tell which executables each process and its ancestors
+/// ran. Later ones are dropped.
 const EXECS_MAX: usize = 1 << 16;
 
 /// The size of the buffer that holds the paths of the directories passed to [`Used::watch`].
 const WATCHED_BUFFER_BYTES: usize = 1 << 14;
 
-/// The device number in the [`Identity`] of a file that is listed because it is below a watched directory.
+/// The device number in the [`Identity`] of a file that is listed because it is below a directory that was passed to
+/// [`Used::watch`].
 const WATCHED_DEVICE: u64 = 0;
 
 /// Identifies a file by its device and its inode.
@@ -79,7 +81,9 @@ impl Used {
         self.insert(0, identity, write_path);
     }
 
-    /// Adds a file like [`Used::add`], and gives it the labels of the program whose first process is in slot `program`.
+    /// Adds a file like [`Used::add`], and notes that the program whose first process is in slot `program` used it. The
+    /// file collects that program's labels: the bits with which the harness tells, for example, a server's old version
+    /// from its new one.
     ///
     /// Returns the file's index, for [`Used::add_exec`]. Returns `None` if the program has no labels, or if the list is
     /// full.
@@ -153,7 +157,9 @@ impl Used {
         }
     }
 
-    /// Sets the label bits of a new program whose first process is in slot `program`, and clears that slot's lineage.
+    /// Sets the label bits of a new program whose first process is in slot `program`. Each file that the program uses
+    /// collects these bits, so the harness can tell, for example, which files a server's old version used. Also forgets
+    /// which executables the slot's previous process ran.
     pub fn label(&mut self, program: u32, labels: u8) {
         self.program_labels[program as usize] = labels;
         self.last_execs[program as usize] = 0;
@@ -188,12 +194,13 @@ impl Used {
         Some(self.execs[index as usize])
     }
 
-    /// Returns the executable of each `execve` call in a labelled program, oldest first.
+    /// Returns the executable of each `execve` call in a program that has a [label](Used::label), oldest first.
     pub fn started(&self) -> impl Iterator<Item = Identity> {
         self.execs[..self.exec_count].iter().map(|exec| self.files[exec.file as usize].identity)
     }
 
-    /// Returns the files that have collected all of these label bits, with their paths. Zero selects all files.
+    /// Returns the files that were used under all of these [label](Used::label) bits, with their paths. Zero selects
+    /// all files.
     pub fn labelled(&self, labels: u8) -> impl Iterator<Item = (Identity, &[u8])> {
         let has_labels = move |index: &usize| self.files[*index].labels & labels == labels;
         (0..self.file_count).filter(has_labels).map(|index| self.get(index))

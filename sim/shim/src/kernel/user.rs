@@ -136,7 +136,8 @@ impl Identity {
 
     /// Implements `setuid` or, if `is_group`, `setgid`. Returns false if the change is not permitted.
     ///
-    /// A privileged process sets all three IDs. Any other can only set its effective ID to its real or saved one.
+    /// A privileged process sets all three IDs. Any other process can only set its effective ID to its real or saved
+    /// one.
     pub fn set(&mut self, is_group: bool, id: u32) -> bool {
         let is_privileged = self.may_change();
         let ids = if is_group { &mut self.groups } else { &mut self.users };

@@ -1,8 +1,8 @@
 //! `getdents64`, which lists a directory in a deterministic order.
 //!
-//! The real order is unsuitable. Programs must not come to rely on that of the file system behind the simulated disk,
-//! and that of installed files differs between hosts. So the shim sorts the entries by a hash of their names, as ext4
-//! does. On the simulated disk, the hash depends on the run's seed.
+//! The real order is unsuitable. For installed files, it differs between hosts. For the simulated disk, programs must
+//! not come to rely on the order of the real file system behind it. So the shim sorts the entries by a hash of their
+//! names, as ext4 does. On the simulated disk, the hash depends on the run's seed.
 //!
 //! The shim keeps no state between calls. Each call reads and sorts the whole directory, and the descriptor's offset
 //! holds the sort key of the last entry returned. A program that removes files while it lists them thus misses none.
@@ -186,8 +186,8 @@ fn build_index<'a>(
 /// Removes host-specific details from the listing of a directory that is not on the simulated disk.
 ///
 /// Each inode is replaced by a number derived from the sort key. In `/proc`, the symlinks that stand for processes are
-/// shown as directories. Some file systems accept only small positions, so unless the directory `may_change`, the keys
-/// are renumbered from 1.
+/// shown as directories. The keys also serve as directory positions, and some file systems accept only small ones. So
+/// the keys are renumbered from 1, unless the directory's entries `may_change` during the run.
 fn hide_host_details(dirents: &mut [u8], index: &mut [IndexEntry], is_in_proc: bool, may_change: bool) {
     for (rank, entry) in (1..).zip(index) {
         let dirent = dirent_at(dirents, entry.offset);
@@ -229,8 +229,11 @@ fn copy_next_dirents(fd: Fd, dirents: &mut [u8], index: &[IndexEntry], out: Byte
 
 /// Hashes a file name into a non-zero 62-bit sort key for directory listings. `.` and `..` sort first.
 fn hash_name(name: &[u8], seed: u64) -> u64 {
+    /// The initial value of the 64-bit FNV-1a hash.
     const FNV_OFFSET_BASIS: u64 = 0xcbf2_9ce4_8422_2325;
+    /// The multiplier of the 64-bit FNV-1a hash.
     const FNV_PRIME: u64 = 0x0000_0100_0000_01b3;
+    /// A multiplier from SplitMix64, which spreads the hash over all bits.
     const SPLITMIX_MULTIPLIER: u64 = 0xbf58_476d_1ce4_e5b9;
 
     match name {

@@ -39,7 +39,8 @@ pub fn connect(task: &mut Task, socket: NetSocket, address: Bytes) -> Result<()>
 
     let peer = wildcard_to_loopback(addresses::read_sockaddr(task, socket, address)?);
     let host = task.schedule().host();
-    task.outside.test.note_port(host, peer.port, false);
+    let listens = false;
+    task.outside.test.note_port(host, peer.port, listens);
     if is_stream {
         let model = socket.model(task);
         match model.state {
@@ -88,7 +89,8 @@ pub fn wildcard_to_loopback(address: Address) -> Address {
     }
 }
 
-/// Fails with `ENETUNREACH` unless `ip` is on this machine or in the cluster's subnet. No machine needs to have it.
+/// Fails with `ENETUNREACH` unless `ip` is on this machine or in the cluster's subnet. An address in the subnet passes
+/// even if no machine has it.
 pub fn check_route(task: &mut Task, ip: u128) -> Result<()> {
     if host_of(ip, task.schedule().host()).is_some() || is_near(ip) { Ok(()) } else { Err(ENETUNREACH) }
 }
@@ -121,7 +123,8 @@ pub fn listen(task: &mut Task, socket: NetSocket, backlog: u32) -> Result<()> {
     addresses::ensure_port(task, socket)?;
     let host = task.schedule().host();
     let port = socket.model(task).local.port;
-    task.outside.test.note_port(host, port, true);
+    let listens = true;
+    task.outside.test.note_port(host, port, listens);
     if state == State::Fresh {
         let_harness_catch_up(task);
         if !task.net.may_listen(socket.slot) {
@@ -137,7 +140,7 @@ pub fn listen(task: &mut Task, socket: NetSocket, backlog: u32) -> Result<()> {
     Ok(())
 }
 
-/// Implements `accept4` on a network socket.
+/// Implements `accept4` on a network socket, and returns the new connection's descriptor.
 ///
 /// For each new connection, the harness sends a message to the listener's real socket. It carries the connection's
 /// descriptor as `SCM_RIGHTS`, and its slot in the model as data.

@@ -37,7 +37,7 @@ fn iovecs_with_header(header: Bytes, buffers: Buffers) -> Result<([Bytes; IOVECS
 
 /// Receives one datagram into the program's buffers, and waits for it if the call may block.
 pub fn receive(task: &mut Task, socket: NetSocket, buffers: Buffers, flags: u32) -> Result<Received> {
-    /// The time that even an `MSG_DONTWAIT` read waits for the harness to respond to a Netlink request. Linux responds
+    /// How long a read waits for the harness to respond to a Netlink request, despite `MSG_DONTWAIT`. Linux responds
     /// during `send`, so musl expects the response to be there already.
     const NETLINK_RESPONSE_NS: u64 = 1_000_000;
 

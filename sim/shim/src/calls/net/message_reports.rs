@@ -15,7 +15,8 @@ pub enum Direction {
 /// Reports that the current call sent data to, or received data from, the machine with the address `peer_ip`. The
 /// harness then runs at the end of the call.
 ///
-/// This does nothing unless the harness watches this machine's messages, or if the peer is this machine.
+/// This applies only while the harness watches this machine's messages, for a plan step that waits for one. Traffic
+/// within the machine is never reported.
 pub fn report_message(task: &mut Task, direction: Direction, peer_ip: u128) {
     let pace = &task.kernel.pace;
     let host = task.kernel.schedule.host();
@@ -29,6 +30,6 @@ pub fn report_message(task: &mut Task, direction: Direction, peer_ip: u128) {
         Direction::Received => b'<',
     };
     let peer_digits = [peer / 100, peer / 10 % 10, peer % 10].map(|digit| b'0' + digit as u8);
-    record::push_without_mmap_check(task, Kind::Note, [0; 3], &[MESSAGE.as_bytes(), &[arrow], &peer_digits]);
+    record::push_without_mmap_check(task, Kind::Note, record::NO_FIELDS, &[MESSAGE.as_bytes(), &[arrow], &peer_digits]);
     task.kernel.pace.has_news = true;
 }

@@ -50,7 +50,9 @@ fn read_ip_mreq(host: u32, value: Bytes) -> Result<GroupRequest> {
 
 /// Reads a `struct ipv6_mreq` from the program: the group's IPv6 address, followed by an interface index.
 fn read_ipv6_mreq(host: u32, value: Bytes) -> Result<GroupRequest> {
+    /// The size of `struct ipv6_mreq`.
     const IPV6_MREQ_BYTES: usize = 20;
+    /// The offset of the interface index in `struct ipv6_mreq`.
     const INDEX_OFFSET: usize = 16;
 
     if value.length < IPV6_MREQ_BYTES {
@@ -64,7 +66,9 @@ fn read_ipv6_mreq(host: u32, value: Bytes) -> Result<GroupRequest> {
 /// Reads a `struct group_req` from the program: an interface index, followed by the group as a `sockaddr`. The option's
 /// `level` selects IPv4 or IPv6.
 fn read_group_req(host: u32, level: u32, value: Bytes) -> Result<GroupRequest> {
+    /// The size of `struct group_req`.
     const GROUP_REQ_BYTES: usize = 136;
+    /// The offset of the group's address in `struct group_req`.
     const GROUP_OFFSET: usize = 8;
 
     if value.length < GROUP_REQ_BYTES {

@@ -127,7 +127,9 @@ pub fn set(task: &mut Task, socket: NetSocket, name: OptionName, value: Ptr<i32>
 /// `ENOPROTOOPT` for an unknown option. If the socket's small table of options is full, a new option is silently
 /// dropped.
 fn store_integer_option(socket: &mut Socket, name: OptionName, value: i32) -> Result<()> {
+    /// The size to which Linux raises a smaller `SO_SNDBUF`.
     const SEND_BUFFER_BYTES_MIN: i32 = 4608;
+    /// The size to which Linux raises a smaller `SO_RCVBUF`.
     const RECEIVE_BUFFER_BYTES_MIN: i32 = 2304;
     /// The key of an unused entry in a socket's table of options.
     const FREE_KEY: u32 = 0;
@@ -226,6 +228,7 @@ pub fn tcp_state(socket: &Socket) -> u8 {
 
 /// Builds the value of `TCP_INFO`. The state and a listener's queue are accurate, and the rest are plausible constants.
 fn tcp_info(socket: &Socket) -> TcpInfo {
+    /// The maximum segment size that `TCP_INFO` reports, which is typical for Ethernet.
     const SEGMENT_BYTES: u32 = 1448;
 
     let mut info = TcpInfo {

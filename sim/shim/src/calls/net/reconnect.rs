@@ -2,8 +2,8 @@
 //!
 //! A real Unix socket can connect only once, so a new one must take its place. The program must not notice this, so the
 //! new socket takes over the old one's descriptors and its registrations in epoll instances. Few programs reuse a
-//! socket, so the shim keeps no list of these, and searches the real `/proc` instead. Other processes that share the
-//! socket keep the old one.
+//! socket, so the shim keeps no list of descriptors and registrations, and searches the real `/proc` instead. Other
+//! processes that share the socket keep the old one.
 
 use core::str;
 
@@ -104,7 +104,7 @@ fn for_each_open_fd(visit: &mut dyn FnMut(Fd, &Stat)) -> Result<()> {
 }
 
 /// Returns the event with which `epoll` watches the descriptor `fd` of the socket `inode`, according to the real
-/// `fdinfo`. Returns `None` if it does not watch it, or if it is no epoll instance.
+/// `fdinfo`. Returns `None` if `epoll` does not watch that descriptor, or is not an epoll instance.
 fn find_epoll_registration(epoll: Fd, fd: Fd, inode: u64) -> Option<EpollEvent> {
     let mut path = [0; 64];
     let path = real::format(&mut path, format_args!("{REAL_PROC}/thread-self/fdinfo/{}", epoll.0));

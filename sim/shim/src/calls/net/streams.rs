@@ -72,7 +72,8 @@ fn wait_for_low_water_mark(task: &mut Task, socket: NetSocket, length: usize, fl
         return Ok(());
     }
 
-    let until_ns = match socket.model(task).timeouts_ns[0] {
+    let [receive_timeout_ns, _] = socket.model(task).timeouts_ns;
+    let until_ns = match receive_timeout_ns {
         0 => NEVER,
         timeout_ns => waits::deadline_after(task, timeout_ns),
     };

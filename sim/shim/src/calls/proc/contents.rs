@@ -28,6 +28,7 @@ impl FileWriter {
         Ok(Self { fd, buffer: [0; _], buffered: 0 })
     }
 
+    /// Appends raw bytes to the generated file.
     pub fn write_bytes(&mut self, bytes: &[u8]) {
         for chunk in bytes.chunks(self.buffer.len()) {
             if self.buffered + chunk.len() > self.buffer.len() {

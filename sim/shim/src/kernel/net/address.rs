@@ -86,8 +86,8 @@ pub const fn ip_of(host: u32) -> u32 {
     10 << 24 | (host + 1)
 }
 
-/// Returns the source address with which a machine sends to `destination`. It has the same address family, and is a
-/// loopback address if the destination is one.
+/// Returns the source address with which a machine sends to `destination`. The source has the destination's address
+/// family, and is a loopback address if the destination is.
 pub const fn own_ip(host: u32, destination: u128) -> u128 {
     if is_loopback(destination) {
         if is_v4(destination) { LOOPBACK_V4 } else { LOOPBACK }
@@ -109,7 +109,8 @@ const fn is_in_cluster_subnet_v4(ip: u128) -> bool {
 }
 
 /// Returns the index of the machine that a program on the machine `from` reaches at `ip`. A wildcard or loopback
-/// address leads to `from` itself. The cluster does not necessarily have a machine with the returned index.
+/// address leads to `from` itself. The cluster does not necessarily have a machine with the returned index. Returns
+/// `None` if no machine could have the address.
 pub const fn host_of(ip: u128, from: u32) -> Option<u32> {
     if ip == ANY || ip == ANY_V4 || is_loopback(ip) {
         return Some(from);
@@ -128,21 +129,25 @@ pub const fn host_of(ip: u128, from: u32) -> Option<u32> {
 pub struct Fixed(pub [u32; HOSTS]);
 
 impl Fixed {
-    /// Translates an address of the model into the one that programs see.
+    /// Translates a machine's default address, which the model uses, into the address that the user chose and that
+    /// programs see. Any other address is returned unchanged.
     pub fn outer(&self, ip: u128) -> u128 {
         let Some(host) = host_of(ip, 0) else { return ip };
         let fixed_ip = self.0[host as usize];
         if ip == from_v4(ip_of(host)) && fixed_ip != 0 { from_v4(fixed_ip) } else { ip }
     }
 
-    /// Translates an address that a program uses into the one in the model.
+    /// Translates an address that a program uses into the model's form: an address that the user chose for a machine
+    /// becomes that machine's default address.
     pub fn inner(&self, ip: u128) -> u128 {
-        if self.0[0] == 0 || !is_v4(ip) || ip == ANY_V4 {
+        let has_fixed_addresses = self.0[0] != 0;
+        if !has_fixed_addresses || !is_v4(ip) || ip == ANY_V4 {
             return ip;
         }
         match self.0.iter().position(|fixed_ip| *fixed_ip == ip as u32) {
             Some(host) => from_v4(ip_of(host as u32)),
-            // The model uses this address for a machine that programs know by another. It must not lead there.
+            // This is the default address of a machine that programs know by a different one, so it must not reach that
+            // machine.
             None if self.outer(ip) != ip => UNASSIGNED_V4,
             None => ip,
         }

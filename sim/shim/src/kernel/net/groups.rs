@@ -29,7 +29,7 @@ pub(crate) struct Groups {
 }
 
 impl Groups {
-    /// Returns whether the socket has already joined this multicast group on this interface.
+    /// Returns whether the socket in `membership` has already joined that multicast group on that interface.
     pub fn contains(&self, membership: Membership) -> bool {
         self.current().contains(&membership)
     }

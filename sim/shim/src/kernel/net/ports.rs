@@ -14,7 +14,8 @@ const FIRST_EPHEMERAL_PORT: u16 = 32768;
 /// The number of ports in the ephemeral range, which starts at [`FIRST_EPHEMERAL_PORT`].
 const EPHEMERAL_PORTS: u16 = 28_000;
 
-/// The maximum number of ports in `TIME_WAIT`, on all machines together. A further one replaces the oldest.
+/// The maximum number of ports in `TIME_WAIT`, on all machines together. When the table is full, a new entry replaces
+/// the oldest.
 pub(super) const TIME_WAIT_PORTS_MAX: usize = 64;
 
 /// How long a closed TCP connection keeps its port in `TIME_WAIT`.
@@ -75,7 +76,8 @@ impl Net {
         Some(port)
     }
 
-    /// Returns whether no other live socket prevents the socket in `slot` from binding to this address and port.
+    /// Returns whether the socket in `slot` can bind to this address and port without a conflict with a live socket.
+    /// Ports in `TIME_WAIT` are not considered.
     fn can_bind(&self, slot: u32, ip: u128, port: u16) -> bool {
         let Socket { host, protocol, .. } = self.sockets[slot as usize];
         let mut other_slots = self.by_port.candidates(port_key(host, protocol, port));
@@ -181,6 +183,7 @@ impl Net {
 /// A connected socket outranks all others. Otherwise, a socket scores a point for being bound to the exact destination
 /// address, and one for having the destination's address family.
 fn match_score(socket: &Socket, from: Address, to: Address) -> Option<u32> {
+    /// The bonus for a connected socket. It exceeds the two points that any other socket can score.
     const CONNECTED_SCORE: u32 = 4;
 
     let is_connected = socket.state == State::Connected;

@@ -77,12 +77,13 @@ pub struct Socket {
     pub is_full: bool,
     /// Whether the program's last send did not fit into the send buffer.
     pub wants_space: bool,
-    /// The number of bytes in flight that were sent through [`Net::letters`](super::Net::letters).
+    /// The number of bytes in flight that were sent through the shared buffer [`Net::letters`](super::Net::letters)
+    /// instead of the real socket.
     pub mailed: u32,
     /// The total number of bytes that this TCP socket sent and that have not yet arrived.
     pub unsent: u32,
-    /// The number of filler bytes that follow the data in the real buffer. They make the real socket unwritable when
-    /// the program chose a smaller send buffer, and that one is full.
+    /// The number of filler bytes that follow the data in the real buffer. If the program chose a send buffer that is
+    /// smaller than the real one, they make the real socket unwritable while the smaller buffer is full.
     pub padding: u32,
     /// The effective user ID of the process that created the socket.
     pub user: u32,

@@ -17,8 +17,8 @@ const IDLE_YIELDS_MAX: u32 = 100;
 /// After this many consecutive jumps to the next timer that made no thread runnable, the threads count as deadlocked.
 const IDLE_TIME_JUMPS_MAX: u32 = 1_000_000;
 
-/// If the runnable threads do nothing but busy-wait, each starts to sleep instead of yielding once it has given up the
-/// turn this many times, so that the simulated time advances.
+/// A busy-waiting thread sleeps instead of yielding once it has yielded this many times without any thread making a
+/// system call in between. Otherwise, the simulated time would never advance.
 const IDLE_SPINS_MAX: u32 = 32;
 
 /// The first sleep of a busy-waiting thread that has reached [`IDLE_SPINS_MAX`].
@@ -37,7 +37,8 @@ const TIME_SLICE_NS: u64 = 1_000_000;
 const STARVATION_PERIOD_MEAN_NS: u64 = 2_000_000;
 
 impl Schedule {
-    /// Decides whether the running thread gives up the turn at the end of a call, although it could continue.
+    /// Returns whether the running thread is preempted at the end of its system call, either at random or because its
+    /// time slice is over.
     ///
     /// This preempts threads only at system calls. Single-stepping up to 1,024 instructions past some calls found a
     /// lost update in 23 of 400 runs of a test program, compared with none otherwise. But it cost up to two thirds of
@@ -46,8 +47,9 @@ impl Schedule {
         self.is_slice_over() || (self.threads_used > 1 && self.random.one_in(self.preempt_one_in))
     }
 
-    /// Returns whether a thread that never blocks must give up the turn, because the harness wants it, or because the
-    /// thread is in a cluster and has used up its time slice. In the latter case, this starts a new slice.
+    /// Returns whether the running thread must let others run although it has not blocked. That is the case if the
+    /// harness is due to run, or if the thread used up its time slice in a cluster. A used-up slice is replaced by a
+    /// new one.
     pub fn is_slice_over(&mut self) -> bool {
         if self.harness_ns <= self.now_ns {
             return true;
@@ -61,7 +63,7 @@ impl Schedule {
     }
 
     /// Chooses the thread that runs next, advancing the simulated time if none can run yet. Returns its slot, which is
-    /// [`HARNESS`] if the harness's turn is due, or `None` if all threads are blocked and no timer will wake one.
+    /// [`HARNESS`] if the harness is due to run, or `None` if all threads are blocked and no timer will wake one.
     pub fn next_thread(&mut self) -> Option<u32> {
         loop {
             if self.harness_ns <= self.now_ns {
@@ -100,7 +102,7 @@ impl Schedule {
         }
     }
 
-    /// Returns the next simulated time at which a wait expires, a timer fires or the harness wants the turn. Returns
+    /// Returns the next simulated time at which a wait expires, a timer fires or the harness must run. Returns
     /// [`NEVER`] if there is none.
     fn next_timer_ns(&self) -> u64 {
         let next_ns = self.earliest_timeout_ns().min(self.alarm_ns);
@@ -155,9 +157,11 @@ impl Schedule {
         self.wake_in_queue(Queue::Yielded, |_, _| true) > 0
     }
 
-    /// Handles a *spin*: the running thread is busy-waiting without making calls, and is about to give up the turn.
+    /// Handles a *spin*: the running thread is busy-waiting without making system calls, and is about to let others
+    /// run.
     ///
-    /// If other threads are ready, they run first. Otherwise, the thread sleeps until the next timer.
+    /// If other threads are ready, they run first. Otherwise, the thread sleeps until the next timer. If all ready
+    /// threads keep spinning, they sleep for growing periods.
     pub fn spin(&mut self) {
         // Spinning takes no simulated time, so a starved thread would stay starved forever.
         for thread in &mut self.threads[..self.threads_used as usize] {
@@ -188,7 +192,7 @@ impl Schedule {
         }
     }
 
-    /// Randomly chooses the instruction in a spin loop at which the thread gives up the turn. Returns the number of
+    /// Randomly chooses the instruction in a busy-wait loop at which the thread lets others run. Returns the number of
     /// single steps from the first of `addresses` to that instruction.
     ///
     /// `addresses` lists the instructions of one or more iterations. Where that list starts depends on real time, so

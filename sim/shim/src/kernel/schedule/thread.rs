@@ -4,11 +4,12 @@ use core::sync::atomic::{AtomicU8, AtomicU32};
 
 use super::NEVER;
 
-/// The part of a thread's state that may be accessed without having the turn, including by the real kernel.
+/// The part of a thread's state that may be accessed at any time, even by a thread that is not allowed to run, or by
+/// the real kernel.
 #[repr(C)]
 pub struct SharedThread {
-    /// The real futex on which the thread sleeps. Storing [`TURN`](super::TURN) here gives it the turn, and the thread
-    /// resets the word to zero when it wakes up.
+    /// The real futex on which the thread sleeps. Storing [`TURN`](super::TURN) here lets the thread run, and the
+    /// thread resets the word to zero when it wakes up.
     pub go: AtomicU32,
     /// Nonzero while the real thread exists. The real kernel clears this word when the thread has exited.
     pub alive: AtomicU32,
